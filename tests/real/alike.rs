@@ -84,6 +84,9 @@ fn play(cluster: &Cluster, script: &str, release: Release) -> Vec<Said> {
         // Whether the job before it is cleared away already is a matter of moments.
         let waits = ["queued and waiting for resources", "has been allocated resources"];
         let err = err.filter(|line| !waits.iter().any(|words| line.contains(words)));
+        // srun speaks for itself in one thread, and for its tasks in another.
+        let mut err: Vec<&str> = err.collect();
+        err.sort_by_key(|line| line.starts_with("srun: "));
         let status = format!("exit status {}", ran.status);
         let lines = ran.out.lines().chain(err).chain([status.as_str()]);
         let lines = lines.map(|text| masked(cluster, &varying, text)).collect();

@@ -13,7 +13,6 @@ use std::process::ExitCode;
 use flurm_sim::runner;
 
 mod allocator;
-#[cfg(not(madsim))]
 mod tripwires;
 
 fn main() -> ExitCode {

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use flurm_base::{Rng, knob, mark, planted};
 
 use crate::cluster::{self, Cluster};
+use crate::engine::Engine;
 use crate::fault::{self, Planned};
 use crate::histories::{Histories, histories};
 use crate::inspect;
 use crate::oracle::{self, Violation};
 use crate::scenario::{Knobs, Scenario};
 use crate::situation::{Situation, situations};
-use crate::world::env::Engine;
 use crate::world::history::{Answer, Content, Effect};
 use crate::world::process::ProcKey;
 use crate::world::scene::Scene;
@@ -189,13 +189,14 @@ fn seed_rng(seed: u64) -> Rng {
 }
 
 /// Runs one seed on an engine.
-pub fn run_seed<X: Engine>(scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
-    run_seed_until::<X>(scenario, seed, keep, None)
+pub fn run_seed(engine: Engine, scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
+    run_seed_until(engine, scenario, seed, keep, None)
 }
 
 /// Runs one seed on an engine. Where the story stops, the state of the world is kept; the run itself
 /// goes on to its end, so that its verdict is known too.
-pub fn run_seed_until<X: Engine>(
+pub fn run_seed_until(
+    engine: Engine,
     scenario: &Scenario,
     seed: u64,
     keep: Keep,
@@ -219,7 +220,7 @@ pub fn run_seed_until<X: Engine>(
     mark::start_recording();
     steps::begin(keep.histories);
     let story = scenario.clone();
-    let (world, result) = X::run(world, move || Box::pin(tell::<X>(story, built, rng)));
+    let (world, result) = engine.run(world, move || Box::pin(tell(story, built, rng)));
     cluster::set_current(None);
     crate::light::end();
     let steps::Watched { refused, kept } = steps::end();
@@ -326,12 +327,12 @@ pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
 }
 
 /// The story of one seed; what is still missing at the end.
-async fn tell<X: Engine>(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
+async fn tell(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
     let Built { controllers, nodes, logins } = built;
     let cluster = Cluster::new(controllers, nodes, logins, CLIENT_PORT, PEER_PORT);
     cluster::set_current(Some(std::rc::Rc::clone(&cluster)));
-    system::start::<X>(&scenario, &cluster, &rng);
-    let working = system::start_clients::<X>(&scenario, &cluster, &rng);
+    system::start(&scenario, &cluster, &rng);
+    let working = system::start_clients(&scenario, &cluster, &rng);
     let trouble = trouble_of(&scenario, &rng);
     fault::schedule(plan_for(&scenario, &cluster, &rng));
     world::wait_until(trouble).await;

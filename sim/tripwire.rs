@@ -46,14 +46,6 @@ impl Drop for Armed {
     }
 }
 
-/// Runs `f` with the tripwires off: for the engine's own bookkeeping.
-pub fn unarmed<T>(f: impl FnOnce() -> T) -> T {
-    let before = ARMED.replace(false);
-    let result = f();
-    ARMED.set(before);
-    result
-}
-
 thread_local! {
     static FIXED_ENTROPY: Cell<bool> = const { Cell::new(false) };
 }

@@ -17,7 +17,7 @@ use madsim::net::{Endpoint, NetSim};
 use madsim::runtime::{NodeHandle, Runtime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::judge::{self, Court, GroupLauncher, Judge, Kernel};
+use super::judge::{self, GroupLauncher, Judge, Kernel};
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
 /// The judge.
@@ -125,8 +125,9 @@ impl Kernel for Madsim {
     }
 }
 
-impl Court for Madsim {
-    fn run<T: 'static>(
+impl Madsim {
+    /// See [`super::Engine::run`].
+    pub(super) fn run<T: 'static>(
         mut world: World,
         main: impl FnOnce() -> LocalFuture<T> + 'static,
     ) -> (World, Result<T, String>) {

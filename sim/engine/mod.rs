@@ -1,18 +1,116 @@
-//! Engines: runtimes with virtual time under which a world runs.
+//! Engines: executors, timers and networks with virtual time under which a world runs.
+//!
+//! Components see one runtime, [`SimRt`], which hands tasks and timers to the engine of its thread. So
+//! all engines run the very same machine code, and it is built once.
 
+mod channel;
 #[cfg(madsim)]
 pub mod judge;
 #[cfg(madsim)]
 pub mod madsim;
+mod mutex;
+mod oneshot;
 pub mod own;
+mod runtime;
 #[cfg(madsim)]
 pub mod turmoil;
+mod watch;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+pub use channel::{Receiver, Sender, SimMpsc, WeakSender};
+pub use mutex::{Guard, SimMutex};
+pub use oneshot::{Closed, OneReceiver, OneSender, SimOneshot};
+pub use runtime::{Cancelled, Elapsed, Join, SimInstant, SimRng, SimRt, Sleep, Timeout};
+pub use watch::{SimWatch, Watched, WatchedReceiver, WatchedSender};
+
+use crate::world::{LocalFuture, World};
+
+/// The network as a process sees it under any engine of this build.
+#[cfg(madsim)]
+pub type EngineNet = judge::JudgeNet<judge::Judge>;
+/// The network as a process sees it under any engine of this build.
+#[cfg(not(madsim))]
+pub type EngineNet = crate::world::stream::SimNet;
+
 thread_local! {
+    static RUNNING: Cell<Engine> = const { Cell::new(Engine::Own) };
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+/// Who polls tasks, keeps timers and carries bytes between machines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Engine {
+    /// Our own.
+    #[default]
+    Own,
+    /// madsim.
+    #[cfg(madsim)]
+    Madsim,
+    /// turmoil.
+    #[cfg(madsim)]
+    Turmoil,
+}
+
+impl Engine {
+    /// Those of this build, our own first.
+    pub const ALL: &[Self] = &[
+        Self::Own,
+        #[cfg(madsim)]
+        Self::Madsim,
+        #[cfg(madsim)]
+        Self::Turmoil,
+    ];
+
+    /// Reads a name from the command line.
+    ///
+    /// # Errors
+    /// This build has no such engine.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let known = Self::ALL.iter().copied().find(|engine| engine.name() == text);
+        known.ok_or_else(|| match text {
+            "madsim" | "turmoil" => {
+                format!("{text} is in a judges' build only; see docs/simulation.md")
+            }
+            _ => format!("`{text}` is no engine"),
+        })
+    }
+
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Own => "own",
+            #[cfg(madsim)]
+            Self::Madsim => "madsim",
+            #[cfg(madsim)]
+            Self::Turmoil => "turmoil",
+        }
+    }
+
+    /// Drives a world until `main` ends; gives it back with what `main` returned. `main` belongs to
+    /// no process; a panic anywhere comes back as words.
+    pub fn run<T: 'static>(
+        self,
+        world: World,
+        main: impl FnOnce() -> LocalFuture<T> + 'static,
+    ) -> (World, Result<T, String>) {
+        let before = RUNNING.replace(self);
+        let ran = match self {
+            Self::Own => own::run_world(world, main),
+            #[cfg(madsim)]
+            Self::Madsim => madsim::Madsim::run(world, main),
+            #[cfg(madsim)]
+            Self::Turmoil => turmoil::Turmoil::run(world, main),
+        };
+        RUNNING.set(before);
+        ran
+    }
+
+    /// The engine of this thread's world.
+    fn running() -> Self {
+        RUNNING.get()
+    }
 }
 
 /// Makes panics inside simulations quiet and remembered; others are printed as ever.
@@ -40,7 +138,8 @@ pub(crate) fn guarded<T>(f: impl FnOnce() -> T) -> Result<T, String> {
         let _armed = crate::tripwire::Armed::new();
         catch_unwind(AssertUnwindSafe(f))
     };
-    let tripped = crate::tripwire::take_tripped();
+    // The judges themselves ask for the time and for entropy.
+    let tripped = crate::tripwire::take_tripped().filter(|_| Engine::running() == Engine::Own);
     let result = result.map_err(|payload| {
         let told = LAST_PANIC.with_borrow_mut(Option::take);
         let words = payload.downcast_ref::<String>().cloned();

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use super::judge::{self, Court, GroupLauncher, Judge, Kernel};
+use super::judge::{self, GroupLauncher, Judge, Kernel};
 use super::madsim::first_of;
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
@@ -124,8 +124,9 @@ impl Kernel for Turmoil {
     }
 }
 
-impl Court for Turmoil {
-    fn run<T: 'static>(
+impl Turmoil {
+    /// See [`super::Engine::run`].
+    pub(super) fn run<T: 'static>(
         mut world: World,
         main: impl FnOnce() -> LocalFuture<T> + 'static,
     ) -> (World, Result<T, String>) {

@@ -18,28 +18,28 @@ use flurm_rt::{
 
 use super::ensemble::later;
 use super::state::{Forwarded, Hooks, Ways};
-use crate::world::env::{Engine, Place, SimEnv};
+use crate::engine::SimRt;
+use crate::world::env::{Place, SimEnv};
 use crate::world::{self, MICRO, Nanos};
 
 /// Its folder holds this file only: without it the disk was lost.
 const MARKER: &str = "member";
 
-type Rt<X> = <X as Engine>::Rt;
-type Sender<X> = <<Rt<X> as AsyncRuntime>::Watch as Watch>::Sender<Status>;
-type Receiver<X> = <<Rt<X> as AsyncRuntime>::Watch as Watch>::Receiver<Status>;
+type Sender = <<SimRt as AsyncRuntime>::Watch as Watch>::Sender<Status>;
+type Receiver = <<SimRt as AsyncRuntime>::Watch as Watch>::Receiver<Status>;
 
 /// Agrees by the rules of a light log.
 #[derive(Clone, Copy, Debug)]
 pub struct Light;
 
 /// A host's state machine and its followers, bound to a place.
-struct Bound<X: Engine, S> {
+struct Bound<S> {
     place: Place,
     machine: Arc<RwLock<S>>,
-    status: Sender<X>,
+    status: Sender,
 }
 
-impl<X: Engine, S: StateMachine> Bound<X, S> {
+impl<S: StateMachine> Bound<S> {
     /// Does something as if by a task of the member's process.
     fn here<R>(&self, f: impl FnOnce(&mut S) -> R) -> R {
         let before = world::set_current(Some(self.place));
@@ -50,7 +50,7 @@ impl<X: Engine, S: StateMachine> Bound<X, S> {
     }
 }
 
-impl<X: Engine, S: StateMachine> Hooks for Bound<X, S> {
+impl<S: StateMachine> Hooks for Bound<S> {
     fn apply(&self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
         self.here(|machine| machine.apply(index, term, command))
     }
@@ -86,30 +86,30 @@ impl Drop for Guard {
 }
 
 /// A member.
-struct LightMember<X: Engine> {
-    env: SimEnv<X>,
+struct LightMember {
+    env: SimEnv,
     config: Config,
     number: u64,
-    status: Receiver<X>,
+    status: Receiver,
 }
 
 fn nanos(span: Span) -> Nanos {
     span.0.saturating_mul(MICRO)
 }
 
-impl<X: Engine> Consensus<SimEnv<X>> for Light {
+impl Consensus<SimEnv> for Light {
     async fn start<S: StateMachine, H: Handshake>(
         &self,
-        env: SimEnv<X>,
+        env: SimEnv,
         config: Config,
         machine: Arc<RwLock<S>>,
         _handshake: H,
-    ) -> Result<Arc<dyn OrderedLog<SimEnv<X>>>, StartError> {
+    ) -> Result<Arc<dyn OrderedLog<SimEnv>>, StartError> {
         config.validate().map_err(StartError::Config)?;
         let disk_is_new = mark_folder(&env, &config.folder).await?;
         let (id, place) = (config.id, env.place());
         let (sender, status) =
-            <<Rt<X> as AsyncRuntime>::Watch as Watch>::channel(Status::initial(id));
+            <<SimRt as AsyncRuntime>::Watch as Watch>::channel(Status::initial(id));
         let ways = Ways {
             election_min: nanos(config.election_min),
             election_max: nanos(config.election_max),
@@ -118,13 +118,13 @@ impl<X: Engine> Consensus<SimEnv<X>> for Light {
             read_wait: nanos(config.read_wait),
         };
         let voters = config.members.iter().map(|member| member.id).collect();
-        let bound = Bound::<X, S> { place, machine, status: sender };
+        let bound = Bound::<S> { place, machine, status: sender };
         let number = super::with(|all| {
             all.start(id, place.machine, voters, ways, Rc::new(bound), disk_is_new)
         });
         let number = number.expect("a light world has a light log");
         let guard = Guard { id, number };
-        drop(Rt::<X>::spawn(serve::<X>(guard)));
+        drop(SimRt::spawn(serve(guard)));
         Ok(Arc::new(LightMember { env, config, number, status }))
     }
 }
@@ -149,7 +149,7 @@ async fn mark_folder<E: Env>(env: &E, folder: &Path) -> Result<bool, StartError>
 }
 
 /// Answers what other members forward, for as long as the process lives.
-async fn serve<X: Engine>(guard: Guard) {
+async fn serve(guard: Guard) {
     let Guard { id, number } = guard;
     loop {
         let next = poll_fn(|cx| {
@@ -168,14 +168,14 @@ async fn serve<X: Engine>(guard: Guard) {
             }
         });
         let Some((forwarded, handler)) = next.await else { return };
-        drop(Rt::<X>::spawn(async move {
+        drop(SimRt::spawn(async move {
             let answer = handler(forwarded.from, forwarded.request).await;
             (forwarded.reply)(answer);
         }));
     }
 }
 
-impl<X: Engine> LightMember<X> {
+impl LightMember {
     fn read_status<R>(&self, read: impl FnOnce(&Status) -> R) -> R {
         read(&self.status.borrow_watched())
     }
@@ -186,12 +186,12 @@ impl<X: Engine> LightMember<X> {
             return Err(ProposeError::TooLarge { bytes, max });
         }
         let (id, number) = (self.config.id, self.number);
-        let (sender, answer) = <Rt<X> as AsyncRuntime>::Oneshot::channel();
+        let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
         super::with(|all| {
             let promise = Box::new(move |result| drop(sender.send(result)));
             all.propose(id, number, command, promise);
         });
-        match Rt::<X>::timeout(self.config.propose_wait.duration(), answer).await {
+        match SimRt::timeout(self.config.propose_wait.duration(), answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(ProposeError::Stopped),
             Err(_) => Err(ProposeError::Unknown),
@@ -203,7 +203,7 @@ impl<X: Engine> LightMember<X> {
             return Ok(self.read_status(|status| status.applied.unwrap_or(0)));
         }
         let (id, number) = (self.config.id, self.number);
-        let (sender, answer) = <Rt<X> as AsyncRuntime>::Oneshot::channel();
+        let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
         super::with(|all| {
             let promise = Box::new(move |result| drop(sender.send(result)));
             all.read(id, number, promise);
@@ -221,7 +221,7 @@ impl<X: Engine> LightMember<X> {
             return Err(ForwardError::Refused("the request is too large".to_owned()));
         }
         let own = self.config.id;
-        let (sender, answer) = <Rt<X> as AsyncRuntime>::Oneshot::channel();
+        let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
         let sent = super::with(|all| {
             let there = all.crossing(own, peer)?;
             let up = all.members.get(&peer).is_some_and(|member| member.life.is_some());
@@ -242,14 +242,14 @@ impl<X: Engine> LightMember<X> {
         if sent.flatten().is_none() {
             return Err(ForwardError::Unreachable);
         }
-        match Rt::<X>::timeout(wait.duration(), answer).await {
+        match SimRt::timeout(wait.duration(), answer).await {
             Ok(Ok(bytes)) => Ok(bytes),
             Ok(Err(_)) | Err(_) => Err(ForwardError::Unknown),
         }
     }
 }
 
-impl<X: Engine> OrderedLog<SimEnv<X>> for LightMember<X> {
+impl OrderedLog<SimEnv> for LightMember {
     fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
         Box::pin(self.propose_now(command))
     }
@@ -270,7 +270,7 @@ impl<X: Engine> OrderedLog<SimEnv<X>> for LightMember<X> {
         self.read_status(Status::leading)
     }
 
-    fn watch(&self) -> StatusWatch<SimEnv<X>> {
+    fn watch(&self) -> StatusWatch<SimEnv> {
         StatusWatch::new(self.status.clone())
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::engine::Engine;
 use crate::scenario::{Agreement, Scenario};
 use crate::world::Nanos;
 use crate::world::script::parse_span;
@@ -93,48 +94,6 @@ const COMMANDS: [(&str, Command); 13] = [
     ("-h", Command::Help),
 ];
 
-/// Which engine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum EngineName {
-    /// Our own.
-    #[default]
-    Own,
-    /// madsim.
-    #[cfg(madsim)]
-    Madsim,
-    /// turmoil.
-    #[cfg(madsim)]
-    Turmoil,
-}
-
-impl EngineName {
-    fn parse(text: &str) -> Result<Self, String> {
-        match text {
-            "own" => Ok(Self::Own),
-            #[cfg(madsim)]
-            "madsim" => Ok(Self::Madsim),
-            #[cfg(madsim)]
-            "turmoil" => Ok(Self::Turmoil),
-            #[cfg(not(madsim))]
-            "madsim" | "turmoil" => {
-                Err(format!("{text} is in a judges' build only; see docs/simulation.md"))
-            }
-            _ => Err(format!("`{text}` is no engine")),
-        }
-    }
-
-    /// Its name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Own => "own",
-            #[cfg(madsim)]
-            Self::Madsim => "madsim",
-            #[cfg(madsim)]
-            Self::Turmoil => "turmoil",
-        }
-    }
-}
-
 /// One part of many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
@@ -219,7 +178,7 @@ pub struct Args {
     /// Seeds at the same time.
     pub jobs: usize,
     /// The engine.
-    pub engine: EngineName,
+    pub engine: Engine,
     /// How controllers agree, instead of what the scenario says.
     pub world: Option<Agreement>,
     /// Go on after a failure.
@@ -251,7 +210,7 @@ impl Args {
             time: None,
             shard: Shard::WHOLE,
             jobs: 1,
-            engine: EngineName::default(),
+            engine: Engine::default(),
             world: None,
             keep_going: false,
             choice: Choice::default(),
@@ -375,7 +334,7 @@ const OPTIONS: &[(&str, Set)] = &[
         parse_span(value).map(|span| args.time = Some(Duration::from_nanos(span)))
     }),
     ("--shard", |args, value| Shard::parse(value).map(|shard| args.shard = shard)),
-    ("--engine", |args, value| EngineName::parse(value).map(|engine| args.engine = engine)),
+    ("--engine", |args, value| Engine::parse(value).map(|engine| args.engine = engine)),
     ("--world", |args, value| Agreement::parse(value).map(|world| args.world = Some(world))),
     ("--only", |args, value| {
         args.choice.only.push(value.to_owned());

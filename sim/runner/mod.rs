@@ -23,11 +23,9 @@ mod tripwires;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-pub use args::{Args, Command, EngineName};
+pub use args::{Args, Command};
 
-#[cfg(madsim)]
-use crate::engine::judge::Which;
-use crate::engine::own::Own;
+use crate::engine::Engine;
 use crate::run::{Keep, Outcome, run_seed_until};
 use crate::scenario::{Scenario, explicit, write};
 use crate::world::trace::Break;
@@ -83,13 +81,13 @@ impl From<Exit> for ExitCode {
 
 /// Runs one seed on a thread of its own, so that nothing a thread remembers passes from seed to
 /// seed.
-pub(crate) fn run_fresh(engine: EngineName, scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
+pub(crate) fn run_fresh(engine: Engine, scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
     run_fresh_until(engine, scenario, seed, keep, None)
 }
 
 /// As [`run_fresh`], with a place where the story stops.
 pub(crate) fn run_fresh_until(
-    engine: EngineName,
+    engine: Engine,
     scenario: &Scenario,
     seed: u64,
     keep: Keep,
@@ -100,13 +98,7 @@ pub(crate) fn run_fresh_until(
         let builder = std::thread::Builder::new().stack_size(STACK);
         let body = move || {
             crate::tripwire::settle_hashing();
-            match engine {
-                EngineName::Own => run_seed_until::<Own>(scenario, seed, keep, stop),
-                #[cfg(madsim)]
-                EngineName::Madsim => judged(Which::Madsim, scenario, seed, keep, stop),
-                #[cfg(madsim)]
-                EngineName::Turmoil => judged(Which::Turmoil, scenario, seed, keep, stop),
-            }
+            run_seed_until(engine, scenario, seed, keep, stop)
         };
         let handle = builder.spawn_scoped(scope, body).expect("the system has room for a thread");
         match handle.join() {
@@ -114,18 +106,6 @@ pub(crate) fn run_fresh_until(
             Err(payload) => std::panic::resume_unwind(payload),
         }
     })
-}
-
-#[cfg(madsim)]
-fn judged(
-    which: Which,
-    scenario: &Scenario,
-    seed: u64,
-    keep: Keep,
-    stop: Option<Break>,
-) -> Outcome {
-    crate::engine::judge::choose(which);
-    run_seed_until::<crate::engine::judge::Judge>(scenario, seed, keep, stop)
 }
 
 /// Runs the command line; how the program ends.

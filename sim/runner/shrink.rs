@@ -9,7 +9,8 @@ use toml::{Table, Value};
 use super::args::Args;
 use super::candidates::{candidates, links_of, plan, simpler_faults, with_plan};
 use super::minimize::minimize;
-use super::{EngineName, Exit, only_scenario, run_fresh, written_out};
+use super::{Exit, only_scenario, run_fresh, written_out};
+use crate::engine::Engine;
 use crate::run::{Failure, Keep};
 use crate::scenario::{Scenario, write};
 
@@ -37,7 +38,7 @@ fn kind_of(failure: &Failure) -> Kind {
 
 /// Tries versions of a run.
 struct Trier {
-    engine: EngineName,
+    engine: Engine,
     kind: Kind,
     deadline: Instant,
     runs: u64,

@@ -3,14 +3,13 @@
 use std::net::IpAddr;
 
 use super::Exit;
-use crate::engine::own::Own;
+use crate::engine::Engine;
 use crate::world::World;
-use crate::world::env::Engine;
 
 fn stopped(reach: impl FnOnce() + 'static) -> bool {
     let mut world = World::new(1, false);
     world.add_machine("alone", IpAddr::from([10, 0, 0, 1]), 1, 1);
-    let (_, result) = Own::run(world, move || Box::pin(async move { reach() }));
+    let (_, result) = Engine::Own.run(world, move || Box::pin(async move { reach() }));
     result.is_err_and(|text| text.contains("a simulation reached for"))
 }
 

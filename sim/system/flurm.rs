@@ -15,7 +15,7 @@ use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::light::Light;
 use crate::scenario::{Agreement, Scenario};
 use crate::steps::Tap;
-use crate::world::env::{Engine, Place, SimEnv};
+use crate::world::env::{Place, SimEnv};
 use crate::world::process::Start;
 use crate::world::{self, MILLI, MachineId, TaskFuture};
 
@@ -163,7 +163,7 @@ fn install_machine_facts(machine: MachineId) {
 }
 
 /// Starts all daemons.
-pub(super) fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
+pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
     let conf = slurm_conf(scenario, cluster);
     let flurm_conf = flurm_conf(scenario, cluster, rng);
     for machine in &cluster.controllers {
@@ -177,10 +177,10 @@ pub(super) fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>, rng: 
         install_machine_facts(machine);
     }
     let agreement = scenario.cluster.consensus;
-    world::with(|w| w.set_programs(Rc::new(program::<X>)));
+    world::with(|w| w.set_programs(Rc::new(program)));
     for machine in &cluster.controllers {
         let make = move |place: Place| -> TaskFuture {
-            let env = SimEnv::<X>::new(place);
+            let env = SimEnv::new(place);
             Box::pin(async move {
                 let own = Identity { uid: SLURM.0, gid: SLURM.1 }.into();
                 let (conf, lua, bell) = (CONF.into(), "flurmlua".into(), Bell::default());
@@ -200,7 +200,7 @@ pub(super) fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>, rng: 
     }
     for machine in &cluster.nodes {
         let make = |place: Place| -> TaskFuture {
-            let env = SimEnv::<X>::new(place);
+            let env = SimEnv::new(place);
             Box::pin(async move {
                 let options = node::Options {
                     boots: false,
@@ -250,7 +250,7 @@ fn told(daemon: &str, ended: Result<(), String>) {
 }
 
 /// The step daemon, when a node daemon starts it, and what a controller runs about nodes.
-fn program<X: Engine>(start: &Start) -> Option<TaskFuture> {
+fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(super::NODE_POWER) {
         return super::power::program(start);
     }
@@ -262,7 +262,7 @@ fn program<X: Engine>(start: &Start) -> Option<TaskFuture> {
         start.spawn.argv.get(at + 1).map(PathBuf::from)
     };
     let (folder, spool, conf) = (argument("--folder")?, argument("--spool")?, argument("-f")?);
-    let env = SimEnv::<X>::new(Place { machine: start.machine, process: start.key });
+    let env = SimEnv::new(Place { machine: start.machine, process: start.key });
     Some(Box::pin(async move {
         let own = Identity { uid: 0, gid: 0 }.into();
         let ended = match stepd::load(env, &conf, &own).await {

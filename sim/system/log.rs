@@ -23,7 +23,7 @@ use crate::light::Light;
 use crate::scenario::{Agreement, Scenario};
 use crate::steps::Tap;
 use crate::workload::{ClientApi, Doing, Heard, Prepared, Wanted};
-use crate::world::env::{Engine, Place, SimEnv};
+use crate::world::env::{Place, SimEnv};
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::{self, Nanos, TaskFuture};
 
@@ -116,7 +116,7 @@ async fn configured<E: Env>(own: u64) -> Vec<Member> {
 }
 
 /// Starts a replica on every controller.
-pub fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>) {
+pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>) {
     let agreement = scenario.cluster.consensus;
     for (index, machine) in cluster.controllers.iter().enumerate() {
         let folder = PathBuf::from("/var/lib/flurm");
@@ -124,9 +124,9 @@ pub fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>) {
             .expect("a new disk has room for a folder");
         let (id, port) = (index as u64 + 1, cluster.client_port);
         let make = move |place: Place| -> TaskFuture {
-            let (env, folder) = (SimEnv::<X>::new(place), folder.clone());
+            let (env, folder) = (SimEnv::new(place), folder.clone());
             Box::pin(async move {
-                let members = configured::<SimEnv<X>>(id).await;
+                let members = configured::<SimEnv>(id).await;
                 let mut config = Config::new("sim", id, members, folder);
                 config.snapshot_every = SNAPSHOT_EVERY;
                 config.keep_behind_snapshot = KEEP_BEHIND;

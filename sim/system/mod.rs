@@ -19,23 +19,23 @@ use self::slurm_client::SlurmClient;
 use crate::cluster::{self, Cluster, MUNGED};
 use crate::scenario::{Agreement, Scenario, System};
 use crate::workload::{ClientApi, Seat, WorkloadSpec};
-use crate::world::env::{Engine, Place, SimEnv};
+use crate::world::env::{Place, SimEnv};
 use crate::world::process::{self, ProcKey};
 use crate::world::{self, MachineId, TaskFuture, munged};
 use flurm_rt::Env;
 
 /// Starts a component on a client's machine.
-fn start_client<X: Engine, F>(
+fn start_client<F>(
     machine: MachineId,
     name: &str,
     uid: u32,
-    body: impl FnOnce(SimEnv<X>) -> F,
+    body: impl FnOnce(SimEnv) -> F,
 ) -> ProcKey
 where
     F: Future<Output = ()> + Send + 'static,
 {
     process::start_component(machine, name, (uid, uid), |process| -> TaskFuture {
-        Box::pin(body(SimEnv::<X>::new(Place { machine, process })))
+        Box::pin(body(SimEnv::new(Place { machine, process })))
     })
 }
 
@@ -52,7 +52,7 @@ fn add_munged(cluster: &Cluster, machine: MachineId, key: u64) {
 }
 
 /// Starts the system of a scenario.
-pub fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
+pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     let key = rng.child("munge key").next_u64();
     for machine in cluster.machines() {
         add_munged(cluster, machine, key);
@@ -64,8 +64,8 @@ pub fn start<X: Engine>(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     let members = 1..=u64::from(spec.controllers.saturating_sub(spec.spare_controllers));
     cluster.set_members(members.collect());
     match scenario.cluster.system {
-        System::Log => log::start::<X>(scenario, cluster),
-        System::Flurm => flurm::start::<X>(scenario, cluster, &mut rng.child("flurm.conf")),
+        System::Log => log::start(scenario, cluster),
+        System::Flurm => flurm::start(scenario, cluster, &mut rng.child("flurm.conf")),
     }
 }
 
@@ -77,28 +77,24 @@ pub(crate) fn configure_controllers(members: &[u64]) {
 }
 
 /// Starts the clients of a scenario; the processes that end when their work is done.
-pub fn start_clients<X: Engine>(
-    scenario: &Scenario,
-    cluster: &Rc<Cluster>,
-    rng: &Rng,
-) -> Vec<ProcKey> {
+pub fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> Vec<ProcKey> {
     match scenario.cluster.system {
         System::Log => {
-            let make = |env: SimEnv<X>, number, _uid| log::Client::new(env, number);
-            clients_with::<X, _>(scenario, cluster, rng, make)
+            let make = |env: SimEnv, number, _uid| log::Client::new(env, number);
+            clients_with(scenario, cluster, rng, make)
         }
-        System::Flurm => clients_with::<X, _>(scenario, cluster, rng, SlurmClient::new),
+        System::Flurm => clients_with(scenario, cluster, rng, SlurmClient::new),
     }
 }
 
 /// Numbers of clients that belong to no workload.
 const OBSERVER: u32 = 1_000;
 
-fn clients_with<X: Engine, C: ClientApi + 'static>(
+fn clients_with<C: ClientApi + 'static>(
     scenario: &Scenario,
     cluster: &Rc<Cluster>,
     rng: &Rng,
-    make: impl Fn(SimEnv<X>, u32, u32) -> C + Copy + Send + 'static,
+    make: impl Fn(SimEnv, u32, u32) -> C + Copy + Send + 'static,
 ) -> Vec<ProcKey> {
     let users = world::with(|w| w.users.ordinary());
     let mut working = Vec::new();
@@ -110,7 +106,7 @@ fn clients_with<X: Engine, C: ClientApi + 'static>(
             let operates = spec.workload().operates();
             let uid = if operates { 0 } else { users[number as usize % users.len()] };
             let place = Sitter { client: number, nth, of, uid };
-            let process = sit_down::<X, C>(cluster, spec, place, &rng, make);
+            let process = sit_down::<C>(cluster, spec, place, &rng, make);
             if spec.workload().ends() {
                 working.push(process);
             }
@@ -119,7 +115,7 @@ fn clients_with<X: Engine, C: ClientApi + 'static>(
     }
     let rng = rng.child("observer");
     let place = Sitter { client: OBSERVER, nth: 0, of: 1, uid: 0 };
-    sit_down::<X, C>(cluster, &WorkloadSpec::observer(), place, &rng, make);
+    sit_down::<C>(cluster, &WorkloadSpec::observer(), place, &rng, make);
     working
 }
 
@@ -133,16 +129,16 @@ struct Sitter {
 }
 
 /// Starts one client of a workload on its machine.
-fn sit_down<X: Engine, C: ClientApi + 'static>(
+fn sit_down<C: ClientApi + 'static>(
     cluster: &Rc<Cluster>,
     spec: &WorkloadSpec,
     who: Sitter,
     rng: &Rng,
-    make: impl Fn(SimEnv<X>, u32, u32) -> C + Copy + Send + 'static,
+    make: impl Fn(SimEnv, u32, u32) -> C + Copy + Send + 'static,
 ) -> ProcKey {
     let Sitter { client, nth, of, uid } = who;
     let machine = cluster.logins[client as usize % cluster.logins.len()];
-    start_client::<X, _>(machine, "client", uid, |env| {
+    start_client(machine, "client", uid, |env| {
         let lane = env.hostname();
         let api = Box::new(make(env, client, uid));
         let own = rng.child_at("client", nth);

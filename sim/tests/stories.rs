@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use flurm_sim::engine::own::Own;
+use flurm_sim::engine::Engine;
 use flurm_sim::run::{Keep, run_seed};
 use flurm_sim::scenario::Scenario;
 
@@ -68,17 +68,17 @@ const SHORT: &str = r#"
 #[test]
 fn one_seed_is_one_run_and_a_reader_changes_nothing() {
     let scenario = Scenario::parse(SHORT).unwrap();
-    let quiet = run_seed::<Own>(&scenario, 4, Keep::default());
-    let read = run_seed::<Own>(&scenario, 4, Keep { lines: true, hashes: true, ..Keep::default() });
+    let quiet = run_seed(Engine::Own, &scenario, 4, Keep::default());
+    let read =
+        run_seed(Engine::Own, &scenario, 4, Keep { lines: true, hashes: true, ..Keep::default() });
     assert_eq!(quiet.failure, None);
     assert_eq!((quiet.accepted, &quiet.digest), (10, &read.digest));
     assert_eq!(read.hashes.len() as u64, read.events);
     assert!(read.lines.iter().any(|line| line.text.contains("fault: kill of the leader")));
-    let other = run_seed::<Own>(&scenario, 5, Keep::default());
+    let other = run_seed(Engine::Own, &scenario, 5, Keep::default());
     assert_ne!(other.digest, quiet.digest);
 }
 
-#[cfg(not(madsim))]
 #[test]
 fn a_simulation_that_reaches_for_the_real_world_is_stopped() {
     let output = Command::new(env!("CARGO_BIN_EXE_flurm-sim")).arg("check-tripwires").output();

@@ -1,16 +1,16 @@
 //! The bundle a simulated process gets: its machine's clocks, disk, processes, users and network.
 
 use std::fmt::Debug;
-use std::marker::PhantomData;
 
-use flurm_rt::{AsyncRuntime, Env, Net};
+use flurm_rt::Env;
 
+use super::MachineId;
 use super::clock::SimClock;
 use super::fs::SimFs;
 use super::ident::SimIdent;
 use super::proc::SimProc;
 use super::process::ProcKey;
-use super::{MachineId, World};
+use crate::engine::{EngineNet, SimRt};
 
 /// Which process, on which machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,48 +21,26 @@ pub struct Place {
     pub process: ProcKey,
 }
 
-/// A runtime with virtual time under which a world runs.
-pub trait Engine: Debug + Send + Sync + 'static {
-    /// Its name on the command line.
-    const NAME: &'static str;
-    /// Tasks, timers, channels.
-    type Rt: AsyncRuntime;
-    /// Sockets.
-    type Net: Net + Clone;
-
-    /// The network as one process sees it.
-    fn net(place: Place) -> Self::Net;
-
-    /// Drives a world until `main` ends; gives it back with what `main` returned. `main` belongs to
-    /// no process; a panic anywhere comes back as words.
-    fn run<T: 'static>(
-        world: World,
-        main: impl FnOnce() -> super::LocalFuture<T> + 'static,
-    ) -> (World, Result<T, String>);
-}
-
 /// What a simulated process sees of the world.
-pub struct SimEnv<X: Engine> {
+pub struct SimEnv {
     place: Place,
-    net: X::Net,
+    net: EngineNet,
     fs: SimFs,
     clock: SimClock,
     proc: SimProc,
     ident: SimIdent,
-    engine: PhantomData<fn() -> X>,
 }
 
-impl<X: Engine> SimEnv<X> {
+impl SimEnv {
     /// The world as this process sees it.
     pub fn new(place: Place) -> Self {
         Self {
             place,
-            net: X::net(place),
+            net: EngineNet::new(place),
             fs: SimFs(place),
             clock: SimClock(place),
             proc: SimProc(place),
             ident: SimIdent,
-            engine: PhantomData,
         }
     }
 
@@ -72,27 +50,27 @@ impl<X: Engine> SimEnv<X> {
     }
 }
 
-impl<X: Engine> Clone for SimEnv<X> {
+impl Clone for SimEnv {
     fn clone(&self) -> Self {
         Self::new(self.place)
     }
 }
 
-impl<X: Engine> Debug for SimEnv<X> {
+impl Debug for SimEnv {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}:{:?}", X::NAME, self.place)
+        self.place.fmt(f)
     }
 }
 
-impl<X: Engine> Env for SimEnv<X> {
-    type Rt = X::Rt;
-    type Net = X::Net;
+impl Env for SimEnv {
+    type Rt = SimRt;
+    type Net = EngineNet;
     type Fs = SimFs;
     type Clock = SimClock;
     type Proc = SimProc;
     type Ident = SimIdent;
 
-    fn net(&self) -> &X::Net {
+    fn net(&self) -> &EngineNet {
         &self.net
     }
 

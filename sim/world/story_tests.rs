@@ -13,15 +13,15 @@ use flurm_rt::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::env::{Engine, Place, SimEnv};
+use super::env::{Place, SimEnv};
 use super::history::Effect;
 use super::net::{Link, set_links};
 use super::process::{self, ProcKey};
 use super::script::Plan;
 use super::{MILLI, MachineId, SECOND, TaskFuture, World, wait, with};
-use crate::engine::own::Own;
+use crate::engine::{Engine, EngineNet, SimRt};
 
-type TestEnv = SimEnv<Own>;
+type TestEnv = SimEnv;
 
 /// What simulated components tell the test.
 type Told = Arc<Mutex<Vec<String>>>;
@@ -41,7 +41,7 @@ where
 {
     let told = Told::default();
     let ours = Arc::clone(&told);
-    let (world, result) = Own::run(world(seed, 3), move || Box::pin(story(ours)));
+    let (world, result) = Engine::Own.run(world(seed, 3), move || Box::pin(story(ours)));
     result.unwrap();
     let told = told.lock().unwrap().clone();
     (told, world.trace.digest())
@@ -70,7 +70,7 @@ async fn echo(env: TestEnv) {
     let mut listener = env.net().listen(&Addr::Ip(([0, 0, 0, 0], 7000).into())).await.unwrap();
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
-        drop(<Own as Engine>::Rt::spawn(async move {
+        drop(SimRt::spawn(async move {
             let mut buffer = [0; 64];
             while let Ok(count) = stream.read(&mut buffer).await {
                 if count == 0
@@ -122,10 +122,8 @@ fn a_cut_link_holds_bytes_back_until_it_heals() {
             with(|w| set_links(w, &[(MachineId(0), MachineId(1), cut)]));
             stream.write_all(b"abc").await.unwrap();
             let mut answer = [0; 3];
-            let waited = <Own as Engine>::Rt::timeout(
-                std::time::Duration::from_secs(60),
-                stream.read_exact(&mut answer),
-            );
+            let waited =
+                SimRt::timeout(std::time::Duration::from_secs(60), stream.read_exact(&mut answer));
             say(&theirs, format!("in the cut: {}", waited.await.is_err()));
             with(|w| set_links(w, &[(MachineId(0), MachineId(1), Link::default())]));
             stream.read_exact(&mut answer).await.unwrap();
@@ -164,7 +162,7 @@ fn a_killed_process_closes_its_sockets_and_keeps_what_it_wrote() {
     assert_eq!(told, ["Ok(0) true", "kept"]);
 }
 
-type TestEnvNet = <Own as Engine>::Net;
+type TestEnvNet = EngineNet;
 
 #[test]
 fn a_machine_without_power_is_silent_and_resets_old_connections_later() {
@@ -177,10 +175,8 @@ fn a_machine_without_power_is_silent_and_resets_old_connections_later() {
             process::power_off(MachineId(0));
             stream.write_all(b"x").await.unwrap();
             let mut buffer = [0; 1];
-            let silence = <Own as Engine>::Rt::timeout(
-                std::time::Duration::from_secs(30),
-                stream.read(&mut buffer),
-            );
+            let silence =
+                SimRt::timeout(std::time::Duration::from_secs(30), stream.read(&mut buffer));
             say(&theirs, format!("silence: {}", silence.await.is_err()));
             process::power_on(MachineId(0));
             stream.write_all(b"y").await.unwrap();
@@ -258,7 +254,7 @@ fn a_job_runs_its_script_and_outlives_its_parent_but_not_the_power() {
 #[test]
 fn the_history_tells_which_job_ran_where() {
     let effects = Rc::new(RefCell::new(Vec::new()));
-    let (world, result) = Own::run(world(6, 1), || {
+    let (world, result) = Engine::Own.run(world(6, 1), || {
         Box::pin(async {
             start(0, "parent", |env| async move {
                 env.proc().container("c").await.unwrap();
@@ -311,7 +307,7 @@ fn a_fast_machine_wakes_early_and_its_wall_clock_is_wrong() {
         });
         start(0, "sleeper", |env| async move {
             let before = with(|w| w.now());
-            <Own as Engine>::Rt::sleep(std::time::Duration::from_secs(105)).await;
+            SimRt::sleep(std::time::Duration::from_secs(105)).await;
             let passed = with(|w| w.now()) - before;
             let wrong = env.clock().wall().0 - with(|w| w.true_wall()).0;
             say(&told, format!("{} s, {} s", passed / SECOND, wrong / 1_000_000));

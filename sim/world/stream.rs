@@ -23,7 +23,7 @@ const NAMES_WAIT: Nanos = 5 * SECOND;
 
 /// The network as one process sees it.
 #[derive(Clone, Debug)]
-pub struct SimNet(pub(crate) Place);
+pub struct SimNet(Place);
 
 /// A connected byte stream.
 #[derive(Debug)]
@@ -47,6 +47,10 @@ fn path_of(name: &str) -> PathBuf {
 }
 
 impl SimNet {
+    pub(crate) fn new(place: Place) -> Self {
+        Self(place)
+    }
+
     fn ask(&self, target: MachineId, port: Port) -> Ask {
         let Place { machine, process } = self.0;
         let credential = super::with(|w| {

@@ -1,6 +1,5 @@
-//! Both judges as one engine, so that all that runs under them is built once for the two.
+//! Both judges as one kernel: whichever runs the world of this thread.
 
-use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,42 +7,29 @@ use std::time::Duration;
 use futures_util::future::Either;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{JudgeNet, JudgeRt, Kernel};
+use super::Kernel;
+use crate::engine::Engine;
 use crate::engine::madsim::Madsim;
 use crate::engine::turmoil::Turmoil;
-use crate::world::env::{Engine, Place};
-use crate::world::{LocalFuture, MachineId, Nanos, TaskFuture, World};
+use crate::world::{MachineId, Nanos, TaskFuture};
 
 /// Other people's simulators.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
-    /// [`Madsim`].
+enum Which {
     Madsim,
-    /// [`Turmoil`].
     Turmoil,
 }
 
-thread_local! {
-    static CHOSEN: Cell<Which> = const { Cell::new(Which::Madsim) };
-}
-
-/// Says which judge runs the worlds of this thread.
-pub fn choose(which: Which) {
-    CHOSEN.set(which);
+fn chosen() -> Which {
+    match Engine::running() {
+        Engine::Madsim => Which::Madsim,
+        Engine::Turmoil => Which::Turmoil,
+        Engine::Own => unreachable!("our own engine asks no judge"),
+    }
 }
 
 /// The judge that was chosen.
 #[derive(Debug)]
 pub struct Judge;
-
-/// A judge that runs whole worlds.
-pub trait Court: Kernel {
-    /// See [`Engine::run`].
-    fn run<T: 'static>(
-        world: World,
-        main: impl FnOnce() -> LocalFuture<T> + 'static,
-    ) -> (World, Result<T, String>);
-}
 
 /// A stream of either.
 pub trait Bytes: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -55,35 +41,35 @@ impl Kernel for Judge {
     type Socket = Either<<Madsim as Kernel>::Socket, <Turmoil as Kernel>::Socket>;
 
     fn spawn(machine: MachineId, task: TaskFuture) {
-        match CHOSEN.get() {
+        match chosen() {
             Which::Madsim => Madsim::spawn(machine, task),
             Which::Turmoil => Turmoil::spawn(machine, task),
         }
     }
 
     fn discard(machine: MachineId, task: TaskFuture) {
-        match CHOSEN.get() {
+        match chosen() {
             Which::Madsim => Madsim::discard(machine, task),
             Which::Turmoil => Turmoil::discard(machine, task),
         }
     }
 
     fn sleep(span: Duration) -> Self::Sleep {
-        match CHOSEN.get() {
+        match chosen() {
             Which::Madsim => Either::Left(Madsim::sleep(span)),
             Which::Turmoil => Either::Right(Turmoil::sleep(span)),
         }
     }
 
     fn now() -> Nanos {
-        match CHOSEN.get() {
+        match chosen() {
             Which::Madsim => Madsim::now(),
             Which::Turmoil => Turmoil::now(),
         }
     }
 
     async fn listen(machine: MachineId, port: u16) -> io::Result<(Self::Socket, SocketAddr)> {
-        Ok(match CHOSEN.get() {
+        Ok(match chosen() {
             Which::Madsim => {
                 let (socket, addr) = Madsim::listen(machine, port).await?;
                 (Either::Left(socket), addr)
@@ -109,29 +95,9 @@ impl Kernel for Judge {
     }
 
     async fn connect(machine: MachineId, addr: SocketAddr) -> io::Result<Self::Stream> {
-        Ok(match CHOSEN.get() {
+        Ok(match chosen() {
             Which::Madsim => Box::new(Madsim::connect(machine, addr).await?),
             Which::Turmoil => Box::new(Turmoil::connect(machine, addr).await?),
         })
-    }
-}
-
-impl Engine for Judge {
-    const NAME: &'static str = "judge";
-    type Rt = JudgeRt<Self>;
-    type Net = JudgeNet<Self>;
-
-    fn net(place: Place) -> JudgeNet<Self> {
-        JudgeNet::new(place)
-    }
-
-    fn run<T: 'static>(
-        world: World,
-        main: impl FnOnce() -> LocalFuture<T> + 'static,
-    ) -> (World, Result<T, String>) {
-        match CHOSEN.get() {
-            Which::Madsim => <Madsim as Court>::run(world, main),
-            Which::Turmoil => <Turmoil as Court>::run(world, main),
-        }
     }
 }

@@ -69,7 +69,7 @@ fn empty(slot: &Slot) {
 }
 
 /// Adds a task to a process; a task of a dead process is dropped.
-pub(super) fn spawn<K: Kernel>(place: Place, future: TaskFuture) {
+pub(in crate::engine) fn spawn<K: Kernel>(place: Place, future: TaskFuture) {
     let slot: Slot = Arc::new(Mutex::new(Some(future)));
     let number = GROUPS.with_borrow_mut(|groups| {
         let number = groups.next;

@@ -6,7 +6,6 @@
 mod either;
 mod groups;
 mod net;
-mod runtime;
 
 use std::future::Future;
 use std::io;
@@ -17,11 +16,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::world::{MachineId, Nanos, TaskFuture};
 
-pub use either::{Court, Judge, Which, choose};
+pub use either::Judge;
 pub use groups::GroupLauncher;
-pub(super) use groups::{clear, first_panic};
+pub(super) use groups::{clear, first_panic, spawn};
 pub use net::{JudgeListener, JudgeNet, JudgeStream};
-pub use runtime::{JudgeInstant, JudgeRng, JudgeRt, JudgeTimeout};
 
 /// Another runtime.
 pub trait Kernel: std::fmt::Debug + Send + Sync + 'static {

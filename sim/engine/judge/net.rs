@@ -10,6 +10,7 @@ use flurm_rt::{Addr, Listener, Net, Peer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Kernel;
+use crate::engine::Engine;
 use crate::world::env::Place;
 use crate::world::net::tap_send;
 use crate::world::stream::{SimListener, SimNet, SimStream};
@@ -33,17 +34,17 @@ impl<K> Clone for JudgeNet<K> {
 }
 
 impl<K> JudgeNet<K> {
-    pub(in crate::engine) fn new(place: Place) -> Self {
-        Self { place, local: SimNet(place), kernel: std::marker::PhantomData }
+    pub(crate) fn new(place: Place) -> Self {
+        Self { place, local: SimNet::new(place), kernel: std::marker::PhantomData }
     }
 }
 
 /// A connected stream.
 pub enum JudgeStream<K: Kernel> {
-    /// Within a machine.
+    /// The world's own: within a machine, or where no judge runs.
     Local(SimStream),
     /// Between machines.
-    Tcp(Mutex<Tcp<K::Stream>>),
+    Tcp(Box<Mutex<Tcp<K::Stream>>>),
 }
 
 /// A TCP stream with what was read ahead.
@@ -67,7 +68,7 @@ fn inner<S>(tcp: &mut Mutex<Tcp<S>>) -> &mut Tcp<S> {
 
 /// A listening socket.
 pub enum JudgeListener<K: Kernel> {
-    /// Within a machine.
+    /// The world's own: within a machine, or where no judge runs.
     Local(SimListener),
     /// For other machines.
     Tcp(K::Socket, SocketAddr, MachineId),
@@ -79,24 +80,23 @@ impl<K: Kernel> Net for JudgeNet<K> {
 
     async fn listen(&self, addr: &Addr) -> io::Result<JudgeListener<K>> {
         match addr {
-            Addr::Local(_) => self.local.listen(addr).await.map(JudgeListener::Local),
-            Addr::Ip(addr) => {
+            Addr::Ip(addr) if Engine::running() != Engine::Own => {
                 let machine = self.place.machine;
                 let (socket, addr) = K::listen(machine, addr.port()).await?;
                 Ok(JudgeListener::Tcp(socket, addr, machine))
             }
+            Addr::Ip(_) | Addr::Local(_) => self.local.listen(addr).await.map(JudgeListener::Local),
         }
     }
 
     async fn connect(&self, addr: &Addr) -> io::Result<JudgeStream<K>> {
         match addr {
-            Addr::Local(_) => self.local.connect(addr).await.map(JudgeStream::Local),
-            Addr::Ip(addr) => {
+            Addr::Ip(addr) if Engine::running() != Engine::Own => {
                 let machine = self.place.machine;
                 let target = machine_at(addr.ip(), machine)?;
-                let stream = K::connect(machine, *addr).await?;
+                let stream = Box::pin(K::connect(machine, *addr)).await?;
                 let port = addr.port();
-                Ok(JudgeStream::Tcp(Mutex::new(Tcp {
+                Ok(JudgeStream::Tcp(Box::new(Mutex::new(Tcp {
                     stream,
                     ahead: Vec::new(),
                     ended: false,
@@ -104,8 +104,9 @@ impl<K: Kernel> Net for JudgeNet<K> {
                     target,
                     port,
                     connected: true,
-                })))
+                }))))
             }
+            Addr::Ip(_) | Addr::Local(_) => self.local.connect(addr).await.map(JudgeStream::Local),
         }
     }
 
@@ -168,7 +169,7 @@ impl<K: Kernel> Listener for JudgeListener<K> {
                     connected: false,
                 };
                 let peer = Peer { addr: Addr::Ip(addr), credential: None };
-                Ok((JudgeStream::Tcp(Mutex::new(tcp)), peer))
+                Ok((JudgeStream::Tcp(Box::new(Mutex::new(tcp))), peer))
             }
         }
     }

@@ -10,7 +10,7 @@ use openraft_rt::{OptionalSend, OptionalSync, RecvError, Watch, WatchReceiver, W
 
 /// The channel family.
 #[derive(Debug)]
-pub struct OwnWatch;
+pub struct SimWatch;
 
 #[derive(Debug, Default)]
 struct Meta {
@@ -69,7 +69,7 @@ impl<T> Shared<T> {
     }
 }
 
-impl Watch for OwnWatch {
+impl Watch for SimWatch {
     type Sender<T: OptionalSend + OptionalSync> = WatchedSender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = WatchedReceiver<T>;
     type Ref<'a, T: OptionalSend + 'a> = Watched<'a, T>;
@@ -101,7 +101,7 @@ impl<T> Drop for WatchedSender<T> {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchSender<OwnWatch, T> for WatchedSender<T> {
+impl<T: OptionalSend + OptionalSync> WatchSender<SimWatch, T> for WatchedSender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         if self.0.meta().receivers == 0 {
             return Err(SendError(value));
@@ -156,7 +156,7 @@ impl<T> Drop for WatchedReceiver<T> {
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchReceiver<OwnWatch, T> for WatchedReceiver<T> {
+impl<T: OptionalSend + OptionalSync> WatchReceiver<SimWatch, T> for WatchedReceiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         poll_fn(|cx| {
             let mut meta = self.shared.meta();

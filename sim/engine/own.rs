@@ -1,4 +1,4 @@
-//! The executor: tasks that belong to processes, and a ready set that is drawn from at random.
+//! Our own engine: tasks that belong to processes, and a ready set that is drawn from at random.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use crate::world::env::Place;
 use crate::world::history::Gone;
 use crate::world::process::{self, ProcKey};
 use crate::world::trace::Kind;
-use crate::world::{self, Launcher, TaskFuture};
+use crate::world::{self, Launcher, LocalFuture, TaskFuture, World};
 
 /// Polls without any passing of time after which a world is stuck in a loop; beside as many for each
 /// task, since all nodes of a large world may start at once.
@@ -70,6 +70,18 @@ thread_local! {
     static READY: RefCell<Vec<Arc<TaskWaker>>> = const { RefCell::new(Vec::new()) };
     static POLLS: Cell<u64> = const { Cell::new(0) };
     static COUNTED: RefCell<Option<BTreeMap<&'static str, u64>>> = const { RefCell::new(None) };
+}
+
+/// See [`super::Engine::run`].
+pub(super) fn run_world<T>(
+    mut world: World,
+    main: impl FnOnce() -> LocalFuture<T>,
+) -> (World, Result<T, String>) {
+    world.set_launcher(std::rc::Rc::new(OwnLauncher));
+    world::install(world);
+    let result = super::guarded(|| run(main()));
+    clear();
+    (world::remove().expect("it was installed above"), result)
 }
 
 /// Starts and ends processes for the world.

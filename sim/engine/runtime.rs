@@ -1,4 +1,4 @@
-//! openraft's runtime trait over the executor.
+//! openraft's runtime trait over the engine of this thread.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -13,20 +13,21 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use rand_chacha::rand_core::{Rng as _, TryRng};
 
-use super::{OwnMpsc, OwnMutex, OwnOneshot, OwnWatch, executor};
-use crate::world::env::{Engine, Place};
-use crate::world::process::ProcKey;
+#[cfg(madsim)]
+use super::judge::{self, Judge, Kernel};
+use super::{Engine, SimMpsc, SimMutex, SimOneshot, SimWatch, own};
+use crate::world::env::Place;
 use crate::world::{self, MachineId, Nanos, TaskFuture, Wait, World};
 
 /// The runtime of a simulated process.
 #[derive(Debug)]
-pub struct OwnRt {
+pub struct SimRt {
     runs: u64,
 }
 
 /// A machine's monotonic time, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct OwnInstant(u64);
+pub struct SimInstant(u64);
 
 fn nanos(span: Duration) -> Nanos {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
@@ -39,39 +40,39 @@ fn local_now() -> Nanos {
     })
 }
 
-impl Instant for OwnInstant {
+impl Instant for SimInstant {
     fn now() -> Self {
         Self(local_now())
     }
 }
 
-impl Add<Duration> for OwnInstant {
+impl Add<Duration> for SimInstant {
     type Output = Self;
     fn add(self, span: Duration) -> Self {
         Self(self.0.saturating_add(nanos(span)))
     }
 }
 
-impl AddAssign<Duration> for OwnInstant {
+impl AddAssign<Duration> for SimInstant {
     fn add_assign(&mut self, span: Duration) {
         *self = *self + span;
     }
 }
 
-impl Sub<Duration> for OwnInstant {
+impl Sub<Duration> for SimInstant {
     type Output = Self;
     fn sub(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(nanos(span)))
     }
 }
 
-impl SubAssign<Duration> for OwnInstant {
+impl SubAssign<Duration> for SimInstant {
     fn sub_assign(&mut self, span: Duration) {
         *self = *self - span;
     }
 }
 
-impl Sub for OwnInstant {
+impl Sub for SimInstant {
     type Output = Duration;
     fn sub(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -80,9 +81,9 @@ impl Sub for OwnInstant {
 
 /// Numbers from the world's seed.
 #[derive(Clone, Copy, Debug)]
-pub struct OwnRng;
+pub struct SimRng;
 
-impl TryRng for OwnRng {
+impl TryRng for SimRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -183,11 +184,58 @@ impl<T> Drop for Promise<T> {
     }
 }
 
+/// A timer of the engine that runs.
+pub enum Sleep {
+    /// An event of the world.
+    Own(Wait),
+    /// A judge's.
+    #[cfg(madsim)]
+    Judged(TaskFuture),
+}
+
+/// Longer naps are cut: the judges' clocks do not reach to the end of time.
+#[cfg(madsim)]
+const NAP_MAX: Nanos = 30 * 24 * 3600 * world::SECOND;
+
+impl Sleep {
+    fn until(at: Nanos) -> Self {
+        match Engine::running() {
+            Engine::Own => Self::Own(world::wait_until(at)),
+            #[cfg(madsim)]
+            Engine::Madsim | Engine::Turmoil => {
+                let span = at.saturating_sub(world::with(|w| w.now())).min(NAP_MAX);
+                Self::Judged(Box::pin(Judge::sleep(Duration::from_nanos(span))))
+            }
+        }
+    }
+}
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        match self.get_mut() {
+            Self::Own(wait) => Pin::new(wait).poll(cx),
+            #[cfg(madsim)]
+            Self::Judged(sleep) => sleep.as_mut().poll(cx),
+        }
+    }
+}
+
+/// Adds a task to the process that runs; outside of any it is dropped.
+fn spawn(name: &'static str, body: TaskFuture) {
+    let Some(place) = world::current() else { return };
+    match Engine::running() {
+        Engine::Own => own::spawn(place.process, name, body),
+        #[cfg(madsim)]
+        Engine::Madsim | Engine::Turmoil => judge::spawn::<Judge>(place, body),
+    }
+}
+
 /// Bounds the wait for a future.
-#[derive(Debug)]
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
-    wait: Wait,
+    wait: Sleep,
 }
 
 impl<F: Future> Future for Timeout<F> {
@@ -201,7 +249,7 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-fn wait_for(span: Duration) -> Wait {
+fn wait_for(span: Duration) -> Sleep {
     let until = world::with(|w| {
         let global = match world::current() {
             Some(place) => w.machine(place.machine).clock.global_span(w.now(), nanos(span)),
@@ -209,29 +257,29 @@ fn wait_for(span: Duration) -> Wait {
         };
         w.now().saturating_add(global)
     });
-    world::wait_until(until)
+    Sleep::until(until)
 }
 
-fn wait_until(deadline: OwnInstant) -> Wait {
+fn wait_until(deadline: SimInstant) -> Sleep {
     let until = world::with(|w| match world::current() {
         Some(place) => w.machine(place.machine).clock.global(deadline.0),
         None => deadline.0,
     });
-    world::wait_until(until)
+    Sleep::until(until)
 }
 
-impl AsyncRuntime for OwnRt {
+impl AsyncRuntime for SimRt {
     type JoinError = Cancelled;
     type JoinHandle<T: OptionalSend + 'static> = Join<T>;
-    type Sleep = Wait;
-    type Instant = OwnInstant;
+    type Sleep = Sleep;
+    type Instant = SimInstant;
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
-    type ThreadLocalRng = OwnRng;
-    type Mpsc = OwnMpsc;
-    type Watch = OwnWatch;
-    type Oneshot = OwnOneshot;
-    type Mutex<T: OptionalSend + 'static> = OwnMutex<T>;
+    type ThreadLocalRng = SimRng;
+    type Mpsc = SimMpsc;
+    type Watch = SimWatch;
+    type Oneshot = SimOneshot;
+    type Mutex<T: OptionalSend + 'static> = SimMutex<T>;
 
     fn spawn<T>(future: T) -> Join<T::Output>
     where
@@ -239,16 +287,15 @@ impl AsyncRuntime for OwnRt {
         T::Output: OptionalSend + 'static,
     {
         let (join, body) = Join::of(future);
-        let process = world::current().map_or(ProcKey::NONE, |place| place.process);
-        executor::spawn(process, std::any::type_name::<T>(), body);
+        spawn(std::any::type_name::<T>(), body);
         join
     }
 
-    fn sleep(duration: Duration) -> Wait {
+    fn sleep(duration: Duration) -> Sleep {
         wait_for(duration)
     }
 
-    fn sleep_until(deadline: OwnInstant) -> Wait {
+    fn sleep_until(deadline: SimInstant) -> Sleep {
         wait_until(deadline)
     }
 
@@ -260,7 +307,7 @@ impl AsyncRuntime for OwnRt {
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: OwnInstant,
+        deadline: SimInstant,
         future: F,
     ) -> Timeout<F> {
         Timeout { future: Box::pin(future), wait: wait_until(deadline) }
@@ -270,8 +317,8 @@ impl AsyncRuntime for OwnRt {
         false
     }
 
-    fn thread_rng() -> OwnRng {
-        OwnRng
+    fn thread_rng() -> SimRng {
+        SimRng
     }
 
     fn new(_threads: usize) -> Self {
@@ -286,11 +333,11 @@ impl AsyncRuntime for OwnRt {
         self.runs += 1;
         let mut world = World::new(self.runs, false);
         let machine = world.add_machine("alone", IpAddr::from([10, 0, 0, 1]), 1, 1);
-        world.set_launcher(std::rc::Rc::new(executor::OwnLauncher));
+        world.set_launcher(std::rc::Rc::new(own::OwnLauncher));
         world::install(world);
         let place = alone(machine);
-        let value = executor::run(within(place, future));
-        executor::clear();
+        let value = own::run(within(place, future));
+        own::clear();
         drop(world::remove());
         value
     }
@@ -323,26 +370,20 @@ async fn within<T>(place: Place, future: impl Future<Output = T>) -> T {
     .await
 }
 
-/// Keeps the engine's bundle of types honest.
-const _: fn() = || {
-    fn engine<X: Engine>() {}
-    engine::<super::Own>();
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn openrafts_own_test_suite_passes() {
-        openraft_rt::testing::Suite::<OwnRt>::test_all();
+        openraft_rt::testing::Suite::<SimRt>::test_all();
     }
 
     #[test]
     fn a_second_passes_in_no_time_and_exactly() {
-        let passed = OwnRt::run(async {
-            let before = OwnInstant::now();
-            OwnRt::sleep(Duration::from_secs(3600)).await;
+        let passed = SimRt::run(async {
+            let before = SimInstant::now();
+            SimRt::sleep(Duration::from_secs(3600)).await;
             before.elapsed()
         });
         assert_eq!(passed, Duration::from_secs(3600));
@@ -350,12 +391,12 @@ mod tests {
 
     #[test]
     fn ready_tasks_run_in_an_order_drawn_from_the_seed() {
-        let order_of = |runtime: &mut OwnRt| {
+        let order_of = |runtime: &mut SimRt| {
             runtime.block_on(async {
                 let seen = Arc::new(Mutex::new(Vec::new()));
                 let add = |index| {
                     let seen = Arc::clone(&seen);
-                    OwnRt::spawn(async move { lock(&seen).push(index) })
+                    SimRt::spawn(async move { lock(&seen).push(index) })
                 };
                 let handles: Vec<_> = (0..6).map(add).collect();
                 for handle in handles {
@@ -365,7 +406,7 @@ mod tests {
             })
         };
         let sweep = || -> Vec<Vec<i32>> {
-            let mut runtime = OwnRt::new(1);
+            let mut runtime = SimRt::new(1);
             (0..20).map(|_| order_of(&mut runtime)).collect()
         };
         let orders = sweep();
@@ -376,11 +417,11 @@ mod tests {
 
     #[test]
     fn an_idle_world_is_not_polled() {
-        OwnRt::run(async {
-            OwnRt::sleep(Duration::from_secs(1)).await;
-            let before = executor::polls();
-            OwnRt::sleep(Duration::from_secs(1_000_000)).await;
-            assert_eq!(executor::polls(), before);
+        SimRt::run(async {
+            SimRt::sleep(Duration::from_secs(1)).await;
+            let before = own::polls();
+            SimRt::sleep(Duration::from_secs(1_000_000)).await;
+            assert_eq!(own::polls(), before);
         });
     }
 }

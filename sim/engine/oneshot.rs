@@ -9,7 +9,7 @@ use openraft_rt::{Oneshot, OneshotSender, OptionalSend};
 
 /// The channel family.
 #[derive(Debug)]
-pub struct OwnOneshot;
+pub struct SimOneshot;
 
 #[derive(Debug)]
 struct Shared<T> {
@@ -45,7 +45,7 @@ fn lock<T>(link: &Link<T>) -> MutexGuard<'_, Shared<T>> {
     link.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Oneshot for OwnOneshot {
+impl Oneshot for SimOneshot {
     type Sender<T: OptionalSend> = OneSender<T>;
     type Receiver<T: OptionalSend> = OneReceiver<T>;
     type ReceiverError = Closed;

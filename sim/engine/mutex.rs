@@ -17,16 +17,16 @@ struct Inner<T> {
 
 /// A mutex whose guard may be held over a wait.
 #[derive(Debug)]
-pub struct OwnMutex<T>(StdMutex<Inner<T>>);
+pub struct SimMutex<T>(StdMutex<Inner<T>>);
 
 /// Holds the value; gives it back when dropped.
 #[derive(Debug)]
 pub struct Guard<'a, T> {
-    owner: &'a OwnMutex<T>,
+    owner: &'a SimMutex<T>,
     value: Option<T>,
 }
 
-impl<T> OwnMutex<T> {
+impl<T> SimMutex<T> {
     fn inner(&self) -> MutexGuard<'_, Inner<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -58,7 +58,7 @@ impl<T> Drop for Guard<'_, T> {
     }
 }
 
-impl<T: OptionalSend + 'static> Mutex<T> for OwnMutex<T> {
+impl<T: OptionalSend + 'static> Mutex<T> for SimMutex<T> {
     type Guard<'a> = Guard<'a, T>;
 
     fn new(value: T) -> Self {

@@ -11,7 +11,7 @@ use openraft_rt::{
 
 /// The channel family.
 #[derive(Debug)]
-pub struct OwnMpsc;
+pub struct SimMpsc;
 
 #[derive(Debug)]
 struct Shared<T> {
@@ -41,7 +41,7 @@ fn lock<T>(link: &Link<T>) -> MutexGuard<'_, Shared<T>> {
     link.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Mpsc for OwnMpsc {
+impl Mpsc for SimMpsc {
     type Sender<T: OptionalSend> = Sender<T>;
     type Receiver<T: OptionalSend> = Receiver<T>;
     type WeakSender<T: OptionalSend> = WeakSender<T>;
@@ -80,7 +80,7 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-impl<T: OptionalSend> MpscSender<OwnMpsc, T> for Sender<T> {
+impl<T: OptionalSend> MpscSender<SimMpsc, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
         let mut message = Some(message);
         poll_fn(|cx| {
@@ -118,7 +118,7 @@ impl<T> Clone for WeakSender<T> {
     }
 }
 
-impl<T: OptionalSend> MpscWeakSender<OwnMpsc, T> for WeakSender<T> {
+impl<T: OptionalSend> MpscWeakSender<SimMpsc, T> for WeakSender<T> {
     fn upgrade(&self) -> Option<Sender<T>> {
         let mut shared = lock(&self.0);
         if shared.senders == 0 {

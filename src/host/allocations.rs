@@ -28,15 +28,30 @@ static PLANNER_MAX: Knob<Span> =
 static STEP_ROOM_MAX: Knob<Span> =
     Knob::new("host.allocations.step_room_max", Span::millis(300), Span(0), Span::secs(1));
 /// Longest pause between two looks at what a client waits for.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+static LOOK_PAUSE: Knob<Duration> = Knob::new(
+    "host.allocations.look_pause",
+    Duration::from_millis(100),
+    Duration::from_millis(10),
+    Duration::from_secs(1),
+);
 /// Pause between two looks at whether a client was answered.
-const ANSWER_PAUSE: Duration = Duration::from_millis(10);
+static ANSWER_PAUSE: Knob<Duration> = Knob::new(
+    "host.allocations.answer_pause",
+    Duration::from_millis(10),
+    Duration::from_millis(1),
+    Duration::from_millis(100),
+);
 /// Ends a process at once.
 const SIGKILL: u16 = 9;
 /// A client must take its news within this time.
-const TELL_MAX: Duration = Duration::from_secs(10);
+static TELL_MAX: Knob<Duration> = Knob::new(
+    "host.allocations.tell_max",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(20),
+);
 /// Tries before a client counts as gone.
-const TELL_TRIES_MAX: u32 = 6;
+static TELL_TRIES_MAX: Knob<u32> = Knob::new("host.allocations.tell_tries_max", 6, 1, 8);
 /// Steps that wait for others, over all jobs; beyond it clients find out by asking again.
 const WAITERS_MAX: usize = 4_096;
 /// Answers that named nodes and may still be remembered.
@@ -78,7 +93,7 @@ impl Answers {
         let deadline = clock.monotonic() + PLANNER_MAX.get() + PLANNER_MAX.get();
         while controller.answers().lock().get(&job) == Some(&false) && clock.monotonic() < deadline
         {
-            E::Rt::sleep(ANSWER_PAUSE).await;
+            E::Rt::sleep(ANSWER_PAUSE.get()).await;
         }
         controller.answers().lock().remove(&job) == Some(true)
     }
@@ -210,7 +225,7 @@ async fn holds_within<E: Env>(
         if clock.monotonic() >= deadline {
             return false;
         }
-        let pause = E::Rt::sleep(LOOK_PAUSE);
+        let pause = E::Rt::sleep(LOOK_PAUSE.get());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
             Select2::First(_) | Select2::Second(()) => {}
         }
@@ -455,7 +470,7 @@ pub(crate) async fn tell<E: Env>(
         let message = with_groups(controller, *release, message).await;
         if let Err(error) = send(controller, host, port, *release, &message).await {
             // A port that refuses is asked once: the next try could meet somebody else's client.
-            if failures < TELL_TRIES_MAX && !matches!(error, RpcError::NobodyListens(_)) {
+            if failures < TELL_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {
                 return Err(error.to_string());
             }
             flurm_base::sometimes!("the client of an allocation could not be told");
@@ -516,7 +531,7 @@ pub(crate) async fn send<E: Env>(
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     let addr = controller.setup().resolve(host, port).await.map_err(RpcError::NotSent)?;
     let rpc = controller.setup().rpc();
-    match rpc.call_in(release, addr, message, UID_ANY, TELL_MAX).await {
+    match rpc.call_in(release, addr, message, UID_ANY, TELL_MAX.get()).await {
         // Some messages get no answer: what was sent was heard.
         Ok(_) | Err(RpcError::NoReply(_)) => Ok(()),
         Err(error) => Err(error),

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{AllocClient, Command, Job, JobBase};
 use flurm_rt::{AsyncRuntime, Clock, Env};
@@ -19,9 +20,14 @@ use crate::munge::UID_ANY;
 use crate::task::detach;
 
 /// Clients asked at the same time.
-const ASKED_MAX: usize = 64;
+static ASKED_MAX: Knob<usize> = Knob::new("host.clients.asked_max", 64, 1, 256);
 /// Pause where clients may be silent for as long as they like, until the configuration is looked at again.
-const IDLE_PAUSE: Duration = Duration::from_secs(5);
+static IDLE_PAUSE: Knob<Duration> = Knob::new(
+    "host.clients.idle_pause",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(30),
+);
 /// Longest and shortest pause between two questions.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
 
@@ -43,7 +49,7 @@ async fn watch_over<E: Env>(controller: &Controller<E>, term: u64) {
         warn(controller, &mut warned);
         let Some(limit) = controller.setup().conf().times.inactive_limit else {
             heard.clear();
-            E::Rt::sleep(IDLE_PAUSE).await;
+            E::Rt::sleep(IDLE_PAUSE.get()).await;
             continue;
         };
         let clients = clients(controller);
@@ -53,11 +59,11 @@ async fn watch_over<E: Env>(controller: &Controller<E>, term: u64) {
             heard.entry(*key).or_insert(now);
         }
         let third = Duration::from_micros(limit.0 / 3).clamp(PAUSES.0, PAUSES.1);
-        for group in clients.chunks(ASKED_MAX) {
+        for group in clients.chunks(ASKED_MAX.get()) {
             ask(controller, group, third, (&mut heard, now)).await;
         }
         judge(controller, &heard, now, limit).await;
-        E::Rt::sleep(third.min(IDLE_PAUSE)).await;
+        E::Rt::sleep(third.min(IDLE_PAUSE.get())).await;
     }
 }
 

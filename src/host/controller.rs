@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use flurm_base::Span;
+use flurm_base::knob::Knob;
 use flurm_ctld::{Outlook, Tables};
 use flurm_model::{Command, Reply};
 use flurm_raft::{Consensus, OrderedLog, ProposeError, Replicated, Status};
@@ -28,7 +29,12 @@ use crate::setup::Setup;
 use crate::task::detach;
 
 /// Pause between two looks whether somebody still puts a configuration into the log.
-const TURN_PAUSE: Duration = Duration::from_millis(10);
+static TURN_PAUSE: Knob<Duration> = Knob::new(
+    "host.controller.turn_pause",
+    Duration::from_millis(10),
+    Duration::from_millis(5),
+    Duration::from_millis(50),
+);
 /// Looks at it: two seconds.
 const TURN_LOOKS_MAX: u32 = 200;
 
@@ -109,7 +115,7 @@ impl<E: Env> Turn<E> {
             if is_own {
                 break;
             }
-            E::Rt::sleep(TURN_PAUSE).await;
+            E::Rt::sleep(TURN_PAUSE.get()).await;
             is_own = is_free();
         }
         Self { controller: controller.clone(), is_own }

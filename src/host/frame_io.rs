@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -13,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// over.
 pub(crate) const FRAME_MAX: usize = flurm_wire::frame::REQUEST_BYTES_MAX as usize;
 /// Memory is taken in pieces of this size as bytes arrive.
-const PIECE: usize = 64 * 1024;
+static PIECE: Knob<usize> = Knob::new("host.frame_io.piece", 64 * 1024, 64, 1 << 20);
 
 /// Why a frame could not be read.
 #[derive(Debug)]
@@ -66,10 +67,10 @@ async fn read_now<S: AsyncRead + Unpin + Send>(stream: &mut S) -> Result<Vec<u8>
     if length > FRAME_MAX {
         return Err(FrameError::TooLong(length as u64));
     }
-    let mut frame = Vec::with_capacity(length.min(PIECE));
+    let mut frame = Vec::with_capacity(length.min(PIECE.get()));
     let mut body = stream.take(length as u64);
     while frame.len() < length {
-        frame.reserve(PIECE.min(length - frame.len()));
+        frame.reserve(PIECE.get().min(length - frame.len()));
         let count = body.read_buf(&mut frame).await.map_err(FrameError::Io)?;
         if count == 0 {
             return Err(FrameError::Io(io::ErrorKind::UnexpectedEof.into()));

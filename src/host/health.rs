@@ -25,7 +25,8 @@ static ROUND_MIN: Knob<Span> =
 /// missed before is noticed then.
 static WHOLE_EVERY: Knob<u64> = Knob::new("host.health.whole_every", 10, 1, 40);
 /// Longest round of pings.
-const ROUND_MAX: Span = Span::secs(100);
+static ROUND_MAX: Knob<Span> =
+    Knob::new("host.health.round_max", Span::secs(100), Span::secs(2), Span::secs(300));
 
 /// What this leader has heard of nodes.
 pub(crate) type Health = Silence;
@@ -45,7 +46,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
 
 async fn watch_over<E: Env>(controller: &Controller<E>, term: u64) {
     let silence_max = controller.setup().slurmd_timeout();
-    let round = Span(silence_max.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX);
+    let round = Span(silence_max.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
     if flurm_base::planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
         *lock(controller.health()) = Silence::new(term, Span(0));
         judge(controller, term, silence_max).await;

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_rt::{Addr, AsyncRuntime, Env, Net};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -28,10 +29,20 @@ const DAEMON_DEFAULT: u8 = 1;
 /// Largest message munged accepts or sends: twice its largest payload.
 const MESSAGE_MAX: usize = 2 * 1_048_576;
 /// One exchange with munged may take this long.
-const EXCHANGE_MAX: Duration = Duration::from_secs(5);
+static EXCHANGE_MAX: Knob<Duration> = Knob::new(
+    "host.munge.exchange_max",
+    Duration::from_secs(5),
+    Duration::from_millis(500),
+    Duration::from_secs(10),
+);
 /// munged refuses connections under a burst; try this often.
-const TRIES_MAX: u32 = 6;
-const TRY_PAUSE: Duration = Duration::from_millis(25);
+static TRIES_MAX: Knob<u32> = Knob::new("host.munge.tries_max", 6, 1, 10);
+static TRY_PAUSE: Knob<Duration> = Knob::new(
+    "host.munge.try_pause",
+    Duration::from_millis(25),
+    Duration::from_millis(1),
+    Duration::from_millis(100),
+);
 
 const ERROR_EXPIRED: u8 = 15;
 const ERROR_REWOUND: u8 = 16;
@@ -149,12 +160,12 @@ impl<E: Env> Munge<E> {
 
     async fn exchange(&self, kind: u8, expected: u8, body: &[u8]) -> Result<Vec<u8>, MungeError> {
         let mut last = None;
-        for attempt in 0..TRIES_MAX {
+        for attempt in 0..TRIES_MAX.get() {
             if attempt > 0 {
-                E::Rt::sleep(TRY_PAUSE * attempt).await;
+                E::Rt::sleep(TRY_PAUSE.get() * attempt).await;
             }
             let once = self.exchange_once(kind, expected, body, attempt > 0);
-            match E::Rt::timeout(EXCHANGE_MAX, once).await {
+            match E::Rt::timeout(EXCHANGE_MAX.get(), once).await {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(error)) => last = Some(error),
                 Err(_) => last = Some(io::Error::from(io::ErrorKind::TimedOut)),

@@ -28,7 +28,8 @@ use crate::task::detach;
 use crate::{node_prolog, node_unkillable};
 
 /// A prolog waits for its job's extern step no longer than this; then it runs as if there was none.
-const EXTERN_STEP_MAX: Span = Span::secs(30);
+static EXTERN_STEP_MAX: Knob<Span> =
+    Knob::new("host.node_attempts.extern_step_max", Span::secs(30), Span::secs(5), Span::secs(60));
 /// How long a step daemon may take from its start to its socket.
 static STEPD_START_MAX: Knob<Span> =
     Knob::new("host.node_attempts.stepd_start_max", Span::secs(20), Span::secs(15), Span::secs(60));
@@ -324,7 +325,7 @@ pub(crate) async fn extern_step_has_begun<E: Env>(
 ) {
     let folder = Part::of_step(daemon, job, attempt, EXTERN_STEP).folder;
     let clock = daemon.env().clock();
-    let deadline = clock.monotonic() + EXTERN_STEP_MAX;
+    let deadline = clock.monotonic() + EXTERN_STEP_MAX.get();
     while !has(daemon, &folder.launch()).await {
         if daemon.ledger().phase(job, attempt) != Some(Phase::Launched) {
             return;

@@ -46,14 +46,19 @@ const SIGKILL: u16 = 9;
 /// The part of a job's state that is no flag (slurm.h).
 const JOB_STATE_BASE: u32 = 0xff;
 /// Pause after a failure to accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
+    "host.node_serve.accept_pause",
+    Duration::from_millis(50),
+    Duration::from_millis(5),
+    Duration::from_millis(500),
+);
 
 /// Accepts connections for ever.
 pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net as Net>::Listener) {
     let sessions = Arc::new(AtomicUsize::new(0));
     loop {
         if sessions.load(Ordering::Relaxed) >= SESSIONS_MAX.get() {
-            E::Rt::sleep(ACCEPT_PAUSE).await;
+            E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
         match listener.accept().await {
@@ -67,7 +72,7 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
             }
             Err(error) => {
                 tracing::warn!("could not accept a connection: {error}");
-                E::Rt::sleep(ACCEPT_PAUSE).await;
+                E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
         }
     }

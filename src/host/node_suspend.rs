@@ -27,7 +27,12 @@ static GRACE: Knob<Duration> = Knob::new(
 /// Rounds of SIGSTOP until no process is found that was not there before.
 const ROUNDS_MAX: u32 = 50;
 /// Pause between two looks at a step that comes while its job is suspended.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+static LOOK_PAUSE: Knob<Duration> = Knob::new(
+    "host.node_suspend.look_pause",
+    Duration::from_millis(100),
+    Duration::from_millis(50),
+    Duration::from_millis(500),
+);
 /// Looks at it; its step daemon has started it long before.
 const LOOKS_MAX: u32 = 300;
 const SIGCONT: i32 = 18;
@@ -66,7 +71,7 @@ pub(crate) async fn stop_late_comer<E: Env>(daemon: NodeDaemon<E>, job: JobId, a
         if !stops || settle(&daemon, job, attempt, false).await {
             return;
         }
-        E::Rt::sleep(LOOK_PAUSE).await;
+        E::Rt::sleep(LOOK_PAUSE.get()).await;
     }
 }
 

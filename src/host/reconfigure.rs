@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use flurm_base::RequestKey;
+use flurm_base::knob::Knob;
 use flurm_model::{NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::messages::ReturnCode;
@@ -28,11 +29,16 @@ use crate::task::detach;
 use crate::{launcher, leader, session};
 
 /// Nodes told at the same time.
-const TOLD_MAX: usize = 64;
+static TOLD_MAX: Knob<usize> = Knob::new("host.reconfigure.told_max", 64, 1, 256);
 /// Tries for each node; one that cannot be reached reads its files when it starts.
-const TRIES_MAX: u32 = 3;
+static TRIES_MAX: Knob<u32> = Knob::new("host.reconfigure.tries_max", 3, 1, 10);
 /// Pause between two tries.
-const TRY_PAUSE: Duration = Duration::from_secs(2);
+static TRY_PAUSE: Knob<Duration> = Knob::new(
+    "host.reconfigure.try_pause",
+    Duration::from_secs(2),
+    Duration::from_millis(100),
+    Duration::from_secs(10),
+);
 
 /// Reads the leader's files, makes the log and the nodes follow.
 ///
@@ -49,7 +55,7 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
     };
     let controller = controller.clone();
     detach::<E>(async move {
-        for group in nodes.chunks(TOLD_MAX) {
+        for group in nodes.chunks(TOLD_MAX.get()) {
             let told: Vec<_> = group
                 .iter()
                 .map(|node| E::Rt::spawn(tell(controller.clone(), before.clone(), node.clone())))
@@ -64,13 +70,13 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
 
 async fn tell<E: Env>(controller: Controller<E>, before: AuthCell<E>, node: NodeName) {
     let rpc = Rpc::new(controller.env().clone(), before);
-    for _ in 0..TRIES_MAX {
+    for _ in 0..TRIES_MAX.get() {
         let told = launcher::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
         match told {
             Ok(_) => return,
             Err(text) => tracing::debug!("{node} was not told to read its files again: {text}"),
         }
-        E::Rt::sleep(TRY_PAUSE).await;
+        E::Rt::sleep(TRY_PAUSE.get()).await;
     }
     tracing::warn!("{node} could not be told to read its files again");
 }

@@ -29,11 +29,26 @@ use crate::task::detach;
 /// Connections served at once; more wait in the kernel's queue.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.session.sessions_max", 1_024, 4, 1_024);
 /// A request must have come whole within this time.
-const REQUEST_MAX: Duration = Duration::from_secs(10);
+static REQUEST_MAX: Knob<Duration> = Knob::new(
+    "host.session.request_max",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(30),
+);
 /// A reply must be taken within this time.
-const REPLY_MAX: Duration = Duration::from_secs(30);
+static REPLY_MAX: Knob<Duration> = Knob::new(
+    "host.session.reply_max",
+    Duration::from_secs(30),
+    Duration::from_secs(2),
+    Duration::from_secs(60),
+);
 /// Pause after a failure to accept, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
+    "host.session.accept_pause",
+    Duration::from_millis(50),
+    Duration::from_millis(5),
+    Duration::from_millis(500),
+);
 /// How often a client that waits for a leader is looked at: has it hung up?
 static WAIT_PAUSE: Knob<Duration> = Knob::new(
     "host.session.wait_pause",
@@ -68,7 +83,7 @@ pub(crate) async fn accept<E: Env>(
     let sessions = Arc::new(AtomicUsize::new(0));
     loop {
         if sessions.load(Ordering::Relaxed) >= SESSIONS_MAX.get() {
-            E::Rt::sleep(ACCEPT_PAUSE).await;
+            E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
         match listener.accept().await {
@@ -82,7 +97,7 @@ pub(crate) async fn accept<E: Env>(
             }
             Err(error) => {
                 tracing::warn!("could not accept a connection: {error}");
-                E::Rt::sleep(ACCEPT_PAUSE).await;
+                E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
         }
     }
@@ -102,7 +117,7 @@ async fn session<E: Env>(
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
-    let bytes = match read_frame::<E, _>(&mut stream, REQUEST_MAX).await {
+    let bytes = match read_frame::<E, _>(&mut stream, REQUEST_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(FrameError::Closed) => return,
         Err(error) => {
@@ -388,7 +403,7 @@ async fn send<E: Env>(
         }
     }
     let bytes = frame::build(Header::new(release, msg_type), auth.as_ref(), body);
-    if let Err(error) = write_frame::<E, _>(stream, &bytes, REPLY_MAX).await {
+    if let Err(error) = write_frame::<E, _>(stream, &bytes, REPLY_MAX.get()).await {
         tracing::debug!("could not send a reply: {error}");
     }
 }

@@ -3,10 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Output, Proc, Select2, Spawn};
 
 /// How often it is looked whether a program is still wanted.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+static LOOK_PAUSE: Knob<Duration> = Knob::new(
+    "host.site_program.look_pause",
+    Duration::from_millis(500),
+    Duration::from_millis(20),
+    Duration::from_secs(2),
+);
 
 /// A program, with all that it is given.
 pub(crate) struct SiteProgram {
@@ -84,7 +90,7 @@ async fn waited<E: Env>(
 ) -> Result<(), String> {
     let over = async {
         while wanted() {
-            E::Rt::sleep(LOOK_PAUSE).await;
+            E::Rt::sleep(LOOK_PAUSE.get()).await;
         }
     };
     let ends = E::Rt::select2(Box::pin(child.wait()), Box::pin(over));

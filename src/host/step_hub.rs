@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, RunningTask};
 use flurm_node::step::StepOrder;
 use flurm_rt::{Addr, AsyncRuntime, Child, Env, Handed, Mutex as AsyncMutex, Net, Proc};
@@ -26,12 +27,27 @@ const RECENT_BYTES_MAX: usize = 128 * PAYLOAD_BYTES_MAX;
 const CLIENTS_MAX: usize = 64;
 /// A client that has attached must take output within this time, so that it holds up no task. srun
 /// itself may take as long as it likes.
-const TAKE_MAX: Duration = Duration::from_secs(30);
+static TAKE_MAX: Knob<Duration> = Knob::new(
+    "host.step_hub.take_max",
+    Duration::from_secs(30),
+    Duration::from_secs(5),
+    Duration::from_secs(60),
+);
 /// srun closes its side within this time, or is left.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
+static LEAVE_MAX: Knob<Duration> = Knob::new(
+    "host.step_hub.leave_max",
+    Duration::from_secs(2),
+    Duration::from_millis(500),
+    Duration::from_secs(10),
+);
 
 /// A node daemon waits no longer for srun than this.
-const GREETING_MAX: Duration = Duration::from_secs(1);
+static GREETING_MAX: Knob<Duration> = Knob::new(
+    "host.step_hub.greeting_max",
+    Duration::from_secs(1),
+    Duration::from_millis(1),
+    Duration::from_secs(5),
+);
 
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type PipeOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
@@ -104,7 +120,7 @@ pub(crate) async fn greet<E: Env>(env: &E, order: &StepOrder) -> Option<Handed> 
         stream.write_all(&bytes).await.ok()?;
         <E::Net as Net>::hand(stream)
     };
-    E::Rt::timeout(GREETING_MAX, greeted).await.ok()?
+    E::Rt::timeout(GREETING_MAX.get(), greeted).await.ok()?
 }
 
 impl<E: Env> Hub<E> {
@@ -176,7 +192,7 @@ impl<E: Env> Hub<E> {
         }
         let mut bytes = self.introduction(release, talk.open, io_key);
         talk.recent.iter().for_each(|recent| bytes.extend_from_slice(recent));
-        let sent = E::Rt::timeout(TAKE_MAX, half.write_all(&bytes)).await;
+        let sent = E::Rt::timeout(TAKE_MAX.get(), half.write_all(&bytes)).await;
         match sent {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(format!("{addr}: {error}")),
@@ -229,7 +245,7 @@ impl<E: Env> Hub<E> {
         }
         self.close().await;
         // It may never close its side.
-        let _ = E::Rt::timeout(LEAVE_MAX, step_io::feed::<E>(srun, self)).await;
+        let _ = E::Rt::timeout(LEAVE_MAX.get(), step_io::feed::<E>(srun, self)).await;
     }
 
     /// Hands a client's input to the tasks from now on.
@@ -321,7 +337,7 @@ impl<E: Env> Talk<E> {
         while let Some(client) = self.clients.get_mut(at) {
             let sent = match client.is_srun {
                 true => client.half.write_all(bytes).await.map_err(|error| error.to_string()),
-                false => match E::Rt::timeout(TAKE_MAX, client.half.write_all(bytes)).await {
+                false => match E::Rt::timeout(TAKE_MAX.get(), client.half.write_all(bytes)).await {
                     Ok(sent) => sent.map_err(|error| error.to_string()),
                     Err(_) => Err("it takes no output".into()),
                 },

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use flurm_base::knob::Knob;
 use flurm_node::step::{Window, sendable};
 use flurm_rt::{Addr, AsyncRuntime, Env, Net, Terminal};
 use flurm_wire::io_channel::{self, HEADER_BYTES, Header};
@@ -11,7 +12,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadHalf, WriteHalf, split};
 use crate::step_hub::{Hub, Source};
 
 /// A client must be reached within this time.
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+static CONNECT_MAX: Knob<Duration> = Knob::new(
+    "host.step_io.connect_max",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(20),
+);
 /// Bytes read from a task at once.
 const READ_BYTES: usize = 16 * 1024;
 /// A line that is longer is sent in pieces.
@@ -33,7 +39,7 @@ pub(crate) async fn connect<E: Env>(
 ) -> Result<(Downlink<E>, Uplink<E>), String> {
     let target = Addr::Ip(addr);
     let connecting = env.net().connect(&target);
-    match E::Rt::timeout(CONNECT_MAX, connecting).await {
+    match E::Rt::timeout(CONNECT_MAX.get(), connecting).await {
         Ok(Ok(stream)) => Ok(split(stream)),
         Ok(Err(error)) => Err(format!("srun at {addr}: {error}")),
         Err(_) => Err(format!("srun at {addr}: connection timed out")),

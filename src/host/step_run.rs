@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::JobId;
+use flurm_base::knob::Knob;
 use flurm_node::attach::RunningTask;
 use flurm_node::oci;
 use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
@@ -41,13 +42,28 @@ use crate::task_programs::{self, Failed, Programs};
 use crate::{node_gres, node_hold, pam_session};
 
 /// srun must take a message within this time.
-const TELL_MAX: Duration = Duration::from_secs(10);
+static TELL_MAX: Knob<Duration> = Knob::new(
+    "host.step_run.tell_max",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(20),
+);
 /// Tries to tell srun something; it may be stopped, or gone.
 const TELL_TRIES: u32 = 3;
 /// Pause between them.
-const TELL_PAUSE: Duration = Duration::from_millis(200);
+static TELL_PAUSE: Knob<Duration> = Knob::new(
+    "host.step_run.tell_pause",
+    Duration::from_millis(200),
+    Duration::from_millis(10),
+    Duration::from_secs(2),
+);
 /// How long the last output may take to leave once all tasks have ended.
-const DRAIN_MAX: Duration = Duration::from_secs(30);
+static DRAIN_MAX: Knob<Duration> = Knob::new(
+    "host.step_run.drain_max",
+    Duration::from_secs(30),
+    Duration::from_secs(5),
+    Duration::from_secs(60),
+);
 /// Anybody may run it.
 const EXECUTABLE: u32 = 0o111;
 /// Largest record of an end.
@@ -324,7 +340,7 @@ impl<'a, E: Env> Step<'a, E> {
                 let _ = pump.await;
             }
         };
-        if E::Rt::timeout(DRAIN_MAX, drained).await.is_err() {
+        if E::Rt::timeout(DRAIN_MAX.get(), drained).await.is_err() {
             tracing::warn!("the last output of a step was not taken");
         }
         for source in &self.errors {
@@ -678,7 +694,7 @@ impl<E: Env> Srun<'_, E> {
 async fn tell<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
     let rpc = setup.rpc();
     for _ in 0..TELL_TRIES {
-        match rpc.call_in(to.release, to.addr, message, UID_ANY, TELL_MAX).await {
+        match rpc.call_in(to.release, to.addr, message, UID_ANY, TELL_MAX.get()).await {
             Ok(_) | Err(RpcError::NoReply(_)) => return,
             Err(error) => {
                 tracing::info!(job = job.0, "srun was not told: {error}");
@@ -687,6 +703,6 @@ async fn tell<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Mess
                 }
             }
         }
-        E::Rt::sleep(TELL_PAUSE).await;
+        E::Rt::sleep(TELL_PAUSE.get()).await;
     }
 }

@@ -56,7 +56,7 @@ static EMPTY_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(200),
 );
 /// Looks at it before its remains are left to the node daemon.
-const EMPTY_LOOKS_MAX: u32 = 250;
+static EMPTY_LOOKS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
 /// Pause between two tries to start a script that is still held open for writing.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 /// Tries before that counts as the script's fault.
@@ -207,7 +207,7 @@ pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, String> 
 
 /// Whatever a script leaves running ends with it.
 pub(crate) async fn empty<E: Env>(container: &<E::Proc as Proc>::Container) {
-    for _ in 0..EMPTY_LOOKS_MAX {
+    for _ in 0..EMPTY_LOOKS_MAX.get() {
         match container.kill().await {
             Ok(true) => E::Rt::sleep(EMPTY_PAUSE.get()).await,
             Ok(false) => return,

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_base::Time;
+use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_node::farewell;
 use flurm_node::step::StepOrder;
@@ -41,7 +42,12 @@ const FORETELL: u8 = b'e';
 /// What it writes in front of a text for the batch script's user.
 const SAY: u8 = b's';
 /// A step daemon that is told so must have heard it within this time, or is not waited for.
-const FORETELL_MAX: Duration = Duration::from_secs(5);
+static FORETELL_MAX: Knob<Duration> = Knob::new(
+    "host.stepd_socket.foretell_max",
+    Duration::from_secs(5),
+    Duration::from_millis(100),
+    Duration::from_secs(10),
+);
 /// A step daemon must have answered within this time.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
@@ -262,7 +268,7 @@ pub(crate) async fn foretell<E: Env>(env: &E, socket: &Path, signal: u16) {
         stream.write_u16(signal).await?;
         stream.read_u8().await
     };
-    if !matches!(E::Rt::timeout(FORETELL_MAX, Box::pin(told)).await, Ok(Ok(_))) {
+    if !matches!(E::Rt::timeout(FORETELL_MAX.get(), Box::pin(told)).await, Ok(Ok(_))) {
         tracing::debug!("a step daemon was not told why its tasks end");
     }
 }

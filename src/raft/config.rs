@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use flurm_base::Span;
+use flurm_base::knob::Knob;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,11 +46,11 @@ impl Default for Limits {
             command_bytes_max: 8 << 20,
             forward_bytes_max: 128 << 20,
             snapshot_bytes_max: 2 << 30,
-            proposals_max: 16_384,
-            requests_max: 4_096,
+            proposals_max: PROPOSALS_MAX.get(),
+            requests_max: REQUESTS_MAX.get(),
             connections_max: 64,
-            snapshot_after_bytes: 128 << 20,
-            segment_bytes: 16 << 20,
+            snapshot_after_bytes: SNAPSHOT_AFTER_BYTES.get(),
+            segment_bytes: SEGMENT_BYTES.get(),
         }
     }
 }
@@ -98,10 +99,10 @@ impl Config {
             heartbeat: Span::millis(60),
             election_min: Span::millis(150),
             election_max: Span::millis(350),
-            propose_wait: Span::secs(10),
-            read_wait: Span::secs(2),
+            propose_wait: PROPOSE_WAIT.get(),
+            read_wait: READ_WAIT.get(),
             snapshot_every: 10_000,
-            keep_behind_snapshot: 2_000,
+            keep_behind_snapshot: KEEP_BEHIND_SNAPSHOT.get(),
             limits: Limits::default(),
         }
     }
@@ -124,7 +125,7 @@ impl Config {
             election_timeout_min: self.election_min.as_millis(),
             election_timeout_max: self.election_max.as_millis(),
             install_snapshot_timeout: SNAPSHOT_WAIT.as_millis(),
-            max_payload_entries: ENTRIES_PER_MESSAGE,
+            max_payload_entries: ENTRIES_PER_MESSAGE.get(),
             // A follower that is behind gets entries for as long as they exist.
             replication_lag_threshold: self.snapshot_every.saturating_add(keep).saturating_mul(4),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
@@ -199,10 +200,24 @@ impl Config {
     }
 }
 
+// What the fields of the same names are unless they are set.
+static PROPOSALS_MAX: Knob<usize> = Knob::new("raft.config.proposals_max", 16_384, 4, 16_384);
+static REQUESTS_MAX: Knob<usize> = Knob::new("raft.config.requests_max", 4_096, 4, 4_096);
+static SNAPSHOT_AFTER_BYTES: Knob<u64> =
+    Knob::new("raft.config.snapshot_after_bytes", 128 << 20, 4 << 10, 128 << 20);
+static SEGMENT_BYTES: Knob<u64> =
+    Knob::new("raft.config.segment_bytes", 16 << 20, SEGMENT_BYTES_FLOOR, 16 << 20);
+static PROPOSE_WAIT: Knob<Span> =
+    Knob::new("raft.config.propose_wait", Span::secs(10), Span::secs(1), Span::secs(20));
+static READ_WAIT: Knob<Span> =
+    Knob::new("raft.config.read_wait", Span::secs(2), Span::millis(500), Span::secs(5));
+static KEEP_BEHIND_SNAPSHOT: Knob<u64> =
+    Knob::new("raft.config.keep_behind_snapshot", 2_000, 1, 2_000);
+
 /// Longest time a snapshot may take to be sent and installed.
 const SNAPSHOT_WAIT: Span = Span::secs(600);
 /// Most entries in one replication message.
-const ENTRIES_PER_MESSAGE: u64 = 1024;
+static ENTRIES_PER_MESSAGE: Knob<u64> = Knob::new("raft.config.entries_per_message", 1024, 1, 4096);
 /// Longest name of a cluster, bytes.
 const CLUSTER_NAME_MAX: usize = 64;
 /// Most members of a cluster.

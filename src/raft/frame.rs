@@ -10,13 +10,14 @@ use std::fmt;
 use std::io;
 
 use bytes::Bytes;
+use flurm_base::knob::Knob;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Bytes around a payload.
 pub(crate) const HEAD: usize = 13;
 const TAIL: usize = 4;
 /// A payload is read in pieces of this size, so that a length alone reserves no memory.
-const PIECE: usize = 256 << 10;
+static PIECE: Knob<usize> = Knob::new("raft.frame.piece", 256 << 10, 64, 1 << 20);
 
 /// What a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +123,7 @@ pub(crate) async fn read<S: AsyncRead + Unpin>(
     let mut payload = Vec::new();
     while payload.len() < len {
         let start = payload.len();
-        payload.resize(len.min(start + PIECE), 0);
+        payload.resize(len.min(start + PIECE.get()), 0);
         stream.read_exact(&mut payload[start..]).await?;
     }
     let mut crc = [0; TAIL];

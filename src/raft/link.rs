@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flurm_base::knob::Knob;
 use flurm_rt::{
     Addr, AsyncRuntime, Env, Instant, Mpsc, MpscReceiver, MpscSender, Net, Oneshot, OneshotSender,
     Select2, Select3, TryRecvError, Watch, WatchReceiver,
@@ -22,22 +23,57 @@ use crate::handshake::{self, Handshake, Lane, Side};
 use crate::message::{Reply, Request};
 
 /// Longest wait for a connection to open.
-const CONNECT_WAIT: Duration = Duration::from_secs(1);
+static CONNECT_WAIT: Knob<Duration> = Knob::new(
+    "raft.link.connect_wait",
+    Duration::from_secs(1),
+    Duration::from_millis(300),
+    Duration::from_secs(5),
+);
 /// Longest wait for a peer to prove itself.
-const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
+static HANDSHAKE_WAIT: Knob<Duration> = Knob::new(
+    "raft.link.handshake_wait",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(10),
+);
 /// First and longest pause between two attempts.
-const PAUSE_MIN: Duration = Duration::from_millis(30);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+static PAUSE_MIN: Knob<Duration> = Knob::new(
+    "raft.link.pause_min",
+    Duration::from_millis(30),
+    Duration::from_millis(5),
+    Duration::from_millis(200),
+);
+static PAUSE_MAX: Knob<Duration> = Knob::new(
+    "raft.link.pause_max",
+    Duration::from_millis(500),
+    Duration::from_millis(200),
+    Duration::from_secs(3),
+);
 /// A silent peer is asked for a sign of life so often.
-const PING_EVERY: Duration = Duration::from_millis(500);
+static PING_EVERY: Knob<Duration> = Knob::new(
+    "raft.link.ping_every",
+    Duration::from_millis(500),
+    Duration::from_millis(200),
+    Duration::from_millis(900),
+);
 /// A connection on which nothing came for so long is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+static SILENCE_MAX: Knob<Duration> = Knob::new(
+    "raft.link.silence_max",
+    Duration::from_secs(2),
+    Duration::from_secs(2),
+    Duration::from_secs(10),
+);
 /// Longest wait for a peer to take a batch of bytes.
-const WRITE_WAIT: Duration = Duration::from_secs(10);
+static WRITE_WAIT: Knob<Duration> = Knob::new(
+    "raft.link.write_wait",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(30),
+);
 /// Requests are written together up to about this many bytes.
-const WRITE_BYTES: usize = 256 << 10;
+static WRITE_BYTES: Knob<usize> = Knob::new("raft.link.write_bytes", 256 << 10, 1, 1 << 20);
 /// Requests that may wait to be written.
-const QUEUE_MAX: usize = 1024;
+static QUEUE_MAX: Knob<usize> = Knob::new("raft.link.queue_max", 1024, 1, 4096);
 
 type Rt<E> = <E as Env>::Rt;
 type Moment<E> = <Rt<E> as AsyncRuntime>::Instant;
@@ -136,7 +172,7 @@ impl<E: Env> Link<E> {
         hook: Arc<H>,
         stop: StopWatch<E>,
     ) -> Self {
-        let (sender, receiver) = <Rt<E> as AsyncRuntime>::Mpsc::channel(QUEUE_MAX);
+        let (sender, receiver) = <Rt<E> as AsyncRuntime>::Mpsc::channel(QUEUE_MAX.get());
         let shared = Arc::new(Mutex::new(Shared {
             connected: false,
             connection: 0,
@@ -200,7 +236,7 @@ type Stream<E> = <<E as Env>::Net as Net>::Stream;
 
 impl<E: Env, H: Handshake> Driver<E, H> {
     async fn run(mut self, mut stop: StopWatch<E>) {
-        let mut pause = PAUSE_MIN;
+        let mut pause = PAUSE_MIN.get();
         let mut told = false;
         loop {
             let mut stopping = stop.clone();
@@ -210,7 +246,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 Select2::First(()) => break,
                 Select2::Second(Ok(stream)) => {
                     tracing::debug!(peer = self.target.peer, lane = ?self.target.lane, "connected");
-                    pause = PAUSE_MIN;
+                    pause = PAUSE_MIN.get();
                     told = false;
                     let ended = self.session(stream, &mut stop).await;
                     self.disconnect();
@@ -226,7 +262,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                     if let Select2::First(()) = Rt::<E>::select2(stopping, pausing).await {
                         break;
                     }
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    pause = (pause * 2).min(PAUSE_MAX.get());
                     if self.is_forsaken() {
                         break;
                     }
@@ -265,7 +301,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     async fn connect(&mut self) -> Result<Stream<E>, String> {
         let addr = Addr::Ip(self.target.addr);
         let connecting = self.env.net().connect(&addr);
-        let mut stream = match Rt::<E>::timeout(CONNECT_WAIT, connecting).await {
+        let mut stream = match Rt::<E>::timeout(CONNECT_WAIT.get(), connecting).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err("connecting took too long".to_owned()),
@@ -275,7 +311,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         let side = Side { cluster: self.target.cluster.clone(), id: self.target.own_id, nonce };
         let (peer, lane) = (self.target.peer, self.target.lane);
         let shaking = handshake::open(&mut stream, &*self.hook, &side, peer, lane);
-        match Rt::<E>::timeout(HANDSHAKE_WAIT, shaking).await {
+        match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), shaking).await {
             Ok(result) => result?,
             Err(_) => return Err("the handshake took too long".to_owned()),
         }
@@ -314,7 +350,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 }
             }
         }));
-        let mut tick = Moment::<E>::now() + PING_EVERY;
+        let mut tick = Moment::<E>::now() + PING_EVERY.get();
         loop {
             let ticking = Rt::<E>::sleep_until(tick);
             let next = Rt::<E>::select3(&mut breaking, self.queue.recv(), ticking).await;
@@ -329,12 +365,12 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             // Looked at however busy the queue is: sending proves nothing about the peer.
             let now = Moment::<E>::now();
             if tick <= now {
-                tick = now + PING_EVERY;
+                tick = now + PING_EVERY.get();
                 let silence = now.saturating_duration_since(locked(&self.shared).heard);
-                if SILENCE_MAX <= silence {
+                if SILENCE_MAX.get() <= silence {
                     return Some(format!("nothing was heard for {} ms", silence.as_millis()));
                 }
-                if PING_EVERY <= silence {
+                if PING_EVERY.get() <= silence {
                     bytes.extend_from_slice(&frame::encode(Kind::Ping, 0, &[]));
                 }
             }
@@ -356,7 +392,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             if next.connection == connection {
                 bytes.extend_from_slice(&next.bytes);
             }
-            if WRITE_BYTES <= bytes.len() {
+            if WRITE_BYTES.get() <= bytes.len() {
                 return bytes;
             }
             match self.queue.try_recv() {
@@ -376,7 +412,7 @@ pub(crate) async fn write<E: Env>(
         writer.write_all(bytes).await?;
         writer.flush().await
     };
-    match Rt::<E>::timeout(WRITE_WAIT, writing).await {
+    match Rt::<E>::timeout(WRITE_WAIT.get(), writing).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("the peer took no bytes".to_owned()),

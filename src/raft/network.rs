@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env, Select2};
 use openraft::OptionalSend;
 use openraft::errors::{
@@ -25,15 +26,35 @@ use crate::stored::{StoredSnapshotMeta, StoredVote};
 use crate::types::{CommittedLeader, PeerInfo, TC, Vote};
 
 /// A part of a snapshot, bytes.
-const SNAPSHOT_PART: usize = 1 << 20;
+static SNAPSHOT_PART: Knob<usize> = Knob::new("raft.network.snapshot_part", 1 << 20, 256, 1 << 20);
 /// Longest wait for a peer to take one part; the last one is answered once it is installed.
-const SNAPSHOT_PART_WAIT: Duration = Duration::from_secs(10);
-const SNAPSHOT_INSTALL_WAIT: Duration = Duration::from_secs(120);
+static SNAPSHOT_PART_WAIT: Knob<Duration> = Knob::new(
+    "raft.network.snapshot_part_wait",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(30),
+);
+static SNAPSHOT_INSTALL_WAIT: Knob<Duration> = Knob::new(
+    "raft.network.snapshot_install_wait",
+    Duration::from_secs(120),
+    Duration::from_secs(10),
+    Duration::from_secs(300),
+);
 /// Longest wait for a peer to sync what it was sent. openraft's own bound is a heartbeat, which a
 /// slow disk may exceed; sending the same again would only slow it further.
-const APPEND_WAIT: Duration = Duration::from_secs(5);
+static APPEND_WAIT: Knob<Duration> = Knob::new(
+    "raft.network.append_wait",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(15),
+);
 /// Pause before an unreachable peer is tried again.
-const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
+static UNREACHABLE_PAUSE: Knob<Duration> = Knob::new(
+    "raft.network.unreachable_pause",
+    Duration::from_millis(50),
+    Duration::from_millis(10),
+    Duration::from_secs(1),
+);
 
 impl<E: Env> RaftNetworkFactory<TC<E::Rt>> for Links<E> {
     type Network = Client<E>;
@@ -119,7 +140,7 @@ impl<E: Env> Client<E> {
     ) -> Result<SnapshotResponse<TC<E::Rt>>, Rpc<E>> {
         let mut offset = 0;
         loop {
-            let end = data.len().min(offset + SNAPSHOT_PART);
+            let end = data.len().min(offset + SNAPSHOT_PART.get());
             let request = Request::Snapshot {
                 vote,
                 meta: meta.clone(),
@@ -128,7 +149,7 @@ impl<E: Env> Client<E> {
                 part: Blob(data.slice(offset..end)),
             };
             let last = end == data.len();
-            let wait = if last { SNAPSHOT_INSTALL_WAIT } else { SNAPSHOT_PART_WAIT };
+            let wait = if last { SNAPSHOT_INSTALL_WAIT.get() } else { SNAPSHOT_PART_WAIT.get() };
             match self.call(RPCTypes::InstallSnapshot, &request, wait).await? {
                 // A peer that knows a higher vote ends the transfer early.
                 Reply::SnapshotDone(vote) => return Ok(SnapshotResponse::new(vote.into())),
@@ -158,7 +179,7 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
     ) -> Result<AppendEntriesResponse<TC<E::Rt>>, Rpc<E>> {
         let request = Request::append(&rpc);
         let wait = match self.lane {
-            Lane::Log => APPEND_WAIT,
+            Lane::Log => APPEND_WAIT.get(),
             Lane::Control | Lane::Bulk => option.hard_ttl(),
         };
         match self.call(RPCTypes::AppendEntries, &request, wait).await? {
@@ -230,6 +251,6 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE.get())))
     }
 }

@@ -1,6 +1,7 @@
 //! Linearizable reads: one round of asking a majority serves everyone who asked before it began.
 
 use flurm_base::Span;
+use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env, Mpsc, MpscReceiver, Oneshot, OneshotSender, TryRecvError};
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
@@ -11,7 +12,7 @@ use crate::machine::StateMachine;
 use crate::server::Raft;
 
 /// Reads waiting for the next round.
-const WAITING_MAX: usize = 4096;
+static WAITING_MAX: Knob<usize> = Knob::new("raft.reader.waiting_max", 4096, 1, 8192);
 
 type Outcome = Result<u64, ReadError>;
 type Promise<E> = <<<E as Env>::Rt as AsyncRuntime>::Oneshot as Oneshot>::Sender<Outcome>;
@@ -25,7 +26,7 @@ pub(crate) fn start<E: Env, S: StateMachine>(
     wait: Span,
     mut stop: StopWatch<E>,
 ) -> Reads<E> {
-    let (sender, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(WAITING_MAX);
+    let (sender, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(WAITING_MAX.get());
     drop(E::Rt::spawn(async move {
         let stopping = Box::pin(stopped::<E>(&mut stop));
         let serving = Box::pin(serve::<E, S>(raft, wait, queue));
@@ -38,7 +39,7 @@ pub(crate) fn start<E: Env, S: StateMachine>(
 async fn serve<E: Env, S: StateMachine>(raft: Raft<E, S>, wait: Span, mut queue: Queue<E>) {
     while let Some(first) = queue.recv().await {
         let mut waiting = vec![first];
-        while waiting.len() < WAITING_MAX {
+        while waiting.len() < WAITING_MAX.get() {
             match queue.try_recv() {
                 Ok(promise) => waiting.push(promise),
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flurm_base::knob::Knob;
 use flurm_rt::{
     AsyncRuntime, Env, Instant, Listener, Mpsc, MpscReceiver, MpscSender, Net, Select2,
     TryRecvError, WatchReceiver,
@@ -28,15 +29,25 @@ use crate::types::{SnapshotMeta, TC, Vote};
 use crate::witness::{self, Visible};
 
 /// Longest wait for a peer to prove itself.
-const HANDSHAKE_WAIT: Duration = Duration::from_secs(5);
+static HANDSHAKE_WAIT: Knob<Duration> = Knob::new(
+    "raft.server.handshake_wait",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(10),
+);
 /// A connection on which nothing came for so long is given up; peers ping twice a second.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+static SILENCE_MAX: Knob<Duration> = Knob::new(
+    "raft.server.silence_max",
+    Duration::from_secs(10),
+    Duration::from_secs(3),
+    Duration::from_secs(30),
+);
 /// Connections that have not proven themselves, at once.
-const PROVING_MAX: usize = 16;
+static PROVING_MAX: Knob<usize> = Knob::new("raft.server.proving_max", 16, 2, 64);
 /// Answers waiting to be written on one connection.
-const ANSWERS_MAX: usize = 256;
+static ANSWERS_MAX: Knob<usize> = Knob::new("raft.server.answers_max", 256, 1, 1024);
 /// Answers are written together up to about this many bytes.
-const WRITE_BYTES: usize = 256 << 10;
+static WRITE_BYTES: Knob<usize> = Knob::new("raft.server.write_bytes", 256 << 10, 1, 1 << 20);
 /// A frame may be longer than the largest command or request inside by this much.
 pub(crate) const FRAME_SLACK: usize = 4 << 20;
 /// Refused connections are logged at most so often.
@@ -165,7 +176,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let Some((peer, lane)) = self.prove(&mut stream).await else { return };
         tracing::debug!(peer, ?lane, "peer connected");
         let (reader, writer) = tokio::io::split(stream);
-        let (answers, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(ANSWERS_MAX);
+        let (answers, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(ANSWERS_MAX.get());
         drop(E::Rt::spawn(write_answers::<E>(writer, queue)));
         let mut stopping = stop;
         let waiting = Box::pin(stopped::<E>(&mut stopping));
@@ -176,7 +187,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     }
 
     async fn prove(&self, stream: &mut Stream<E>) -> Option<(u64, Lane)> {
-        let Some(_proving) = Counted::enter(&self.counts.proving, PROVING_MAX) else {
+        let Some(_proving) = Counted::enter(&self.counts.proving, PROVING_MAX.get()) else {
             self.complain("too many connections are proving themselves");
             return None;
         };
@@ -184,7 +195,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         self.env.random(&mut nonce);
         let side = Side { cluster: self.config.cluster.clone(), id: self.config.id, nonce };
         let shaking = handshake::answer(stream, &*self.hook, &side);
-        match E::Rt::timeout(HANDSHAKE_WAIT, shaking).await {
+        match E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking).await {
             Ok(Ok(proven)) => Some(proven),
             Ok(Err(reason)) => {
                 self.complain(&format!("refused a connection: {reason}"));
@@ -210,7 +221,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let mut incoming = None;
         loop {
             let reading = frame::read(&mut reader, max);
-            let frame = match E::Rt::timeout(SILENCE_MAX, reading).await {
+            let frame = match E::Rt::timeout(SILENCE_MAX.get(), reading).await {
                 Ok(Ok(frame)) => frame,
                 Ok(Err(error)) => return error.to_string(),
                 Err(_) => return "nothing was heard".to_owned(),
@@ -440,7 +451,7 @@ async fn send<E: Env>(answers: &Answers<E>, id: u64, reply: &Reply) -> bool {
 
 async fn write_answers<E: Env>(mut writer: WriteHalf<Stream<E>>, mut queue: AnswerQueue<E>) {
     while let Some(mut bytes) = queue.recv().await {
-        while bytes.len() < WRITE_BYTES {
+        while bytes.len() < WRITE_BYTES.get() {
             match queue.try_recv() {
                 Ok(more) => bytes.extend_from_slice(&more),
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,

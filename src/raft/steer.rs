@@ -27,11 +27,16 @@ static ANSWER_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(5),
 );
 /// Longest time in which a leader that left hands over.
-const SUCCESSION_WAIT: Duration = Duration::from_secs(5);
+static SUCCESSION_WAIT: Knob<Duration> = Knob::new(
+    "raft.steer.succession_wait",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(15),
+);
 /// A member has caught up when it lacks no more entries than this.
-const BEHIND_MAX: u64 = 1_000;
+static BEHIND_MAX: Knob<u64> = Knob::new("raft.steer.behind_max", 1_000, 10, 10_000);
 /// A member that left is told so at most so often.
-const TOLD_MAX: u32 = 3;
+static TOLD_MAX: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
 
 /// Brings members together with who is wanted.
 pub(crate) struct Steering<'a, E: Env, S: StateMachine> {
@@ -95,7 +100,7 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
                 }
             }
         };
-        let _in_time = E::Rt::timeout(SUCCESSION_WAIT, succeeded).await;
+        let _in_time = E::Rt::timeout(SUCCESSION_WAIT.get(), succeeded).await;
         farewell::leave(self.raft, self.gate).await;
     }
 
@@ -110,7 +115,7 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
         });
         let is_close = |survey: &Survey| {
             !survey.joining
-                && survey.last.is_some_and(|last| newest <= last.saturating_add(BEHIND_MAX))
+                && survey.last.is_some_and(|last| newest <= last.saturating_add(BEHIND_MAX.get()))
         };
         let answers = join_all(asking).await.into_iter().flatten();
         answers.filter(|(_, survey)| is_close(survey)).map(|(id, _)| id).collect()
@@ -119,7 +124,7 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
     /// Tells a member that it has left. One that cannot be told finds that nobody votes for it.
     async fn dismiss(&self, id: u64) {
         let vote: StoredVote = self.raft.metrics().borrow_watched().vote.into();
-        for _ in 0..TOLD_MAX {
+        for _ in 0..TOLD_MAX.get() {
             let Some(link) = self.links.link(id, Lane::Control) else { return };
             match link.call(&Request::Dismiss(vote), ANSWER_WAIT.get()).await {
                 Ok(_) => return,

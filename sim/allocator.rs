@@ -19,6 +19,10 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 // and alignment or null, from any thread.
 unsafe impl GlobalAlloc for Mimalloc {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if layout.align() <= size_of::<usize>() {
+            // SAFETY: mimalloc takes any size, and each of its blocks is aligned to a word.
+            return unsafe { mi::mi_malloc(layout.size()).cast() };
+        }
         // SAFETY: mimalloc takes any size, and alignments that are powers of two, as a layout's are.
         unsafe { mi::mi_malloc_aligned(layout.size(), layout.align()).cast() }
     }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use crate::world::env::Place;
 use crate::world::history::Effect;
-use crate::world::net::{Link, set_links};
+use crate::world::net::{self, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::trace::Kind;
 use crate::world::{self, Event, MachineId, Nanos, SECOND, TaskFuture};
@@ -24,20 +24,6 @@ struct Service {
     process: Option<ProcKey>,
     holds: u32,
     starts: u32,
-}
-
-/// Faults on directions of links, each with the number of [`Cluster::break_links`] that brought it.
-type LinkFaults = BTreeMap<(MachineId, MachineId), Vec<(u64, Link)>>;
-
-/// What all faults of a direction together do to it.
-fn sum_of(faults: Option<&Vec<(u64, Link)>>) -> Link {
-    let mut sum = Link::default();
-    for (_, link) in faults.into_iter().flatten() {
-        sum.cut |= link.cut;
-        sum.delay += link.delay;
-        sum.loss = sum.loss.max(link.loss);
-    }
-    sum
 }
 
 /// The name of a controller's service.
@@ -61,7 +47,6 @@ struct State {
     power_holds: BTreeMap<MachineId, u32>,
     /// Nodes that the site itself has switched off.
     asleep: BTreeSet<MachineId>,
-    link_faults: LinkFaults,
     active: Vec<Active>,
     next_fault: u64,
     members: Vec<u64>,
@@ -284,43 +269,17 @@ impl Cluster {
         }
     }
 
-    /// Adds faults to directions of links; the number takes them away again.
-    pub fn break_links(&self, links: &[(MachineId, MachineId, Link)]) -> u64 {
+    /// A fault of links begins; the number takes it away again.
+    pub fn break_links(&self, fault: &LinkFault) -> u64 {
         let number = self.next_number();
-        for (source, target, link) in links {
-            let faults = &mut self.state.borrow_mut().link_faults;
-            faults.entry((*source, *target)).or_default().push((number, *link));
-        }
-        self.apply_links(links.iter().map(|(source, target, _)| (*source, *target)));
+        net::break_links(number, fault);
+        crate::light::disturbed();
         number
     }
 
-    /// Takes away the faults of one [`Cluster::break_links`].
+    /// Takes away the fault of one [`Cluster::break_links`].
     pub fn mend_links(&self, number: u64) {
-        let mut mended = Vec::new();
-        self.state.borrow_mut().link_faults.retain(|ends, faults| {
-            let before = faults.len();
-            faults.retain(|(of, _)| *of != number);
-            if faults.len() < before {
-                mended.push(*ends);
-            }
-            !faults.is_empty()
-        });
-        self.apply_links(mended.into_iter());
-    }
-
-    fn apply_links(&self, changed: impl Iterator<Item = (MachineId, MachineId)>) {
-        let links: Vec<(MachineId, MachineId, Link)> = {
-            let faults = &self.state.borrow().link_faults;
-            changed.map(|ends| (ends.0, ends.1, sum_of(faults.get(&ends)))).collect()
-        };
-        let hook = world::with(|w| {
-            set_links(w, &links);
-            w.link_hook()
-        });
-        if let Some(hook) = hook {
-            links.iter().for_each(|(source, target, link)| hook(*source, *target, *link));
-        }
+        net::mend_links(number);
         crate::light::disturbed();
     }
 
@@ -338,11 +297,15 @@ impl Cluster {
         world::with(|w| w.net.tap.clear());
     }
 
-    /// The controller that seems to lead: the one that last spoke to its peers of its own accord.
+    /// Of the running controllers that believe to lead, that of the latest term. For faults and people,
+    /// never for oracles. Nobody while the cluster itself is being changed.
     pub fn leader(&self) -> Option<MachineId> {
-        let last = |w: &world::World, id: &MachineId| w.net.tap.last_sent(*id, self.peer_port);
-        let up = |id: &&MachineId| self.is_running(**id, CONTROLLER);
-        world::with(|w| self.controllers.iter().filter(up).copied().max_by_key(|id| last(w, id)))
+        self.state.try_borrow().ok()?;
+        let running =
+            (1..).zip(&self.controllers).filter(|(_, id)| self.is_running(**id, CONTROLLER));
+        let terms =
+            running.filter_map(|(member, id)| Some((crate::leaders::term_led_by(member)?, *id)));
+        terms.max().map(|(_, id)| id)
     }
 
     /// Whether a service runs.
@@ -364,31 +327,8 @@ impl Cluster {
             };
             lines.push(format!("service  {:<8} {service} {what}", name(*machine)));
         }
-        let faults = state.link_faults.iter();
-        for ((source, target), (_, link)) in
-            faults.flat_map(|(ends, faults)| faults.iter().map(move |fault| (ends, fault)))
-        {
-            let (source, target) = (name(*source), name(*target));
-            let what = match link {
-                Link { cut: true, .. } => "is cut".to_owned(),
-                Link { loss, delay, .. } => {
-                    format!("loses {:.0} %, adds {} ms", loss * 100.0, delay / world::MILLI)
-                }
-            };
-            lines.push(format!("link     {source} to {target} {what}"));
-        }
+        lines.extend(w.net.faults.values().map(|fault| format!("link     {}", fault.words(name))));
         lines
-    }
-
-    /// The controller that seems to lead, in a world at hand: see [`Cluster::leader`].
-    pub fn leader_in(&self, w: &world::World) -> Option<MachineId> {
-        let state = self.state.try_borrow().ok()?;
-        let runs = |id: &MachineId| {
-            let key = (*id, CONTROLLER.to_owned());
-            state.services.get(&key).is_some_and(|service| service.process.is_some())
-        };
-        let last = |id: &MachineId| w.net.tap.last_sent(*id, self.peer_port);
-        self.controllers.iter().copied().filter(runs).max_by_key(last)
     }
 
     /// Services that do not run, for the reason of a world that does not settle.

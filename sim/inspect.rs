@@ -38,7 +38,7 @@ fn lines(w: &World) -> Vec<String> {
         ));
     }
     if let Some(cluster) = cluster::current() {
-        let leader = cluster.leader_in(w).map(|id| w.machine(id).name.clone());
+        let leader = cluster.leader().map(|id| w.machine(id).name.clone());
         let leader = leader.unwrap_or_else(|| "nobody".to_owned());
         lines.push(format!("leader   {leader} seems to lead"));
         lines.extend(cluster.state_lines(w));

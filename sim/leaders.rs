@@ -2,6 +2,8 @@
 //! had a proposal answered, and answered a read. Given to a model checker, which judges it by
 //! `tla/Failover/FailoverHistory.tla`.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::Span;
@@ -14,6 +16,19 @@ use flurm_tla::LogSeen;
 
 use crate::steps::seen;
 
+/// Tells whom a member takes for the leader.
+type Belief = Box<dyn Fn() -> Option<Leader>>;
+
+thread_local! {
+    static BELIEFS: RefCell<BTreeMap<u64, Belief>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// The term that a member believes to lead.
+pub(crate) fn term_led_by(member: u64) -> Option<u64> {
+    let leader = BELIEFS.with_borrow(|beliefs| beliefs.get(&member)?())?;
+    (leader.id == member).then_some(leader.term)
+}
+
 /// A member's log with whatever crosses it watched.
 pub(crate) struct WatchedLog<E: Env> {
     member: u64,
@@ -22,6 +37,9 @@ pub(crate) struct WatchedLog<E: Env> {
 
 impl<E: Env> WatchedLog<E> {
     pub(crate) fn new(member: u64, log: Arc<dyn OrderedLog<E>>) -> Self {
+        let held = Arc::downgrade(&log);
+        let belief = Box::new(move || held.upgrade()?.leader());
+        BELIEFS.with_borrow_mut(|beliefs| beliefs.insert(member, belief));
         Self { member, log }
     }
 

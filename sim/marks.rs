@@ -89,6 +89,7 @@ pub const KNOWN: &[&str] = &[
     "a sync failed",
     "a torn tail of the log was cut",
     "a write to a disk failed",
+    "a writer waited for room in a full buffer",
     "an attempt was ended before its step daemon had started",
     "an attempt was ended while its last step was cleared away",
     "an attempt was gone before the order to end it was answered",

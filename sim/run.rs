@@ -29,6 +29,9 @@ const PEER_PORT: u16 = 6830;
 /// Machines of clients.
 pub const LOGINS: u8 = 2;
 
+/// The kind of [`Failure::EnginesDiffer`].
+pub const ENGINES_DIFFER: &str = "engines_differ";
+
 /// How a run went wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -38,6 +41,8 @@ pub enum Failure {
     Oracle(Violation),
     /// Not everything was done in time; who waits for what.
     Unsettled(Vec<String>),
+    /// The seed failed under some engines and not under others; what each said.
+    EnginesDiffer(String),
 }
 
 impl Failure {
@@ -47,6 +52,7 @@ impl Failure {
             Self::Panic(_) => "panic",
             Self::Oracle(violation) => violation.oracle,
             Self::Unsettled(_) => "unsettled",
+            Self::EnginesDiffer(_) => ENGINES_DIFFER,
         }
     }
 }
@@ -55,6 +61,7 @@ impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Panic(text) => write!(f, "panic: {text}"),
+            Self::EnginesDiffer(text) => write!(f, "engines differ: {text}"),
             Self::Oracle(violation) => {
                 let at = clock_text(violation.at);
                 write!(f, "{} at {}: {}", violation.oracle, at.trim_start(), violation.text)
@@ -311,7 +318,13 @@ fn trouble_of(scenario: &Scenario, rng: &Rng) -> Nanos {
 fn plan_for(scenario: &Scenario, cluster: &Cluster, rng: &Rng) -> Vec<Planned> {
     let explicit = scenario.planned().expect("a plan is checked when its file is read");
     let trouble = trouble_of(scenario, rng);
-    explicit.unwrap_or_else(|| fault::plan(&scenario.fault, cluster, rng, trouble))
+    let mut faults = scenario.fault.clone();
+    if let Some(drawn) = scenario.faults_drawn {
+        let mut rng = rng.child("swarm");
+        rng.shuffle(&mut faults);
+        faults.truncate(drawn.draw(&mut rng) as usize);
+    }
+    explicit.unwrap_or_else(|| fault::plan(&faults, cluster, rng, trouble))
 }
 
 /// How long trouble lasts and what breaks, when `seed` runs.

@@ -4,6 +4,7 @@
 //! for the names of nodes and the numbers of attempts are evaluated once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{PoisonError, RwLock};
 
 use flurm_model::NodeName;
 use tla_eval::{Evaluator, Spec, State, Value};
@@ -154,7 +155,11 @@ fn as_one(modules: &[&str]) -> String {
 
 /// The specification of a step, ready to judge.
 #[derive(Debug)]
-pub struct StepSpec(Spec);
+pub struct StepSpec {
+    spec: Spec,
+    /// What any of its judges has allowed: the seeds of a sweep take the same few steps.
+    allowed: RwLock<BTreeSet<Step<String>>>,
+}
 
 impl StepSpec {
     /// Reads `Step.tla` as this program was built with it.
@@ -167,7 +172,8 @@ impl StepSpec {
 
     fn of(step: &str) -> Result<Self, String> {
         let text = as_one(&[JOB, step, ORACLE]);
-        Spec::parse(&text).map(Self).map_err(|error| error.to_string())
+        let spec = Spec::parse(&text).map_err(|error| error.to_string())?;
+        Ok(Self { spec, allowed: RwLock::default() })
     }
 
     /// Judges by it.
@@ -179,21 +185,25 @@ impl StepSpec {
         let none = || Value::set([]);
         let constants = [("Bugs", none()), ("Machines", none()), ("MaxAttempts", Value::Int(0))];
         let constants = constants.map(|(name, value)| (String::from(name), value));
-        let evaluator = Evaluator::new(&self.0, BTreeMap::from(constants));
+        let evaluator = Evaluator::new(&self.spec, BTreeMap::from(constants));
         let evaluator = evaluator.map_err(|error| error.to_string())?;
-        Ok(StepJudge { evaluator, allowed: BTreeSet::new() })
+        Ok(StepJudge { evaluator, allowed: &self.allowed })
     }
 }
 
 /// Judges steps, and remembers those that are allowed.
 pub struct StepJudge<'a> {
     evaluator: Evaluator<'a>,
-    allowed: BTreeSet<Step<String>>,
+    allowed: &'a RwLock<BTreeSet<Step<String>>>,
 }
 
 impl std::fmt::Debug for StepJudge<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a judge who knows {} steps", self.allowed.len())
+        write!(
+            f,
+            "a judge who knows {} steps",
+            self.allowed.read().unwrap_or_else(PoisonError::into_inner).len()
+        )
     }
 }
 
@@ -204,14 +214,15 @@ impl StepJudge<'_> {
     /// The action, and the conjunct of it that does not hold.
     pub fn judge(&mut self, step: &Step) -> Result<(), String> {
         let step = step.numbered();
-        if self.allowed.contains(&step) {
+        if self.allowed.read().unwrap_or_else(PoisonError::into_inner).contains(&step) {
             return Ok(());
         }
         let (before, after) = step.states();
         match self.evaluator.step_allowed("Allowed", &before, &after) {
             Ok(true) => {
-                if self.allowed.len() < KNOWN_MAX {
-                    self.allowed.insert(step);
+                let mut allowed = self.allowed.write().unwrap_or_else(PoisonError::into_inner);
+                if allowed.len() < KNOWN_MAX {
+                    allowed.insert(step);
                 }
                 Ok(())
             }

@@ -182,16 +182,20 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
     let root = Arc::new(TaskWaker { slot: ROOT, number: u64::MAX, queued: AtomicBool::new(false) });
     let waker = Waker::from(Arc::clone(&root));
     root.wake_by_ref();
+    let loses_wakes = flurm_base::planted::is("engine_loses_wakes_during_polls");
     let mut at_once = 0;
     loop {
         while let Some(next) = draw() {
-            next.queued.store(false, Ordering::Relaxed);
+            next.queued.store(loses_wakes, Ordering::Relaxed);
             if next.slot == ROOT {
                 if let Poll::Ready(value) = main.as_mut().poll(&mut Context::from_waker(&waker)) {
                     return value;
                 }
             } else {
                 poll_task(&next);
+            }
+            if loses_wakes {
+                next.queued.store(false, Ordering::Relaxed);
             }
             at_once += 1;
             if POLLS_AT_ONE_TIME_MAX < at_once {

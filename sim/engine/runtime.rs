@@ -261,6 +261,9 @@ fn wait_for(span: Duration) -> Sleep {
 }
 
 fn wait_until(deadline: SimInstant) -> Sleep {
+    if flurm_base::planted::is("engine_mistakes_clocks") && Engine::running() == Engine::Own {
+        return Sleep::until(deadline.0);
+    }
     let until = world::with(|w| match world::current() {
         Some(place) => w.machine(place.machine).clock.global(deadline.0),
         None => deadline.0,

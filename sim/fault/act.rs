@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{When, Who};
 use crate::cluster::{CONTROLLER, Cluster, NODE};
-use crate::world::net::{self, Link};
+use crate::world::net::{self, Link, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::tap::Trap;
 use crate::world::trouble::Trouble;
 use crate::world::{self, MachineId, Nanos, SECOND};
 
-/// Where controllers keep what must not be forgotten.
+/// Where daemons keep what must not be forgotten.
 const DATA_FOLDER: &str = "/var";
 /// A daemon that the kernel killed is started again after this long, as init does.
 const RESTART_AFTER: Nanos = 2 * SECOND;
@@ -48,7 +48,7 @@ pub enum Act {
         service: String,
     },
     /// Links change.
-    Links(Vec<(MachineId, MachineId, Link)>),
+    Links(LinkFault),
     /// The leader's links are cut.
     IsolateLeader,
     /// The connections of a machine with others are reset.
@@ -135,9 +135,11 @@ impl Act {
             Self::Links(links) => break_links(cluster, links, lasts),
             Self::IsolateLeader => {
                 let Some(leader) = cluster.leader() else { return };
-                let others: Vec<MachineId> =
-                    cluster.machines().into_iter().filter(|id| *id != leader).collect();
-                break_links(cluster, &cut_both_ways(&[leader], &others), lasts);
+                break_links(
+                    cluster,
+                    &LinkFault::between(&[leader], &cluster.machines(), Link::CUT),
+                    lasts,
+                );
             }
             Self::Reset(machine) => world::with(|w| net::reset_all(w, *machine)),
             Self::Deaden(machine) => world::with(|w| net::deaden_all(w, *machine)),
@@ -186,18 +188,7 @@ impl Act {
             Self::Service { machine, service } => {
                 format!("kill of {service} on {}", name(*machine))
             }
-            Self::Links(links) => {
-                let (source, target, link) = links.first().expect("a link fault has links");
-                let what = if link.cut {
-                    "cut".to_owned()
-                } else if link.loss > 0.0 {
-                    format!("loss of {:.0} %", link.loss * 100.0)
-                } else {
-                    format!("delay of {} ms", link.delay / 1_000_000)
-                };
-                let (from, to) = (name(*source), name(*target));
-                format!("{what} of {} links, such as {from} to {to}", links.len())
-            }
+            Self::Links(links) => links.words(name),
             Self::IsolateLeader => "isolation of the leader".to_owned(),
             Self::Reset(machine) => format!("reset of all connections of {}", name(*machine)),
             Self::Deaden(machine) => format!("all connections of {} go dead", name(*machine)),
@@ -266,40 +257,10 @@ fn kill_process(cluster: &Rc<Cluster>, machine: MachineId, only: Option<&str>, d
     }
 }
 
-fn break_links(cluster: &Rc<Cluster>, links: &[(MachineId, MachineId, Link)], lasts: Nanos) {
+fn break_links(cluster: &Rc<Cluster>, links: &LinkFault, lasts: Nanos) {
     let number = cluster.break_links(links);
     let again = Rc::clone(cluster);
     cluster.begin(lasts, move || again.mend_links(number));
-}
-
-/// A cut between two sides, in both directions.
-pub(super) fn cut_both_ways(
-    left: &[MachineId],
-    right: &[MachineId],
-) -> Vec<(MachineId, MachineId, Link)> {
-    let mut links = cut_one_way(left, right);
-    links.extend(cut_one_way(right, left));
-    links
-}
-
-/// A cut from one side to another.
-pub(super) fn cut_one_way(
-    left: &[MachineId],
-    right: &[MachineId],
-) -> Vec<(MachineId, MachineId, Link)> {
-    let cut = Link { cut: true, ..Link::default() };
-    let pairs = left.iter().flat_map(|source| right.iter().map(move |target| (*source, *target)));
-    pairs.map(|(source, target)| (source, target, cut)).collect()
-}
-
-/// All links of one machine with the same trouble.
-pub(super) fn all_links_of(
-    machine: MachineId,
-    others: &[MachineId],
-    link: Link,
-) -> Vec<(MachineId, MachineId, Link)> {
-    let others = others.iter().filter(|other| **other != machine);
-    others.flat_map(|other| [(machine, *other, link), (*other, machine, link)]).collect()
 }
 
 /// A number, or its negative.

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use flurm_base::Rng;
 
-use super::act::cut_both_ways;
 use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::scenario::Core;
+use crate::world::net::{Link, LinkFault};
 use crate::world::trace::Kind;
 use crate::world::{self, MachineId};
 
@@ -36,9 +36,7 @@ fn break_for_good(cluster: &Rc<Cluster>, machine: MachineId, service: &str, rng:
             "without its daemon"
         }
         _ => {
-            let others: Vec<MachineId> =
-                cluster.machines().into_iter().filter(|other| *other != machine).collect();
-            cluster.break_links(&cut_both_ways(&[machine], &others));
+            cluster.break_links(&LinkFault::between(&[machine], &cluster.machines(), Link::CUT));
             "cut off"
         }
     };

@@ -150,3 +150,21 @@ impl Fault for BitRot {
         });
     }
 }
+
+/// A node boots with an empty spool, as one without a disk always does.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SpoolLoss {
+    /// How often.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// How long it has no power.
+    #[serde(default = "seconds")]
+    down_for: SpanRange,
+}
+
+impl Fault for SpoolLoss {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        planner.repeat(self.times, self.down_for, |p| p.node().map(Act::Wipe));
+    }
+}

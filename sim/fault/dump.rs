@@ -88,7 +88,7 @@ pub fn from_tables(tables: &[Table], names: &[String]) -> Result<Vec<Planned>, S
 mod tests {
     use super::super::{When, Who};
     use super::*;
-    use crate::world::net::Link;
+    use crate::world::net::{Link, LinkFault};
 
     fn names() -> Vec<String> {
         ["ctl1", "ctl2", "n1"].map(str::to_owned).to_vec()
@@ -100,7 +100,7 @@ mod tests {
         let acts = [
             Act::Controller { machine: a, who: Who::Any, when: When::AnyTime, power: true },
             Act::Node { machine: b, power: false },
-            Act::Links(vec![(a, b, Link { cut: true, delay: 7, loss: 0.25 })]),
+            Act::Links(LinkFault::between(&[a], &[b], Link { cut: true, delay: 7, loss: 0.25 })),
             Act::IsolateLeader,
             Act::Jump(b, -3_000_001),
         ];

@@ -7,11 +7,11 @@
 
 use serde::Deserialize;
 
-use super::act::{Act, all_links_of, cut_both_ways, cut_one_way};
+use super::act::Act;
 use super::plan::Planner;
 use super::{Fault, once_to_thrice, seconds};
 use crate::scenario::{CountRange, SpanRange};
-use crate::world::net::Link;
+use crate::world::net::{Link, LinkFault};
 use crate::world::trouble::Trouble;
 use crate::world::{MachineId, Nanos};
 
@@ -80,18 +80,18 @@ fn cut(planner: &mut Planner<'_>, shape: Shape) -> Act {
     planner.rng().shuffle(&mut machines);
     match shape {
         Shape::IsolateLeader => Act::IsolateLeader,
-        Shape::Pair => Act::Links(cut_both_ways(&machines[..1], &machines[1..2])),
+        Shape::Pair => Act::Links(LinkFault::between(&machines[..1], &machines[1..2], Link::CUT)),
         Shape::TwoWay => {
             let (left, right) = sides(planner, &machines);
-            Act::Links(cut_both_ways(&left, &right))
+            Act::Links(LinkFault::between(&left, &right, Link::CUT))
         }
         Shape::OneWay => {
             let (left, right) = sides(planner, &machines);
-            Act::Links(cut_one_way(&left, &right))
+            Act::Links(LinkFault::between(&left, &right, Link::CUT).one_way())
         }
         Shape::NodesFromControllers => {
             let cluster = planner.cluster();
-            Act::Links(cut_both_ways(&cluster.controllers, &cluster.nodes))
+            Act::Links(LinkFault::between(&cluster.controllers, &cluster.nodes, Link::CUT))
         }
     }
 }
@@ -104,7 +104,7 @@ fn sides(planner: &mut Planner<'_>, machines: &[MachineId]) -> (Vec<MachineId>, 
 
 fn trouble(planner: &mut Planner<'_>, link: Link) -> Act {
     let machine = planner.machine();
-    Act::Links(all_links_of(machine, &planner.cluster().machines(), link))
+    Act::Links(LinkFault::between(&[machine], &planner.cluster().machines(), link))
 }
 
 /// Links of one machine get slow; with seconds, a peer that hardly answers.
@@ -201,6 +201,29 @@ impl Fault for NamesFail {
         planner.repeat(self.times, self.lasts, |p| {
             let trouble = Trouble { names_fail: true, ..Trouble::default() };
             Some(Act::Trouble(p.machine(), trouble))
+        });
+    }
+}
+
+/// A machine's sockets hold few bytes: whoever sends to it writes in pieces and waits, and it reads in pieces.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FullBuffers {
+    /// What a connection to it holds, one byte at least.
+    bytes: CountRange,
+    /// How often.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// How long.
+    #[serde(default = "seconds")]
+    lasts: SpanRange,
+}
+
+impl Fault for FullBuffers {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        planner.repeat(self.times, self.lasts, |p| {
+            let buffer_bytes = usize::try_from(self.bytes.draw(p.rng()).max(1)).ok();
+            Some(Act::Trouble(p.machine(), Trouble { buffer_bytes, ..Trouble::default() }))
         });
     }
 }

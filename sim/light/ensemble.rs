@@ -53,7 +53,6 @@ pub(super) struct Ensemble {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) voters: Vec<u64>,
     pub(super) rng: Rng,
-    port: u16,
     /// Every member was up at once: the cluster has begun.
     pub(super) born: bool,
     /// What was ever committed, index to term. Looked at by an assertion only.
@@ -73,9 +72,9 @@ pub(super) fn later(after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
 
 impl Ensemble {
     /// Without members.
-    pub(super) fn new(rng: Rng, port: u16) -> Self {
+    pub(super) fn new(rng: Rng) -> Self {
         let (members, committed) = (BTreeMap::new(), BTreeMap::new());
-        Self { members, voters: Vec::new(), rng, port, born: false, committed }
+        Self { members, voters: Vec::new(), rng, born: false, committed }
     }
 
     /// Draws when members will suspect their leader for no reason.
@@ -256,7 +255,7 @@ impl Ensemble {
         let crossing = self.crossing(from, to);
         let Some(member) = self.members.get_mut(&from) else { return };
         let Some(term) = member.leads() else { return };
-        let Member { entries, snapshot, machine, life: Some(life), .. } = member else { return };
+        let Member { entries, snapshot, life: Some(life), .. } = member else { return };
         let commit = life.commit;
         let progress = life.progress.entry(to).or_default();
         let last = entries.last_index();
@@ -273,11 +272,6 @@ impl Ensemble {
         let previous = Position { index, term: term_before };
         let entries = entries.after(index, ENTRIES_MAX);
         let append = Append { from, to, term, snapshot: sent, previous, entries, commit };
-        let source = *machine;
-        let port = self.port;
-        if let Some(target) = self.members.get(&to).map(|member| member.machine) {
-            world::with(|w| net::tap_send(w, source, target, port, true));
-        }
         later(crossing, move |all| all.append(append));
     }
 

@@ -26,11 +26,10 @@ thread_local! {
     static ENSEMBLE: RefCell<Option<Ensemble>> = const { RefCell::new(None) };
 }
 
-/// Readies this thread's world for a light log. `port` is where members would reach each other: the
-/// tap sees a leader's messages there.
-pub(crate) fn begin(rng: Rng, port: u16) {
+/// Readies this thread's world for a light log.
+pub(crate) fn begin(rng: Rng) {
     ENSEMBLE.with_borrow_mut(|slot| {
-        let ensemble = slot.insert(Ensemble::new(rng, port));
+        let ensemble = slot.insert(Ensemble::new(rng));
         ensemble.plan_suspicions();
     });
 }

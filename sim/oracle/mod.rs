@@ -63,6 +63,7 @@ oracles! {
     features_are_met::FeaturesAreMet,
     licenses_suffice::LicensesSuffice,
     components_start_together::ComponentsStartTogether,
+    cores_are_exclusive::CoresAreExclusive,
     devices_are_exclusive::DevicesAreExclusive,
     reservations_are_kept::ReservationsAreKept,
     suspended_jobs_rest::SuspendedJobsRest,
@@ -225,6 +226,7 @@ mod invented {
             task: None,
             left_behind: false,
             devices: None,
+            bound: flurm_base::BitSet::new(),
         }
     }
 

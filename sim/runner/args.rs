@@ -16,9 +16,12 @@ flurm-sim run <scenario or folder>... [--seeds N] [--for SPAN] [--first S] [--jo
     runs N seeds of each scenario (100 unless told), from S on. --for spends a span of real time
     instead, shared by the scenarios, on fresh seeds. --shard takes every Nth seed. --state remembers
     what is done, so that an interrupted run goes on. --corpus keeps failing and rarest seeds as files
-    that can be run and replayed. --marks names marks that must all be reached; --reached
+    that can be run and replayed. --marks names marks that must all be reached; for those that are
+    missing in the end, scenarios that seldom reach them run on (with --seeds 0 only these). --reached
     keeps those reached by this run and earlier ones with the same file. A negative scenario must
     fail.
+flurm-sim compare-engines <scenario or folder>... [as for run]
+    runs each seed under our own engine, madsim and turmoil, and tells where their verdicts differ
 flurm-sim replay <scenario> [--seed S] [--only WORD] [--machine M] [--kind K] [--from T] [--until T]
         [--numbers] [--quiet] [--break-at EVENT] [--html FILE] [--disks DIR]
     tells one seed as a story on one time line. --only, --machine and --kind choose lines and may be
@@ -49,13 +52,15 @@ flurm-sim digest <scenario> [--seed S] [--events]
 --world W, for all: full or light, instead of what the scenario says.
 exit codes: 0 fine, 2 usage, 10 an oracle was violated, 11 not done in time, 12 panic,
             13 nondeterminism, 14 a mark was not reached, 15 a planted bug was not caught,
-            16 a snapshot differs from the log";
+            16 a snapshot differs from the log, 17 engines differ";
 
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Sweep seeds.
     Run,
+    /// Sweep seeds, each under every engine.
+    CompareEngines,
     /// Measure.
     Bench,
     /// Tell one seed.
@@ -78,8 +83,9 @@ pub enum Command {
     Help,
 }
 
-const COMMANDS: [(&str, Command); 13] = [
+const COMMANDS: [(&str, Command); 14] = [
     ("run", Command::Run),
+    ("compare-engines", Command::CompareEngines),
     ("bench", Command::Bench),
     ("replay", Command::Replay),
     ("shrink", Command::Shrink),
@@ -241,6 +247,9 @@ impl Args {
             } else {
                 args.paths.push(PathBuf::from(word));
             }
+        }
+        if command == Command::CompareEngines {
+            Engine::parse("madsim")?;
         }
         let needs_path = !matches!(command, Command::Help | Command::CheckTripwires);
         if needs_path && args.paths.is_empty() {

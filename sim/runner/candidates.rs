@@ -179,18 +179,22 @@ fn forget_machines(table: &mut Table) {
         if reads(&fault) {
             return Some(fault);
         }
-        let links = links_of(&mut fault)?;
-        let known =
-            |end: &Value| end.as_str().is_none_or(|name| names.iter().any(|known| known == name));
-        links.retain(|link| link.as_array().is_some_and(|ends| ends.iter().all(known)));
-        (!links.is_empty() && reads(&fault)).then_some(fault)
+        for side in SIDES {
+            let machines = side_of(&mut fault, side)?;
+            machines.retain(|name| names.iter().any(|known| name.as_str() == Some(known)));
+            machines.first()?;
+        }
+        reads(&fault).then_some(fault)
     };
     *list(table, "plan") = planned.into_iter().filter_map(keep).collect();
 }
 
-/// The links of a fault between machines.
-pub(super) fn links_of(fault: &mut Value) -> Option<&mut Vec<Value>> {
-    fault.get_mut("act")?.get_mut("links")?.as_array_mut()
+/// The sides of a fault between machines.
+pub(super) const SIDES: [&str; 2] = ["sources", "targets"];
+
+/// The machines on one of them.
+pub(super) fn side_of<'f>(fault: &'f mut Value, side: &str) -> Option<&'f mut Vec<Value>> {
+    fault.get_mut("act")?.get_mut("links")?.get_mut(side)?.as_array_mut()
 }
 
 /// What is peculiar about the world, the configuration of it, and keys that this file does not know.
@@ -258,10 +262,9 @@ mod tests {
         cluster = { controllers = 3, nodes = 4 }
         plan = [
             { at = "9.25s", lasts = "2s", act = { node = { machine = "n4", power = true } } },
-            { at = "11s", lasts = "1s", act = { links = [
-                ["ctl1", "n1", { cut = true, delay = 0, loss = 0.0 }],
-                ["n4", "ctl1", { cut = true, delay = 0, loss = 0.0 }],
-            ] } },
+            { at = "11s", lasts = "1s", act = { links = { sources = ["ctl1"], targets = [
+                "n1", "n4",
+            ], link = { cut = true } } } },
         ]
         [[workload]]
         name = "submit_with_retry"
@@ -302,6 +305,6 @@ mod tests {
         let small = candidates(&file()).into_iter().find(|c| c.what == "nodes = 1").unwrap();
         let plan = plan(&small.table);
         assert_eq!(plan.len(), 1);
-        assert_eq!(links_of(&mut plan[0].clone()).unwrap().len(), 1);
+        assert_eq!(side_of(&mut plan[0].clone(), "targets").unwrap().len(), 1);
     }
 }

@@ -3,6 +3,7 @@
 mod args;
 mod bench;
 mod candidates;
+mod compare;
 mod corpus;
 mod determinism;
 mod from_log;
@@ -52,10 +53,12 @@ pub enum Exit {
     Missed = 15,
     /// A snapshot is not what its log adds up to.
     SnapshotDiffers = 16,
+    /// A seed failed under some engines only.
+    EnginesDiffer = 17,
 }
 
 impl Exit {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Fine,
         Self::Usage,
         Self::Oracle,
@@ -65,6 +68,7 @@ impl Exit {
         Self::Unreached,
         Self::Missed,
         Self::SnapshotDiffers,
+        Self::EnginesDiffer,
     ];
 
     /// The exit with this code.
@@ -123,7 +127,7 @@ pub fn main(arguments: &[String]) -> Exit {
             println!("{}", args::USAGE);
             Ok(Exit::Fine)
         }
-        Command::Run => Ok(sweep::run(&args)),
+        Command::Run | Command::CompareEngines => Ok(sweep::run(&args)),
         Command::Bench => Ok(bench::bench(&args)),
         Command::Replay => replay::replay(&args),
         Command::Shrink => shrink::shrink(&args),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use toml::{Table, Value};
 
 use super::args::Args;
-use super::candidates::{candidates, links_of, plan, simpler_faults, with_plan};
+use super::candidates::{SIDES, candidates, plan, side_of, simpler_faults, with_plan};
 use super::minimize::minimize;
 use super::{Exit, only_scenario, run_fresh, written_out};
 use crate::engine::Engine;
@@ -31,7 +31,7 @@ struct Kind {
 fn kind_of(failure: &Failure) -> Kind {
     let place = match failure {
         Failure::Panic(text) => text.rsplit_once(" at ").map(|(_, place)| place.to_owned()),
-        Failure::Oracle(_) | Failure::Unsettled(_) => None,
+        Failure::Oracle(_) | Failure::Unsettled(_) | Failure::EnginesDiffer(_) => None,
     };
     Kind { name: failure.kind().to_owned(), place }
 }
@@ -81,12 +81,12 @@ impl Trier {
 
     /// Of each fault between machines, as few links as possible.
     fn fewer_links(&mut self, mut table: Table) -> Table {
-        for nth in 0..plan(&table).len() {
+        for (nth, side) in (0..plan(&table).len()).flat_map(|nth| SIDES.map(|side| (nth, side))) {
             let faults = plan(&table).to_vec();
-            let Some(links) = links_of(&mut faults[nth].clone()).cloned() else { continue };
+            let Some(links) = side_of(&mut faults[nth].clone(), side).cloned() else { continue };
             let with = |links: &[Value]| {
                 let mut faults = faults.clone();
-                *links_of(&mut faults[nth]).expect("it has links") = links.to_vec();
+                *side_of(&mut faults[nth], side).expect("it has links") = links.to_vec();
                 with_plan(&table, &faults)
             };
             let works = |trier: &mut Self, part: &[Value]| {

@@ -2,25 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::args::Args;
+use super::args::{Args, Command, Shard};
 use super::progress::{Goal, Progress as Bar};
 use super::report::{self, Report, Verdict};
 use super::seeds::{Limits, Ranges, Seeds};
 use super::state::{Progress, State};
 use super::tally::Tally;
-use super::{Exit, corpus, run_fresh};
+use super::{Exit, compare, corpus, run_fresh};
 use crate::marks;
-use crate::run::{Failure, Keep, Outcome};
+use crate::run::{ENGINES_DIFFER, Keep, Outcome};
 use crate::scenario::Scenario;
 
 /// Failures told in full.
 const FAILURES_SHOWN: usize = 10;
 /// Seeds of each scenario unless told otherwise.
 const SEEDS_DEFAULT: u64 = 100;
+/// Seeds of a scenario in which a missing mark is sought.
+const SOUGHT_SEEDS_MAX: u64 = 3_000;
 /// Between two writes of the state file.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// Fresh seeds begin below this number, so that they are easy to read and to type.
@@ -35,14 +37,18 @@ enum Until<'a> {
     Failure,
     /// At the first failure of this kind.
     Caught(&'a str),
+    /// When this mark is reached, or at the first failure.
+    Reached(&'a str),
 }
 
 impl Until<'_> {
-    fn is_met(self, failure: &Failure) -> bool {
+    fn is_met(self, outcome: &Outcome) -> bool {
+        let failure = outcome.failure.as_ref();
         match self {
             Self::Done => false,
-            Self::Failure => true,
-            Self::Caught(kind) => failure.kind() == kind,
+            Self::Failure => failure.is_some(),
+            Self::Caught(kind) => failure.is_some_and(|failure| failure.kind() == kind),
+            Self::Reached(mark) => failure.is_some() || outcome.marks.contains_key(mark),
         }
     }
 }
@@ -113,6 +119,7 @@ impl<'a> Sweep<'a> {
                     Exit::Fine
                 }
                 Some(_) => self.hunt(path, scenario)?,
+                None if self.args.seeds == Some(0) => Exit::Fine,
                 None => self.sweep(path, scenario, left)?,
             };
             worst = worst.max(exit);
@@ -120,12 +127,13 @@ impl<'a> Sweep<'a> {
                 break;
             }
         }
-        if let Some(path) = self.args.files.reached.as_deref() {
-            self.remember(path)?;
+        self.remember()?;
+        let mut never = must_reach.unwrap_or_default();
+        for mark in &never {
+            worst = worst.max(self.seek(mark, &scenarios)?);
         }
-        let never: Vec<String> = must_reach
-            .map(|marks| marks.into_iter().filter(|mark| !self.reached.contains(mark)).collect())
-            .unwrap_or_default();
+        self.remember()?;
+        never.retain(|mark| !self.reached.contains(mark));
         for mark in &never {
             println!("never reached by any scenario: {mark}");
         }
@@ -136,8 +144,31 @@ impl<'a> Sweep<'a> {
         Ok(worst)
     }
 
+    /// Runs the scenarios that seldom reach a mark, until one has.
+    fn seek(&mut self, mark: &String, scenarios: &[(PathBuf, Scenario)]) -> Result<Exit, String> {
+        for (path, scenario) in scenarios {
+            if self.reached.contains(mark) || !scenario.expect.seldom.contains(mark) {
+                continue;
+            }
+            let (first, seeds) = (self.first, Some(SOUGHT_SEEDS_MAX));
+            let limits = Limits { first, seeds, deadline: None, shard: Shard::WHOLE };
+            let tally =
+                self.gather(path, scenario, &Progress::from(first), limits, Until::Reached(mark))?;
+            println!("sought in {} seeds of {}: {mark}", tally.done, path.display());
+            self.reached.extend(tally.marks.keys().cloned());
+            if let Some(exit) = tally.worst() {
+                print_sweep(path, self.args, &tally);
+                self.verdicts
+                    .push(Verdict::new(path, &self.engine(), first, &tally).ends("failed", exit));
+                return Ok(exit);
+            }
+        }
+        Ok(Exit::Fine)
+    }
+
     /// Adds the marks of earlier runs to those of this one, and writes all of them.
-    fn remember(&mut self, path: &Path) -> Result<(), String> {
+    fn remember(&mut self) -> Result<(), String> {
+        let Some(path) = self.args.files.reached.as_deref() else { return Ok(()) };
         if path.exists() {
             self.reached.extend(lines_of(path)?);
         }
@@ -166,7 +197,7 @@ impl<'a> Sweep<'a> {
     /// What one scenario may run. A file about one seed is about that seed.
     fn limits(&self, scenario: &Scenario, known: &Progress, scenarios_left: u32) -> Limits {
         if let Some(seed) = scenario.seed {
-            let shard = super::args::Shard::WHOLE;
+            let shard = Shard::WHOLE;
             return Limits { first: seed, seeds: Some(1), deadline: None, shard };
         }
         let now = Instant::now();
@@ -204,15 +235,22 @@ impl<'a> Sweep<'a> {
             trouble: None,
         });
         let took = || before + u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        // A search for a mark is no part of its scenario's sweep.
+        let saves = !matches!(until, Until::Reached(_));
+        let compares =
+            self.args.command == Command::CompareEngines || until == Until::Caught(ENGINES_DIFFER);
         let work = || {
             while let Some((number, seed)) = source.next() {
-                let outcome = run_fresh(self.args.engine, scenario, seed, Keep::default());
-                if outcome.failure.as_ref().is_some_and(|failure| until.is_met(failure)) {
+                let outcome = match compares {
+                    true => compare::run(scenario, seed),
+                    false => run_fresh(self.args.engine, scenario, seed, Keep::default()),
+                };
+                if until.is_met(&outcome) {
                     source.stop();
                 }
                 let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
                 shared.add(number, outcome, took());
-                if shared.saved.elapsed() > SAVE_EVERY && shared.save(path, known) {
+                if saves && shared.saved.elapsed() > SAVE_EVERY && shared.save(path, known) {
                     source.stop();
                 }
             }
@@ -225,7 +263,9 @@ impl<'a> Sweep<'a> {
         let mut shared = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
         shared.bar.end();
         shared.tally.took_ms = took();
-        shared.save(path, known);
+        if saves {
+            shared.save(path, known);
+        }
         match shared.trouble {
             Some(trouble) => Err(trouble),
             None => Ok(shared.tally),
@@ -238,10 +278,12 @@ impl<'a> Sweep<'a> {
         let limits = self.limits(scenario, &known, left);
         let tally = self.gather(path, scenario, &known, limits, until)?;
         self.reached.extend(tally.marks.keys().cloned());
-        print_sweep(path, &self.engine(), &tally);
-        let unreached: Vec<String> = match scenario.seed {
-            Some(_) => Vec::new(),
-            None => {
+        print_sweep(path, self.args, &tally);
+        // One seed, or the few of a comparison, owe no marks.
+        let owes = scenario.seed.is_none() && self.args.command == Command::Run;
+        let unreached: Vec<String> = match owes {
+            false => Vec::new(),
+            true => {
                 let reached = |mark: &&String| tally.marks.contains_key(mark.as_str());
                 scenario.expect.reached.iter().filter(|mark| !reached(mark)).cloned().collect()
             }
@@ -275,7 +317,7 @@ impl<'a> Sweep<'a> {
             first: scenario.seed.unwrap_or(known.first),
             seeds: Some(if scenario.seed.is_some() { 1 } else { seeds }),
             deadline: None,
-            shard: super::args::Shard::WHOLE,
+            shard: Shard::WHOLE,
         };
         let begun = Instant::now();
         let tally = self.gather(path, scenario, &known, limits, Until::Caught(oracle))?;
@@ -328,10 +370,13 @@ impl Shared<'_> {
     }
 }
 
-fn print_sweep(path: &Path, engine: &str, tally: &Tally) {
+fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
+    let engine = args.how();
+    let others = if args.command == Command::CompareEngines { " and the judges" } else { "" };
     let rate = tally.rate(Duration::from_millis(tally.took_ms));
     println!(
-        "{} on {engine}: {} seeds, {} failed, {rate}, {} jobs accepted, {} processes, {} events",
+        "{} on {engine}{others}: {} seeds, {} failed, {rate}, \
+         {} jobs accepted, {} processes, {} events",
         path.display(),
         tally.done,
         tally.failed(),

@@ -146,6 +146,7 @@ pub(super) fn exit_of(failure: &Failure) -> Exit {
         Failure::Oracle(_) => Exit::Oracle,
         Failure::Unsettled(_) => Exit::Unsettled,
         Failure::Panic(_) => Exit::Panic,
+        Failure::EnginesDiffer(_) => Exit::EnginesDiffer,
     }
 }
 

@@ -39,6 +39,9 @@ pub struct Scenario {
     /// What breaks.
     #[serde(default)]
     pub fault: Vec<FaultSpec>,
+    /// Each seed takes only so many of the faults, drawn; all when absent. What many faults at once
+    /// hide, few of them show (swarm testing).
+    pub faults_drawn: Option<CountRange>,
     /// What must hold.
     pub expect: Expect,
     /// The one seed that this file is about: a failure that was kept.
@@ -117,6 +120,8 @@ pub struct ClusterSpec {
     pub cpus: u32,
     /// Memory of a node, MiB.
     pub memory_mib: u64,
+    /// Machines are named in slurm.conf without their addresses, so daemons ask the resolver.
+    pub by_name: bool,
     /// Lines added to the generated slurm.conf.
     pub conf: Vec<String>,
     /// Lines of flurm.conf, which is there when there are any.
@@ -136,6 +141,7 @@ impl Default for ClusterSpec {
             nodes: 8,
             cpus: 4,
             memory_mib: 4000,
+            by_name: false,
             conf: Vec::new(),
             flurm_conf: Vec::new(),
             gres_conf: Vec::new(),
@@ -187,6 +193,9 @@ pub struct Expect {
     /// Marks that must be reached by at least one seed of a sweep.
     #[serde(default)]
     pub reached: Vec<String>,
+    /// Marks that few of its seeds reach: it is run for them when they are missing in the end (`--marks`).
+    #[serde(default)]
+    pub seldom: Vec<String>,
     /// How long after healing everything must be done.
     #[serde(default = "default_settle")]
     pub settles_within: SpanRange,
@@ -269,6 +278,10 @@ impl Scenario {
                 return Err(format!("no oracle is called `{name}`; there are {known}"));
             }
         }
+        let mut marks = self.expect.reached.iter().chain(&self.expect.seldom);
+        if let Some(mark) = marks.find(|mark| !crate::marks::KNOWN.contains(&mark.as_str())) {
+            return Err(format!("no mark is called `{mark}`; sim/marks.rs names them"));
+        }
         if self.plan.is_some() && !self.fault.is_empty() {
             return Err("a scenario has `fault` or `plan`, not both".into());
         }
@@ -285,7 +298,13 @@ impl Scenario {
                 return Err("a core has nodes, of those there are".into());
             }
         }
-        let kinds = ["unsettled", "panic", "workload_check", crate::steps::NAME];
+        let kinds = [
+            "unsettled",
+            "panic",
+            "workload_check",
+            crate::run::ENGINES_DIFFER,
+            crate::steps::NAME,
+        ];
         let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::NAMES.contains(&kind);
         if let Some(kind) = self.expect.caught_by.as_deref().filter(|kind| !is_kind(kind)) {
             return Err(format!("nothing called `{kind}` catches bugs"));

@@ -21,6 +21,8 @@ use crate::world::{self, MILLI, MachineId, TaskFuture};
 
 /// Where every machine has its slurm.conf.
 pub(crate) const CONF: &str = "/etc/slurm/slurm.conf";
+/// Where it has the key of auth/slurm.
+pub(crate) const KEY: &str = "/etc/slurm/slurm.key";
 /// What the cluster shares for auth/slurm, in scenarios that use it.
 const SLURM_KEY: &[u8] = b"the key that all simulated machines share";
 /// Where every controller has its flurm.conf.
@@ -33,13 +35,14 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     let facts = |id: MachineId| {
         world::with(|w| {
             let machine = w.machine(id);
-            (machine.name.clone(), machine.ip)
+            let by_name = scenario.cluster.by_name.then(|| machine.name.clone());
+            (machine.name.clone(), by_name.unwrap_or_else(|| machine.ip.to_string()))
         })
     };
     let mut line = |words: std::fmt::Arguments<'_>| {
         writeln!(text, "{words}").expect("writing to a string cannot fail");
     };
-    line(format_args!("{}", controller_lines(cluster)));
+    line(format_args!("{}", controller_lines(cluster, scenario.cluster.by_name)));
     line(format_args!("SlurmctldPort={}", cluster.client_port));
     for fixed in [
         "SlurmUser=slurm",
@@ -60,11 +63,11 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
         line(format_args!("{extra}"));
     }
     for (nth, id) in cluster.nodes.iter().enumerate() {
-        let (name, ip) = facts(*id);
+        let (name, addr) = facts(*id);
         let feature = crate::workload::feature_of(nth + 1);
         let (cpus, memory) = (scenario.cluster.cpus, scenario.cluster.memory_mib);
         line(format_args!(
-            "NodeName={name} NodeAddr={ip} CPUs={cpus} RealMemory={memory} Feature={feature}"
+            "NodeName={name} NodeAddr={addr} CPUs={cpus} RealMemory={memory} Feature={feature}"
         ));
     }
     let last = cluster.nodes.len();
@@ -75,8 +78,11 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
 }
 
 /// The lines of slurm.conf that name the controllers.
-fn controller_lines(cluster: &Cluster) -> String {
-    let line = |(_, name, ip)| format!("SlurmctldHost={name}({ip})");
+fn controller_lines(cluster: &Cluster, by_name: bool) -> String {
+    let line = |(_, name, ip)| match by_name {
+        true => format!("SlurmctldHost={name}"),
+        false => format!("SlurmctldHost={name}({ip})"),
+    };
     named(cluster).into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -102,7 +108,7 @@ fn named(cluster: &Cluster) -> Vec<(u64, String, IpAddr)> {
 pub(super) fn configure_controllers(cluster: &Cluster) {
     let is_controller = |line: &&str| line.starts_with("SlurmctldHost=");
     let is_peer = |line: &&str| line.starts_with("Peer=");
-    let (controllers, peers) = (controller_lines(cluster), peer_lines(cluster));
+    let (controllers, peers) = (controller_lines(cluster, false), peer_lines(cluster));
     world::with(|w| {
         for machine in &mut w.machines {
             let disk = &mut machine.disk;
@@ -226,7 +232,7 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
     world::with(|w| {
         let disk = &mut w.machine_mut(machine).disk;
         disk.install_shared(&path, conf)?;
-        disk.install(&path.with_file_name("slurm.key"), SLURM_KEY)
+        disk.install(KEY.as_ref(), SLURM_KEY)
     })
     .expect("a new disk has room for a configuration");
     if !scenario.cluster.flurm_conf.is_empty() && !cluster.controllers.contains(&machine) {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use flurm_base::Rng;
 
-pub(crate) use self::flurm::CONF;
+pub(crate) use self::flurm::{CONF, KEY};
 pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
@@ -58,7 +58,7 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
         add_munged(cluster, machine, key);
     }
     if scenario.cluster.consensus == Agreement::Light {
-        crate::light::begin(rng.child("light"), cluster.peer_port);
+        crate::light::begin(rng.child("light"));
     }
     let spec = &scenario.cluster;
     let members = 1..=u64::from(spec.controllers.saturating_sub(spec.spare_controllers));

@@ -39,6 +39,8 @@ const SUSPEND_JOB: u16 = 0;
 const RESUME_JOB: u16 = 1;
 /// A reservation of nodes that jobs run on (slurm.h, `RESERVE_FLAG_IGN_JOBS`).
 const IGNORE_JOBS: u64 = 1 << 6;
+/// One that ends when it has no jobs (slurm.h, `RESERVE_FLAG_PURGE_COMP`).
+const PURGE_COMP: u64 = 1 << 20;
 /// `--kill-on-invalid-dep` (slurm.h).
 const KILL_INV_DEP: u64 = 1 << 0;
 /// A port that no client listens on.
@@ -152,13 +154,15 @@ fn job_desc(wanted: &Wanted, uid: u32) -> JobDesc {
         time_limit: wanted.time_limit_min.unwrap_or(flurm_wire::NO_VAL),
         priority: if wanted.held { 0 } else { flurm_wire::NO_VAL },
         pn_min_memory: memory.unwrap_or(flurm_wire::NO_VAL64),
-        min_cpus: plan.cpus,
-        num_tasks: plan.cpus,
+        min_cpus: plan.cpus.max(wanted.nodes),
+        num_tasks: plan.cpus.max(wanted.nodes),
         min_nodes: wanted.nodes.max(1),
         max_nodes: wanted.nodes.max(1),
         array_inx: wanted.array.clone().map(Into::into),
         dependency: wanted.dependency.clone().map(Into::into),
         features: wanted.features.clone().map(Into::into),
+        reservation: wanted.reservation.clone().map(Into::into),
+        req_nodes: wanted.node_list.clone().map(Into::into),
         licenses: wanted.licenses.clone().map(Into::into),
         tres_per_node: wanted.gres.clone().map(Into::into),
         bitflags: if wanted.dependency.is_some() { KILL_INV_DEP } else { 0 },
@@ -179,6 +183,29 @@ fn components(wanted: &Wanted, first: JobDesc) -> Vec<JobDesc> {
         });
     }
     all
+}
+
+fn reserved_for_nobody(node: &str, cores: u32) -> Message {
+    Message::RequestCreateReservation(Box::new(UpdateReservation {
+        name: Some(format!("of-{node}")),
+        node_list: Some(node.to_owned()),
+        core_cnt: if cores > 0 { vec![cores] } else { Vec::new() },
+        accounts: Some("nobody".into()),
+        flags: IGNORE_JOBS,
+        ..UpdateReservation::default()
+    }))
+}
+
+fn booked(name: &str, nodes: u32, lasts_min: u32, idle_max_s: u32) -> Message {
+    Message::RequestCreateReservation(Box::new(UpdateReservation {
+        name: Some(name.to_owned()),
+        node_cnt: vec![nodes],
+        duration: lasts_min,
+        purge_comp_time: idle_max_s,
+        users: Some("root".into()),
+        flags: IGNORE_JOBS | PURGE_COMP,
+        ..UpdateReservation::default()
+    }))
 }
 
 /// What `scontrol` sends for an order.
@@ -216,15 +243,10 @@ fn order_message(order: &Order) -> Message {
         Order::ResumeJob(id) => suspend(*id, RESUME_JOB),
         Order::Drain(name) => node(name, NODE_STATE_DRAIN),
         Order::Resume(name) => node(name, NODE_STATE_RESUME),
-        Order::Reserve(name, cores) => {
-            Message::RequestCreateReservation(Box::new(UpdateReservation {
-                name: Some(format!("of-{name}")),
-                node_list: Some(name.clone()),
-                core_cnt: if *cores > 0 { vec![*cores] } else { Vec::new() },
-                accounts: Some("nobody".into()),
-                flags: IGNORE_JOBS,
-                ..UpdateReservation::default()
-            }))
+        Order::Shrink(id, nodes) => update(JobDesc { min_nodes: *nodes, ..job(*id) }),
+        Order::Reserve(name, cores) => reserved_for_nobody(name, *cores),
+        Order::Book { name, nodes, lasts_min, idle_max_s } => {
+            booked(name, *nodes, *lasts_min, *idle_max_s)
         }
         Order::Unreserve(name) => {
             let name = Some(format!("of-{name}"));

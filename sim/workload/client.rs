@@ -43,6 +43,10 @@ pub struct Wanted {
     pub licenses: Option<String>,
     /// `--gres`.
     pub gres: Option<String>,
+    /// `--reservation`.
+    pub reservation: Option<String>,
+    /// `--nodelist`.
+    pub node_list: Option<String>,
     /// `--constraint`.
     pub features: Option<String>,
     /// An allocation, as salloc asks for one, in place of a batch job.

@@ -15,12 +15,14 @@ mod run_steps;
 mod submission;
 mod submit_for_devices;
 mod submit_licensed;
+mod submit_placed;
 mod submit_related;
 mod submit_together;
 mod submit_twice;
 mod submit_urgent;
 mod submit_with_retry;
 mod suspend_jobs;
+mod use_reservations;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -124,6 +126,8 @@ kinds! {
     "submit_together" => submit_together::SubmitTogether,
     "submit_urgent" => submit_urgent::SubmitUrgent,
     "submit_twice" => submit_twice::SubmitTwice,
+    "submit_placed" => submit_placed::SubmitPlaced,
+    "use_reservations" => use_reservations::UseReservations,
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::{Heard, Seat, Workload, one_client};
 use crate::scenario::{CountRange, SpanRange};
-use crate::system::CONF;
+use crate::system::{CONF, KEY};
 use crate::world::history::{Answer, Order, SeenJob, SeenNode};
 use crate::world::{self, MachineId, TaskFuture, net};
 
@@ -48,6 +48,8 @@ enum Does {
     BuryTheLiving,
     /// Takes the last node out of the configuration, and puts it back later.
     RemoveNode,
+    /// Gives every machine another `slurm.key`, and has it read.
+    ReplaceKey,
 }
 
 fn everything() -> Vec<Does> {
@@ -115,11 +117,11 @@ fn conf() -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Puts a configuration onto every machine.
-fn spread(text: &str) {
+/// Puts a file onto every machine.
+fn spread(path: &str, text: &str) {
     world::with(|w| {
         for machine in &mut w.machines {
-            let installed = machine.disk.install(CONF.as_ref(), text.as_bytes());
+            let installed = machine.disk.install(path.as_ref(), text.as_bytes());
             installed.expect("an administrator's copy has room");
         }
     });
@@ -159,17 +161,25 @@ impl Operator {
         Some(self.seat.rng.pick(&nodes)?.name.clone())
     }
 
+    fn remove_node(&mut self) -> Option<Order> {
+        let before = conf()?;
+        if self.later.iter().any(|undo| matches!(undo, Undo::Conf(_))) {
+            return None;
+        }
+        spread(CONF, &without_last_node(&before)?);
+        self.later.push(Undo::Conf(before));
+        Some(Order::Reconfigure)
+    }
+
+    fn replace_key(&mut self) -> Order {
+        spread(KEY, &format!("the simulated key number {}", self.seat.rng.next_u64()));
+        Order::Reconfigure
+    }
+
     async fn act(&mut self, does: Does) -> Option<()> {
         let (order, undo) = match does {
-            Does::RemoveNode => {
-                let before = conf()?;
-                if self.later.iter().any(|undo| matches!(undo, Undo::Conf(_))) {
-                    return None;
-                }
-                spread(&without_last_node(&before)?);
-                self.later.push(Undo::Conf(before));
-                (Order::Reconfigure, None)
-            }
+            Does::RemoveNode => (self.remove_node()?, None),
+            Does::ReplaceKey => (self.replace_key(), None),
             Does::BuryTheDead => {
                 let node = self.node().await?;
                 (!is_up(&node)?).then_some(())?;
@@ -234,7 +244,7 @@ impl Operator {
         let order = match self.later.swap_remove(nth) {
             Undo::Order(order) => order,
             Undo::Conf(text) => {
-                spread(&text);
+                spread(CONF, &text);
                 Order::Reconfigure
             }
         };

@@ -59,6 +59,15 @@ impl Seat {
         answer
     }
 
+    /// Prepares a submission and insists on it; its job, when it was accepted.
+    pub(super) async fn submit(&mut self, wanted: &Wanted) -> Option<u32> {
+        let prepared = self.prepare(wanted).await;
+        match self.insist(&wanted.key, &prepared, 0).await {
+            Answer::Accepted(job) => Some(job),
+            Answer::Done | Answer::Refused(_) | Answer::None => None,
+        }
+    }
+
     /// Cancels a job.
     pub(super) async fn cancel(&mut self, job: u32) {
         self.tell(Effect::Cancelling { job });

@@ -1,7 +1,8 @@
 //! What is to happen, ordered by time and then by the order of its making.
 //!
 //! Most events are time-outs that are taken out again before they are due, so taking one out only
-//! empties its place; the empty place is passed over when its time comes.
+//! empties its place; the empty place is passed over when its time comes, or swept out with
+//! others when they have become the most.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,6 +23,12 @@ struct Slot {
     event: Option<Event>,
 }
 
+impl Slot {
+    fn holds(&self, key: EventKey) -> bool {
+        self.sequence == key.sequence && self.event.is_some()
+    }
+}
+
 /// The future.
 #[derive(Default)]
 pub(super) struct Agenda {
@@ -34,6 +41,9 @@ pub(super) struct Agenda {
 impl Agenda {
     /// Adds an event.
     pub(super) fn add(&mut self, at: Nanos, event: Event) -> EventKey {
+        if self.order.len() > 2 * self.places.len() {
+            self.order.retain(|Reverse(key)| self.places[key.place as usize].holds(*key));
+        }
         self.sequence += 1;
         let slot = Slot { sequence: self.sequence, event: Some(event) };
         let place = match self.free.pop() {
@@ -67,8 +77,7 @@ impl Agenda {
     /// When the next event is due.
     pub(super) fn next_at(&mut self) -> Option<Nanos> {
         while let Some(Reverse(key)) = self.order.peek() {
-            let slot = &self.places[key.place as usize];
-            if slot.sequence == key.sequence && slot.event.is_some() {
+            if self.places[key.place as usize].holds(*key) {
                 return Some(key.at);
             }
             self.order.pop();

@@ -7,6 +7,8 @@ use flurm_rt::Clock;
 use super::env::Place;
 use super::{EPOCH, MICRO, Nanos, SECOND};
 
+/// Of which drifts are parts.
+const MILLION: u64 = 1_000_000;
 /// Monotonic time every machine boots with, so that subtracting a while from "now" is possible.
 const MONOTONIC_START: Nanos = 100_000 * SECOND;
 
@@ -47,9 +49,11 @@ impl MachineClock {
     /// The global time at which this clock will show `local`.
     pub fn global(&self, local: Nanos) -> Nanos {
         let passed = local.saturating_sub(self.base_local);
-        let factor = 1_000_000 + i128::from(self.drift_ppm);
-        let global = (i128::from(passed) * 1_000_000 + factor - 1) / factor;
-        self.base_global.saturating_add(u64::try_from(global).unwrap_or(u64::MAX))
+        let factor = MILLION.saturating_add_signed(self.drift_ppm);
+        let rest = (passed % factor * MILLION).div_ceil(factor);
+        self.base_global
+            .saturating_add((passed / factor).saturating_mul(MILLION))
+            .saturating_add(rest)
     }
 
     /// How long `span` of local time takes in global time.
@@ -102,9 +106,10 @@ fn truth(now: Nanos) -> i64 {
     EPOCH.0 + (now / MICRO) as i64
 }
 
+/// In two parts, so that 64 bits suffice: every look at a clock comes here.
 fn scale(span: Nanos, ppm: i64) -> Nanos {
-    let scaled = i128::from(span) * (1_000_000 + i128::from(ppm)) / 1_000_000;
-    u64::try_from(scaled).expect("a span scaled by a few percent stays a span")
+    let factor = MILLION.saturating_add_signed(ppm);
+    span / MILLION * factor + span % MILLION * factor / MILLION
 }
 
 /// The clocks as a component sees them.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flurm_base::Rng;
@@ -96,17 +96,12 @@ fn missing(path: &Path) -> io::Error {
 }
 
 fn steps(path: &Path) -> io::Result<Vec<&str>> {
-    let mut steps = Vec::new();
-    for component in path.components() {
-        match component {
-            Component::RootDir | Component::CurDir => {}
-            Component::Normal(name) => {
-                steps.push(name.to_str().ok_or(io::ErrorKind::InvalidInput)?);
-            }
-            Component::ParentDir => {
-                steps.pop();
-            }
-            Component::Prefix(_) => return Err(io::ErrorKind::InvalidInput.into()),
+    let mut steps = Vec::with_capacity(8);
+    for name in path.to_str().ok_or(io::ErrorKind::InvalidInput)?.split('/') {
+        match name {
+            "" | "." => {}
+            ".." => drop(steps.pop()),
+            name => steps.push(name),
         }
     }
     Ok(steps)

@@ -31,6 +31,8 @@ pub struct JobProcess {
     pub left_behind: bool,
     /// The devices that its environment names (`CUDA_VISIBLE_DEVICES`).
     pub devices: Option<String>,
+    /// The CPUs that the kernel binds it to; none where it is not bound.
+    pub bound: flurm_base::BitSet,
 }
 
 /// Why a process is gone.
@@ -112,6 +114,19 @@ pub enum Order {
     Down(String),
     /// `scontrol create reservation`, for nobody: so many cores of a node, or all of it for 0.
     Reserve(String, u32),
+    /// `scontrol create reservation`, for root, of any nodes.
+    Book {
+        /// What it is called.
+        name: String,
+        /// How many nodes.
+        nodes: u32,
+        /// How long it lasts from now on, minutes.
+        lasts_min: u32,
+        /// It ends early when it had no job for so many seconds.
+        idle_max_s: u32,
+    },
+    /// `scontrol update job NumNodes=`.
+    Shrink(u32, u32),
     /// `scontrol delete reservation`.
     Unreserve(String),
     /// `scontrol reconfigure`.
@@ -132,6 +147,7 @@ impl Order {
         match self {
             Self::Hold(job)
             | Self::Release(job)
+            | Self::Shrink(job, _)
             | Self::Requeue(job)
             | Self::Priority(job, _)
             | Self::SuspendJob(job)
@@ -140,6 +156,7 @@ impl Order {
             Self::Drain(_)
             | Self::Resume(_)
             | Self::Reserve(..)
+            | Self::Book { .. }
             | Self::Unreserve(_)
             | Self::Down(_)
             | Self::Reconfigure

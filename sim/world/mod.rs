@@ -344,11 +344,6 @@ impl World {
         self.link_hook = Some(hook);
     }
 
-    /// Who is told about changes of links.
-    pub fn link_hook(&self) -> Option<LinkHook> {
-        self.link_hook.clone()
-    }
-
     /// Sets which programs exist beside scripted ones.
     pub fn set_programs(&mut self, programs: Programs) {
         self.programs = Some(programs);
@@ -383,25 +378,29 @@ pub fn with<R>(f: impl FnOnce(&mut World) -> R) -> R {
 
 /// As [`with`], when there may be no world: while one is being dropped.
 pub fn try_with<R>(f: impl FnOnce(&mut World) -> R) -> Option<R> {
-    let (result, wakes, broke) = WORLD.with_borrow_mut(|slot| {
+    let (result, has_more) = WORLD.with_borrow_mut(|slot| {
         let world = slot.as_mut()?;
         if let Some(source) = world.time_source {
             world.now = world.now.max(source());
         }
         let result = f(world);
-        Some((result, std::mem::take(&mut world.wakes), world.trace.take_break()))
+        Some((result, !world.wakes.is_empty() || world.trace.is_readable()))
     })?;
-    if broke {
-        crate::inspect::stop_here();
-    }
-    if !wakes.is_empty() {
-        wake_all(wakes);
+    if has_more {
+        after_borrow();
     }
     Some(result)
 }
 
-/// Wakes, and gives the emptied list back for the next time.
-fn wake_all(mut wakes: Vec<Waker>) {
+/// Stops a story where it is to stop, wakes, and gives the emptied list back for the next time.
+fn after_borrow() {
+    let take = |world: &mut World| (std::mem::take(&mut world.wakes), world.trace.take_break());
+    let Some((mut wakes, broke)) = WORLD.with_borrow_mut(|slot| slot.as_mut().map(take)) else {
+        return;
+    };
+    if broke {
+        crate::inspect::stop_here();
+    }
     for waker in wakes.drain(..) {
         waker.wake();
     }

@@ -5,7 +5,7 @@
 //! retransmissions would make them wait, and arrive some time after the link heals. A machine that
 //! lost power says nothing; once it is back it resets what it does not know.
 
-pub use super::link::{Ask, Latency, Link};
+pub use super::link::{Ask, Latency, Link, LinkFault, break_links, mend_links};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -172,7 +172,8 @@ impl Conns {
 pub struct NetState {
     conns: Conns,
     listeners: BTreeMap<(MachineId, Port), Listening>,
-    links: BTreeMap<(MachineId, MachineId), Link>,
+    /// Faults of links that go on, by their numbers.
+    pub(crate) faults: BTreeMap<u64, LinkFault>,
     held: BTreeSet<End>,
     next_listener: u64,
     next_port: u16,
@@ -186,11 +187,6 @@ pub struct NetState {
 const HELD: Nanos = Nanos::MAX;
 
 impl NetState {
-    /// The state of a link.
-    pub fn link(&self, source: MachineId, target: MachineId) -> Link {
-        self.links.get(&(source, target)).copied().unwrap_or_default()
-    }
-
     fn passes(&self, source: MachineId, target: MachineId) -> bool {
         source == target || !self.link(source, target).cut
     }
@@ -248,20 +244,8 @@ pub(crate) fn passes_both_ways(w: &World, one: MachineId, other: MachineId) -> b
     w.net.passes(one, other) && w.net.passes(other, one)
 }
 
-/// Changes directions of links; what they held moves on when they open.
-pub fn set_links(w: &mut World, links: &[(MachineId, MachineId, Link)]) {
-    let now = w.now;
-    if let Some(scene) = &mut w.scene {
-        let changes = links.iter().map(|(source, target, link)| (now, *source, *target, *link));
-        scene.links.extend(changes);
-    }
-    for (source, target, link) in links {
-        if *link == Link::default() {
-            w.net.links.remove(&(*source, *target));
-        } else {
-            w.net.links.insert((*source, *target), *link);
-        }
-    }
+/// What was held moves on where links are open.
+pub(super) fn release_held(w: &mut World) {
     for end in w.net.held.clone() {
         let Some(conn) = w.net.conns.get(&end.conn) else { continue };
         let ends = (conn.halves[1 - end.side].machine, conn.halves[end.side].machine);
@@ -502,8 +486,12 @@ pub fn write(w: &mut World, end: End, bytes: &[u8], waker: &Waker) -> io::Result
     if own.shut {
         return Err(io::ErrorKind::BrokenPipe.into());
     }
-    let room = BUFFER_MAX.saturating_sub(conn.halves[1 - end.side].inbox_len);
+    let peer = &conn.halves[1 - end.side];
+    let far = peer.machine.filter(|_| !conn.local);
+    let small = far.and_then(|id| w.machines[id.0 as usize].troubles.sum().buffer_bytes);
+    let room = small.unwrap_or(BUFFER_MAX).saturating_sub(peer.inbox_len);
     if room == 0 && !bytes.is_empty() {
+        flurm_base::sometimes!("a writer waited for room in a full buffer");
         conn.halves[end.side].write_waker = Some(waker.clone());
         return Ok(None);
     }
@@ -566,27 +554,14 @@ fn note_send(w: &mut World, end: End, bytes: &[u8]) {
 /// Lets the tap see what is sent; true when it swallowed the bytes.
 fn tapped(w: &mut World, end: End) -> bool {
     let Some(conn) = w.net.conns.get(&end.conn) else { return false };
-    if conn.local {
-        return false;
-    }
-    let (Some(source), Some(target)) =
-        (conn.halves[end.side].machine, conn.halves[1 - end.side].machine)
-    else {
-        return false;
-    };
-    let port = conn.port;
-    tap_send(w, source, target, port, end.side == 0)
+    let Some(source) = conn.halves[end.side].machine else { return false };
+    let (answers, port) = (!conn.local && end.side == 1, conn.port);
+    answers && tap_answer(w, source, port)
 }
 
-/// Lets the tap see that bytes are sent between machines; true when it swallowed them.
-pub(crate) fn tap_send(
-    w: &mut World,
-    source: MachineId,
-    target: MachineId,
-    port: u16,
-    connected: bool,
-) -> bool {
-    let (swallow, actions) = w.net.tap.sent(w.now, source, target, port, connected);
+/// Lets the tap see that a machine answers on a port of its own; true when it swallowed the bytes.
+pub(crate) fn tap_answer(w: &mut World, source: MachineId, port: u16) -> bool {
+    let (swallow, actions) = w.net.tap.answered(source, port);
     let now = w.now;
     for action in actions {
         w.schedule(now, Event::Call(action));

@@ -242,6 +242,7 @@ pub fn insert_script(w: &mut World, parent: &Process, plan: Plan) -> JobProcess 
         task: None,
         left_behind: true,
         devices: None,
+        bound: flurm_base::BitSet::new(),
     });
     process.job = Some(JobProcess { pid: process.pid, left_behind: true, ..job });
     run_script(w, process, plan)
@@ -299,6 +300,7 @@ pub fn start_script(
         task: number("SLURM_STEP_ID").zip(number("SLURM_PROCID")).filter(|_| is_task(spawn)),
         left_behind: false,
         devices: variable("CUDA_VISIBLE_DEVICES"),
+        bound: spawn.cpus.clone(),
     };
     process.job = Some(job);
     let (key, pid) = (process.key, process.pid);

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::env::{Place, SimEnv};
 use super::history::Effect;
-use super::net::{Link, set_links};
+use super::net::{Link, LinkFault, break_links, mend_links};
 use super::process::{self, ProcKey};
 use super::script::Plan;
 use super::{MILLI, MachineId, SECOND, TaskFuture, World, wait, with};
@@ -119,13 +119,13 @@ fn a_cut_link_holds_bytes_back_until_it_heals() {
             wait(MILLI).await;
             let mut stream = env.net().connect(&addr(1)).await.unwrap();
             let cut = Link { cut: true, ..Link::default() };
-            with(|w| set_links(w, &[(MachineId(0), MachineId(1), cut)]));
+            break_links(1, &LinkFault::between(&[MachineId(0)], &[MachineId(1)], cut).one_way());
             stream.write_all(b"abc").await.unwrap();
             let mut answer = [0; 3];
             let waited =
                 SimRt::timeout(std::time::Duration::from_secs(60), stream.read_exact(&mut answer));
             say(&theirs, format!("in the cut: {}", waited.await.is_err()));
-            with(|w| set_links(w, &[(MachineId(0), MachineId(1), Link::default())]));
+            mend_links(1);
             stream.read_exact(&mut answer).await.unwrap();
             say(&theirs, String::from_utf8_lossy(&answer));
         });

@@ -1,10 +1,8 @@
-//! What watches the traffic: triggers for faults that must hit a certain moment, and who leads.
+//! What watches the traffic: triggers for faults that must hit a certain moment.
 //!
 //! The tap sees sizes and ports as a switch would; it never looks into a component.
 
-use std::collections::BTreeMap;
-
-use super::{Action, MachineId, Nanos};
+use super::{Action, MachineId};
 
 /// A fault waiting for its moment.
 pub struct Trap {
@@ -28,8 +26,6 @@ impl std::fmt::Debug for Trap {
 #[derive(Debug, Default)]
 pub struct Tap {
     traps: Vec<Trap>,
-    /// Messages sent by a machine on connections it made to a port, since a moment.
-    sent: BTreeMap<(MachineId, u16), (u64, Nanos)>,
 }
 
 impl Tap {
@@ -43,42 +39,13 @@ impl Tap {
         self.traps.clear();
     }
 
-    /// Bytes are sent. Whether they are lost, and what happens because of them.
-    pub(super) fn sent(
-        &mut self,
-        now: Nanos,
-        source: MachineId,
-        _target: MachineId,
-        port: u16,
-        connected: bool,
-    ) -> (bool, Vec<Action>) {
-        if connected {
-            let entry = self.sent.entry((source, port)).or_insert((0, now));
-            entry.0 += 1;
-            entry.1 = now;
-            return (false, Vec::new());
-        }
+    /// A machine answers. Whether the bytes are lost, and what happens because of them.
+    pub(super) fn answered(&mut self, source: MachineId, port: u16) -> (bool, Vec<Action>) {
         let hit = |trap: &Trap| trap.machine == source && trap.port == port;
         let (hits, rest) = std::mem::take(&mut self.traps).into_iter().partition::<Vec<_>, _>(hit);
         self.traps = rest;
         let swallow = hits.iter().any(|trap| trap.swallow);
         (swallow, hits.into_iter().map(|trap| trap.action).collect())
-    }
-
-    /// How often each machine sent to `port`, on connections it made, since this was last asked.
-    pub fn take_senders(&mut self, port: u16) -> BTreeMap<MachineId, u64> {
-        let mut counts = BTreeMap::new();
-        for ((machine, to), (count, _)) in &mut self.sent {
-            if *to == port {
-                counts.insert(*machine, std::mem::take(count));
-            }
-        }
-        counts
-    }
-
-    /// When `machine` last sent to `port` on a connection it made.
-    pub fn last_sent(&self, machine: MachineId, port: u16) -> Option<Nanos> {
-        self.sent.get(&(machine, port)).map(|(_, at)| *at)
     }
 }
 

@@ -28,6 +28,8 @@ pub struct Trouble {
     pub fork_percent: u8,
     /// No name resolves.
     pub names_fail: bool,
+    /// Bytes that a connection to it holds, where that is less than usual.
+    pub buffer_bytes: Option<usize>,
 }
 
 impl Trouble {
@@ -40,6 +42,7 @@ impl Trouble {
             slower: self.slower.max(other.slower),
             fork_percent: self.fork_percent.max(other.fork_percent),
             names_fail: self.names_fail || other.names_fail,
+            buffer_bytes: self.buffer_bytes.into_iter().chain(other.buffer_bytes).min(),
         }
     }
 
@@ -64,6 +67,7 @@ impl Trouble {
         if self.names_fail {
             words.push("no name resolves".to_owned());
         }
+        words.extend(self.buffer_bytes.map(|bytes| format!("sockets hold {bytes} bytes")));
         words.join(", ")
     }
 }

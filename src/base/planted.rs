@@ -7,6 +7,12 @@
 /// `plant`, and a test looks through the sources for names that are missing here.
 pub const KNOWN: &[(&str, &str)] = &[
     (
+        "engine_loses_wakes_during_polls",
+        "our executor forgets a wake that comes while its task runs",
+    ),
+    ("engine_mistakes_clocks", "our timers take a machine's own time for that of the world"),
+    ("host_binds_to_the_first_cores", "a job is bound to the first cores, whoever has them"),
+    (
         "host_accepts_before_commit",
         "a submission is answered while its command is still on its way",
     ),

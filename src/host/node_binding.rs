@@ -66,6 +66,9 @@ fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (BitSet, u32) {
     let own = bits.iter().flat_map(|bits| bits.iter());
     let own = own.filter_map(|core| core.checked_sub(first)).filter(|core| *core < count);
     own.for_each(|core| _ = cores.insert(core as usize));
+    if flurm_base::planted::is("host_binds_to_the_first_cores") {
+        return (BitSet::full(cores.len()), count);
+    }
     (cores, count)
 }
 

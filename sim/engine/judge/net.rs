@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::Kernel;
 use crate::engine::Engine;
 use crate::world::env::Place;
-use crate::world::net::tap_send;
+use crate::world::net::tap_answer;
 use crate::world::stream::{SimListener, SimNet, SimStream};
 use crate::world::{self, MachineId};
 
@@ -53,7 +53,6 @@ pub struct Tcp<S> {
     ahead: Vec<u8>,
     ended: bool,
     source: MachineId,
-    target: MachineId,
     port: u16,
     connected: bool,
 }
@@ -93,7 +92,7 @@ impl<K: Kernel> Net for JudgeNet<K> {
         match addr {
             Addr::Ip(addr) if Engine::running() != Engine::Own => {
                 let machine = self.place.machine;
-                let target = machine_at(addr.ip(), machine)?;
+                machine_at(addr.ip(), machine)?;
                 let stream = Box::pin(K::connect(machine, *addr)).await?;
                 let port = addr.port();
                 Ok(JudgeStream::Tcp(Box::new(Mutex::new(Tcp {
@@ -101,7 +100,6 @@ impl<K: Kernel> Net for JudgeNet<K> {
                     ahead: Vec::new(),
                     ended: false,
                     source: machine,
-                    target,
                     port,
                     connected: true,
                 }))))
@@ -158,13 +156,11 @@ impl<K: Kernel> Listener for JudgeListener<K> {
             }
             Self::Tcp(socket, own, machine) => {
                 let (stream, addr) = K::accept(socket).await?;
-                let target = machine_at(addr.ip(), *machine)?;
                 let tcp = Tcp {
                     stream,
                     ahead: Vec::new(),
                     ended: false,
                     source: *machine,
-                    target,
                     port: own.port(),
                     connected: false,
                 };
@@ -217,9 +213,7 @@ impl<K: Kernel> AsyncWrite for JudgeStream<K> {
             Self::Local(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tcp(tcp) => {
                 let tcp = inner(tcp);
-                let (source, target) = (tcp.source, tcp.target);
-                let (port, connected) = (tcp.port, tcp.connected);
-                if world::with(|w| tap_send(w, source, target, port, connected)) {
+                if !tcp.connected && world::with(|w| tap_answer(w, tcp.source, tcp.port)) {
                     return Poll::Ready(Ok(bytes.len()));
                 }
                 Pin::new(&mut tcp.stream).poll_write(cx, bytes)

@@ -126,7 +126,7 @@ pub(super) fn page(name: &str, scenario: &Scenario, outcome: &Outcome) -> String
     let (failed_at, reasons) = match &outcome.failure {
         Some(Failure::Oracle(violation)) => (Some(micros(violation.at)), Vec::new()),
         Some(Failure::Unsettled(reasons)) => (Some(end), reasons.clone()),
-        Some(Failure::Panic(_)) => (Some(end), Vec::new()),
+        Some(Failure::Panic(_) | Failure::EnginesDiffer(_)) => (Some(end), Vec::new()),
         None => (None, Vec::new()),
     };
     let mut data = Data {

@@ -109,7 +109,7 @@ impl<N: AsRef<str>> Step<N> {
 }
 
 /// The action of `Step.tla` that is about each kind of command.
-pub(crate) const ACTIONS: [(&str, &str); 20] = [
+pub(crate) const ACTIONS: [(&str, &str); 21] = [
     ("submit", "Submit"),
     ("divide", "Submit"),
     ("schedule", "Start"),
@@ -122,6 +122,7 @@ pub(crate) const ACTIONS: [(&str, &str); 20] = [
     ("requeue", "Requeue"),
     ("update", "Update"),
     ("configure", "Configure"),
+    ("unreserve", "Unreserve"),
     ("purge", "Purge"),
     ("confirmed", "Confirmed"),
     ("refused", "Refused"),

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{
-    Cluster, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PriorityChange,
-    RequeueFlags, Start, TaskAct,
+    Cluster, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
+    PriorityChange, RequeueFlags, Start, TaskAct,
 };
 
 use crate::job_view::JobView;
@@ -26,6 +26,8 @@ struct Known {
     depends: bool,
     /// Nothing was launched yet: its nodes boot, or PrologSlurmctld runs.
     configuring: bool,
+    /// The reservation that it is to run in.
+    reservation: Option<String>,
 }
 
 impl Known {
@@ -38,6 +40,7 @@ impl Known {
             leader: leader_of(job),
             depends: job.depends.is_some(),
             configuring: job.flags.has(JobFlags::CONFIGURING),
+            reservation: job.spec.requests.reservation.clone(),
         }
     }
 
@@ -45,6 +48,7 @@ impl Known {
     fn look(&mut self, job: &Job) {
         self.depends = job.depends.is_some();
         self.configuring = job.flags.has(JobFlags::CONFIGURING);
+        self.reservation.clone_from(&job.spec.requests.reservation);
     }
 
     fn is_of(&self, job: &Job) -> bool {
@@ -319,8 +323,26 @@ impl Subject<'_> {
                 about.named = *job == self.id;
                 about.current = self.is_current(*attempt);
             }
+            _ => self.tell_of_cluster(command, about),
+        }
+    }
+
+    /// What names no job, but something that jobs depend on.
+    fn tell_of_cluster(&self, command: &Command, about: &mut About) {
+        match command {
             Command::Configure { .. } => about.kind = "configure",
             Command::Purge { .. } => about.kind = "purge",
+            Command::ReservationOver { name, .. } | Command::DeleteReservation { name, .. } => {
+                about.kind = "unreserve";
+                about.named =
+                    self.before.is_some_and(|known| known.reservation.as_ref() == Some(name));
+            }
+            Command::Power { step: PowerStep::Late, nodes, .. } => {
+                let mut own = self.before.iter().flat_map(|known| known.view.nodes());
+                about.kind = "down";
+                about.node = own.find(|node| nodes.contains(node)).cloned();
+                about.marks.insert("down");
+            }
             _ => self.tell_report(command, about),
         }
     }

@@ -11,7 +11,6 @@ use std::task::{Context, Poll, Wake, Waker};
 use crate::world::env::Place;
 use crate::world::history::Gone;
 use crate::world::process::{self, ProcKey};
-use crate::world::trace::Kind;
 use crate::world::{self, Launcher, LocalFuture, TaskFuture, World};
 
 /// Polls without any passing of time after which a world is stuck in a loop; beside as many for each
@@ -186,7 +185,8 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
     let mut at_once = 0;
     loop {
         while let Some(next) = draw() {
-            next.queued.store(loses_wakes, Ordering::Relaxed);
+            next.queued.store(false, Ordering::Relaxed);
+            let others = if loses_wakes { READY.with_borrow(Vec::len) } else { 0 };
             if next.slot == ROOT {
                 if let Poll::Ready(value) = main.as_mut().poll(&mut Context::from_waker(&waker)) {
                     return value;
@@ -194,8 +194,8 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
             } else {
                 poll_task(&next);
             }
-            if loses_wakes {
-                next.queued.store(false, Ordering::Relaxed);
+            if others > 0 {
+                READY.with_borrow_mut(|ready| ready.truncate(others));
             }
             at_once += 1;
             if POLLS_AT_ONE_TIME_MAX < at_once {
@@ -247,11 +247,7 @@ fn poll_task(next: &TaskWaker) {
     let Some((name, place, waker, mut future)) = taken else { return };
     POLLS.set(POLLS.get() + 1);
     count(name);
-    world::with(|w| {
-        let now = w.now();
-        let facts = [next.number, u64::from(place.process.0)];
-        w.trace.note(now, Kind::Poll, facts, || (String::new(), String::new()));
-    });
+    world::with(|w| w.note_poll(next.number, place.process));
     let before = world::set_current(Some(place));
     let done = future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
     if done {

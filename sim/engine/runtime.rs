@@ -419,6 +419,13 @@ mod tests {
     }
 
     #[test]
+    fn a_task_that_never_waits_ends_its_world() {
+        let spin = async { while SimInstant::now() < SimInstant(world::SECOND) {} };
+        let (_, result) = Engine::Own.run(World::new(1, false), || Box::pin(spin));
+        assert!(result.unwrap_err().contains("without ever waiting"));
+    }
+
+    #[test]
     fn an_idle_world_is_not_polled() {
         SimRt::run(async {
             SimRt::sleep(Duration::from_secs(1)).await;

@@ -17,7 +17,7 @@ use super::madsim::first_of;
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
 /// Virtual time between two looks at a machine, busy or not: most of what this judge costs.
-const TICK: Duration = Duration::from_millis(4);
+const TICK: Duration = Duration::from_millis(10);
 /// No story is longer.
 const STORY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Segments a connection holds.

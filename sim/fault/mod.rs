@@ -67,6 +67,7 @@ kinds! {
     "spool_loss" => disks::SpoolLoss,
     "bit_rot" => disks::BitRot,
     "fork_failure" => processes::ForkFailure,
+    "fork_slow" => processes::ForkSlow,
     "kill_step_daemon" => processes::KillStepDaemon,
     "oom_kill" => processes::OomKill,
 }

@@ -72,3 +72,26 @@ impl Fault for OomKill {
         });
     }
 }
+
+/// A node is overloaded: processes take long to be made, and as long again to do anything.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ForkSlow {
+    /// How much longer at most.
+    adds: SpanRange,
+    /// How often.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// How long.
+    #[serde(default = "seconds")]
+    lasts: SpanRange,
+}
+
+impl Fault for ForkSlow {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        planner.repeat(self.times, self.lasts, |p| {
+            let fork_slower = self.adds.draw(p.rng());
+            Some(Act::Trouble(p.node()?, Trouble { fork_slower, ..Trouble::default() }))
+        });
+    }
+}

@@ -67,7 +67,7 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
         let feature = crate::workload::feature_of(nth + 1);
         let (cpus, memory) = (scenario.cluster.cpus, scenario.cluster.memory_mib);
         line(format_args!(
-            "NodeName={name} NodeAddr={addr} CPUs={cpus} RealMemory={memory} Feature={feature}"
+            "NodeName={name} NodeAddr={addr} CPUs={cpus} RealMemory={memory} Features={feature}"
         ));
     }
     let last = cluster.nodes.len();

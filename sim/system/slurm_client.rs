@@ -100,7 +100,8 @@ impl<E: Env> SlurmClient<E> {
     /// Sends a frame to the next controller and waits for its reply.
     pub(super) async fn exchange(&mut self, bytes: &[u8]) -> Option<Message> {
         let reply = self.talk(self.next, bytes).await;
-        if reply.as_ref().is_none_or(|reply| error_of(reply).is_some_and(goes_elsewhere)) {
+        let retries = |reply| error_of(reply).is_some_and(|error| self.may_retry(error));
+        if reply.as_ref().is_none_or(retries) {
             self.next += 1;
         }
         reply

@@ -25,7 +25,8 @@ pub struct MachineClock {
     drift_ppm: i64,
     /// Wall clock minus (boot wall + monotonic), in microseconds: skew and jumps.
     wall_offset_us: i64,
-    booted_global: Nanos,
+    /// Monotonic time of the last boot. A world begins with machines that booted long ago.
+    booted_local: Nanos,
 }
 
 impl MachineClock {
@@ -36,7 +37,7 @@ impl MachineClock {
             base_local: MONOTONIC_START,
             drift_ppm: 0,
             wall_offset_us: (now / MICRO) as i64,
-            booted_global: now,
+            booted_local: 0,
         }
     }
 
@@ -69,7 +70,7 @@ impl MachineClock {
 
     /// Wall time of the last boot as the machine's own clocks tell it.
     pub fn boot(&self, now: Nanos) -> Time {
-        let up = (self.local(now) - self.local(self.booted_global)) / MICRO;
+        let up = (self.local(now) - self.booted_local) / MICRO;
         Time(self.wall(now).0 - up as i64)
     }
 
@@ -97,7 +98,7 @@ impl MachineClock {
 
     /// The machine boots.
     pub fn boot_now(&mut self, now: Nanos) {
-        self.booted_global = now;
+        self.booted_local = self.local(now);
     }
 }
 

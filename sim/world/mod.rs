@@ -59,6 +59,9 @@ pub const MILLI: Nanos = 1_000_000;
 /// One microsecond.
 pub const MICRO: Nanos = 1_000;
 
+/// A task that looks at the world so often in one poll spins: it would hold up its sweep for ever.
+const LOOKS_MAX: u32 = 10_000_000;
+
 /// Wall time at which every world begins: 2026-01-05 00:00:00 UTC, a Monday.
 pub const EPOCH: Time = Time::from_secs(1_767_571_200);
 
@@ -174,6 +177,8 @@ pub struct World {
     /// How long work beside everything else takes.
     pub work_knobs: work::Knobs,
     seed: u64,
+    /// Calls of [`with`] since a task was last polled.
+    looks: u32,
     link_hook: Option<LinkHook>,
     launcher: Option<Rc<dyn Launcher>>,
     programs: Option<Programs>,
@@ -215,6 +220,7 @@ impl World {
             disk_knobs: disk::Knobs::default(),
             work_knobs: work::Knobs::default(),
             seed,
+            looks: 0,
             link_hook: None,
             launcher: None,
             programs: None,
@@ -285,6 +291,13 @@ impl World {
     /// True wall time, which no machine can see.
     pub fn true_wall(&self) -> Time {
         Time(EPOCH.0 + (self.now / MICRO) as i64)
+    }
+
+    /// A task of a process is about to be polled.
+    pub(crate) fn note_poll(&mut self, task: u64, process: ProcKey) {
+        self.looks = 0;
+        let facts = [task, u64::from(process.0)];
+        self.trace.note(self.now, trace::Kind::Poll, facts, Default::default);
     }
 
     /// Wakes a task once the present borrow of the world has ended.
@@ -383,6 +396,8 @@ pub fn try_with<R>(f: impl FnOnce(&mut World) -> R) -> Option<R> {
         if let Some(source) = world.time_source {
             world.now = world.now.max(source());
         }
+        world.looks = world.looks.wrapping_add(1);
+        assert!(world.looks != LOOKS_MAX, "a task goes round without ever waiting");
         let result = f(world);
         Some((result, !world.wakes.is_empty() || world.trace.is_readable()))
     })?;

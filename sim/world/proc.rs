@@ -129,7 +129,17 @@ impl SimProc {
         });
         let start = Start { key, machine, spawn: spawn.clone() };
         match super::program_for(&start) {
-            Some(main) => super::launch(key, machine, main),
+            Some(main) => {
+                let late = wait(super::with(|w| trouble::fork_delay(w, machine)));
+                super::launch(
+                    key,
+                    machine,
+                    Box::pin(async {
+                        late.await;
+                        main.await;
+                    }),
+                );
+            }
             None => {
                 process::end(key, super::history::Gone::Ended(ExitStatus::exited(127).0));
                 return Err(failed(SpawnStage::Exec, io::ErrorKind::NotFound.into()));
@@ -151,7 +161,7 @@ impl Proc for SimProc {
 
     async fn spawn(&self, spawn: Spawn) -> Result<SimChild, SpawnError> {
         let delay = super::with(|w| w.rng.process.range(200 * MICRO..=3_000 * MICRO));
-        wait(delay).await;
+        wait(delay + super::with(|w| trouble::fork_delay(w, self.0.machine))).await;
         let fails = super::with(|w| {
             let percent = w.machine(self.0.machine).troubles.sum().fork_percent;
             trouble::strikes(w, percent)

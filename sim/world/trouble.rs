@@ -26,6 +26,8 @@ pub struct Trouble {
     pub slower: Nanos,
     /// Percent of processes that cannot be made.
     pub fork_percent: u8,
+    /// Making a process takes up to so much longer, and so does its own start; nanoseconds.
+    pub fork_slower: Nanos,
     /// No name resolves.
     pub names_fail: bool,
     /// Bytes that a connection to it holds, where that is less than usual.
@@ -41,6 +43,7 @@ impl Trouble {
             full: self.full || other.full,
             slower: self.slower.max(other.slower),
             fork_percent: self.fork_percent.max(other.fork_percent),
+            fork_slower: self.fork_slower.max(other.fork_slower),
             names_fail: self.names_fail || other.names_fail,
             buffer_bytes: self.buffer_bytes.into_iter().chain(other.buffer_bytes).min(),
         }
@@ -63,6 +66,12 @@ impl Trouble {
         }
         if self.slower > 0 {
             words.push(format!("syncs take {} ms longer", self.slower / super::MILLI));
+        }
+        if self.fork_slower > 0 {
+            words.push(format!(
+                "processes start up to {} ms later",
+                self.fork_slower / super::MILLI
+            ));
         }
         if self.names_fail {
             words.push("no name resolves".to_owned());
@@ -106,6 +115,14 @@ impl Troubles {
 /// Whether something that fails so often fails this time.
 pub(super) fn strikes(w: &mut World, percent: u8) -> bool {
     percent > 0 && w.rng.trouble.below(100) < u64::from(percent)
+}
+
+/// How much longer a process takes to be made, or to begin.
+pub(super) fn fork_delay(w: &mut World, machine: MachineId) -> Nanos {
+    match w.machine(machine).troubles.sum().fork_slower {
+        0 => 0,
+        most => w.rng.trouble.range(0..=most),
+    }
 }
 
 /// Lets a read fail.

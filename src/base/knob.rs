@@ -106,8 +106,8 @@ impl<T: Setting> Knob<T> {
     fn draw(&self) -> T {
         DRAWING.with_borrow_mut(|drawing| {
             let Some(drawing) = drawing else { return self.default };
-            let mut rng = drawing.rng.child(self.name);
             let number = *drawing.drawn.entry(self.name).or_insert_with(|| {
+                let mut rng = drawing.rng.child(self.name);
                 let (least, most) = (self.least.number(), self.most.number());
                 let value = if rng.chance(KEPT) {
                     self.default.number()

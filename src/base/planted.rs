@@ -8,7 +8,7 @@
 pub const KNOWN: &[(&str, &str)] = &[
     (
         "engine_loses_wakes_during_polls",
-        "our executor forgets a wake that comes while its task runs",
+        "our executor forgets whom a task wakes while others are ready",
     ),
     ("engine_mistakes_clocks", "our timers take a machine's own time for that of the world"),
     ("host_binds_to_the_first_cores", "a job is bound to the first cores, whoever has them"),

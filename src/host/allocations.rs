@@ -227,7 +227,9 @@ async fn holds_within<E: Env>(
         }
         let pause = E::Rt::sleep(LOOK_PAUSE.get());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
-            Select2::First(_) | Select2::Second(()) => {}
+            // The log has stopped: nothing changes any more.
+            Select2::First(false) => return false,
+            Select2::First(true) | Select2::Second(()) => {}
         }
     }
 }

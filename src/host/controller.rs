@@ -167,7 +167,7 @@ pub async fn run_over<E: Env>(
     created.map_err(|error| format!("could not create {}: {error}", config.folder.display()))?;
     seat.keep(&env, &folder).await?;
     let replica = Arc::new(RwLock::new(Replica::default()));
-    let proof = PeerProof::new(setup.auth_cell().clone());
+    let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
     let raft = raft.map_err(|error| error.to_string())?;
     let controller = Controller {

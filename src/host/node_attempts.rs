@@ -1,6 +1,7 @@
 //! The attempts on this node: starting, finding again, ending.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ static KILL_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(10),
     Duration::from_secs(2),
 );
+/// Tries to read or remove a record.
+const FILE_TRIES_MAX: u32 = 50;
 const SIGTERM: i32 = 15;
 const SIGCONT: i32 = 18;
 /// Wait status of a process that SIGKILL ended.
@@ -67,7 +70,7 @@ pub(crate) async fn write_order<E: Env>(
 ) -> Result<(), String> {
     let fs = daemon.env().fs();
     let folder = daemon.spool().attempt(order.job, order.attempt);
-    let failed = |what: &str, error: std::io::Error| format!("could not write {what}: {error}");
+    let failed = |what: &str, error: io::Error| format!("could not write {what}: {error}");
     for part in [folder.lasting(), folder.path()] {
         fs.create_folder(part, 0o751).await.map_err(|e| failed("the attempt's folder", e))?;
     }
@@ -367,9 +370,29 @@ pub(crate) async fn ring_stepds<E: Env>(daemon: &NodeDaemon<E>) {
     }
 }
 
+/// One of this node's own records. Much is concluded from one that is not there, so any other failure, of
+/// the disk or for want of descriptors, is tried again.
+pub(crate) async fn record<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> io::Result<Vec<u8>> {
+    insist::<E, _, _>(|| daemon.env().fs().read(path, RECORD_MAX)).await
+}
+
+/// Does something to a file until it is done or the file is not there, [`FILE_TRIES_MAX`] times at most.
+async fn insist<E: Env, T, F: Future<Output = io::Result<T>>>(
+    act: impl Fn() -> F,
+) -> io::Result<T> {
+    for _ in 1..FILE_TRIES_MAX {
+        match act().await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {}
+            done => return done,
+        }
+        E::Rt::sleep(LOOK_PAUSE.get()).await;
+    }
+    act().await
+}
+
 /// Whether a file is there.
 pub(crate) async fn has<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> bool {
-    daemon.env().fs().read(path, RECORD_MAX).await.is_ok()
+    record(daemon, path).await.is_ok()
 }
 
 /// The step daemon is gone and nobody knows that the attempt ended: tell how, or that it was lost.
@@ -379,10 +402,9 @@ async fn report_for_stepd<E: Env>(
     job: JobId,
     attempt: AttemptId,
 ) {
-    let fs = daemon.env().fs();
-    let end = match fs.read(&folder.end(), RECORD_MAX).await {
+    let end = match record(daemon, &folder.end()).await {
         Ok(end) => Some(end),
-        Err(_) => fs.read(&folder.lasting_end(), RECORD_MAX).await.ok(),
+        Err(_) => record(daemon, &folder.lasting_end()).await.ok(),
     };
     let end = end.and_then(|bytes| BatchEnd::decode(&bytes).ok());
     let end = match end {
@@ -395,7 +417,7 @@ async fn report_for_stepd<E: Env>(
             lost(daemon)
         }
     };
-    let order = fs.read(&folder.launch(), RECORD_MAX).await.ok();
+    let order = record(daemon, &folder.launch()).await.ok();
     let order = order.and_then(|bytes| BatchOrder::decode(&bytes).ok());
     let order = order.unwrap_or_else(|| unknown_order(daemon, job, attempt));
     report_end(daemon.setup(), folder, &order, &end).await;
@@ -521,16 +543,9 @@ async fn clear_away<E: Env>(
         crate::stepd_socket::foretell(daemon.env(), &part.folder.socket(), signal).await;
     }
     ask_to_end(&daemon, job, &parts).await;
-    // The step daemons write their ends now; their folders go when they are done with them. One that
-    // was just about to start its job starts it into a container that is emptied again.
+    // The step daemons write their ends now; their folders go when they are done with them.
     for part in &parts {
-        loop {
-            kill_all(&daemon, (job, attempt), part.step, &part.container).await;
-            let gone = E::Rt::timeout(KILL_PAUSE.get(), outlive_stepd(&daemon, &part.folder)).await;
-            if matches!(gone, Ok(false)) || flurm_base::planted::is("host_kills_once") {
-                break;
-            }
-        }
+        put_down(&daemon, (job, attempt), part).await;
     }
     let return_code = node_prolog::epilog(&daemon, job, attempt, ended).await;
     crate::node_bcast::forget(&daemon, job).await;
@@ -538,6 +553,27 @@ async fn clear_away<E: Env>(
     remove_folder(&daemon, job, attempt).await;
     tracing::info!(job = job.0, "attempt {attempt} is gone from this node");
     Some(Gone { job, attempt, return_code })
+}
+
+/// Returns when a part has neither processes nor a step daemon, and never will.
+///
+/// Its order is taken away before its socket is tried, and a step daemon listens before it looks whether its
+/// order is still there. So however late one is, it is either found here or starts nothing. One that was
+/// just about to start its job starts it into a container that is emptied again.
+pub(crate) async fn put_down<E: Env>(daemon: &NodeDaemon<E>, of: (JobId, AttemptId), part: &Part) {
+    let order = part.folder.launch();
+    if let Err(error) = insist::<E, _, _>(|| daemon.env().fs().remove(&order)).await
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::error!("could not remove {}: {error}", order.display());
+    }
+    loop {
+        kill_all(daemon, of, part.step, &part.container).await;
+        let gone = E::Rt::timeout(KILL_PAUSE.get(), outlive_stepd(daemon, &part.folder)).await;
+        if matches!(gone, Ok(false)) || planted_once() {
+            return;
+        }
+    }
 }
 
 /// Tells the controllers that nothing of an attempt is left on this node.
@@ -632,7 +668,7 @@ async fn remove_folder<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: Atte
     let folder = daemon.spool().attempt(job, attempt);
     for part in [folder.path(), folder.lasting()] {
         if let Err(error) = daemon.env().fs().remove_tree(part).await
-            && error.kind() != std::io::ErrorKind::NotFound
+            && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(job = job.0, "could not remove {}: {error}", part.display());
         }

@@ -16,7 +16,6 @@ use flurm_wire::{Errno, Message, NO_VAL};
 
 use crate::node::NodeDaemon;
 use crate::report::{report_end, tell_until_answered};
-use crate::spool::RECORD_MAX;
 use crate::task::detach;
 use crate::{node_attempts, node_programs};
 
@@ -68,12 +67,12 @@ pub(crate) async fn prepare<E: Env>(
 
 async fn standing<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> Standing {
     let folder = daemon.spool().attempt(job, attempt);
-    match daemon.env().fs().read(&folder.prolog(), RECORD_MAX).await {
+    match node_attempts::record(daemon, &folder.prolog()).await {
         Ok(bytes) if bytes == DONE => Standing::Clear,
         Ok(bytes) if bytes == PENDING => Standing::Pending,
         Ok(bytes) if bytes == LATE => Standing::Late,
-        Ok(_) => Standing::Failed,
-        Err(_) => Standing::Clear,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Standing::Clear,
+        Ok(_) | Err(_) => Standing::Failed,
     }
 }
 
@@ -84,7 +83,7 @@ async fn facts<E: Env>(
     attempt: AttemptId,
 ) -> Result<JobFacts, String> {
     let folder = daemon.spool().attempt(job, attempt);
-    let bytes = daemon.env().fs().read(&folder.facts(), RECORD_MAX).await;
+    let bytes = node_attempts::record(daemon, &folder.facts()).await;
     JobFacts::decode(&bytes.map_err(|error| error.to_string())?)
 }
 
@@ -185,7 +184,7 @@ pub(crate) async fn resume_batch<E: Env>(
         return false;
     }
     let folder = daemon.spool().attempt(job, attempt);
-    let order = daemon.env().fs().read(&folder.launch(), RECORD_MAX).await.ok();
+    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
     let order = order.and_then(|bytes| BatchOrder::decode(&bytes).ok());
     let Some(order) = order else { return false };
     match start_batch(daemon, &order).await {

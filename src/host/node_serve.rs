@@ -20,6 +20,7 @@ use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTask
 use flurm_wire::records::{BatchJobLaunch, CredentialBody, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, UnixTime, WireAddr, frame};
 
+use crate::auth::{Unverified, Verified};
 use crate::frame_io::{read_frame, write_frame};
 use crate::launcher::TRY_AGAIN;
 use crate::node::NodeDaemon;
@@ -143,7 +144,7 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     let any = crate::munge::UID_ANY;
     let auth = daemon.setup().auth();
     let msg_type = frame.header.msg_type;
-    let verified = match auth.verify(frame.auth.as_ref(), msg_type, frame.body).await {
+    let verified = match verify(daemon, frame).await {
         Ok(verified) => verified,
         Err(unverified) => {
             tracing::warn!(msg_type, "refused a message: {unverified}");
@@ -174,6 +175,24 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     };
     let reader = of_users.then_some(uid);
     Answer { message, reader, returned: branches.answers().await }
+}
+
+/// Verifies a request. An order that only the keys in this node's files verify shows that the order to read
+/// those never came: it is made up for.
+async fn verify<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Verified, Unverified> {
+    let (block, msg_type) = (frame.auth.as_ref(), frame.header.msg_type);
+    let verdict = daemon.setup().auth().verify(block, msg_type, frame.body).await;
+    if verdict.is_ok() || is_of_users(msg_type) {
+        return verdict;
+    }
+    let Some(other) = daemon.setup().other_keys().await else { return verdict };
+    let verified = other.verify(block, msg_type, frame.body).await?;
+    if !other.is_slurm_user(verified.identity.uid) || daemon.setup().reread_keys().await.is_err() {
+        return verdict;
+    }
+    flurm_base::sometimes!("a node learned of other keys from an order");
+    daemon.bell().ring();
+    Ok(verified)
 }
 
 /// Requests that users send themselves, through srun and scancel. What they may do the handlers say.

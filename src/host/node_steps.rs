@@ -13,9 +13,9 @@ use flurm_node::ledger::LaunchVerdict;
 use flurm_node::programs::JobFacts;
 use flurm_node::step::{HetPlace, Mpi, StepEnd, StepOrder, launch_flags};
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
-use flurm_wire::messages::{JobNotify, Reattached, SignalTasks, kill_flags};
+use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
 use flurm_wire::records::{Credential, CredentialBody, LaunchTasks, Reattach};
-use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, NO_VAL, Release};
+use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, NO_VAL, Release, StepId};
 
 use crate::node::NodeDaemon;
 use crate::node_attempts;
@@ -26,13 +26,16 @@ use crate::node_gres;
 use crate::node_hold;
 use crate::node_prolog;
 use crate::report::report_step;
-use crate::spool::{AttemptFolder, RECORD_MAX};
+use crate::spool::AttemptFolder;
 use crate::step_hub;
 use crate::task::detach;
 use crate::windows;
 
 /// How old a credential may be (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
 const CREDENTIAL_AGE_MAX: Span = Span::secs(120);
+/// So long after a boot a credential may be from before it: its age, and the 300 s by which munge lets clocks
+/// differ.
+const DOUBT_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
 /// `--open-mode=append`.
 const OPEN_MODE_APPEND: u8 = 1;
 /// Operation not permitted (errno.h).
@@ -254,9 +257,40 @@ fn het_place(launch: &LaunchTasks) -> Option<HetPlace> {
     })
 }
 
+/// A node without a disk forgets with a boot which attempts were ended, and credentials for their steps stay
+/// good for a while. So for that while the controllers are asked about an attempt that is not known here. An
+/// end that is decided after their answer finds this run's ledger.
+async fn confirm_after_boot<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) -> Result<(), Errno> {
+    let up_for = daemon.env().clock().wall().since(daemon.booted());
+    if DOUBT_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
+        return Ok(());
+    }
+    let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
+    let controllers = daemon.setup().controllers();
+    let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await;
+    let Message::ResponseJobAllocationInfo(granted) =
+        reply.map_err(|_| crate::launcher::TRY_AGAIN)?
+    else {
+        flurm_base::sometimes!("a node that had booted was told that a step's job is over");
+        return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
+    };
+    let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
+    let is_here = hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name));
+    (is_here && granted.step_id.sluid == attempt.0)
+        .then_some(())
+        .ok_or(Errno::ESLURMD_CREDENTIAL_REVOKED)
+}
+
 /// Enters a step and starts its step daemon.
 async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFacts) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
+    if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
+        return errno;
+    }
     let verdict = daemon.ledger().on_step(job, attempt);
     match verdict {
         LaunchVerdict::Start => {
@@ -293,11 +327,42 @@ pub(crate) async fn begin<E: Env>(
     order: &StepOrder,
 ) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
-    let known = node_attempts::has(daemon, &folder.launch()).await
-        || node_attempts::has(daemon, &folder.reported()).await;
-    if known && !flurm_base::planted::is("host_starts_a_step_again") {
-        return Errno::ESLURMD_STEP_EXISTS;
+    let of_attempt = daemon.spool().attempt(job, attempt);
+    match claim(daemon, &of_attempt, order.step).await {
+        Ok(true) => {}
+        Ok(false) if flurm_base::planted::is("host_starts_a_step_again") => {}
+        Ok(false) => return Errno::ESLURMD_STEP_EXISTS,
+        Err(error) => {
+            tracing::error!(job = job.0, "could not note that step {} came: {error}", order.step);
+            return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
+        }
     }
+    let started = start(daemon, folder, order).await;
+    if started != Errno::SLURM_SUCCESS
+        && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await
+    {
+        tracing::debug!(job = job.0, "step {} cannot be tried again: {error}", order.step);
+    }
+    started
+}
+
+/// Takes a step's number for good; false when somebody has before. Of two who ask at once one gets it.
+async fn claim<E: Env>(
+    daemon: &NodeDaemon<E>,
+    of_attempt: &AttemptFolder,
+    step: u32,
+) -> std::io::Result<bool> {
+    let fs = daemon.env().fs();
+    fs.create_folder(&of_attempt.claims(), 0o751).await?;
+    match fs.open(&of_attempt.claim(step), flurm_rt::OpenMode::CreateNew).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+async fn start<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder, order: &StepOrder) -> Errno {
+    let (job, attempt) = (order.job, order.attempt);
     let (env, greeted) = (daemon.env().clone(), order.clone());
     let greeting = E::Rt::spawn(async move { step_hub::greet(&env, &greeted).await });
     if let Err(text) = write(daemon, folder, order).await {
@@ -365,15 +430,14 @@ pub(crate) async fn watch<E: Env>(
         node_attempts::kill_all(&daemon, (job, attempt), part.step, &part.container).await;
         report_for_stepd(&daemon, &part.folder).await;
     }
-    node_attempts::kill_all(&daemon, (job, attempt), part.step, &part.container).await;
+    node_attempts::put_down(&daemon, (job, attempt), &part).await;
     remove(&daemon, &part.folder).await;
 }
 
 async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
-    let fs = daemon.env().fs();
-    let order = fs.read(&folder.launch(), RECORD_MAX).await.ok();
+    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
     let Some(order) = order.and_then(|bytes| StepOrder::decode(&bytes).ok()) else { return };
-    let end = fs.read(&folder.end(), RECORD_MAX).await.ok();
+    let end = node_attempts::record(daemon, &folder.end()).await.ok();
     let end = end.and_then(|bytes| StepEnd::decode(&bytes).ok());
     let lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
     report_step(daemon.setup(), folder, &order, &end.unwrap_or(lost)).await;
@@ -482,19 +546,14 @@ async fn bury<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, st
     if live != Some(flurm_node::ledger::Phase::Launched) {
         return;
     }
-    let folder = daemon.spool().attempt(job, attempt).step(step);
-    let fs = daemon.env().fs();
-    let made = fs.create_folder(folder.path(), 0o751).await;
-    if made.is_ok()
-        && let Err(error) = fs.put(&folder.reported(), b"", 0o600).await
-    {
+    if let Err(error) = claim(daemon, &daemon.spool().attempt(job, attempt), step).await {
         tracing::warn!(job = job.0, "could not note that step {step} must not come: {error}");
     }
 }
 
 /// This node's place in a step.
 pub(crate) async fn node_id<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) -> u32 {
-    let order = daemon.env().fs().read(&folder.launch(), RECORD_MAX).await.ok();
+    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
     let order = order.and_then(|bytes| StepOrder::decode(&bytes).ok());
     order.map_or(0, |order| order.node_id)
 }
@@ -508,7 +567,7 @@ pub(crate) async fn owns<E: Env>(
     if daemon.setup().auth().is_slurm_user(asker.uid) {
         return true;
     }
-    let Ok(bytes) = daemon.env().fs().read(&folder.launch(), RECORD_MAX).await else {
+    let Ok(bytes) = node_attempts::record(daemon, &folder.launch()).await else {
         return false;
     };
     let uid = match StepOrder::is_in(&bytes) {

@@ -6,29 +6,35 @@ use flurm_raft::Handshake;
 use flurm_rt::Env;
 use serde::{Deserialize, Serialize};
 
-use crate::auth_cell::AuthCell;
+use crate::setup::Setup;
 
 /// Proves a controller by a credential that only SlurmUser or root can make.
 pub(crate) struct PeerProof<E: Env> {
-    auth: AuthCell<E>,
+    setup: Setup<E>,
 }
 
 impl<E: Env> PeerProof<E> {
     /// Uses the cluster's own authentication.
-    pub(crate) fn new(auth: AuthCell<E>) -> Self {
-        Self { auth }
+    pub(crate) fn new(setup: Setup<E>) -> Self {
+        Self { setup }
     }
 }
 
 impl<E: Env> Handshake for PeerProof<E> {
     async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
-        let proof = self.auth.now().prove(challenge).await;
+        let proof = self.setup.auth().prove(challenge).await;
         proof.map(String::into_bytes).map_err(|error| error.to_string())
     }
 
     async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
         let proof = std::str::from_utf8(proof).map_err(|_| "the proof is not text".to_owned())?;
-        self.auth.now().check_proof(challenge, proof).await
+        let Err(refusal) = self.setup.auth().check_proof(challenge, proof).await else {
+            return Ok(());
+        };
+        // The order to read other keys comes by the log, and the log only by a proven connection.
+        self.setup.other_keys().await.ok_or(refusal)?.check_proof(challenge, proof).await?;
+        flurm_base::sometimes!("a controller learned of other keys from a peer's proof");
+        self.setup.reread_keys().await
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::{Span, Time, fnv1a};
@@ -17,7 +18,7 @@ use flurm_wire::{Message, Release};
 
 use crate::auth::Auth;
 use crate::auth_cell::AuthCell;
-use crate::auth_settings::{AuthSettings, Own, Role};
+use crate::auth_settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
 };
@@ -39,6 +40,8 @@ const NODE_CONFIG_FILES: [&str; 6] = [
 ];
 /// Who asks for configuration files: a node daemon (slurm_protocol_defs.h, `CONFIG_REQUEST_*`).
 const ASKER_SLURMD: u32 = 1;
+/// Between two looks at the keys that nobody has ordered.
+const KEYS_LOOK_PAUSE: Span = Span::secs(1);
 /// Largest file of the time zone database that is read.
 const ZONE_BYTES_MAX: usize = 64 << 10;
 
@@ -91,6 +94,8 @@ pub struct Setup<E: Env> {
     conf_path: PathBuf,
     read: Arc<RwLock<Arc<Files>>>,
     auth: AuthCell<E>,
+    /// When [`Setup::other_keys`] may look again: monotonic time, microseconds.
+    keys_look_next: Arc<AtomicU64>,
     own: Own,
     role: Role,
     slurm_uid: u32,
@@ -121,6 +126,7 @@ impl<E: Env> Setup<E> {
             conf_path: conf_path.to_path_buf(),
             read: Arc::new(RwLock::new(Arc::new(read))),
             auth,
+            keys_look_next: Arc::default(),
             own: own.clone(),
             role,
             slurm_uid,
@@ -359,10 +365,30 @@ impl<E: Env> Setup<E> {
         self.reload_keys(&self.conf()).await
     }
 
+    /// The keys of auth/slurm as their files are now, where those are not the ones in force. For a daemon
+    /// that cannot verify a controller: it may have missed the order to read them. Anybody can send what
+    /// cannot be verified, so the files are looked at only now and then, and nothing is taken over here.
+    pub(crate) async fn other_keys(&self) -> Option<Auth<E>> {
+        let in_force = self.auth();
+        if in_force.settings().primary != Kind::Slurm {
+            return None;
+        }
+        let now = self.env.clock().monotonic();
+        let due = |next: u64| (next <= now.0).then(|| (now + KEYS_LOOK_PAUSE).0);
+        self.keys_look_next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).ok()?;
+        let mut settings = self.auth_settings(&self.conf()).await.ok()?;
+        settings.keep_kinds_of(in_force.settings());
+        let found = Auth::load(self.env.clone(), settings).await.ok()?;
+        (!found.has_keys_of(&in_force)).then_some(found)
+    }
+
+    async fn auth_settings(&self, conf: &Conf) -> Result<AuthSettings, String> {
+        AuthSettings::of(&self.env, conf, &self.conf_path, self.slurm_uid, &self.own, self.role)
+            .await
+    }
+
     async fn reload_keys(&self, conf: &Conf) -> Result<(), String> {
-        let Self { env, conf_path, own, role, .. } = self;
-        let settings = AuthSettings::of(env, conf, conf_path, self.slurm_uid, own, *role).await?;
-        self.auth.reload(env, settings).await
+        self.auth.reload(&self.env, self.auth_settings(conf).await?).await
     }
 
     /// Which of the controllers this is: by name, or by the machine's host name.

@@ -138,6 +138,17 @@ impl AttemptFolder {
         Self { path, lasting: self.lasting.clone() }
     }
 
+    /// Holds an empty file for each step that must not come (again), `MaxStepCount` at most. It stays as
+    /// long as the attempt does; a step's own folder goes with the step.
+    pub(crate) fn claims(&self) -> PathBuf {
+        self.path.join("claims")
+    }
+
+    /// The file of one step there.
+    pub(crate) fn claim(&self, step: u32) -> PathBuf {
+        self.claims().join(step.to_string())
+    }
+
     /// The step whose folder has this name, if it is one.
     pub(crate) fn parse_step(name: &str) -> Option<u32> {
         name.strip_prefix(STEP_PREFIX)?.parse().ok()

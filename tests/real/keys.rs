@@ -182,7 +182,7 @@ fn the_keys_of_an_outside_issuer_are_read_again() {
 }
 
 /// Keys are replaced while a node's daemon is down and a controller stands still: each takes them
-/// when it is told, by SIGHUP, or is there again.
+/// when it is there again.
 #[test]
 fn who_was_away_while_keys_were_replaced_takes_them_later() {
     if against_slurm() {
@@ -219,7 +219,6 @@ fn who_was_away_while_keys_were_replaced_takes_them_later() {
         let all = new == [Ok(SUBMITTED); 3] && old == [Err(REFUSED); 3];
         if all { Ok(()) } else { Err((new, old)) }
     });
-    assert!(cluster.daemon("n1").unwrap().signal("HUP"));
     let client = cluster.client().release(Release::V24_11).user(ALICE);
     let id = client.sbatch(&["-o", "/dev/null", "-w", "n1"], "exit 6");
     assert_eq!(ended(&client, id).get("ExitCode"), "6:0");

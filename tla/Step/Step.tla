@@ -15,7 +15,7 @@ VARIABLE job
 
 (* A command, as far as it is about the job:
      kind      which
-     named     it names the job, or the array that the job belongs to
+     named     it names the job, the array that the job belongs to, or its reservation
      current   the attempt it names is the job's current one
      node      the node it names; of a start, the one that runs the script
      where     nodes of a start; nodes that a configuration leaves out
@@ -227,7 +227,8 @@ Silent(c) ==
     /\ c.node \in c.answered
     /\ Becomes(c, WithAnswer(job, c.node, c.answered))
 
-\* Command::NodeDown, Command::UpdateNode. Cluster::fail_jobs_on, Cluster::free_answered_for
+\* Command::NodeDown, Command::UpdateNode, and Command::Power for a node that did not boot.
+\* Cluster::fail_jobs_on, Cluster::free_answered_for
 Down(c) ==
     /\ c.kind = "down"
     /\ IsOpenOn(job, c.node)
@@ -257,6 +258,13 @@ Configure(c) ==
        IN \/ Becomes(c, next)
           \/ next.base = "pending" /\ job' = [next EXCEPT !.held = TRUE]
 
+\* Command::ReservationOver, Command::DeleteReservation. Cluster::drop_reservation
+Unreserve(c) ==
+    /\ c.kind = "unreserve"
+    /\ c.named
+    /\ job.base = "pending"
+    /\ job' = [job EXCEPT !.held = TRUE]
+
 \* Command::Purge. Cluster::purge
 Purge(c) ==
     /\ c.kind = "purge"
@@ -281,6 +289,7 @@ OfLeader(c) ==
     \/ Preempt(c)
     \/ ProgramRan(c)
     \/ Configure(c)
+    \/ Unreserve(c)
     \/ Purge(c)
 
 \* What nodes report, or what is said of them.
@@ -338,6 +347,7 @@ Next ==
     \/ \E c \in Reports("silent", {{}}) : Silent(c) /\ Bounded
     \/ \E c \in Reports("down", {{}, {"down"}}) : Down(c) /\ Bounded
     \/ \E n \in Machines : Configure(Cmd("configure", FALSE, None, {n}, {}, {})) /\ Bounded
+    \/ \E c \in Plain({"unreserve"}, {{}}) : Unreserve(c) /\ Bounded
     \/ \E c \in Plain({"purge"}, {{}}) : Purge(c) /\ Bounded
 
 Spec == Init /\ [][Next]_job

@@ -13,7 +13,6 @@ use super::Kernel;
 use crate::world::env::Place;
 use crate::world::history::Gone;
 use crate::world::process::{self, ProcKey};
-use crate::world::trace::Kind;
 use crate::world::{self, Launcher, MachineId, TaskFuture};
 
 type Slot = Arc<Mutex<Option<TaskFuture>>>;
@@ -136,7 +135,7 @@ impl Future for Body {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let future = self.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut future) = future else { return Poll::Ready(()) };
-        if world::try_with(|w| note(w, &self)).is_none() {
+        if world::try_with(|w| w.note_poll(self.number, self.place.process)).is_none() {
             return Poll::Ready(());
         }
         let before = world::set_current(Some(self.place));
@@ -160,10 +159,4 @@ impl Future for Body {
         world::set_current(before);
         if done { Poll::Ready(()) } else { Poll::Pending }
     }
-}
-
-fn note(w: &mut world::World, body: &Body) {
-    let now = w.now();
-    let facts = [body.number, u64::from(body.place.process.0)];
-    w.trace.note(now, Kind::Poll, facts, || (String::new(), String::new()));
 }

@@ -4,6 +4,9 @@
 # ci/special builds it.
 simulator="$target/special/release/flurm-sim"
 
+# All scenarios that must pass.
+sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade)
+
 # Fresh seeds differ from commit to commit, and are the same for the same commit.
 first_seed="$((16#$(git rev-parse --short=8 HEAD 2> /dev/null || echo 1)))"
 
@@ -27,34 +30,27 @@ sim_fast() {
 }
 # What is slow, what breaks seldom, and what operators do once a year, with fewer seeds.
 sim_rare() {
-    simulated "$simulator" run scenarios/slow scenarios/rare scenarios/upgrade --seeds "$seeds_rare" \
+    simulated "$simulator" run "${sound[@]:1}" --seeds "$seeds_rare" \
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
 sim_light() {
-    simulated "$simulator" run scenarios/fast/first_job.toml --world light \
-        --seeds "$seeds_light" --first "$first_seed" --jobs 2 --keep-going --reached "$reached" \
-        && simulated "$simulator" run scenarios/fast scenarios/rare --world light \
-            --seeds "$((2 * seeds_rare))" --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
+    simulated "$simulator" run "${sound[@]}" --world light --seeds "$seeds_light" \
+        --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
-# Together the runs above must have reached the rare states that they reach as good as certainly;
-# what else has a name and was not reached is shown.
+# Every mark must be reached. For those that the runs above missed, the scenarios that seldom reach them run on.
 sim_marks() {
-    local one=scenarios/fast/tokens_instead_of_munge.toml
-    "$simulator" run "$one" --seeds 1 --reached "$reached" --marks all \
-        | sed -n 's/^never reached by any scenario: /CI: not reached: /p'
-    "$simulator" run "$one" --seeds 1 --reached "$reached" --marks ci/marks.txt
+    "$simulator" run "${sound[@]}" --seeds 0 --first "$first_seed" --jobs 2 --reached "$reached" --marks all \
+        | sed 's/^sought /CI: &/'
 }
 sim_determinism() {
-    "$simulator" check-determinism scenarios/fast --seeds 3 --first "$first_seed"
+    "$simulator" check-tripwires \
+        && "$simulator" check-determinism "${sound[@]}" --seeds "$seeds_paired" --first "$first_seed" --jobs 2
 }
 sim_planted() {
     simulated "$simulator" run scenarios/negative --jobs 2 --keep-going
 }
 sim_judges() {
-    simulated "$simulator" run scenarios/fast/first_job.toml \
-        --engine madsim --seeds "$seeds_madsim" --jobs 2 \
-        && simulated "$simulator" run scenarios/fast/first_job.toml \
-            --engine turmoil --seeds "$seeds_turmoil" --jobs 2
+    simulated "$simulator" compare-engines "${sound[@]}" --seeds "$seeds_judged" --jobs 2 --keep-going
 }
 
 wanted simulator && stage simulator ci/special

@@ -17,6 +17,8 @@ mod tripwires;
 
 fn main() -> ExitCode {
     allocator::settle();
+    // SAFETY: no handler is installed; a reader that leaves, as `head` does, ends this program quietly.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     runner::main(&arguments).into()
 }

@@ -89,6 +89,7 @@ pub const KNOWN: &[&str] = &[
     "a step ran out of time",
     "a step was killed that never came to its node",
     "a submission was repeated and answered with the same job",
+    "a submission was repeated that would be refused by now",
     "a sync failed",
     "a torn tail of the log was cut",
     "a write to a disk failed",

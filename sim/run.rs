@@ -318,13 +318,7 @@ fn trouble_of(scenario: &Scenario, rng: &Rng) -> Nanos {
 fn plan_for(scenario: &Scenario, cluster: &Cluster, rng: &Rng) -> Vec<Planned> {
     let explicit = scenario.planned().expect("a plan is checked when its file is read");
     let trouble = trouble_of(scenario, rng);
-    let mut faults = scenario.fault.clone();
-    if let Some(drawn) = scenario.faults_drawn {
-        let mut rng = rng.child("swarm");
-        rng.shuffle(&mut faults);
-        faults.truncate(drawn.draw(&mut rng) as usize);
-    }
-    explicit.unwrap_or_else(|| fault::plan(&faults, cluster, rng, trouble))
+    explicit.unwrap_or_else(|| fault::plan(&scenario.fault, cluster, rng, trouble))
 }
 
 /// How long trouble lasts and what breaks, when `seed` runs.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::{AttemptId, JobId};
+use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Cluster, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
     PriorityChange, RequeueFlags, Start, TaskAct,
@@ -65,6 +65,8 @@ fn leader_of(job: &Job) -> Option<JobId> {
 pub struct Steps {
     known: BTreeMap<JobId, Known>,
     highest: u32,
+    /// When each node had booted, by its last registration.
+    boots: BTreeMap<NodeName, Option<Time>>,
 }
 
 /// Which jobs may have changed since the last command.
@@ -104,6 +106,9 @@ impl Steps {
                 None => drop(self.known.remove(&id)),
             }
             self.highest = self.highest.max(id.0);
+        }
+        if let Command::NodeRegistered { node, facts, .. } = command {
+            self.boots.insert(node.clone(), facts.boot);
         }
         steps
     }
@@ -245,10 +250,12 @@ impl Steps {
         if matches!(command, Command::Configure { .. }) {
             about.places = nodes().filter(|node| gone(node)).cloned().collect();
         }
-        if let Command::NodeRegistered { node, .. } = command
-            && cluster.node(node).is_some_and(flurm_model::Node::is_down)
-        {
-            about.marks.insert("down");
+        if let Command::NodeRegistered { node, facts, .. } = command {
+            let down = cluster.node(node).is_some_and(flurm_model::Node::is_down);
+            let booted = self.boots.get(node).is_some_and(|before| *before < facts.boot);
+            about
+                .marks
+                .extend(down.then_some("down").into_iter().chain(booted.then_some("booted")));
         }
         subject.tell(command, &mut about);
         about
@@ -434,7 +441,9 @@ impl Subject<'_> {
                 self.after.iter().flat_map(|job| &job.allocation).flat_map(|all| &all.shares);
             shares.map(|share| &share.node).eq(start.placements.iter().map(|part| &part.node))
         };
-        let start = starts.iter().filter(mine).find(has).or_else(|| starts.iter().find(mine));
+        // A task that was requeued may start on the same node as a new one of its array.
+        let fit = |start: &&Start| (has(start), self.is_current(start.attempt));
+        let start = starts.iter().filter(mine).rev().max_by_key(fit);
         let Some(start) = start else { return };
         about.named = true;
         about.current = self.is_current(start.attempt);

@@ -5,6 +5,7 @@
 //! its family: what it takes from a scenario, and which acts it plans. Its name stands in [`KINDS`].
 
 mod act;
+mod anything;
 mod clocks;
 mod core;
 mod disks;
@@ -43,6 +44,7 @@ macro_rules! kinds {
 }
 
 kinds! {
+    "anything" => anything::Anything,
     "kill_controller" => services::KillController,
     "power_loss_controller" => services::PowerLossController,
     "crash_loop" => services::CrashLoop,

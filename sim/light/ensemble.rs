@@ -440,8 +440,9 @@ impl Ensemble {
             return;
         }
         life.commit = upto;
-        member.apply();
+        // Before they are applied, which may put them into a snapshot.
         self.check_committed(id, upto);
+        self.members.entry(id).and_modify(Member::apply);
         self.publish(id);
         self.replicate(id);
     }

@@ -39,9 +39,6 @@ pub struct Scenario {
     /// What breaks.
     #[serde(default)]
     pub fault: Vec<FaultSpec>,
-    /// Each seed takes only so many of the faults, drawn; all when absent. What many faults at once
-    /// hide, few of them show (swarm testing).
-    pub faults_drawn: Option<CountRange>,
     /// What must hold.
     pub expect: Expect,
     /// The one seed that this file is about: a failure that was kept.

@@ -49,6 +49,7 @@ const DEAF_PORT: u16 = 7;
 const SIGKILL: u16 = 9;
 
 /// A client.
+#[derive(Clone)]
 pub(super) struct SlurmClient<E: Env> {
     pub(super) env: E,
     addrs: Vec<SocketAddr>,
@@ -410,8 +411,12 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         })
     }
 
-    fn run_step<'a>(&'a mut self, wanted: &'a StepWanted) -> Doing<'a, Heard<StepSeen>> {
-        Box::pin(self.srun(wanted))
+    fn run_steps<'a>(&'a mut self, wanted: &'a [StepWanted]) -> Doing<'a, Vec<Heard<StepSeen>>> {
+        let srun = |step| {
+            let mut own = self.clone();
+            async move { own.srun(step).await }
+        };
+        Box::pin(futures_util::future::join_all(wanted.iter().map(srun)))
     }
 
     fn give_back(&mut self, job: u32, status: u32) -> Doing<'_, Heard<()>> {

@@ -131,9 +131,10 @@ pub trait ClientApi: Send {
         Box::pin(async { Heard::Refused(0) })
     }
 
-    /// Runs a step in an allocation. A system without steps refuses.
-    fn run_step<'a>(&'a mut self, _wanted: &'a StepWanted) -> Doing<'a, Heard<StepSeen>> {
-        Box::pin(async { Heard::Refused(0) })
+    /// Runs steps in an allocation, each by an srun of its own and all at once. A system without steps
+    /// refuses.
+    fn run_steps<'a>(&'a mut self, wanted: &'a [StepWanted]) -> Doing<'a, Vec<Heard<StepSeen>>> {
+        Box::pin(async { vec![Heard::Refused(0); wanted.len()] })
     }
 
     /// Gives an allocation back. A system without allocations refuses.

@@ -50,6 +50,8 @@ pub(super) struct RunSteps {
     /// Steps in each.
     #[serde(default = "few")]
     steps: CountRange,
+    /// Steps of one task that are asked for beside each of these, and want the same CPUs.
+    rivals: Option<CountRange>,
     /// Nodes of an allocation.
     #[serde(default = "one")]
     nodes: CountRange,
@@ -107,6 +109,24 @@ impl RunSteps {
         }
     }
 
+    /// Runs a step beside its rivals; whether a task of any ended well.
+    async fn run(&self, seat: &mut Seat, key: &str, step: StepWanted) -> bool {
+        let rival = StepWanted { nodes: 1, tasks: 1, cancels_after: None, ..step.clone() };
+        let rivals = self.rivals.map_or(0, |rivals| rivals.draw(&mut seat.rng));
+        let mut steps = vec![rival; rivals as usize];
+        steps.push(step);
+        let mut went_well = false;
+        for (step, heard) in steps.iter().zip(seat.api.run_steps(&steps).await) {
+            let Heard::Answer(seen) = heard else { continue };
+            went_well |= seen.exits.values().any(|status| *status == 0);
+            if let Some(text) = wrong(step, &seen) {
+                let who = format!("{key} step {}", seen.step);
+                seat.tell(Effect::Observed { who, what: format!("{WRONG}{text}"), value: 1 });
+            }
+        }
+        went_well
+    }
+
     async fn allocation(&self, seat: &mut Seat, number: u64) {
         let nodes = self.nodes.draw(&mut seat.rng).max(1) as u32;
         let tasks = self.tasks.draw(&mut seat.rng).max(1) as u32;
@@ -136,13 +156,7 @@ impl RunSteps {
                 step.cancels_after = Some(seat.rng.range(0..=HASTE_MAX));
                 seat.tell(Effect::Cancelling { job });
             }
-            if let Heard::Answer(seen) = seat.api.run_step(&step).await {
-                went_well |= seen.exits.values().any(|status| *status == 0);
-                if let Some(text) = wrong(&step, &seen) {
-                    let who = format!("{key} step {}", seen.step);
-                    seat.tell(Effect::Observed { who, what: format!("{WRONG}{text}"), value: 1 });
-                }
-            }
+            went_well |= self.run(seat, &key, step).await;
             if hasty {
                 seat.tell(Effect::Cancelled { job, answer: Answer::None });
             }

@@ -43,8 +43,8 @@ impl Seat {
                     break Answer::Accepted(job);
                 }
                 Heard::Refused(error) if !self.api.may_retry(error) => {
-                    // After an attempt without an answer nobody knows; a first refusal is a no.
-                    break if tries == 0 { Answer::Refused(error) } else { Answer::None };
+                    // A no is a no after any try: a repetition of what was taken gets its job.
+                    break Answer::Refused(error);
                 }
                 Heard::Refused(_) | Heard::Nothing => {}
             }

@@ -370,7 +370,7 @@ pub const NODE: &[Key] = &[
     key("CoreSpecCount", U16).default("0").honoured(),
     key("CoresPerSocket", U16).default("1").honoured(),
     key("CpuBind", Flags(words::CPU_BINDINGS)).honoured(),
-    key("Feature", Text).renamed("Features"),
+    key("Feature", Text).honoured().renamed("Features"),
     key("Features", Text).honoured(),
     key("Gres", Text).honoured(),
     key("GresConf", Text).since(V25_11),

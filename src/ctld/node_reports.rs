@@ -2,10 +2,10 @@
 //! attempt.
 
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{BatchEnd, Cluster, Command, Errno, NodeFacts, NodeName};
+use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeName};
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
-use flurm_wire::{Errno as WireErrno, UnixTime};
+use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::identity::Identity;
 use crate::refused::Refused;
@@ -36,17 +36,33 @@ pub(crate) fn register(
     }
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
+    let mut facts = facts(registration);
+    let known_run = node.facts.as_ref().and_then(|known| known.daemon_start);
+    if node.is_away() && known_run != facts.daemon_start {
+        // Whether it booted since it was told to is a question of this clock; its own may be behind.
+        facts.boot =
+            facts.boot.max(Some(Time::from_secs(now.secs() - i64::from(registration.up_time))));
+    }
     let node = node.conf.name.clone();
-    let running =
-        registration.step_id.iter().map(|step| (JobId(step.job_id), AttemptId(step.sluid)));
+    let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
+    let running = running.map(|step| (JobId(step.job_id), AttemptId(step.sluid)));
     let command = Command::NodeRegistered {
         at: now,
         node: node.clone(),
-        facts: Box::new(facts(registration)),
+        facts: Box::new(facts),
         running: running.collect(),
     };
     let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
     Ok(Answer::Propose(Box::new(command), Then::Registered { node, wants_tres }))
+}
+
+/// Whether a node has only been made ready for an attempt whose script it is still to get. To list that
+/// attempt would confirm the launch.
+fn lacks_script(step: &StepId, node: &NodeName, cluster: &Cluster) -> bool {
+    let job = cluster.job(JobId(step.job_id)).filter(|job| job.attempt.0 == step.sluid);
+    let unlaunched = job.filter(|job| matches!(job.launch, Launch::Needed { .. }));
+    let host = unlaunched.and_then(|job| job.allocation.as_ref()).map(|all| all.batch_host());
+    step.step_id == EXTERN_STEP && host == Some(node)
 }
 
 fn facts(registration: &NodeRegistration) -> NodeFacts {

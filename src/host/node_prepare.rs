@@ -42,8 +42,9 @@ pub(crate) async fn take<E: Env>(
         attempt,
         launch.work_dir.as_deref().unwrap_or("/"),
     );
-    let known = daemon.ledger().phase(job, attempt).is_some();
-    if !known && let Err(text) = node_prolog::prepare(daemon, &facts).await {
+    if node_prolog::is_unprepared(daemon, job, attempt).await
+        && let Err(text) = node_prolog::prepare(daemon, &facts).await
+    {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }

@@ -65,6 +65,20 @@ pub(crate) async fn prepare<E: Env>(
     fs.put(&folder.prolog(), PENDING, 0o600).await.map_err(failed)
 }
 
+/// Whether [`prepare`] is to be done: for a new attempt, and for one that the node was being made ready for
+/// when a loss of power took the note that its prolog is due.
+pub(crate) async fn is_unprepared<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) -> bool {
+    if daemon.ledger().phase(job, attempt).is_none() {
+        return true;
+    }
+    let awaits = daemon.ledger().awaits_script(job, attempt);
+    awaits && !node_attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await
+}
+
 async fn standing<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> Standing {
     let folder = daemon.spool().attempt(job, attempt);
     match node_attempts::record(daemon, &folder.prolog()).await {

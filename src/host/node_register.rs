@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::{AttemptId, JobId};
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Proc};
 use flurm_wire::messages::SlurmdStatus;
@@ -167,7 +168,12 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let version = text(daemon, "/proc/sys/kernel/version").await;
     let os = text(daemon, "/proc/sys/kernel/ostype").await;
     let live: Vec<_> = daemon.ledger().live().collect();
-    let step = |job: u32, attempt: u64| StepId::step(job, BATCH_STEP).with_sluid(attempt);
+    let step = |&(job, attempt, _): &(JobId, AttemptId, _)| {
+        // Where the node was only made ready, nobody may take the script for launched.
+        let step =
+            if daemon.ledger().awaits_script(job, attempt) { EXTERN_STEP } else { BATCH_STEP };
+        StepId::step(job.0, step).with_sluid(attempt.0)
+    };
     NodeRegistration {
         timestamp: UnixTime(now.secs()),
         slurmd_start_time: UnixTime(daemon.started().secs()),
@@ -186,7 +192,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         hash_val: daemon.setup().conf().hash,
         cpu_load: machine::load_hundredths(&loadavg).unwrap_or(0),
         free_mem: memory.free_mib,
-        step_id: live.iter().map(|(job, attempt, _)| step(job.0, attempt.0)).collect(),
+        step_id: live.iter().map(step).collect(),
         flags: FLAG_WANTS_ANSWER,
         dynamic_type: daemon.dynamic().map_or(0, |_| DYNAMIC_NORM),
         dynamic_conf: daemon.dynamic().map(str::to_owned),

@@ -392,7 +392,9 @@ async fn launch_batch<E: Env>(
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let facts = node_gres::job_facts(daemon, &credential, attempt, &order.work_dir);
-    if !prepared && let Err(text) = node_prolog::prepare(daemon, &facts).await {
+    if node_prolog::is_unprepared(daemon, job, attempt).await
+        && let Err(text) = node_prolog::prepare(daemon, &facts).await
+    {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }

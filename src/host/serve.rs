@@ -196,7 +196,10 @@ async fn act<E: Env>(
     decided: Answer,
 ) -> Result<Message, NotTaken> {
     match decided {
-        Answer::Reply(reply) => Ok(reply),
+        Answer::Reply(reply) => match accepted_before(controller, request, message) {
+            Some((then, earlier)) => answer_of(controller, &then, &earlier).await,
+            None => Ok(reply),
+        },
         Answer::WillRun(trial) => Ok(will_run(controller, &trial)),
         Answer::Elsewhere => Ok(elsewhere(controller, request, message).await),
         Answer::Propose(command, then) => {
@@ -223,6 +226,30 @@ async fn act<E: Env>(
             Ok(flurm_ctld::committed_many(&gather, &replies))
         }
     }
+}
+
+/// The job that a repeated submission became the first time. It is the answer also where the same request would
+/// be refused by now, since its node or partition is gone: whoever is refused takes it that there is no job.
+fn accepted_before<E: Env>(
+    controller: &Controller<E>,
+    request: &Forwarded,
+    message: &Message,
+) -> Option<(Then, Reply)> {
+    let then = match message {
+        Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => Then::Submitted,
+        Message::RequestResourceAllocation(desc) => {
+            Then::Allocated { immediate: desc.immediate != 0 }
+        }
+        Message::RequestHetJobAllocation(list) => {
+            Then::HetAllocated { immediate: list.components.iter().any(|desc| desc.immediate != 0) }
+        }
+        _ => return None,
+    };
+    let replica = controller.replica();
+    let job = replica.cluster().submitted(&request.key()?)?;
+    let attempt = replica.cluster().job(job).map_or(flurm_base::AttemptId(0), |job| job.attempt);
+    flurm_base::sometimes!("a submission was repeated that would be refused by now");
+    Some((then, Reply::Submitted { job, attempt, repeated: true }))
 }
 
 /// The message that a committed command is answered with.

@@ -159,7 +159,11 @@ impl Node {
         };
         let boots = self.flags.0 & (NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED) != 0;
         let goes = self.flags.has(NodeFlags::POWERING_DOWN);
-        boots && booted_before(self.power.boot_asked)
+        // Whatever clocks say: a daemon does not outlive a boot.
+        let run = self.facts.as_ref().and_then(|before| before.daemon_start);
+        let same_run = run.is_some() && run == facts.daemon_start;
+        (boots || goes) && same_run
+            || boots && booted_before(self.power.boot_asked)
             || goes && booted_before(self.power.down_asked)
     }
 

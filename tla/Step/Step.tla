@@ -35,6 +35,7 @@ Marks == {
     "homeless",    \* none of the job's partitions exists
     "cleans",      \* EpilogSlurmctld is still to run about its end
     "listed",      \* the node says that it has the attempt
+    "booted",      \* the node tells of a later boot than when it last registered
     "down",        \* the node is DOWN now
     "well",        \* the script ended with 0
     "badly",       \* with something else, or by a signal
@@ -212,6 +213,8 @@ Registered(c) ==
           /\ job' = [job EXCEPT !.launch = "confirmed"]
        \/ /\ \/ ~Has(c, "listed")
              \/ Has(c, "down")
+             \* Only of a script does the node itself report that a boot took it.
+             \/ Has(c, "booted") /\ ~(job.batch /\ job.host = c.node)
           /\ Becomes(c, FailedOn(job, c.node, c.answered))
 
 \* An operator's word frees what a silent node was told to end. Cluster::free_answered_for

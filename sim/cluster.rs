@@ -167,6 +167,9 @@ impl Cluster {
         });
         if let Some(process) = running {
             note(machine, 10, || format!("fault: {name} is killed"));
+            if name == NODE {
+                world::with(|w| w.history.push(w.now(), Effect::NodeDaemonKilled));
+            }
             process::kill(process);
         }
     }

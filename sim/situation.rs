@@ -92,6 +92,9 @@ impl<'h> Onlooker<'h> {
             | Effect::NodesListed { .. }
             | Effect::OutputRead { .. }
             | Effect::Observed { .. }
+            | Effect::PowerLost(_)
+            | Effect::DiskLost(_)
+            | Effect::NodeDaemonKilled
             | Effect::Wanted { .. }
             | Effect::Cancelling { .. }
             | Effect::Ordering(_)

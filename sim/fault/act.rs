@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{When, Who};
 use crate::cluster::{CONTROLLER, Cluster, NODE};
+use crate::world::history::Effect;
 use crate::world::net::{self, Link, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::tap::Trap;
@@ -158,7 +159,10 @@ impl Act {
             }
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
-                world::with(|w| w.machine_mut(*machine).disk.wipe_below(DATA_FOLDER.as_ref()));
+                world::with(|w| {
+                    w.machine_mut(*machine).disk.wipe_below(DATA_FOLDER.as_ref());
+                    w.history.push(w.now(), Effect::DiskLost(*machine));
+                });
             }
             Self::Rot { machine, draw } => rot(cluster, *machine, *draw, lasts),
             Self::KillProcess { machine, only, draw } => {

@@ -6,8 +6,8 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess, Order};
 
-/// No job runs on two places at once, and no attempt of a job is started twice. Source: the promise
-/// of a launch.
+/// No job runs on two places at once, and no attempt of a job is started twice while its node keeps
+/// its disk. Source: the promise of a launch.
 pub(super) struct NoDoubleLaunch;
 
 fn place(history: &History, process: &JobProcess) -> String {
@@ -19,7 +19,7 @@ impl Oracle for NoDoubleLaunch {
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut live: BTreeMap<u32, Vec<&JobProcess>> = BTreeMap::new();
-        let mut started: BTreeSet<(u32, &str)> = BTreeSet::new();
+        let mut started = BTreeMap::new();
         let mut over: BTreeSet<u32> = BTreeSet::new();
         // Whoever requeues a job by hand may bring one back that was over.
         let mut requeued: BTreeSet<u32> = BTreeSet::new();
@@ -42,7 +42,7 @@ impl Oracle for NoDoubleLaunch {
                             return Err((*at, text));
                         }
                         if let Some(attempt) = &process.attempt
-                            && !started.insert((job, attempt))
+                            && started.insert((job, attempt), process.machine).is_some()
                         {
                             let text = format!("attempt {attempt} of job {job} is started twice");
                             return Err((*at, text));
@@ -55,6 +55,8 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
+                // Of a launch that no controller had heard of, nothing is left anywhere.
+                Effect::DiskLost(machine) => started.retain(|_, place| place != machine),
                 Effect::Listed { jobs, .. } => {
                     let ended = jobs.iter().filter(|job| state::is_over(job.state));
                     let ended = ended.map(|job| job.job).filter(|job| !requeued.contains(job));

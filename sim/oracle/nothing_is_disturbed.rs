@@ -10,6 +10,9 @@ use crate::world::history::{Effect, Gone, History, Order};
 /// Where no node had trouble, a job's script ends by itself, unless somebody cancelled or requeued
 /// it or its time was up; and no job is requeued or fails for its node's sake. Source: a change of
 /// leaders is no reason to touch a job.
+///
+/// A node daemon that is killed between recording a launch and making its step daemon cannot know later that
+/// nothing ran. That job is queued again, and its script still starts only once.
 pub(super) struct NothingIsDisturbed;
 
 const NODE_FAIL: u32 = 7;
@@ -21,6 +24,8 @@ impl Oracle for NothingIsDisturbed {
         let mut touched: BTreeSet<u32> = BTreeSet::new();
         let mut limited: BTreeSet<&str> = BTreeSet::new();
         let mut scripts: BTreeMap<(u32, u32), bool> = BTreeMap::new();
+        let mut starts: BTreeMap<Option<u32>, u32> = BTreeMap::new();
+        let mut launch_may_be_cut = false;
         for (at, effect) in history.effects() {
             match effect {
                 Effect::Cancelling { job } => {
@@ -32,7 +37,10 @@ impl Oracle for NothingIsDisturbed {
                 Effect::Wanted { key, time_limit_min: Some(_), .. } => {
                     limited.insert(key);
                 }
+                Effect::NodeDaemonKilled => launch_may_be_cut = true,
                 Effect::Started(process) => {
+                    let is_script = !process.left_behind && process.task.is_none();
+                    *starts.entry(process.job).or_default() += u32::from(is_script);
                     scripts.insert((process.machine.0, process.pid), !process.left_behind);
                 }
                 Effect::Gone(process, Gone::Ended(status)) => {
@@ -47,7 +55,9 @@ impl Oracle for NothingIsDisturbed {
                 }
                 Effect::Listed { jobs, .. } => {
                     for job in jobs.iter().filter(|job| !touched.contains(&job.job)) {
-                        if job.restarts > 0 || state::base(job.state) == NODE_FAIL {
+                        let once = starts.get(&Some(job.job)).is_none_or(|starts| *starts <= 1);
+                        let excused = launch_may_be_cut && once;
+                        if job.restarts > 0 && !excused || state::base(job.state) == NODE_FAIL {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!(
                                 "job {id} is {state} after {} restarts, and no node had trouble",
@@ -78,6 +88,15 @@ mod tests {
         assert_eq!(tale.verdict::<NothingIsDisturbed>(), "job 7 was killed on n1 for nothing");
         let tale = Tale::new().starts(&on(1, 7, "a")).then(Effect::Cancelling { job: 7 });
         assert_eq!(tale.ends(&on(1, 7, "a"), 15).verdict::<NothingIsDisturbed>(), "fine");
+    }
+
+    #[test]
+    fn a_killed_node_daemon_excuses_a_requeue_but_no_second_run() {
+        let again = [SeenJob { restarts: 1, ..seen(7, 1) }];
+        let once = || Tale::new().then(Effect::NodeDaemonKilled).starts(&on(1, 7, "a"));
+        assert_eq!(once().listed(1, &again).verdict::<NothingIsDisturbed>(), "fine");
+        let twice = once().starts(&on(2, 7, "b")).listed(1, &again);
+        assert_ne!(twice.verdict::<NothingIsDisturbed>(), "fine");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Takes allocations and runs steps in them, as `salloc` and `srun` do.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
@@ -236,17 +236,18 @@ impl Workload for RunSteps {
         })
     }
 
-    /// No task is started twice, and nobody heard of an end that cannot have been.
+    /// No task is started twice in one boot, and nobody heard of an end that cannot have been.
     fn check(&self, history: &History) -> Result<(), String> {
-        let mut started = BTreeSet::new();
+        let mut started = BTreeMap::new();
         for (_, effect) in history.effects() {
             match effect {
                 Effect::Started(process) => {
                     let Some((job, (step, task))) = process.job.zip(process.task) else { continue };
-                    if !started.insert((job, step, task)) {
+                    if started.insert((job, step, task), process.machine).is_some() {
                         return Err(format!("task {task} of step {job}.{step} is started twice"));
                     }
                 }
+                Effect::PowerLost(machine) => started.retain(|_, place| place != machine),
                 Effect::Observed { who, what, .. } if what.starts_with(WRONG) => {
                     return Err(format!("{who}: {what}"));
                 }

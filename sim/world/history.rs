@@ -260,6 +260,12 @@ pub enum Effect {
         /// How much.
         value: u64,
     },
+    /// The daemon of some node was killed.
+    NodeDaemonKilled,
+    /// A machine lost its power.
+    PowerLost(MachineId),
+    /// A machine lost all that it had stored.
+    DiskLost(MachineId),
     /// Faults have stopped; what was broken is healed.
     Healed,
 }

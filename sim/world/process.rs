@@ -437,6 +437,7 @@ pub fn power_off(machine: MachineId) {
         w.machine_mut(machine).up = false;
         let words = || (w.machines[machine.0 as usize].name.clone(), "power is lost".to_owned());
         w.trace.note(w.now, Kind::Fault, [u64::from(machine.0), 2], words);
+        w.history.push(w.now, Effect::PowerLost(machine));
         draw_power(w, machine, false);
         super::net::silence(w, machine);
         w.processes.on(machine).map(|process| process.key).collect()

@@ -84,11 +84,11 @@ mod tests {
         let (a, b) = (MachineId(1), MachineId(2));
         let action: Action = Box::new(|| {});
         tap.set(Trap { machine: a, port: 6817, swallow: true, action });
-        assert!(!tap.sent(0, b, a, 6817, false).0);
-        assert!(!tap.sent(0, a, b, 6817, true).0);
-        let (swallowed, actions) = tap.sent(0, a, b, 6817, false);
+        assert!(!tap.answered(b, 6817).0);
+        assert!(!tap.answered(a, 6818).0);
+        let (swallowed, actions) = tap.answered(a, 6817);
         assert!(swallowed);
         assert_eq!(actions.len(), 1);
-        assert!(!tap.sent(0, a, b, 6817, false).0);
+        assert!(!tap.answered(a, 6817).0);
     }
 }

@@ -2,7 +2,7 @@
 //! attempt.
 
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeName};
+use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName};
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
@@ -37,11 +37,11 @@ pub(crate) fn register(
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
     let mut facts = facts(registration);
-    let known_run = node.facts.as_ref().and_then(|known| known.daemon_start);
-    if node.is_away() && known_run != facts.daemon_start {
-        // Whether it booted since it was told to is a question of this clock; its own may be behind.
-        facts.boot =
-            facts.boot.max(Some(Time::from_secs(now.secs() - i64::from(registration.up_time))));
+    if node.is_away() {
+        // Whether it booted since an order is a question of this clock; its own may be behind or ahead.
+        let here = Some(Time::from_secs(now.secs() - i64::from(registration.up_time)));
+        let goes = node.flags.has(NodeFlags::POWERING_DOWN);
+        facts.boot = if goes { facts.boot.min(here) } else { facts.boot.max(here) };
     }
     let node = node.conf.name.clone();
     let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));

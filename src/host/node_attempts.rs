@@ -85,7 +85,7 @@ pub(crate) async fn write_order<E: Env>(
 /// Starts the step daemon of an attempt that the ledger names, and watches over it.
 ///
 /// # Errors
-/// When no step daemon could be made; then nothing of the attempt is there.
+/// When no step daemon could be made.
 pub(crate) async fn start<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
@@ -93,8 +93,6 @@ pub(crate) async fn start<E: Env>(
     let folder = daemon.spool().attempt(order.job, order.attempt);
     if let Err(error) = spawn_stepd(daemon, &folder, None).await {
         flurm_base::sometimes!("a node could not make a step daemon");
-        daemon.note_ended(order.job, order.attempt).await;
-        remove_folder(daemon, order.job, order.attempt).await;
         return Err(error);
     }
     detach::<E>(watch(daemon.clone(), order.job, order.attempt, true));
@@ -561,18 +559,23 @@ async fn clear_away<E: Env>(
 /// order is still there. So however late one is, it is either found here or starts nothing. One that was
 /// just about to start its job starts it into a container that is emptied again.
 pub(crate) async fn put_down<E: Env>(daemon: &NodeDaemon<E>, of: (JobId, AttemptId), part: &Part) {
-    let order = part.folder.launch();
-    if let Err(error) = insist::<E, _, _>(|| daemon.env().fs().remove(&order)).await
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        tracing::error!("could not remove {}: {error}", order.display());
-    }
+    withdraw(daemon, &part.folder).await;
     loop {
         kill_all(daemon, of, part.step, &part.container).await;
         let gone = E::Rt::timeout(KILL_PAUSE.get(), outlive_stepd(daemon, &part.folder)).await;
         if matches!(gone, Ok(false)) || planted_once() {
             return;
         }
+    }
+}
+
+/// Takes an order away: no step daemon is waited for, and one that comes starts nothing.
+pub(crate) async fn withdraw<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
+    let order = folder.launch();
+    if let Err(error) = insist::<E, _, _>(|| daemon.env().fs().remove(&order)).await
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::error!("could not remove {}: {error}", order.display());
     }
 }
 

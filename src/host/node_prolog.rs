@@ -145,7 +145,7 @@ async fn clear<E: Env, T>(
 /// Starts a batch job once its prolog is over. Without one it is started before this returns.
 ///
 /// # Errors
-/// When no step daemon could be made; then nothing of the attempt is there.
+/// When no step daemon could be made.
 pub(crate) async fn start_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
@@ -168,13 +168,15 @@ pub(crate) async fn start_batch<E: Env>(
             Err(errno) => errno,
         };
         if errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
-            report_failure(&daemon, &order, errno).await;
+            give_up(daemon, order, errno).await;
         }
     });
     Ok(())
 }
 
-async fn report_failure<E: Env>(daemon: &NodeDaemon<E>, order: &BatchOrder, errno: Errno) {
+/// A script that the ledger names will not be started. Its attempt may have more here, an extern step or what
+/// its prolog did, so it stays until the controllers have heard and order its end.
+pub(crate) async fn give_up<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder, errno: Errno) {
     let end = BatchEnd {
         status: 0,
         slurm_rc: errno.0,
@@ -184,7 +186,8 @@ async fn report_failure<E: Env>(daemon: &NodeDaemon<E>, order: &BatchOrder, errn
         max_rss_kib: 0,
     };
     let folder = daemon.spool().attempt(order.job, order.attempt);
-    report_end(daemon.setup(), &folder, order, &end).await;
+    node_attempts::withdraw(&daemon, &folder).await;
+    report_end(daemon.setup(), &folder, &order, &end).await;
 }
 
 /// Goes on with a batch job whose prolog was due or failed when this daemon ended. False when there

@@ -417,24 +417,28 @@ async fn launch_batch<E: Env>(
         }
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
+    let Err((errno, text)) = record_and_start(daemon, &order).await else {
+        return Errno::SLURM_SUCCESS;
+    };
+    // Said now, so that the node gets no more jobs to lose; and reported, since the answer may not arrive.
+    tracing::error!(job = job.0, "{text}");
+    detach::<E>(node_prolog::give_up(daemon.clone(), order, errno));
+    errno
+}
+
+/// Starts a script that the ledger has let in. What is not durable is not started.
+async fn record_and_start<E: Env>(
+    daemon: &NodeDaemon<E>,
+    order: &BatchOrder,
+) -> Result<(), (Errno, String)> {
     let forgets = flurm_base::planted::is("host_starts_before_it_remembers");
     if !forgets && let Err(text) = daemon.save_ledger().await {
-        // Not durable, so not started, now or ever: the controller decides what becomes of it.
         flurm_base::sometimes!("a node could not record a launch");
-        let now = daemon.env().clock().wall();
-        daemon.ledger().on_ended(now, job, attempt);
-        tracing::error!(job = job.0, "{text}");
-        return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
+        return Err((Errno::ESLURMD_CREATE_BATCH_DIR_ERROR, text));
     }
-    tracing::info!(job = job.0, "launching attempt {attempt} for uid {}", order.uid);
-    match node_prolog::start_batch(daemon, &order).await {
-        Ok(()) => Errno::SLURM_SUCCESS,
-        Err(text) => {
-            // The node cannot make processes: said now, so that it gets no more jobs to lose.
-            tracing::error!(job = job.0, "{text}");
-            Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
-        }
-    }
+    tracing::info!(job = order.job.0, "launching attempt {} for uid {}", order.attempt, order.uid);
+    let started = node_prolog::start_batch(daemon, order).await;
+    started.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))
 }
 
 /// A credential must name this node. That it is of SlurmUser or root the whole order has shown.

@@ -59,7 +59,7 @@ async fn run_and_record<E: Env>(
     };
     let api = stepd_api::hold(setup, folder, Facts::of_step(order), None, windows.clone());
     // Now the node daemon knows that the node is ready.
-    let _presence = stepd_socket::hold(
+    let presence = stepd_socket::hold(
         env,
         folder,
         Asked {
@@ -70,7 +70,12 @@ async fn run_and_record<E: Env>(
             script: Script::default(),
         },
     )
-    .await?;
+    .await;
+    if let Err(text) = &presence {
+        // Nobody else would find this step to end it.
+        tracing::error!(job = order.job.0, "{text}");
+        empty::<E>(&container).await;
+    }
     let status = wait(&mut child).await?.0;
     let used = container.usage().await.unwrap_or_default();
     empty::<E>(&container).await;

@@ -105,9 +105,6 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
         script: script.clone(),
     };
     let _presence = stepd_socket::hold(&env, &folder, asked).await?;
-    // Only from here on can the node daemon find this one; see `node_attempts::put_down`.
-    let stands = env.fs().access(&folder.launch()).await;
-    stands.map_err(|error| format!("the order does not stand any more: {error}"))?;
     detach::<E>(reconfigure::obey_in_step(setup.clone(), bell));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());

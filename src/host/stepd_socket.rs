@@ -13,7 +13,7 @@ use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_node::farewell;
 use flurm_node::step::StepOrder;
-use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Net, Spawn};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -152,6 +152,9 @@ pub(crate) async fn hold<E: Env>(
 ) -> Result<<E::Rt as AsyncRuntime>::JoinHandle<()>, String> {
     let listener = env.net().listen(&Addr::Local(folder.socket())).await;
     let listener = listener.map_err(|error| format!("could not listen: {error}"))?;
+    // Only from here on can the node daemon find this one; see `node_attempts::put_down`.
+    let stands = env.fs().access(&folder.launch()).await;
+    stands.map_err(|error| format!("the order does not stand any more: {error}"))?;
     let (env, asked) = (env.clone(), Arc::new(asked));
     Ok(E::Rt::spawn(async move {
         let answer = |stream, _| {

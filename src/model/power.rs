@@ -162,9 +162,10 @@ impl Node {
         // Whatever clocks say: a daemon does not outlive a boot.
         let run = self.facts.as_ref().and_then(|before| before.daemon_start);
         let same_run = run.is_some() && run == facts.daemon_start;
-        (boots || goes) && same_run
-            || boots && booted_before(self.power.boot_asked)
-            || goes && booted_before(self.power.down_asked)
+        // However new a boot is, one before the order to power down is about to end.
+        let down_asked = facts.boot.zip(self.power.down_asked);
+        let doomed = down_asked.is_some_and(|(boot, asked)| boot.secs() <= asked.secs());
+        boots && (same_run || booted_before(self.power.boot_asked)) || goes && (same_run || doomed)
     }
 
     /// It restarts for a job that has just got it.

@@ -72,6 +72,8 @@ fn a_node_restarts_once_its_job_has_ended_and_serves_again() {
     assert_eq!(client.job(waiting).get("JobState"), "PENDING");
     cluster.boot("n1");
     assert_eq!(ended(&client, waiting).get("JobState"), "COMPLETED");
+    // A node that has just booted asks the controllers before it believes a credential.
+    assert_eq!(client.run("srun", &["-w", "n1", "echo", "back"]).ok().trim(), "back");
     cluster.wait_idle();
     told(&cluster, &["reboot"]);
     cluster.assert_healthy();

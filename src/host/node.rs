@@ -80,6 +80,8 @@ pub struct NodeDaemon<E: Env> {
 struct Saved<E: Env> {
     /// Up to which number of those asked for it was saved.
     upto: u64,
+    /// What is known to be durable.
+    bytes: Option<Vec<u8>>,
     slots: Slots<E>,
 }
 
@@ -157,7 +159,7 @@ pub async fn run<E: Env>(
             keys: options.own.keys,
             started,
             ledger: Mutex::new(ledger),
-            saving: AsyncMutex::new(Saved { upto: 0, slots }),
+            saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
             saves_asked: AtomicU64::new(0),
             edition: AtomicU64::new(0),
             registrar: Registrar::default(),
@@ -479,7 +481,7 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Makes the ledger durable as it is now, or later. Whoever waits while another save goes on shares
-    /// the next one.
+    /// the next one. One that has not changed is not written.
     pub(crate) async fn save_ledger(&self) -> Result<(), String> {
         let own = self.inner.saves_asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut saved = self.inner.saving.lock().await;
@@ -488,8 +490,11 @@ impl<E: Env> NodeDaemon<E> {
         }
         let asked = self.inner.saves_asked.load(Ordering::Relaxed);
         let bytes = self.ledger().encode();
-        let written = saved.slots.write(&bytes).await;
-        written.map_err(|error| format!("could not write the ledger: {error}"))?;
+        if saved.bytes.take().is_none_or(|durable| durable != bytes) {
+            let written = saved.slots.write(&bytes).await;
+            written.map_err(|error| format!("could not write the ledger: {error}"))?;
+        }
+        saved.bytes = Some(bytes);
         saved.upto = asked;
         Ok(())
     }

@@ -9,7 +9,7 @@ use flurm_model::prolog_flags;
 use flurm_node::binding::Binding;
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::step::{Mpi, StepOrder, Windows};
-use flurm_rt::{Clock, Env};
+use flurm_rt::Env;
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
@@ -51,17 +51,15 @@ pub(crate) async fn take<E: Env>(
     let (term, run) = (term_of(&launch.spank_job_env), run_of(&launch.spank_job_env));
     let verdict = daemon.ledger().on_prepare(term, run, job, attempt);
     match verdict {
-        LaunchVerdict::Start => {
-            if let Err(text) = daemon.save_ledger().await {
-                tracing::error!(job = job.0, "{text}");
-                let now = daemon.env().clock().wall();
-                daemon.ledger().on_ended(now, job, attempt);
-                return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
-            }
-        }
-        LaunchVerdict::AlreadyLaunched => {}
+        LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
         LaunchVerdict::OtherRun | LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
+    }
+    // An entry that another order made may not be durable yet. And one that cannot be saved stays until
+    // its end is ordered: another order may have saved it, and started something.
+    if let Err(text) = daemon.save_ledger().await {
+        tracing::error!(job = job.0, "{text}");
+        return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     if daemon.begins_to_prepare(job, attempt) {
         detach::<E>(make_ready(daemon.clone(), launch, body));

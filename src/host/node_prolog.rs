@@ -58,11 +58,32 @@ pub(crate) async fn prepare<E: Env>(
     let fs = daemon.env().fs();
     let failed = |error: std::io::Error| format!("could not write down a job: {error}");
     fs.create_folder(folder.path(), 0o751).await.map_err(failed)?;
-    fs.put(&folder.facts(), &facts.encode(), 0o600).await.map_err(failed)?;
-    if daemon.setup().conf().paths.prolog.is_empty() {
+    if !daemon.setup().conf().paths.prolog.is_empty() {
+        fs.put(&folder.prolog(), PENDING, 0o600).await.map_err(failed)?;
+    }
+    // Last: whoever finds them takes all for written.
+    fs.put(&folder.facts(), &facts.encode(), 0o600).await.map_err(failed)
+}
+
+/// [`prepare`] for the steps of an attempt that the ledger names, of which several may come at once.
+///
+/// # Errors
+/// When it cannot be written, in words.
+pub(crate) async fn prepare_once<E: Env>(
+    daemon: &NodeDaemon<E>,
+    facts: &JobFacts,
+) -> Result<(), String> {
+    let (job, attempt) = (facts.job, facts.attempt);
+    if !node_programs::are_configured(daemon) {
         return Ok(());
     }
-    fs.put(&folder.prolog(), PENDING, 0o600).await.map_err(failed)
+    let turn = daemon.prolog_turn(job, attempt);
+    let _turn = turn.lock().await;
+    let is_over = daemon.ledger().phase(job, attempt) != Some(Phase::Launched);
+    if is_over || node_attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await {
+        return Ok(());
+    }
+    prepare(daemon, facts).await
 }
 
 /// Whether [`prepare`] is to be done: for a new attempt, and for one that the node was being made ready for

@@ -293,25 +293,20 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
     }
     let verdict = daemon.ledger().on_step(job, attempt);
     match verdict {
-        LaunchVerdict::Start => {
-            // Said here for its job: without the record nothing may run.
-            let prepared = node_prolog::prepare(daemon, facts).await;
-            let saved = match prepared {
-                Ok(()) => daemon.save_ledger().await,
-                Err(text) => Err(text),
-            };
-            if let Err(text) = saved {
-                tracing::error!(job = job.0, "{text}");
-                let now = daemon.env().clock().wall();
-                daemon.ledger().on_ended(now, job, attempt);
-                return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
-            }
-        }
-        LaunchVerdict::AlreadyLaunched => {}
+        LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
             return crate::launcher::TRY_AGAIN;
         }
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
+    }
+    // Every step sees to the records, since the first may still be writing them, or have failed to.
+    let saved = match node_prolog::prepare_once(daemon, facts).await {
+        Ok(()) => daemon.save_ledger().await,
+        Err(text) => Err(text),
+    };
+    if let Err(text) = saved {
+        tracing::error!(job = job.0, "{text}");
+        return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
     if let Err(errno) = node_prolog::await_for_step(daemon, job, attempt).await {
         return errno;

@@ -56,12 +56,12 @@ pub(crate) fn register(
     Ok(Answer::Propose(Box::new(command), Then::Registered { node, wants_tres }))
 }
 
-/// Whether a node has only been made ready for an attempt whose script it is still to get. To list that
-/// attempt would confirm the launch.
+/// Whether a node has only been made ready for an attempt whose script belongs there. To list that
+/// attempt would confirm the launch, or hide that it was lost with the power.
 fn lacks_script(step: &StepId, node: &NodeName, cluster: &Cluster) -> bool {
     let job = cluster.job(JobId(step.job_id)).filter(|job| job.attempt.0 == step.sluid);
-    let unlaunched = job.filter(|job| matches!(job.launch, Launch::Needed { .. }));
-    let host = unlaunched.and_then(|job| job.allocation.as_ref()).map(|all| all.batch_host());
+    let with_script = job.filter(|job| job.launch != Launch::None);
+    let host = with_script.and_then(|job| job.allocation.as_ref()).map(|all| all.batch_host());
     step.step_id == EXTERN_STEP && host == Some(node)
 }
 

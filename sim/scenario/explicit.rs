@@ -82,7 +82,7 @@ mod tests {
         by = "1s..9s"
         [expect]
         oracles = ["job_exists_once"]
-        reached = ["something rare"]
+        reached = ["a retry was answered"]
     "#;
 
     #[test]

@@ -168,6 +168,7 @@ mod tests {
     fn a_reader_of_a_late_world_sees_true_time() {
         let clock = MachineClock::new(30 * SECOND);
         assert_eq!(clock.wall(31 * SECOND).0, EPOCH.0 + 31_000_000);
-        assert_eq!(clock.boot(31 * SECOND).0, EPOCH.0 + 30_000_000);
+        let up_us = (MONOTONIC_START / MICRO) as i64;
+        assert_eq!(clock.boot(31 * SECOND).0, EPOCH.0 + 30_000_000 - up_us);
     }
 }

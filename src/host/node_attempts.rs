@@ -374,6 +374,15 @@ pub(crate) async fn record<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> io::R
     insist::<E, _, _>(|| daemon.env().fs().read(path, RECORD_MAX)).await
 }
 
+/// What a [`record`] says; `None` where it is missing or damaged.
+pub(crate) async fn decoded<E: Env, T>(
+    daemon: &NodeDaemon<E>,
+    path: &Path,
+    decode: fn(&[u8]) -> Result<T, String>,
+) -> Option<T> {
+    decode(&record(daemon, path).await.ok()?).ok()
+}
+
 /// Does something to a file until it is done or the file is not there, [`FILE_TRIES_MAX`] times at most.
 async fn insist<E: Env, T, F: Future<Output = io::Result<T>>>(
     act: impl Fn() -> F,
@@ -415,8 +424,7 @@ async fn report_for_stepd<E: Env>(
             lost(daemon)
         }
     };
-    let order = record(daemon, &folder.launch()).await.ok();
-    let order = order.and_then(|bytes| BatchOrder::decode(&bytes).ok());
+    let order = decoded(daemon, &folder.launch(), BatchOrder::decode).await;
     let order = order.unwrap_or_else(|| unknown_order(daemon, job, attempt));
     report_end(daemon.setup(), folder, &order, &end).await;
 }

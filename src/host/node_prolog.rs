@@ -43,7 +43,7 @@ enum Standing {
 }
 
 /// Writes down what programs are to be told of an attempt, and whether a prolog is due. Before the
-/// ledger takes the attempt in.
+/// ledger takes the attempt in; steps do it after, by [`prepare_once`].
 ///
 /// # Errors
 /// When it cannot be written, in words.
@@ -222,8 +222,7 @@ pub(crate) async fn resume_batch<E: Env>(
         return false;
     }
     let folder = daemon.spool().attempt(job, attempt);
-    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
-    let order = order.and_then(|bytes| BatchOrder::decode(&bytes).ok());
+    let order = node_attempts::decoded(daemon, &folder.launch(), BatchOrder::decode).await;
     let Some(order) = order else { return false };
     match start_batch(daemon, &order).await {
         Ok(()) => true,

@@ -430,10 +430,11 @@ pub(crate) async fn watch<E: Env>(
 }
 
 async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
-    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
-    let Some(order) = order.and_then(|bytes| StepOrder::decode(&bytes).ok()) else { return };
-    let end = node_attempts::record(daemon, &folder.end()).await.ok();
-    let end = end.and_then(|bytes| StepEnd::decode(&bytes).ok());
+    let Some(order) = node_attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await
+    else {
+        return;
+    };
+    let end = node_attempts::decoded(daemon, &folder.end(), StepEnd::decode).await;
     let lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
     report_step(daemon.setup(), folder, &order, &end.unwrap_or(lost)).await;
 }
@@ -548,8 +549,7 @@ async fn bury<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, st
 
 /// This node's place in a step.
 pub(crate) async fn node_id<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) -> u32 {
-    let order = node_attempts::record(daemon, &folder.launch()).await.ok();
-    let order = order.and_then(|bytes| StepOrder::decode(&bytes).ok());
+    let order = node_attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await;
     order.map_or(0, |order| order.node_id)
 }
 

@@ -206,13 +206,17 @@ pub fn owner_uid(desc: &JobDesc, sender: u32) -> u32 {
     named_id(desc.user_id).unwrap_or(sender)
 }
 
-/// For whom the job is. Only root and SlurmUser may submit for somebody else.
+/// Returns the job's uid and gid. Both must match the credential, unless root or SlurmUser submits
+/// (`_valid_id`).
 fn owner(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<(u32, u32), Refused> {
     let me = submitter.identity;
     let uid = named_id(desc.user_id).unwrap_or(me.uid);
     let gid = named_id(desc.group_id).unwrap_or(me.gid);
     if uid != me.uid && submitter.level < Level::SlurmUser {
         return Err(Refused::plain(USER_ID_MISSING));
+    }
+    if gid != me.gid && submitter.level < Level::SlurmUser {
+        return Err(Refused::plain(WireErrno::ESLURM_GROUP_ID_MISSING.0));
     }
     if submitter.user_name.is_none() {
         let text = format!("uid {uid} is not known to the controllers");

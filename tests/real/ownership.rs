@@ -2,7 +2,7 @@
 
 use flurm_tests::{Cluster, Shape};
 
-use crate::{BOB, alice, ended, reaches};
+use crate::{ALICE, BOB, alice, ended, reaches};
 
 /// Slurm has two ways to say no to the wrong user: one for most requests, one for updates.
 fn denied(complaint: &str) -> bool {
@@ -92,4 +92,29 @@ fn a_user_cannot_extend_a_running_jobs_time_limit_but_may_lower_it() {
     assert_eq!(alice.job(id).get("TimeLimit"), "00:05:00");
     cluster.client().run("scontrol", &["update", "JobId", &number, "TimeLimit=30"]).ok();
     assert_eq!(alice.job(id).get("TimeLimit"), "00:30:00");
+}
+
+#[test]
+fn job_gid_must_match_the_credential() {
+    let cluster = Cluster::start(&Shape::small());
+    let root = cluster.client();
+    // A 22.05 client requests its real gid, while munged certifies its effective gid.
+    let run = |gid: &str, command: &[&str]| {
+        let ids = ["--reuid", ALICE, "--egid", ALICE, "--rgid", gid, "--clear-groups"];
+        root.run("setpriv", &[&ids, command].concat())
+    };
+    for command in [
+        &["sbatch", "--wrap=true"][..],
+        &["sbatch", "--test-only", "--wrap=true"],
+        &["sbatch", "--wrap=true", "-n1", ":", "-n1"],
+        &["salloc", "--no-shell"],
+        &["srun", "true"],
+    ] {
+        let error = run(BOB, command).refused();
+        assert!(error.contains("Invalid group id"), "{command:?}: {error}");
+    }
+    assert_eq!(root.run("squeue", &["-h", "-t", "all"]).ok(), "");
+    run(ALICE, &["sbatch", "-H", "--wrap=true"]).ok();
+    let id = root.sbatch(&["-H", "--uid", ALICE, "--gid", BOB], "true");
+    assert_eq!(root.job(id).get("GroupId"), "daemon(1)");
 }

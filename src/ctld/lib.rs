@@ -9,6 +9,7 @@ mod access;
 mod allocate;
 mod array_view;
 mod assoc_view;
+mod association_update;
 mod build_info;
 mod burst;
 mod config;
@@ -62,6 +63,7 @@ mod update;
 mod will_run;
 
 pub use allocate::not_now;
+pub use association_update::changes_association;
 pub use build_info::{BuildFacts, build_info, version};
 pub use burst::{BurstCall, BurstWork, burst_pools, burst_refused, burst_rules};
 pub use config::cluster_config;

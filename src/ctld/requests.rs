@@ -23,7 +23,7 @@ use crate::sight::Sight;
 use crate::submit::{Submitter, batch_job, owner_uid};
 use crate::tables::Tables;
 use crate::target::{self, Found, Target};
-use crate::{kill, node_update, partition_update, update};
+use crate::{association_update, kill, node_update, partition_update, update};
 
 /// Job state bits in a requeue's flags: hold afterwards, hold as special, only unless it succeeded
 /// (scontrol sends the running state's number for that).
@@ -510,23 +510,15 @@ fn update_job(
         let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
         return Ok(Answer::Propose(Box::new(command), Then::Code));
     }
-    let changes = Box::new(update::changes(desc, asker.level(settings))?);
+    let mut changes = Box::new(update::changes(desc, asker.level(settings))?);
     let account = changes.account.as_deref().filter(|_| !asker.owns(job, settings));
     if account.is_some_and(|account| !settings.accounting.coordinates(asker.uid, account)) {
         return Err(Errno::UserIdMissing.into());
     }
     let features = changes.features.as_deref().filter(|text| !text.is_empty());
     crate::constraint::check(cluster, features, Errno::InvalidFeature)?;
-    let moved = changes.partitions.is_some() || changes.account.is_some() || changes.qos.is_some();
-    if moved && !asker.is_operator(settings) {
-        let applicant = Applicant {
-            asker,
-            owner_uid: job.spec.uid,
-            groups: &request.group_names,
-            account: changes.account.as_deref().or(job.spec.account.as_deref()),
-            qos: changes.qos.as_deref().or(job.spec.qos.as_deref()),
-        };
-        access::check(cluster, changes.partitions.as_ref().unwrap_or(&job.partitions), &applicant)?;
+    if association_update::moves_job(desc) {
+        association_update::validate(request, &found, &mut changes, cluster)?;
     }
     // Only an administrator's word on a priority stays (`ESLURM_PRIO_RESET_FAIL`).
     let fades = matches!(changes.priority, Some(PriorityChange::Set(_)));

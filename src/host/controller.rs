@@ -75,6 +75,7 @@ struct Inner<E: Env> {
     outlook: Mutex<Arc<Outlook>>,
     /// Somebody puts a configuration into the log.
     configuring: AtomicBool,
+    association_updates: futures_util::lock::Mutex<()>,
     dial: Dial,
     /// This controller was told to end: `ending` rings once the answer is on its way.
     to_end: AtomicBool,
@@ -183,6 +184,7 @@ pub async fn run_over<E: Env>(
             script: Script::default(),
             outlook: Mutex::default(),
             configuring: AtomicBool::new(false),
+            association_updates: futures_util::lock::Mutex::new(()),
             dial: options.dial,
             to_end: AtomicBool::new(false),
             ending: Bell::default(),
@@ -240,6 +242,11 @@ async fn run_until<E: Env>(
 }
 
 impl<E: Env> Controller<E> {
+    /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
+    pub(crate) fn association_updates(&self) -> &futures_util::lock::Mutex<()> {
+        &self.inner.association_updates
+    }
+
     /// A handle that does not keep the controller alive.
     pub(crate) fn downgrade(&self) -> WeakController<E> {
         WeakController { inner: Arc::downgrade(&self.inner) }

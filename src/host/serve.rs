@@ -176,6 +176,10 @@ async fn answer<E: Env>(
     let group_names = group_names(controller, request, message).await;
     match job_submit::judge(controller, request, &group_names, message).await {
         Ok((message, said)) => {
+            let _serialized = match flurm_ctld::changes_association(&message) {
+                true => Some(controller.association_updates().lock().await),
+                false => None,
+            };
             let decided = decide(controller, request, &message, group_names, named_groups);
             let reply = act(controller, request, &message, decided).await?;
             let reply = allocations::with_groups(controller, request.release, reply).await;

@@ -162,11 +162,13 @@ impl Cluster {
     }
 
     /// Fills in account and quality of service, and refuses what the site does not allow
-    /// (`_valid_job_part`, `_determine_and_validate_qos`).
+    /// (`_valid_job_part`, `_determine_and_validate_qos`). `any_qos` permits a QOS that the association
+    /// does not list.
     pub(crate) fn settle_association(
         &self,
         spec: &mut JobSpec,
         partitions: &[PartitionName],
+        any_qos: bool,
     ) -> Result<(), Refusal> {
         if self.settings.accounting.associations.list.is_empty() {
             return Ok(());
@@ -186,10 +188,15 @@ impl Cluster {
         if let Some(at) = found {
             spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
         }
-        self.settle_qos(spec, found)
+        self.settle_qos(spec, found, any_qos)
     }
 
-    fn settle_qos(&self, spec: &mut JobSpec, found: Option<usize>) -> Result<(), Refusal> {
+    fn settle_qos(
+        &self,
+        spec: &mut JobSpec,
+        found: Option<usize>,
+        any_qos: bool,
+    ) -> Result<(), Refusal> {
         let up = || found.into_iter().flat_map(|at| self.associations_up(at));
         let default =
             up().find_map(|at| self.settings.accounting.associations.list[at].qos_default.clone());
@@ -201,7 +208,7 @@ impl Cluster {
         }
         let lists = up().map(|at| &self.settings.accounting.associations.list[at].qos);
         let allowed = lists.into_iter().find(|names| !names.is_empty());
-        let allowed = allowed.is_none_or(|names| names.contains(&name));
+        let allowed = any_qos || allowed.is_none_or(|names| names.contains(&name));
         if self.settings.accounting.enforce & enforce::QOS != 0 && !allowed {
             return refused(format!("the association does not allow QOS {name}"));
         }

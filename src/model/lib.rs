@@ -12,6 +12,7 @@ mod array;
 mod array_act;
 mod aside;
 mod association;
+mod association_update;
 mod burst;
 mod changes;
 mod check;

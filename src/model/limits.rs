@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use flurm_base::Time;
+use flurm_base::{JobId, Time};
 use flurm_conf::associations::{Limits, Qos, Tres};
 
 use crate::association::enforce;
@@ -445,6 +445,31 @@ fn over(
     reason
 }
 
+/// Jobs about to count against the submit limits of an association or QOS.
+#[derive(Clone, Copy)]
+pub(crate) enum Incoming<'a> {
+    /// This many new jobs or array tasks.
+    Submitted(u32),
+    /// Existing jobs, with the number of tasks moved from each record.
+    Moved(&'a BTreeMap<JobId, u32>),
+}
+
+impl Incoming<'_> {
+    fn count(self) -> u32 {
+        match self {
+            Self::Submitted(count) => count,
+            Self::Moved(records) => records.values().sum(),
+        }
+    }
+
+    fn taken_from(self, job: JobId) -> u32 {
+        match self {
+            Self::Submitted(_) => 0,
+            Self::Moved(records) => records.get(&job).copied().unwrap_or(0),
+        }
+    }
+}
+
 impl Cluster {
     /// Positions of the qualities of service that a job is under, the one that counts first
     /// (`acct_policy_set_qos_order`).
@@ -481,12 +506,12 @@ impl Cluster {
         &self,
         spec: &JobSpec,
         partition: &PartitionName,
+        new: Incoming<'_>,
     ) -> Result<(), Refusal> {
         let is_enforced = self.settings.accounting.enforce & enforce::LIMITS != 0;
         if !is_enforced || self.associations().is_empty() {
             return Ok(());
         }
-        let new = spec.array.as_ref().map_or(1, |array| array.tasks.count());
         let mut spoken = Spoken::default();
         for at in self.qos_over(spec, partition) {
             let (qos, name) = (&self.qos_all()[at], &self.qos_all()[at].name);
@@ -549,7 +574,7 @@ impl Cluster {
         &self,
         limit: Option<u32>,
         kind: &'static str,
-        new: u32,
+        new: Incoming<'_>,
         name: &str,
         spoken: &mut Spoken,
         counts: impl Fn(&Job) -> bool,
@@ -559,8 +584,9 @@ impl Cluster {
             JobBase::Pending | JobBase::Running | JobBase::Suspended => counts(job),
             _ => false,
         };
-        let jobs: u32 = self.jobs.values().filter(live).map(|job| job.tasks_waiting().max(1)).sum();
-        if jobs.saturating_add(new) > most {
+        let staying = |job: &Job| job.tasks_waiting().max(1).saturating_sub(new.taken_from(job.id));
+        let jobs: u32 = self.jobs.values().filter(live).map(staying).sum();
+        if jobs.saturating_add(new.count()) > most {
             let text = format!("{name} may have {most} jobs waiting and running");
             return Err(Refusal::new(Errno::AccountingPolicy, text));
         }

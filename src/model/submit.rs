@@ -6,6 +6,7 @@ use flurm_base::{JobId, RequestKey, Span, Time};
 
 use crate::apply::{Events, Outcome, PRIORITY_MAX};
 use crate::cluster::Accepted;
+use crate::limits::Incoming;
 use crate::{
     Actor, Cluster, EnforcePartLimits, Errno, Event, Hold, Job, JobArray, JobBase, JobFlags,
     JobSpec, Launch, Limit, Memory, NodeName, Partition, PartitionConf, PartitionName, Reason,
@@ -229,7 +230,7 @@ impl Cluster {
         let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
         self.check_submittable(&spec, &partitions)?;
         spec.partitions = names.to_vec();
-        self.settle_association(&mut spec, names)?;
+        self.settle_association(&mut spec, names, false)?;
         self.settle_label(&mut spec)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
         spec.size.nodes_min = spec.size.nodes_min.max(1);
@@ -262,7 +263,8 @@ impl Cluster {
         self.check_licenses(&spec)?;
         self.check_reservation(&spec)?;
         self.check_limits(&spec, &partitions)?;
-        self.check_submit_limits(&spec, &names[0])?;
+        let tasks = spec.array.as_ref().map_or(1, |array| array.tasks.count());
+        self.check_submit_limits(&spec, &names[0], Incoming::Submitted(tasks))?;
         self.check_limits_alone(&spec, &names[0])?;
         Ok(spec)
     }

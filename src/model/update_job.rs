@@ -345,7 +345,7 @@ fn option<T: Clone>(target: &mut Option<T>, change: &Option<T>) {
 }
 
 /// The spec with the changes in it.
-fn changed_spec(job: &Job, changes: &JobChanges) -> JobSpec {
+pub(crate) fn changed_spec(job: &Job, changes: &JobChanges) -> JobSpec {
     let mut spec = (*job.spec).clone();
     value(&mut spec.nice, &changes.nice);
     option(&mut spec.time_limit, &changes.time_limit);

@@ -343,3 +343,68 @@ fn root_cancels(cluster: &Cluster, release: Release, ids: &[u32]) {
     let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
     cluster.client().release(release).run("scancel", &ids).ok();
 }
+
+#[test]
+fn job_update_is_validated_against_associations() {
+    let shape = Shape::small()
+        .line("AccountingStorageEnforce=associations,limits,qos")
+        .line("PartitionName=side Nodes=n1");
+    let associations = format!(
+        "{ASSOCIATIONS}Parent - 'root'\nAccount - 'small':GrpSubmitJobs=2\n\
+         Parent - 'small'\nUser - 'backup':Partition='main'\n"
+    );
+    each_release(&shape, &associations, |cluster, release| {
+        let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
+        let root = cluster.client().release(release);
+        let update = |client: &Client, job: &dyn std::fmt::Display, change: &str| {
+            client.run("scontrol", &["update", &format!("JobId={job}"), change])
+        };
+        let refused = |client: &Client, job: &dyn std::fmt::Display, change: &str, why: &str| {
+            let error = update(client, job, change).refused();
+            assert!(error.contains(why), "{job} {change}: {error}");
+        };
+        let shown =
+            |id: u32| format!("{} {}", root.job(id).get("Account"), root.job(id).get("QOS"));
+
+        let job = alice.sbatch(&["-H"], "true");
+        let array = alice.sbatch(&["-H", "--array=1-3"], "true");
+        for id in [job.to_string(), array.to_string(), format!("{array}_2")] {
+            refused(&alice, &id, "Account=biology", "Invalid account");
+            refused(&alice, &id, "Account=nosuch", "Invalid account");
+            refused(&alice, &id, "QOS=nosuch", "Invalid qos");
+        }
+        refused(&root, &job, "Account=biology", "Invalid account");
+        assert_eq!(shown(job), "physics normal");
+
+        refused(&alice, &array, "Account=small", "violates accounting/QOS policy");
+        update(&alice, &format!("{array}_1"), "Account=small").ok();
+        update(&alice, &job, "Account=Small").ok();
+        update(&alice, &job, "Account=small").ok();
+        refused(&alice, &format!("{array}_2"), "Account=small", "violates accounting/QOS policy");
+        refused(&alice, &job, "Partition=side", "Invalid account");
+        refused(&alice, &array, "QOS=urgent", "Invalid qos");
+        update(&alice, &job, "Account=").ok();
+        update(&alice, &job, "QOS=URGENT").ok();
+        assert_eq!(shown(job), "physics urgent");
+        update(&alice, &job, "QOS=").ok();
+        assert_eq!(shown(job), "physics normal");
+
+        let other = bob.sbatch(&["-H", "--qos=urgent"], "true");
+        refused(&bob, &other, "Account=biology", "Invalid qos");
+        update(&bob, &other, "QOS=normal").ok();
+        std::thread::scope(|scope| {
+            scope.spawn(|| update(&bob, &other, "Account=biology"));
+            scope.spawn(|| update(&bob, &other, "QOS=urgent"));
+        });
+        assert!(["biology normal", "physics urgent"].contains(&shown(other).as_str()));
+        update(&root, &other, "Account=biology").ok();
+        update(&root, &other, "QOS=urgent").ok();
+        update(&bob, &other, "Partition=side").ok();
+        assert_eq!(shown(other), "biology urgent");
+
+        for id in [job, array, other] {
+            root.run("scancel", &[&id.to_string()]).ok();
+        }
+        cluster.wait_idle();
+    });
+}

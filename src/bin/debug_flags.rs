@@ -1,26 +1,27 @@
 //! What `DebugFlags` add to a daemon's log: everything that some of its parts say.
 
 use flurm_conf::words::DEBUG_FLAGS;
+use flurm_host::log_target::{
+    AGENT, ALLOCATION, ATTEMPT, BURST_BUFFER, COMPLETION_REPORT, CONTROLLER_RPC, HEALTH_CHECK,
+    NODE_PING, NODE_PROGRAM, NODE_RPC, POWER, SCHEDULER, SITE_PROGRAM, TRIGGER,
+};
 use tracing::level_filters::LevelFilter;
-
-/// Where the scheduler's decisions are told.
-const SCHEDULER: &str = "flurm_host::planning";
 
 /// The parts behind each word. Words that are not here add nothing.
 const SOURCES: &[(&str, &[&str])] = &[
-    ("Agent", &["flurm_host::launcher", "flurm_host::health", "flurm_host::report"]),
-    ("AuditRPCs", &["flurm_host::session"]),
+    ("Agent", &[AGENT, NODE_PING, HEALTH_CHECK, COMPLETION_REPORT]),
+    ("AuditRPCs", &[CONTROLLER_RPC]),
     ("Backfill", &[SCHEDULER]),
-    ("BurstBuffer", &["flurm_host::burst"]),
-    ("Network", &["flurm_host::session", "flurm_host::node_serve", "flurm_raft"]),
-    ("Power", &["flurm_host::power"]),
+    ("BurstBuffer", &[BURST_BUFFER]),
+    ("Network", &[CONTROLLER_RPC, NODE_RPC, "flurm_raft"]),
+    ("Power", &[POWER]),
     ("Priority", &[SCHEDULER]),
-    ("Protocol", &["flurm_host::session", "flurm_host::node_serve"]),
-    ("Script", &["flurm_host::site_program", "flurm_host::node_programs"]),
+    ("Protocol", &[CONTROLLER_RPC, NODE_RPC]),
+    ("Script", &[SITE_PROGRAM, NODE_PROGRAM]),
     ("SelectType", &[SCHEDULER]),
-    ("Steps", &["flurm_host::allocations", "flurm_host::node_attempts"]),
-    ("TraceJobs", &[SCHEDULER, "flurm_host::launcher"]),
-    ("Triggers", &["flurm_host::trigger"]),
+    ("Steps", &[ALLOCATION, ATTEMPT]),
+    ("TraceJobs", &[SCHEDULER, AGENT]),
+    ("Triggers", &[TRIGGER]),
 ];
 
 /// What these flags add.

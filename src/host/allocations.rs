@@ -16,6 +16,7 @@ use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::controller::{Controller, NotTaken};
 use crate::launcher::{ask, commit, current};
+use crate::log_target::ALLOCATION;
 use crate::munge::UID_ANY;
 use crate::peers::Forwarded;
 use crate::rpc::{RpcError, return_code};
@@ -280,7 +281,7 @@ pub(crate) async fn step_created<E: Env>(
     let credential = match signed {
         Ok(credential) => credential,
         Err(error) => {
-            tracing::error!(job = job.0, "could not sign a step's credential: {error}");
+            tracing::error!(target: ALLOCATION, job = job.0, "could not sign a step's credential: {error}");
             return Refused::plain(Errno::ESLURM_INVALID_JOB_CREDENTIAL.0).message();
         }
     };
@@ -325,7 +326,7 @@ pub(crate) async fn sbcast_credential<E: Env>(
             sbcast_cred,
         }),
         Err(text) => {
-            tracing::error!(job = step.job_id, "could not sign a credential for sbcast: {text}");
+            tracing::error!(target: ALLOCATION, job = step.job_id, "could not sign a credential for sbcast: {text}");
             Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text).message()
         }
     }
@@ -365,7 +366,7 @@ pub(crate) async fn show_text<E: Env>(
     detach::<E>(async move {
         let message = Message::SrunUserMsg(text);
         if let Err(text) = send(&controller, &host, message_port, release, &message).await {
-            tracing::info!(job = id.0, "its client was shown no text: {text}");
+            tracing::info!(target: ALLOCATION, job = id.0, "its client was shown no text: {text}");
         }
     });
     Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
@@ -382,8 +383,12 @@ fn show_script<E: Env>(controller: &Controller<E>, host: NodeName, wanted: &JobN
         };
         match shown {
             Ok(Errno::SLURM_SUCCESS) => {}
-            Ok(errno) => tracing::info!(job, "{host} has shown its script no text: {errno}"),
-            Err(text) => tracing::info!(job, "{host} was not asked to show a text: {text}"),
+            Ok(errno) => {
+                tracing::info!(target: ALLOCATION, job, "{host} has shown its script no text: {errno}")
+            }
+            Err(text) => {
+                tracing::info!(target: ALLOCATION, job, "{host} was not asked to show a text: {text}")
+            }
         }
     });
     Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
@@ -436,7 +441,7 @@ fn wake<E: Env>(controller: &Controller<E>, job: JobId) {
             });
             let told = send(&controller, &waiter.host, waiter.port, waiter.release, &message).await;
             if let Err(text) = told {
-                tracing::debug!(job = job.0, "a step that waits was not told: {text}");
+                tracing::debug!(target: ALLOCATION, job = job.0, "a step that waits was not told: {text}");
             }
         });
     }
@@ -476,7 +481,7 @@ pub(crate) async fn tell<E: Env>(
                 return Err(error.to_string());
             }
             flurm_base::sometimes!("the client of an allocation could not be told");
-            tracing::info!(job = job.0, "its client does not listen any more: {error}");
+            tracing::info!(target: ALLOCATION, job = job.0, "its client does not listen any more: {error}");
         }
     }
     let at = controller.env().clock().wall();
@@ -517,7 +522,7 @@ fn tell_srun<E: Env>(
     let over = Message::SrunJobComplete(StepId::numbered(job.0, number).with_sluid(attempt.0));
     detach::<E>(async move {
         if let Err(text) = send(&controller, &host, port, release, &over).await {
-            tracing::debug!(job = job.0, "the srun of step {number} was not told: {text}");
+            tracing::debug!(target: ALLOCATION, job = job.0, "the srun of step {number} was not told: {text}");
         }
     });
 }
@@ -596,7 +601,7 @@ pub(crate) async fn signal_step<E: Env>(
             flurm_base::sometimes!("a step was killed that never came to its node");
             part_is_over(controller, job, attempt, step, node).await?;
         } else if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(job = job.0, "{node} did not signal step {step}: {errno}");
+            tracing::debug!(target: ALLOCATION, job = job.0, "{node} did not signal step {step}: {errno}");
         }
     }
     commit(controller, &Command::StepSignalDelivered { job, attempt, step, sequence }).await

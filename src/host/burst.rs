@@ -14,6 +14,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::controller::Controller;
 use crate::launcher::commit;
+use crate::log_target::BURST_BUFFER;
 
 /// What a function may say, and what it may write about paths.
 const SAID_MAX: usize = 64 << 10;
@@ -52,7 +53,7 @@ async fn call<E: Env>(
     let ended = E::Rt::timeout(wait, Box::pin(ends)).await;
     for done in [container.kill().await.map(drop), container.remove().await] {
         if let Err(error) = done {
-            tracing::debug!("could not tidy up after {function}: {error}");
+            tracing::debug!(target: BURST_BUFFER, "could not tidy up after {function}: {error}");
         }
     }
     match ended {
@@ -97,7 +98,7 @@ pub(crate) async fn work<E: Env>(
     for one in &work.calls {
         let ended = call(controller, one.function, &one.arguments, &work.about, one.wait).await;
         if let Err(text) = ended {
-            tracing::error!(job = job.0, "{}: {text}", one.function);
+            tracing::error!(target: BURST_BUFFER, job = job.0, "{}: {text}", one.function);
             error = Some(format!("burst_buffer/lua: {}: {text}", one.function));
             break;
         }
@@ -142,7 +143,7 @@ pub(crate) async fn pools<E: Env>(controller: &Controller<E>) -> Vec<BurstPool> 
     match call(controller, "slurm_bb_pools", &[], &[], JUDGED_MAX).await {
         Ok(said) => flurm_ctld::burst_pools(&said),
         Err(text) => {
-            tracing::error!("slurm_bb_pools: {text}");
+            tracing::error!(target: BURST_BUFFER, "slurm_bb_pools: {text}");
             Vec::new()
         }
     }

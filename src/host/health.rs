@@ -14,6 +14,7 @@ use flurm_wire::messages::PingSlurmd;
 
 use crate::controller::Controller;
 use crate::launcher::ask;
+use crate::log_target::NODE_PING;
 use crate::task::detach;
 
 /// Nodes asked at the same time.
@@ -106,7 +107,7 @@ async fn look<E: Env>(controller: Controller<E>, term: u64, node: NodeName, whol
     let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
     let command = Command::NodeResponding { at, node, cpu_load, free_memory_mb };
     if let Err(error) = controller.propose(&command).await {
-        tracing::debug!("a node's answer was not committed: {error:?}");
+        tracing::debug!(target: NODE_PING, "a node's answer was not committed: {error:?}");
     }
 }
 

@@ -10,6 +10,7 @@ use flurm_wire::Message;
 
 use crate::controller::Controller;
 use crate::launcher::ask;
+use crate::log_target::HEALTH_CHECK;
 use crate::task::detach;
 
 /// Nodes asked at the same time.
@@ -47,7 +48,7 @@ async fn round<E: Env>(controller: &Controller<E>, term: u64) {
             let (controller, node) = (controller.clone(), node.clone());
             detach::<E>(async move {
                 if let Err(text) = ask(&controller, &node, &Message::RequestHealthCheck).await {
-                    tracing::debug!("{node} did not check itself: {text}");
+                    tracing::debug!(target: HEALTH_CHECK, "{node} did not check itself: {text}");
                 }
             });
         }

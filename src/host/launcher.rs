@@ -18,6 +18,7 @@ use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
 use crate::allocations;
 use crate::controller::Controller;
+use crate::log_target::AGENT;
 use crate::rpc::{Rpc, return_code};
 use crate::task::detach;
 
@@ -114,7 +115,7 @@ async fn carry_out<E: Env>(
     order: Order,
     failures: u32,
 ) -> (Order, Option<Standing>) {
-    tracing::debug!(term, failures, "{order:?}");
+    tracing::debug!(target: AGENT, term, failures, "{order:?}");
     let outcome = match &order {
         Order::Launch { job, attempt, node } => {
             launch(&controller, term, *job, *attempt, node).await
@@ -169,7 +170,7 @@ async fn carry_out<E: Env>(
         Ok(()) => return (order, None),
         Err(text) => text,
     };
-    tracing::debug!(failures, "{order:?}: {failed}");
+    tracing::debug!(target: AGENT, failures, "{order:?}: {failed}");
     if flurm_base::planted::is("host_never_repeats_an_order") {
         return (order, Some(Standing::Sent));
     }
@@ -214,7 +215,7 @@ async fn launch<E: Env>(
     } else if errno == TRY_AGAIN {
         return Err("the node is not ready yet".into());
     } else {
-        tracing::warn!(job = job.0, "{node} refused the launch: {errno}");
+        tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
         Command::LaunchFailed { at, job, attempt, node, errno: errno.0 }
     };
     commit(controller, &command).await
@@ -257,7 +258,7 @@ async fn prepare<E: Env>(
         Errno::SLURM_SUCCESS => Err("the node gets ready".into()),
         TRY_AGAIN => Err("the node is not ready yet".into()),
         errno => {
-            tracing::warn!(job = job.0, "{node} refused to get ready: {errno}");
+            tracing::warn!(target: AGENT, job = job.0, "{node} refused to get ready: {errno}");
             let (at, node) = (controller.env().clock().wall(), node.clone());
             let failed = Command::NodePrepared { at, job, attempt, node, errno: errno.0 };
             commit(controller, &failed).await
@@ -324,7 +325,7 @@ async fn deliver<E: Env>(
         let reply = ask(controller, node, &Message::RequestSignalTasks(wanted)).await?;
         let errno = return_code(&reply).map_err(|error| error.to_string())?;
         if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(job = job.0, "{node} did not signal: {errno}");
+            tracing::debug!(target: AGENT, job = job.0, "{node} did not signal: {errno}");
         }
     }
     commit(controller, &Command::SignalDelivered { job, attempt, sequence }).await

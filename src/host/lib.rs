@@ -30,6 +30,7 @@ pub mod keyring;
 mod kiosk;
 mod launcher;
 mod leader;
+pub mod log_target;
 mod login;
 mod mail;
 mod members;

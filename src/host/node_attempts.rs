@@ -19,6 +19,7 @@ use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, NO_VAL, StepId};
 use tokio::io::AsyncReadExt;
 
 use crate::keyring::KeyFiles;
+use crate::log_target::ATTEMPT;
 use crate::node::NodeDaemon;
 use crate::node_energy;
 use crate::report::{report_end, tell_until_answered};
@@ -226,7 +227,7 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String
     let live: Vec<_> = daemon.ledger().live().collect();
     for (job, attempt, phase) in live {
         flurm_base::sometimes!("a node daemon found an attempt of an earlier run");
-        tracing::info!(job = job.0, "found attempt {attempt} of an earlier run");
+        tracing::info!(target: ATTEMPT, job = job.0, "found attempt {attempt} of an earlier run");
         for part in parts(daemon, job, attempt).await {
             match part.step {
                 None if phase == Phase::Launched
@@ -255,7 +256,7 @@ async fn forget_sockets<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_rt::Ent
         }
         if let Err(error) = daemon.env().fs().remove(&daemon.spool().root().join(&entry.name)).await
         {
-            tracing::debug!("could not remove {}: {error}", entry.name);
+            tracing::debug!(target: ATTEMPT, "could not remove {}: {error}", entry.name);
         }
     }
 }
@@ -332,7 +333,7 @@ pub(crate) async fn extern_step_has_begun<E: Env>(
             return;
         }
         if clock.monotonic() >= deadline {
-            tracing::warn!(job = job.0, "it has no extern step, and its prolog runs without");
+            tracing::warn!(target: ATTEMPT, job = job.0, "it has no extern step, and its prolog runs without");
             return;
         }
         E::Rt::sleep(LOOK_PAUSE.get()).await;
@@ -362,7 +363,7 @@ pub(crate) async fn ring_stepds<E: Env>(daemon: &NodeDaemon<E>) {
         for part in parts(daemon, job, attempt).await {
             let rung = crate::stepd_socket::ring(daemon.env(), &part.folder.socket()).await;
             if let Err(error) = rung {
-                tracing::debug!(job = job.0, "a step daemon was not told of new keys: {error}");
+                tracing::debug!(target: ATTEMPT, job = job.0, "a step daemon was not told of new keys: {error}");
             }
         }
     }
@@ -418,7 +419,7 @@ async fn report_for_stepd<E: Env>(
         Some(end) => end,
         None => {
             flurm_base::sometimes!("an attempt was lost with its machine or step daemon");
-            tracing::warn!(job = job.0, "attempt {attempt} was lost");
+            tracing::warn!(target: ATTEMPT, job = job.0, "attempt {attempt} was lost");
             let part = Part::of_script(daemon, job, attempt);
             kill_all(daemon, (job, attempt), part.step, &part.container).await;
             lost(daemon)
@@ -557,7 +558,7 @@ async fn clear_away<E: Env>(
     crate::node_bcast::forget(&daemon, job).await;
     daemon.note_ended(job, attempt).await;
     remove_folder(&daemon, job, attempt).await;
-    tracing::info!(job = job.0, "attempt {attempt} is gone from this node");
+    tracing::info!(target: ATTEMPT, job = job.0, "attempt {attempt} is gone from this node");
     Some(Gone { job, attempt, return_code })
 }
 
@@ -583,7 +584,7 @@ pub(crate) async fn withdraw<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFol
     if let Err(error) = insist::<E, _, _>(|| daemon.env().fs().remove(&order)).await
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::error!("could not remove {}: {error}", order.display());
+        tracing::error!(target: ATTEMPT, "could not remove {}: {error}", order.display());
     }
 }
 
@@ -596,7 +597,7 @@ async fn report_gone<E: Env>(daemon: &NodeDaemon<E>, Gone { job, attempt, return
         node_name: Some(daemon.conf().name.clone()),
     });
     let errno = tell_until_answered(daemon.setup(), &message).await;
-    tracing::debug!(job = job.0, "the controllers were told that {attempt} is gone ({errno})");
+    tracing::debug!(target: ATTEMPT, job = job.0, "the controllers were told that {attempt} is gone ({errno})");
 }
 
 /// SIGTERM to everything of an attempt, and `KillWait` for it to obey.
@@ -608,7 +609,7 @@ async fn ask_to_end<E: Env>(daemon: &NodeDaemon<E>, job: JobId, parts: &[Part]) 
     for container in &containers {
         for signal in [SIGCONT, SIGTERM] {
             if let Err(error) = container.signal(signal).await {
-                tracing::warn!(job = job.0, "could not signal: {error}");
+                tracing::warn!(target: ATTEMPT, job = job.0, "could not signal: {error}");
             }
         }
     }
@@ -630,7 +631,7 @@ pub(crate) async fn container<E: Env>(
     match daemon.env().proc().container(name).await {
         Ok(container) => Some(container),
         Err(error) => {
-            tracing::error!(job = job.0, "could not open the container: {error}");
+            tracing::error!(target: ATTEMPT, job = job.0, "could not open the container: {error}");
             None
         }
     }
@@ -658,13 +659,13 @@ pub(crate) async fn kill_all<E: Env>(
             && (is_empty(&container).await || planted_once())
         {
             if let Err(error) = container.remove().await {
-                tracing::debug!(job = job.0, "could not remove the container: {error}");
+                tracing::debug!(target: ATTEMPT, job = job.0, "could not remove the container: {error}");
             }
             return;
         }
         if !complained && clock.monotonic() - began > patience {
             complained = true;
-            tracing::error!(job = job.0, "processes in {name} cannot be killed");
+            tracing::error!(target: ATTEMPT, job = job.0, "processes in {name} cannot be killed");
             detach::<E>(node_unkillable::tell(daemon.clone(), job, attempt, step));
         }
         E::Rt::sleep(if complained { KILL_PAUSE.get() * 5 } else { KILL_PAUSE.get() / 10 }).await;
@@ -681,7 +682,7 @@ async fn remove_folder<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: Atte
         if let Err(error) = daemon.env().fs().remove_tree(part).await
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(job = job.0, "could not remove {}: {error}", part.display());
+            tracing::warn!(target: ATTEMPT, job = job.0, "could not remove {}: {error}", part.display());
         }
     }
 }

@@ -9,6 +9,7 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Mutex as AsyncMutex, Proc, Spawn};
 use flurm_wire::EXTERN_STEP;
 
+use crate::log_target::NODE_PROGRAM;
 use crate::node::NodeDaemon;
 use crate::spool::RECORD_MAX;
 use crate::{node_attempts, node_hold};
@@ -49,13 +50,13 @@ pub(crate) async fn run_all<E: Env>(
     for path in programs {
         let found = found(daemon, path).await;
         if found.is_empty() {
-            tracing::error!(job, "{kind}: no program is called {path}");
+            tracing::error!(target: NODE_PROGRAM, job, "{kind}: no program is called {path}");
             return STATUS_FAILED;
         }
         for program in found {
             let status = run(daemon, &program, facts, (occasion, kind), limit).await;
             if status != 0 {
-                tracing::error!(job, "{kind} {program} ended with status {status}");
+                tracing::error!(target: NODE_PROGRAM, job, "{kind} {program} ended with status {status}");
                 return status;
             }
         }
@@ -115,7 +116,7 @@ async fn extern_place<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: Attem
             let scope = node_attempts::own_container(daemon, job, attempt);
             node_hold::hold(daemon.env(), &scope, &step.container, &order.holds).await;
         }
-        None => tracing::debug!(job = job.0, "it has no extern step here"),
+        None => tracing::debug!(target: NODE_PROGRAM, job = job.0, "it has no extern step here"),
     }
     step.container
 }
@@ -145,7 +146,7 @@ async fn run_at<E: Env>(
     let container = match proc.container(name).await {
         Ok(container) => container,
         Err(error) => {
-            tracing::error!(job = job.0, "{program}: {error}");
+            tracing::error!(target: NODE_PROGRAM, job = job.0, "{program}: {error}");
             return STATUS_FAILED;
         }
     };
@@ -157,13 +158,13 @@ async fn run_at<E: Env>(
     let status = match proc.spawn(spawn).await {
         Ok(child) => waited::<E>(child, &container, program, job, limit).await,
         Err(error) => {
-            tracing::error!(job = job.0, "{program}: {error}");
+            tracing::error!(target: NODE_PROGRAM, job = job.0, "{program}: {error}");
             STATUS_FAILED
         }
     };
     // What it has left running goes on, and keeps its container.
     if let Err(error) = container.remove().await {
-        tracing::debug!(job = job.0, "{program} has left something running: {error}");
+        tracing::debug!(target: NODE_PROGRAM, job = job.0, "{program} has left something running: {error}");
     }
     status
 }
@@ -183,13 +184,13 @@ async fn waited<E: Env>(
     match waited {
         Some(Ok(status)) => status.0,
         Some(Err(error)) => {
-            tracing::error!(job, "{program}: {error}");
+            tracing::error!(target: NODE_PROGRAM, job, "{program}: {error}");
             STATUS_FAILED
         }
         None => {
-            tracing::error!(job, "{program} ran longer than its time limit");
+            tracing::error!(target: NODE_PROGRAM, job, "{program} ran longer than its time limit");
             if let Err(error) = container.kill().await {
-                tracing::error!(job, "{program} could not be killed: {error}");
+                tracing::error!(target: NODE_PROGRAM, job, "{program} could not be killed: {error}");
             }
             STATUS_FAILED
         }

@@ -23,6 +23,7 @@ use flurm_wire::{Errno, Frame, Header, Message, Release, UnixTime, WireAddr, fra
 use crate::auth::{Unverified, Verified};
 use crate::frame_io::{read_frame, write_frame};
 use crate::launcher::TRY_AGAIN;
+use crate::log_target::NODE_RPC;
 use crate::node::NodeDaemon;
 use crate::node_energy;
 use crate::node_gres;
@@ -72,7 +73,7 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
                 });
             }
             Err(error) => {
-                tracing::warn!("could not accept a connection: {error}");
+                tracing::warn!(target: NODE_RPC, "could not accept a connection: {error}");
                 E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
         }
@@ -83,14 +84,14 @@ async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::St
     let bytes = match read_frame::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(error) => {
-            tracing::debug!("no request: {error}");
+            tracing::debug!(target: NODE_RPC, "no request: {error}");
             return;
         }
     };
     let (release, answer) = match frame::split(&bytes) {
         Ok(frame) => (frame.header.release, respond(daemon, &frame, peer).await),
         Err(error) => {
-            tracing::info!("refused a message: {error}");
+            tracing::info!(target: NODE_RPC, "refused a message: {error}");
             let message = code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET);
             (Release::NEWEST, Answer::of(message, crate::munge::UID_ANY))
         }
@@ -110,7 +111,7 @@ async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::St
     let header = Header { returned, ..Header::new(release, message.msg_type()) };
     let bytes = frame::build(header, auth.as_ref(), &body);
     if let Err(error) = write_frame::<E, _>(&mut stream, &bytes, EXCHANGE_MAX.get()).await {
-        tracing::debug!("could not send a reply: {error}");
+        tracing::debug!(target: NODE_RPC, "could not send a reply: {error}");
     }
     if ends {
         daemon.end();
@@ -147,7 +148,7 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     let verified = match verify(daemon, frame).await {
         Ok(verified) => verified,
         Err(unverified) => {
-            tracing::warn!(msg_type, "refused a message: {unverified}");
+            tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
             return Answer::of(code(unverified.errno), any);
         }
     };
@@ -155,11 +156,11 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     let of_users = is_of_users(msg_type);
     let again = of_users && verified.key.is_some_and(|key| !daemon.is_new(key));
     if verified.replayed && (again || !of_users) {
-        tracing::warn!(msg_type, uid, "refused a replayed credential");
+        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a replayed credential");
         return Answer::of(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR), uid);
     }
     if !of_users && !auth.is_slurm_user(uid) {
-        tracing::warn!(msg_type, uid, "refused a message: only SlurmUser and root give orders");
+        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a message: only SlurmUser and root give orders");
         return Answer::of(code(Errno::ESLURM_USER_ID_MISSING), uid);
     }
     let branches = node_tree::pass_on(daemon, frame, peer);
@@ -168,7 +169,7 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
         false => match frame.message() {
             Ok(message) => act(daemon, frame.header.release, message).await,
             Err(error) => {
-                tracing::info!(msg_type, "refused a message: {error}");
+                tracing::info!(target: NODE_RPC, msg_type, "refused a message: {error}");
                 code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET)
             }
         },
@@ -260,11 +261,11 @@ async fn act_for_user<E: Env>(
             code(signal_tasks(daemon, &kill, asker).await)
         }
         Ok(other) => {
-            tracing::info!("{} is not served by this node daemon", other.name());
+            tracing::info!(target: NODE_RPC, "{} is not served by this node daemon", other.name());
             code(Errno::ESLURM_NOT_SUPPORTED)
         }
         Err(error) => {
-            tracing::info!("refused a message: {error}");
+            tracing::info!(target: NODE_RPC, "refused a message: {error}");
             code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET)
         }
     }
@@ -345,7 +346,7 @@ async fn act<E: Env>(daemon: &NodeDaemon<E>, release: Release, message: Message)
         }
         Message::RequestRebootNodes(order) => code(node_power::reboot(daemon, &order)),
         other => {
-            tracing::info!("{} is not served by this node daemon", other.name());
+            tracing::info!(target: NODE_RPC, "{} is not served by this node daemon", other.name());
             code(Errno::ESLURM_NOT_SUPPORTED)
         }
     }
@@ -378,7 +379,7 @@ async fn launch_batch<E: Env>(
     let credential = match open_credential(daemon, release, &launch) {
         Ok(credential) => credential,
         Err(text) => {
-            tracing::warn!("refused a launch: {text}");
+            tracing::warn!(target: NODE_RPC, "refused a launch: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
@@ -388,14 +389,14 @@ async fn launch_batch<E: Env>(
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !obeys;
     let known = prepared && !daemon.ledger().awaits_script(job, attempt);
     if !known && let Err(text) = node_attempts::write_order(daemon, &order).await {
-        tracing::error!(job = job.0, "{text}");
+        tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let facts = node_gres::job_facts(daemon, &credential, attempt, &order.work_dir);
     if node_prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = node_prolog::prepare(daemon, &facts).await
     {
-        tracing::error!(job = job.0, "{text}");
+        tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let run = run_of(&launch.spank_job_env);
@@ -408,7 +409,7 @@ async fn launch_batch<E: Env>(
         }
         LaunchVerdict::Stale | LaunchVerdict::Ended => {
             flurm_base::sometimes!("a stale launch was refused");
-            tracing::info!(job = job.0, "refused to launch attempt {attempt}: {verdict:?}");
+            tracing::info!(target: NODE_RPC, job = job.0, "refused to launch attempt {attempt}: {verdict:?}");
             return Errno::ESLURMD_CREDENTIAL_REVOKED;
         }
         LaunchVerdict::OtherRun => {
@@ -421,7 +422,7 @@ async fn launch_batch<E: Env>(
         return Errno::SLURM_SUCCESS;
     };
     // Said now, so that the node gets no more jobs to lose; and reported, since the answer may not arrive.
-    tracing::error!(job = job.0, "{text}");
+    tracing::error!(target: NODE_RPC, job = job.0, "{text}");
     detach::<E>(node_prolog::give_up(daemon.clone(), order, errno));
     errno
 }
@@ -436,7 +437,7 @@ async fn record_and_start<E: Env>(
         flurm_base::sometimes!("a node could not record a launch");
         return Err((Errno::ESLURMD_CREATE_BATCH_DIR_ERROR, text));
     }
-    tracing::info!(job = order.job.0, "launching attempt {} for uid {}", order.attempt, order.uid);
+    tracing::info!(target: NODE_RPC, job = order.job.0, "launching attempt {} for uid {}", order.attempt, order.uid);
     let started = node_prolog::start_batch(daemon, order).await;
     started.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))
 }
@@ -538,7 +539,7 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
         && let Err(text) = daemon.save_ledger().await
     {
         flurm_base::sometimes!("a node could not record that an attempt is to end");
-        tracing::error!(job = job.0, "{text}");
+        tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         let newest = daemon.ledger().live().find(|(id, ..)| *id == job);
         if let Some((_, ending, _)) = newest.filter(|_| verdict == TerminateVerdict::End) {
             daemon.ledger().on_end_refused(job, ending);
@@ -549,7 +550,7 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
         TerminateVerdict::NothingHere => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
         TerminateVerdict::AlreadyEnding => Errno::SLURM_SUCCESS,
         TerminateVerdict::End => {
-            tracing::info!(job = job.0, "ending attempt {attempt}");
+            tracing::info!(target: NODE_RPC, job = job.0, "ending attempt {attempt}");
             let ended = Ended { status: kill.exit_code, derived: kill.derived_ec };
             match node_attempts::end_soon(daemon, job, Some(ended), signal).await {
                 true => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
@@ -574,7 +575,7 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, wanted: &SignalTasks) -> Err
     let container = match daemon.env().proc().container(&name).await {
         Ok(container) => container,
         Err(error) => {
-            tracing::warn!(job = job.0, "could not open the container: {error}");
+            tracing::warn!(target: NODE_RPC, job = job.0, "could not open the container: {error}");
             return Errno::ESLURMD_KILL_TASK_FAILED;
         }
     };
@@ -592,7 +593,7 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, wanted: &SignalTasks) -> Err
         Ok(true) => Errno::SLURM_SUCCESS,
         Ok(false) => Errno::ESLURM_ALREADY_DONE,
         Err(error) => {
-            tracing::warn!(job = job.0, "could not signal: {error}");
+            tracing::warn!(target: NODE_RPC, job = job.0, "could not signal: {error}");
             Errno::ESLURMD_KILL_TASK_FAILED
         }
     }

@@ -16,6 +16,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_sched::{Plan, STARTS_MAX, Snapshot};
 
 use crate::controller::{Controller, NotTaken};
+use crate::log_target::SCHEDULER;
 
 /// Planning passes in a row before the rest of the duties get their turn.
 static PLANS_MAX: Knob<u32> = Knob::new("host.leader.plans_max", 8, 1, 64);
@@ -254,6 +255,7 @@ async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
 /// What a pass has decided, for `DebugFlags` and the scheduler's own log.
 fn tell(plan: &Plan, pass: &PlannerPass) {
     tracing::debug!(
+        target: SCHEDULER,
         waiting = pass.queue,
         starts = plan.starts.len(),
         "looked at the queue for {} us",
@@ -262,10 +264,10 @@ fn tell(plan: &Plan, pass: &PlannerPass) {
     for start in &plan.starts {
         let nodes = start.placements.iter().map(|placement| &*placement.node);
         let nodes = nodes.collect::<Vec<_>>().join(",");
-        tracing::debug!(job = start.job.0, "starts in {} on {nodes}", start.partition);
+        tracing::debug!(target: SCHEDULER, job = start.job.0, "starts in {} on {nodes}", start.partition);
     }
     for why in &plan.waiting {
-        tracing::trace!(job = why.job.0, "waits: {}", why.text);
+        tracing::trace!(target: SCHEDULER, job = why.job.0, "waits: {}", why.text);
     }
 }
 

@@ -14,6 +14,7 @@ use flurm_wire::{Errno, Message};
 
 use crate::controller::{Controller, NotTaken};
 use crate::launcher::{ask, commit};
+use crate::log_target::POWER;
 use crate::rpc::return_code;
 use crate::site_program::{self, SiteProgram};
 
@@ -22,7 +23,7 @@ pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), NotTa
     let at = controller.env().clock().wall();
     let due = controller.replica().cluster().power_due(at);
     for (step, nodes) in due {
-        tracing::info!("{step:?}: {}", hostlist::compress(nodes.iter().map(NodeName::as_str)));
+        tracing::info!(target: POWER, "{step:?}: {}", hostlist::compress(nodes.iter().map(NodeName::as_str)));
         controller.propose(&Command::Power { at, step, nodes }).await?;
     }
     Ok(())
@@ -67,12 +68,12 @@ pub(crate) async fn run<E: Env>(
         limit: longest.duration().max(Duration::from_secs(1)),
     };
     if let Err(text) = site_program::run(controller.env(), site).await {
-        tracing::error!("{key}: {text}");
+        tracing::error!(target: POWER, "{key}: {text}");
     }
     if let Some(path) = file
         && let Err(error) = controller.env().fs().remove(&path).await
     {
-        tracing::debug!("{}: {error}", path.display());
+        tracing::debug!(target: POWER, "{}: {error}", path.display());
     }
     told(controller, program, since, nodes).await
 }
@@ -125,7 +126,7 @@ async fn resume_file<E: Env>(
     match controller.env().fs().replace(&path, text.as_bytes(), 0o600).await {
         Ok(()) => Some(path),
         Err(error) => {
-            tracing::error!("{}: {error}", path.display());
+            tracing::error!(target: POWER, "{}: {error}", path.display());
             None
         }
     }

@@ -9,6 +9,7 @@ use flurm_rt::{AsyncRuntime, Env, Fs};
 use flurm_wire::messages::{CompleteBatchScript, JobAcct, StepComplete};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
+use crate::log_target::COMPLETION_REPORT;
 use crate::rpc::return_code;
 use crate::setup::Setup;
 use crate::spool::AttemptFolder;
@@ -39,10 +40,10 @@ pub(crate) async fn report_end<E: Env>(
     let message = Message::RequestCompleteBatchScript(Box::new(completion(order, end)));
     let errno = tell_until_answered(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
-        tracing::info!(job = order.job.0, "the controllers do not want the end: {errno}");
+        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers do not want the end: {errno}");
     }
     if let Err(error) = setup.env().fs().put(&folder.reported(), b"", 0o600).await {
-        tracing::debug!(job = order.job.0, "could not mark the end as reported: {error}");
+        tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark the end as reported: {error}");
     }
 }
 
@@ -64,10 +65,10 @@ pub(crate) async fn report_step<E: Env>(
     }));
     let errno = tell_until_answered(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
-        tracing::info!(job = order.job.0, "the controllers do not want a step's end: {errno}");
+        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers do not want a step's end: {errno}");
     }
     if let Err(error) = setup.env().fs().put(&folder.reported(), b"", 0o600).await {
-        tracing::debug!(job = order.job.0, "could not mark a step as reported: {error}");
+        tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark a step as reported: {error}");
     }
 }
 
@@ -98,14 +99,16 @@ pub(crate) async fn tell_until_answered<E: Env>(setup: &Setup<E>, message: &Mess
                 Ok(errno) if settles(errno) => return errno,
                 Ok(errno) => {
                     flurm_base::sometimes!("a controller could not judge a report");
-                    tracing::warn!("{}: refused: {errno}", message.name());
+                    tracing::warn!(target: COMPLETION_REPORT, "{}: refused: {errno}", message.name());
                     first += 1;
                     reread_keys(setup, errno).await;
                 }
-                Err(error) => tracing::warn!("{}: {error}", message.name()),
+                Err(error) => {
+                    tracing::warn!(target: COMPLETION_REPORT, "{}: {error}", message.name())
+                }
             },
             Err(error) => {
-                tracing::debug!("{}: {error}", message.name());
+                tracing::debug!(target: COMPLETION_REPORT, "{}: {error}", message.name());
                 if flurm_base::planted::is("host_reports_once") {
                     return Errno::SLURM_SUCCESS;
                 }
@@ -122,7 +125,7 @@ async fn reread_keys<E: Env>(setup: &Setup<E>, refusal: Errno) {
         return;
     }
     if let Err(text) = setup.reread_keys().await {
-        tracing::error!("could not read keys again, the old stay in force: {text}");
+        tracing::error!(target: COMPLETION_REPORT, "could not read keys again, the old stay in force: {text}");
     }
 }
 

@@ -20,6 +20,7 @@ use crate::auth::Verified;
 use crate::auth_settings::Kind;
 use crate::controller::Controller;
 use crate::frame_io::{FrameError, read_frame, write_frame};
+use crate::log_target::CONTROLLER_RPC;
 use crate::munge::UID_ANY;
 use crate::peers::{Forwarded, ForwardedAnswer};
 use crate::seat::Seat;
@@ -70,7 +71,7 @@ pub(crate) async fn listen<E: Env>(
     for addr in controller.setup().controller_listen_addrs(seat).await? {
         let listener = controller.env().net().listen(&Addr::Ip(addr)).await;
         listeners.push(listener.map_err(|error| format!("could not listen on {addr}: {error}"))?);
-        tracing::info!("serving Slurm's clients on {addr}");
+        tracing::info!(target: CONTROLLER_RPC, "serving Slurm's clients on {addr}");
     }
     Ok(listeners)
 }
@@ -96,7 +97,7 @@ pub(crate) async fn accept<E: Env>(
                 });
             }
             Err(error) => {
-                tracing::warn!("could not accept a connection: {error}");
+                tracing::warn!(target: CONTROLLER_RPC, "could not accept a connection: {error}");
                 E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
         }
@@ -121,14 +122,14 @@ async fn session<E: Env>(
         Ok(bytes) => bytes,
         Err(FrameError::Closed) => return,
         Err(error) => {
-            tracing::info!("refused a connection: {error}");
+            tracing::info!(target: CONTROLLER_RPC, "refused a connection: {error}");
             return;
         }
     };
     let frame = match frame::split(&bytes) {
         Ok(frame) => frame,
         Err(error) => {
-            tracing::info!("refused a message: {error}");
+            tracing::info!(target: CONTROLLER_RPC, "refused a message: {error}");
             answer_unreadable(controller, &mut stream, &error).await;
             return;
         }
@@ -174,7 +175,7 @@ async fn verify<E: Env>(
     let msg_type = frame.header.msg_type;
     let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
     verified.map_err(|unverified| {
-        tracing::warn!(msg_type, "refused a message: {unverified}");
+        tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
         Refused::plain(unverified.errno.0)
     })
 }
@@ -192,16 +193,16 @@ async fn respond<E: Env>(
     let message = match frame.message() {
         Ok(message) => message,
         Err(error) => {
-            tracing::info!(msg_type = frame.header.msg_type, "refused a message: {error}");
+            tracing::info!(target: CONTROLLER_RPC, msg_type = frame.header.msg_type, "refused a message: {error}");
             return plain(code(unreadable_body(&error)));
         }
     };
     if verified.replayed && !is_repetition(controller, &verified) {
         flurm_base::sometimes!("a repeated credential was refused");
-        tracing::warn!(uid = verified.identity.uid, "refused a replayed credential");
+        tracing::warn!(target: CONTROLLER_RPC, uid = verified.identity.uid, "refused a replayed credential");
         return plain(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR));
     }
-    tracing::debug!(uid = verified.identity.uid, from = ?peer.addr, "{}", message.name());
+    tracing::debug!(target: CONTROLLER_RPC, uid = verified.identity.uid, from = ?peer.addr, "{}", message.name());
     if let Some(reply) = serve::locally(controller, &message, release, verified.identity).await {
         return plain(reply);
     }
@@ -270,7 +271,7 @@ async fn user_of<E: Env>(
     match controller.env().ident().user_by_id(uid).await {
         Ok(user) => user.map(|user| (user.name, user.groups)),
         Err(error) => {
-            tracing::warn!("could not look up uid {uid}: {error}");
+            tracing::warn!(target: CONTROLLER_RPC, "could not look up uid {uid}: {error}");
             None
         }
     }
@@ -368,7 +369,7 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 (Some(controller), Ok(request)) => serve::as_leader(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,
                 (Some(_), Err(error)) => {
-                    tracing::error!("could not read a forwarded request: {error}");
+                    tracing::error!(target: CONTROLLER_RPC, "could not read a forwarded request: {error}");
                     ForwardedAnswer::NotLeader
                 }
             };
@@ -397,14 +398,14 @@ async fn send<E: Env>(
         match block {
             Ok(block) => auth = Some(block),
             Err(error) => {
-                tracing::error!("could not sign a reply: {error}");
+                tracing::error!(target: CONTROLLER_RPC, "could not sign a reply: {error}");
                 return;
             }
         }
     }
     let bytes = frame::build(Header::new(release, msg_type), auth.as_ref(), body);
     if let Err(error) = write_frame::<E, _>(stream, &bytes, REPLY_MAX.get()).await {
-        tracing::debug!("could not send a reply: {error}");
+        tracing::debug!(target: CONTROLLER_RPC, "could not send a reply: {error}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs a program of the site for a daemon: about jobs, about nodes.
 
+use crate::log_target::SITE_PROGRAM;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -77,7 +78,7 @@ pub(crate) async fn run_while<E: Env>(
         }
     };
     if let Err(error) = container.remove().await {
-        tracing::debug!("{program} has left something running: {error}");
+        tracing::debug!(target: SITE_PROGRAM, "{program} has left something running: {error}");
     }
     outcome
 }

@@ -12,6 +12,7 @@ use flurm_wire::Message;
 
 use crate::controller::Controller;
 use crate::launcher::commit;
+use crate::log_target::TRIGGER;
 use crate::peers::Forwarded;
 use crate::task::detach;
 
@@ -31,7 +32,7 @@ pub(crate) async fn may_run<E: Env>(
             access.unix_mode & own != 0
         }
         Err(error) => {
-            tracing::info!(uid = request.uid, "trigger program {program}: {error}");
+            tracing::info!(target: TRIGGER, uid = request.uid, "trigger program {program}: {error}");
             false
         }
     }
@@ -51,7 +52,7 @@ pub(crate) async fn run<E: Env>(
         && let Err(text) = start(controller, run, call).await
     {
         // As with Slurm a program that fails is told in the log, and not tried again.
-        tracing::error!("trigger: {text}");
+        tracing::error!(target: TRIGGER, "trigger: {text}");
     }
     let at = controller.env().clock().wall();
     let ran = Box::new(TriggerAct::Ran(run));
@@ -69,7 +70,7 @@ async fn start<E: Env>(
     let user = user.ok_or_else(|| format!("there is no user {uid}"))?;
     let gid = if gid == flurm_model::OWN_GROUP { user.gid } else { gid };
     let user = User { gid, ..user };
-    tracing::debug!(uid, "trigger {run} runs {program}");
+    tracing::debug!(target: TRIGGER, uid, "trigger {run} runs {program}");
     let own = controller.setup().own_uid();
     if own != 0 && own != uid {
         return Err(format!("{program} cannot be run as {}", user.name));
@@ -84,18 +85,22 @@ async fn start<E: Env>(
         ..Spawn::new(&program, argv)
     };
     let mut child = proc.spawn(spawn).await.map_err(|error| format!("{program}: {error}"))?;
-    tracing::info!(uid, "trigger: started {program}");
+    tracing::info!(target: TRIGGER, uid, "trigger: started {program}");
     detach::<E>(async move {
         match E::Rt::timeout(PROGRAM_MAX, Box::pin(child.wait())).await {
             Ok(Ok(status)) if status.0 == 0 => {}
-            Ok(Ok(status)) => tracing::info!("trigger: {program} ended with {}", status.0),
-            Ok(Err(error)) => tracing::error!("trigger: {program}: {error}"),
-            Err(_) => tracing::error!("trigger: {program} ran longer than {PROGRAM_MAX:?}"),
+            Ok(Ok(status)) => {
+                tracing::info!(target: TRIGGER, "trigger: {program} ended with {}", status.0)
+            }
+            Ok(Err(error)) => tracing::error!(target: TRIGGER, "trigger: {program}: {error}"),
+            Err(_) => {
+                tracing::error!(target: TRIGGER, "trigger: {program} ran longer than {PROGRAM_MAX:?}")
+            }
         }
         // What it left running ends with it.
         for done in [container.kill().await.map(drop), container.remove().await] {
             if let Err(error) = done {
-                tracing::warn!("trigger: could not tidy up after {program}: {error}");
+                tracing::warn!(target: TRIGGER, "trigger: could not tidy up after {program}: {error}");
             }
         }
     });

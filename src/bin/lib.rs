@@ -3,12 +3,14 @@
 //! Decides nothing about jobs. The components of `flurm_host` do, and are started here.
 
 pub mod arguments;
+pub mod cli;
 pub mod conf_files;
 pub mod daemon;
-pub mod debug_flags;
-pub mod explain;
-pub mod logging;
-pub mod own_node;
-pub mod startup;
-pub mod whatif;
-pub mod wire_tool;
+
+pub use cli::explain;
+pub use cli::whatif;
+pub use cli::wire_tool;
+pub use daemon::debug_flags;
+pub use daemon::logging;
+pub use daemon::own_node;
+pub use daemon::startup;

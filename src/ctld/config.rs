@@ -50,7 +50,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         tasks_per_node_max: number(conf, "MaxTasksPerNode"),
         requeue_exit: exit_codes(conf.text("RequeueExit")).unwrap_or_default(),
         requeue_exit_hold: exit_codes(conf.text("RequeueExitHold")).unwrap_or_default(),
-        power: crate::power::rules(conf),
+        power: crate::node::power::rules(conf),
         nodes_max: number(conf, "MaxNodeCount").unwrap_or(0),
         node_sets: conf.node_sets.clone(),
         slurmd_port: conf.slurmd_port,

@@ -9,10 +9,10 @@ use flurm_wire::Message;
 use flurm_wire::messages::{ConfigFile, ConfigRequest};
 
 use crate::auth::Auth;
-use crate::auth_cell::AuthCell;
-use crate::auth_settings::{AuthSettings, Own};
-use crate::munge::UID_ANY;
-use crate::rpc::{Rpc, return_code};
+use crate::auth::current::AuthCell;
+use crate::auth::munge::UID_ANY;
+use crate::auth::settings::{AuthSettings, Own};
+use crate::net::rpc::{Rpc, return_code};
 
 /// A node daemon asks (slurm_protocol_defs.h, `CONFIG_REQUEST_*`).
 const ASKER_SLURMD: u32 = 1;

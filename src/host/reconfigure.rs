@@ -18,15 +18,17 @@ use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Message, Release};
 
-use crate::auth_cell::AuthCell;
-use crate::bell::Bell;
+use crate::auth::current::AuthCell;
 use crate::controller::Controller;
-use crate::members::Occasion;
-use crate::peers::{Forwarded, ForwardedAnswer};
-use crate::rpc::Rpc;
+use crate::controller::leader;
+use crate::controller::leader::agent;
+use crate::controller::members::Occasion;
+use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::rpc::session;
+use crate::net::rpc::Rpc;
+use crate::notify::Bell;
 use crate::setup::Setup;
 use crate::task::detach;
-use crate::{launcher, leader, session};
 
 /// Nodes told at the same time.
 static TOLD_MAX: Knob<usize> = Knob::new("host.reconfigure.told_max", 64, 1, 256);
@@ -71,7 +73,7 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
 async fn tell<E: Env>(controller: Controller<E>, before: AuthCell<E>, node: NodeName) {
     let rpc = Rpc::new(controller.env().clone(), before);
     for _ in 0..TRIES_MAX.get() {
-        let told = launcher::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
+        let told = agent::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
         match told {
             Ok(_) => return,
             Err(text) => tracing::debug!("{node} was not told to read its files again: {text}"),
@@ -156,7 +158,7 @@ pub(crate) async fn obey_on_node<E: Env>(daemon: crate::node::NodeDaemon<E>) {
             tracing::error!("could not read gres.conf again, the old stays in force: {text}");
         }
         daemon.begin_edition();
-        crate::node_attempts::ring_stepds(&daemon).await;
+        crate::node::job::attempts::ring_stepds(&daemon).await;
     }
 }
 

@@ -17,14 +17,14 @@ use flurm_wire::messages::{ConfigFile, ConfigResponse};
 use flurm_wire::{Message, Release};
 
 use crate::auth::Auth;
-use crate::auth_cell::AuthCell;
-use crate::auth_settings::{AuthSettings, Kind, Own, Role};
+use crate::auth::current::AuthCell;
+use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
 };
-use crate::places::{Places, resolve};
-use crate::rpc::{Controllers, Rpc};
-use crate::seat::Seat;
+use crate::controller::identity::Seat;
+use crate::net::addresses::{Places, resolve};
+use crate::net::rpc::{Controllers, Rpc};
 
 /// Files that configless clients and nodes get, beside slurm.conf and what it includes.
 const CONFIG_FILES: [&str; 5] =

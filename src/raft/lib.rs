@@ -11,50 +11,29 @@
 //! - a damaged log stops the node; it is never skipped over.
 
 mod applier;
-mod archive;
 mod codec;
 mod config;
-mod describe;
-mod disk;
 mod error;
-mod farewell;
-mod frame;
-mod gate;
-mod handshake;
-mod join;
-mod link;
-mod links;
-mod log;
-#[cfg(test)]
-mod log_tests;
 mod machine;
-mod mark;
-mod members;
-#[cfg(test)]
-mod memory_fs;
-mod message;
-mod network;
+mod membership;
 mod node;
 mod ordered;
 mod reader;
-mod segment;
-mod server;
-mod snapshot;
 mod status;
-mod steer;
-mod store;
-mod stored;
+mod storage;
+mod transport;
 mod types;
-pub mod witness;
 
-pub use archive::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
 pub use config::{Config, ConfigError, Limits, Member};
-pub use describe::describe;
 pub use error::{ForwardError, ProposeError, ReadError, StartError};
-pub use handshake::Handshake;
 pub use machine::StateMachine;
-pub use members::Steered;
+pub use membership::plan::Steered;
 pub use node::{Node, Reply};
 pub use ordered::{Consensus, OrderedLog, Pending, Replicated};
-pub use server::{ForwardFuture, ForwardHandler};
 pub use status::{Leader, Role, Status, StatusWatch};
+pub use storage::archive::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
+pub use storage::observer;
+pub use storage::observer as witness;
+pub use transport::describe::describe;
+pub use transport::handshake::Handshake;
+pub use transport::server::{ForwardFuture, ForwardHandler};

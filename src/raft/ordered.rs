@@ -12,12 +12,12 @@ use flurm_rt::Env;
 
 use crate::config::{Config, Member};
 use crate::error::{ForwardError, ProposeError, ReadError, StartError};
-use crate::handshake::Handshake;
 use crate::machine::StateMachine;
-use crate::members::Steered;
+use crate::membership::plan::Steered;
 use crate::node::{Node, Reply};
-use crate::server::ForwardHandler;
 use crate::status::{Leader, Status, StatusWatch};
+use crate::transport::handshake::Handshake;
+use crate::transport::server::ForwardHandler;
 
 /// An answer that is waited for.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -7,9 +7,9 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 
 use crate::error::ReadError;
-use crate::link::{StopWatch, stopped};
 use crate::machine::StateMachine;
-use crate::server::Raft;
+use crate::transport::link::{StopWatch, stopped};
+use crate::transport::server::Raft;
 
 /// Reads waiting for the next round.
 static WAITING_MAX: Knob<usize> = Knob::new("raft.reader.waiting_max", 4096, 1, 8192);

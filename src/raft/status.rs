@@ -7,11 +7,11 @@ use flurm_rt::{AsyncRuntime, Env, Watch, WatchReceiver, WatchSender};
 use openraft::{RaftMetrics, ServerState};
 
 use crate::applier::Progress;
-use crate::gate::Gate;
-use crate::link::StopWatch;
-use crate::links::Links;
 use crate::machine::StateMachine;
-use crate::server::Raft;
+use crate::membership::rejoin_guard::Gate;
+use crate::transport::link::StopWatch;
+use crate::transport::links::Links;
+use crate::transport::server::Raft;
 use crate::types::TC;
 
 /// A leader and the term it leads. No other member ever leads the same term.

@@ -11,7 +11,7 @@ use flurm_model::{
     Share, ShareState, Tenants, Weigher,
 };
 
-use crate::demand::Demand;
+use crate::select::demand::Demand;
 
 /// A node's room.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -381,7 +381,8 @@ impl Snapshot {
         for partition in &mut hardware.partitions {
             partition.closed = cluster.socket_fences(&partition.conf.name);
         }
-        for partition in hardware.partitions.iter_mut().filter(|one| crate::quota::is_limited(one))
+        for partition in
+            hardware.partitions.iter_mut().filter(|one| crate::pass::quota::is_limited(one))
         {
             let of = |node: &Node| cluster.partition_cpus(&partition.conf.name, &node.conf.name);
             let taken = nodes.iter().map(|node| (node.conf.name.clone(), of(node)));
@@ -518,7 +519,7 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<L
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
     let mut leaves = Vec::new();
-    let aside = crate::aside::Claims::among(cluster, jobs.iter().copied());
+    let aside = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
     for job in jobs {
         let Some(allocation) = &job.allocation else { continue };
         for share in allocation.all().filter(|share| share.is_open()) {

@@ -4,8 +4,8 @@
 use std::fmt::Debug;
 
 use crate::dbd as d;
+use crate::framing::persist as p;
 use crate::messages as m;
-use crate::persist as p;
 use crate::records as r;
 use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Writer};
 

@@ -1,7 +1,7 @@
 //! Accounting messages inside other messages: in blocks, many at once, or relayed by a controller.
 
 use super::DbdMessage;
-use crate::packed;
+use crate::encoding::packed;
 use crate::{DecodeError, Gen, Reader, Registry as _, Release, Schema, Visitor, Wire, Writer};
 
 /// What a message is called in views.

@@ -1,7 +1,7 @@
 //! The accounting messages whose bodies are understood.
 
 use super as d;
-use crate::persist::PersistRc;
+use crate::framing::persist::PersistRc;
 use crate::records::KeyPair;
 use crate::registry::messages;
 

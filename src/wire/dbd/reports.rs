@@ -2,7 +2,7 @@
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::conditions::UserCond;
-use crate::codec::Flag8;
+use crate::encoding::codec::Flag8;
 use crate::messages::JobAcct;
 use crate::{NO_VAL, StepId, UnixTime, Wire};
 

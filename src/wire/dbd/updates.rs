@@ -3,7 +3,7 @@
 
 use super::entities::{Association, Cluster, Federation, Qos, Resource, Tres, User, WcKey};
 use super::usage::{AssociationWithUsage, DbdStats, QosWithUsage};
-use crate::codec::Flag8;
+use crate::encoding::codec::Flag8;
 use crate::{DecodeError, Gen, List, Reader, Release, Schema, Visitor, Wire, Writer, names};
 
 /// Changes of accounting records. 10001.

@@ -3,7 +3,7 @@
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::entities::{Association, Qos, Tres};
-use crate::codec::Count16;
+use crate::encoding::codec::Count16;
 use crate::{Bits, List, LongDouble, UnixTime, Wire};
 
 /// What an association or workload key used in one period.

@@ -1,7 +1,7 @@
 //! Users' crontabs, as `scrontab` edits them.
 
 use crate::Wire;
-use crate::codec::Count16;
+use crate::encoding::codec::Count16;
 use crate::records::JobDesc;
 
 /// Asks for a user's crontab. 2200.

@@ -1,6 +1,6 @@
 //! What is asked of and told by a node daemon apart from jobs: health, energy, power, addresses.
 
-use crate::codec::Count16;
+use crate::encoding::codec::Count16;
 use crate::records::Energy;
 use crate::{Bits, Codec, DecodeError, Gen, JobRef, List, Mem, Reader, Release, Visitor, Wire};
 use crate::{UnixTime, WireAddr, Writer};

@@ -1,7 +1,7 @@
 //! What the controllers of a federation say to each other: bundles of messages, messages about a
 //! sibling's jobs, and dependencies between jobs of different clusters.
 
-use crate::packed::{self, Packed};
+use crate::encoding::packed::{self, Packed};
 use crate::{
     DecodeError, Gen, JobRef, Message, NO_VAL, Reader, Release, Schema, UnixTime, Visitor, Wire,
     Writer, names,

@@ -1,6 +1,6 @@
 //! What becomes of jobs: submission's answer, cancelling, holding, requeueing, completion.
 
-use crate::codec::{Flag8, JobAndStep};
+use crate::encoding::codec::{Flag8, JobAndStep};
 use crate::messages::JobAcct;
 use crate::{Bits, INFINITE, JobRef, NO_VAL, StepId, UnixTime, Wire};
 

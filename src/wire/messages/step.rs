@@ -1,6 +1,6 @@
 //! What becomes of steps: their tasks, usage, changes, and the messages to the srun that waits.
 
-use crate::codec::{Flag8, JobAndStep};
+use crate::encoding::codec::{Flag8, JobAndStep};
 use crate::messages::JobAcct;
 use crate::{Gen, JobRef, List, StepId, Wire};
 

@@ -3,8 +3,8 @@
 
 use super::SelectJobInfo;
 use super::runs::Runs;
-use crate::codec::{Count16, Flag8};
 use crate::dbd::Cluster;
+use crate::encoding::codec::{Count16, Flag8};
 use crate::{JobRef, List, StepId, UnixTime, Wire, WireAddr};
 
 /// The nodes that a job got, or is still to get. 4002, 4015.

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use crate::codec::Flag8;
+use crate::encoding::codec::Flag8;
 use crate::{Codec, DecodeError, Gen, Mem, NO_VAL, Reader, Release, Schema, Visitor, Wire, Writer};
 
 /// 22.05 as a parameter of `U16Until`.

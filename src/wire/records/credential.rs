@@ -5,8 +5,8 @@ use std::borrow::Cow;
 
 use super::gres::{GresJobState, GresStepState};
 use super::runs::{CoreRuns, Runs};
-use crate::codec::Count16;
-use crate::token;
+use crate::encoding::codec::Count16;
+use crate::framing::token;
 use crate::{
     Bits, Codec, DecodeError, Gen, Mem, Reader, Release, Schema, StepId, UnixTime, Visitor, Wire,
     WireAddr, Writer,
@@ -251,7 +251,7 @@ impl Codec<PartitionAndSwitch> for TextBeforeSwitch {
         if value.hidden.is_empty() || !Self::hides(w.release()) {
             return value.name.encode(w);
         }
-        let mut block = crate::text::to_bytes(value.name.as_deref().unwrap_or_default());
+        let mut block = crate::encoding::text::to_bytes(value.name.as_deref().unwrap_or_default());
         block.push(0);
         block.extend_from_slice(&value.hidden);
         block.push(0);
@@ -268,7 +268,7 @@ impl Codec<PartitionAndSwitch> for TextBeforeSwitch {
             return if block.is_empty() { Ok(Default::default()) } else { Err(unterminated) };
         };
         let mut parts = rest.splitn(2, |byte| *byte == 0);
-        let name = parts.next().map(crate::text::from_bytes);
+        let name = parts.next().map(crate::encoding::text::from_bytes);
         let hidden = parts.next().unwrap_or_default().to_vec();
         Ok(PartitionAndSwitch { name, hidden })
     }

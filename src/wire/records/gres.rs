@@ -1,7 +1,7 @@
 //! Generic resources inside credentials, kill requests and registrations.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
-use crate::codec::{Count16, Flag8};
+use crate::encoding::codec::{Count16, Flag8};
 use crate::{Bits, Codec, DecodeError, Gen, List, Reader, Release, Schema, Visitor, Wire, Writer};
 
 /// Stands at the start of every record of generic resources.

@@ -2,7 +2,7 @@
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::SelectJobInfo;
-use crate::codec::{Count16, Flag8};
+use crate::encoding::codec::{Count16, Flag8};
 use crate::{Bits, NO_VAL, NO_VAL8, NO_VAL16, NO_VAL64, StepId, Text, UnixTime, Wire};
 
 /// The user and group of a request that does not say for whom it is.

@@ -4,7 +4,7 @@
 use super::codec::Flag255;
 use super::job_desc::CronEntry;
 use super::job_info::MultiCore;
-use crate::codec::Flag8;
+use crate::encoding::codec::Flag8;
 use crate::messages::Dependency;
 use crate::{Bits, UnixTime, Wire};
 

@@ -7,7 +7,7 @@ use super::credential::{Credential, VersionedCredential};
 use super::gres::{GresPrep, PrepList};
 use super::runs::Runs;
 use super::step_manager::StepManagerState;
-use crate::codec::Flag8;
+use crate::encoding::codec::Flag8;
 use crate::{JobRef, List, NO_VAL, StepId, UnixTime, Wire};
 
 /// Starts a job's batch script. 4005.

@@ -5,7 +5,7 @@ use super::SelectJobInfo;
 use super::credential::{Credential, VersionedCredential};
 use super::step_create::SwitchJobInfo;
 use super::step_manager::StepManagerState;
-use crate::codec::{Count16, Flag8};
+use crate::encoding::codec::{Count16, Flag8};
 use crate::{Gen, NO_VAL, Release, StepId, Wire, WireAddr};
 
 /// Starts a step's tasks. 6001, from srun to each node.

@@ -2,7 +2,7 @@
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::credential::{Identity, Signature};
-use crate::token;
+use crate::framing::token;
 use crate::{
     DecodeError, Gen, Mem, NO_VAL, Reader, Release, Schema, StepId, UnixTime, Visitor, Wire, Writer,
 };

@@ -4,7 +4,7 @@
 use super::SelectJobInfo;
 use super::codec::Flag16;
 use super::credential::Credential;
-use crate::codec::{Flag8, JobAndStep};
+use crate::encoding::codec::{Flag8, JobAndStep};
 use crate::{
     Codec, DecodeError, Gen, INFINITE16, NO_VAL, Reader, Release, Schema, StepId, Visitor, Wire,
     Writer,

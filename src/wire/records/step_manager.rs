@@ -12,7 +12,7 @@ use super::gres::{GresJobState, GresNodeState, GresStepState};
 use super::job_details::JobStateDetails;
 use super::job_info::JobResources;
 use super::step_create::{StepCreate, StepLayout};
-use crate::codec::{Count16, Flag8};
+use crate::encoding::codec::{Count16, Flag8};
 use crate::messages::JobAcct;
 use crate::{
     Bits, Codec, DecodeError, Gen, List, Mem, NO_VAL, Reader, Release, Schema, StepId, UnixTime,

@@ -1,0 +1,103 @@
+//! burst_buffer.conf: who may have burst buffers, how they are asked for, and how long the site's
+//! functions may take (burst_buffer.conf(5)).
+
+use crate::diagnostic::{Diagnostic, Report};
+use crate::keys::key;
+use crate::keys::table;
+use crate::syntax::source::{self, Loader, Source};
+use crate::syntax::value;
+
+/// The settings of burst_buffer.conf, as far as `burst_buffer/lua` has a use for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BurstConf {
+    /// `AllowUsers`: names or numbers; empty for all.
+    pub allow_users: Vec<String>,
+    /// `DenyUsers`.
+    pub deny_users: Vec<String>,
+    /// `Directive`: what stands behind `#` in a script's lines about them.
+    pub directive: String,
+    /// `Flags=TeardownFailure`: what could not be brought in or out is not kept for the administrator.
+    pub tears_down_failures: bool,
+    /// `Flags=PrivateData`: users see their own only.
+    pub is_private: bool,
+    /// `StageInTimeout`, seconds.
+    pub stage_in_s: u32,
+    /// `StageOutTimeout`, seconds.
+    pub stage_out_s: u32,
+    /// `OtherTimeout`, seconds.
+    pub other_s: u32,
+    /// What an administrator should know about the file.
+    pub warnings: Vec<Diagnostic>,
+}
+
+impl BurstConf {
+    /// Reads burst_buffer.conf at `path`.
+    ///
+    /// # Errors
+    /// What is wrong, with file and line.
+    pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
+        let mut report = Report::default();
+        let source = source::read(table::BURST, load, path, &mut report);
+        let warnings = report.verdict()?;
+        Ok(Self { warnings, ..Self::of(&source) })
+    }
+
+    fn of(source: &Source) -> Self {
+        let written = |key: &str| source.settings.get(key).and_then(|values| values.last());
+        let text = |name: &str| {
+            let usual = key::find(table::BURST, name).map_or("", |key| key.default);
+            written(name).map_or_else(|| usual.to_owned(), |written| written.value.text.clone())
+        };
+        let seconds = |name: &str| {
+            let usual = || {
+                let key = key::find(table::BURST, name)?;
+                value::read(key.kind, key.default).ok()?.number
+            };
+            let number = written(name).and_then(|written| written.value.number).or_else(usual);
+            u32::try_from(number.unwrap_or(0)).unwrap_or(u32::MAX)
+        };
+        let list = |name: &str| {
+            let text = text(name);
+            let names = text.split([',', ':']).map(str::trim).filter(|name| !name.is_empty());
+            names.map(str::to_owned).collect()
+        };
+        let flags = text("Flags").to_ascii_lowercase();
+        let has = |flag: &str| flags.split(',').any(|word| word.trim() == flag);
+        Self {
+            allow_users: list("AllowUsers"),
+            deny_users: list("DenyUsers"),
+            directive: text("Directive"),
+            tears_down_failures: has("teardownfailure"),
+            is_private: has("privatedata"),
+            stage_in_s: seconds("StageInTimeout"),
+            stage_out_s: seconds("StageOutTimeout"),
+            other_s: seconds("OtherTimeout"),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl Default for BurstConf {
+    /// What holds without a burst_buffer.conf.
+    fn default() -> Self {
+        Self::of(&Source::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_file_does_not_say_is_as_slurm_has_it() {
+        let text = "AllowUsers=ann,1001\nDirective=DATA\nFlags=TeardownFailure,PrivateData\n\
+                    StageInTimeout=60\n";
+        let conf = BurstConf::parse(&|_| Ok(text.to_owned()), "burst_buffer.conf").unwrap();
+        assert_eq!((&*conf.directive, conf.stage_in_s, conf.other_s), ("DATA", 60, 300));
+        assert_eq!(conf.allow_users, ["ann", "1001"]);
+        assert!(conf.tears_down_failures && conf.is_private);
+        let none = BurstConf::default();
+        assert_eq!((&*none.directive, none.stage_out_s), ("BB_LUA", 86_400));
+        assert!(none.allow_users.is_empty() && !none.tears_down_failures);
+    }
+}

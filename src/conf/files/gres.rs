@@ -1,0 +1,239 @@
+//! gres.conf: which devices of which generic resource a node has (gres.conf(5)).
+
+use flurm_base::{Hostlist, count};
+
+use crate::diagnostic::{Diagnostic, Report};
+use crate::keys::table;
+use crate::syntax::fields::Fields;
+use crate::syntax::source::{self, Loader, Record, Written};
+
+/// The most devices that one line may name.
+const DEVICES_MAX: usize = 1024;
+
+/// A line of gres.conf.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GresLine {
+    /// The nodes it is about, expanded; `None` for whichever node reads it.
+    pub nodes: Option<Vec<String>>,
+    /// `Name`.
+    pub name: String,
+    /// `Type`.
+    pub kind: Option<String>,
+    /// `File`, expanded.
+    pub files: Vec<String>,
+    /// How many: `Count`, or as many as there are files.
+    pub count: u64,
+    /// `Cores`: those that are near, as `0-3,8`.
+    pub cores: Option<String>,
+    /// `Links`: how well it is connected with each device of its name, as `-1,2,0`.
+    pub links: Option<String>,
+    /// `Flags`.
+    pub flags: Vec<String>,
+}
+
+impl GresLine {
+    /// Whether a flag is among `Flags`.
+    pub fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|one| one.eq_ignore_ascii_case(flag))
+    }
+}
+
+/// `AutoDetect`: whom a node asks for its GPUs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Detect {
+    /// Nobody.
+    #[default]
+    Off,
+    /// NVIDIA's management library.
+    Nvml,
+    /// What NVIDIA's driver says in `/proc`.
+    Nvidia,
+    /// What the driver of AMD says in `/sys`.
+    Rsmi,
+}
+
+/// All lines of gres.conf, and what may not be meant as it is written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GresConf {
+    /// In their order.
+    pub lines: Vec<GresLine>,
+    /// Whom nodes ask for their GPUs; later ones count.
+    detect: Vec<(Option<Vec<String>>, Detect)>,
+    /// Warnings.
+    pub warnings: Vec<Diagnostic>,
+}
+
+impl GresConf {
+    /// Reads gres.conf at `path`.
+    pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
+        let mut report = Report::default();
+        let source = source::read(table::GRES, load, path, &mut report);
+        let mut detect = Vec::new();
+        let whole = source.settings.get("AutoDetect").and_then(|values| values.last());
+        detect.extend(whole.map(|written| (None, detect_of(written, &mut report))));
+        for record in source.records.iter().filter(|record| record.key == "NodeName") {
+            let Some(written) = record.fields.get("AutoDetect") else { continue };
+            let nodes = expanded(&record.name, "NodeName", record, &mut report);
+            detect.extend(nodes.map(|nodes| (Some(nodes), detect_of(written, &mut report))));
+        }
+        let lines = source.records.iter().filter_map(|record| line(record, &mut report)).collect();
+        let warnings = report.verdict()?;
+        Ok(Self { lines, detect, warnings })
+    }
+
+    /// Whom a node asks for its GPUs.
+    pub fn detect_on(&self, node: &str) -> Detect {
+        let about = |nodes: &Option<Vec<String>>| {
+            nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|name| name == node))
+        };
+        let last = self.detect.iter().rev().find(|(nodes, _)| about(nodes));
+        last.map_or(Detect::Off, |(_, detect)| *detect)
+    }
+
+    /// The lines that are about a node.
+    pub fn of_node(&self, node: &str) -> impl Iterator<Item = &GresLine> {
+        let about = move |line: &&GresLine| {
+            line.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|name| name == node))
+        };
+        self.lines.iter().filter(about)
+    }
+}
+
+fn detect_of(written: &Written, report: &mut Report) -> Detect {
+    let text = written.value.text.to_ascii_lowercase();
+    match text.as_str() {
+        "nvml" => Detect::Nvml,
+        "nvidia" => Detect::Nvidia,
+        "rsmi" => Detect::Rsmi,
+        "" | "off" => Detect::Off,
+        other => {
+            let said = format!("{other:?} finds nothing here; it can be nvml, nvidia, rsmi or off");
+            report.warning(&written.place, "AutoDetect", said);
+            Detect::Off
+        }
+    }
+}
+
+fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
+    let none = std::collections::BTreeMap::new();
+    let fields = Fields::new(record, &none);
+    let by_node = record.key == "NodeName";
+    let name = if by_node { fields.some_text("Name") } else { Some(record.name.clone()) };
+    let Some(name) = name.filter(|name| !name.is_empty()) else {
+        // A line that only says `AutoDetect=off` for some nodes.
+        if fields.get("AutoDetect").is_none() {
+            report.error(&record.place, Some("Name"), "is missing");
+        }
+        return None;
+    };
+    let nodes = match by_node {
+        true => Some(expanded(&record.name, "NodeName", record, report)?),
+        false => None,
+    };
+    let key = if fields.get("MultipleFiles").is_some() { "MultipleFiles" } else { "File" };
+    let files = match fields.some_text(key) {
+        Some(text) => expanded(&text, key, record, report)?,
+        None => Vec::new(),
+    };
+    let several = key == "MultipleFiles";
+    let count = match (fields.text("Count").map(count::parse), files.len()) {
+        (Some(None), _) => {
+            let text = format!("{:?} is no count", fields.text("Count").unwrap_or_default());
+            report.error(fields.place("Count"), Some("Count"), text);
+            return None;
+        }
+        (Some(Some(count)), _) => count,
+        (None, 0) => 1,
+        (None, _) if several => 1,
+        (None, files) => files as u64,
+    };
+    // Each device can be shared by many.
+    let is_shared = ["mps", "shard"].contains(&name.as_str());
+    if !several && !is_shared && !files.is_empty() && count != files.len() as u64 {
+        let text = format!("is {count}, but {} files are named", files.len());
+        report.error(fields.place("Count"), Some("Count"), text);
+        return None;
+    }
+    Some(GresLine {
+        nodes,
+        name,
+        kind: fields.some_text("Type"),
+        files,
+        count,
+        cores: fields.some_text("Cores"),
+        links: fields.some_text("Links"),
+        flags: fields.list("Flags"),
+    })
+}
+
+fn expanded(text: &str, key: &str, record: &Record, report: &mut Report) -> Option<Vec<String>> {
+    match Hostlist::parse(text) {
+        Ok(list) if list.len() <= DEVICES_MAX || key == "NodeName" => Some(list.iter().collect()),
+        Ok(list) => {
+            let wrong = format!("names {}; at most {DEVICES_MAX} are taken", list.len());
+            report.error(&record.place, Some(key), wrong);
+            None
+        }
+        Err(error) => {
+            report.error(&record.place, Some(key), error.to_string());
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<GresConf, Vec<Diagnostic>> {
+        GresConf::parse(&|_| Ok(text.to_owned()), "/etc/slurm/gres.conf")
+    }
+
+    #[test]
+    fn lines_are_for_all_nodes_or_for_some() {
+        let conf = parse(
+            "NodeName=n[1-2] Name=gpu Type=tesla File=/dev/nvidia[0-1]\n\
+             Name=craynet Count=3 # counted only\nName=shm Count=2K\n",
+        )
+        .unwrap();
+        let of = |node: &str| -> Vec<(&str, u64, usize)> {
+            let lines = conf.of_node(node);
+            let short = lines.map(|line| (line.name.as_str(), line.count, line.files.len()));
+            short.collect()
+        };
+        assert_eq!(of("n2"), [("gpu", 2, 2), ("craynet", 3, 0), ("shm", 2048, 0)]);
+        assert_eq!(of("n3"), [("craynet", 3, 0), ("shm", 2048, 0)]);
+        assert_eq!(conf.lines[0].files, ["/dev/nvidia0", "/dev/nvidia1"]);
+        assert_eq!(conf.lines[0].kind.as_deref(), Some("tesla"));
+    }
+
+    #[test]
+    fn what_contradicts_itself_is_refused_with_its_place() {
+        let said = |text: &str| parse(text).unwrap_err()[0].to_string();
+        assert!(said("Name=gpu File=/dev/nvidia[0-1] Count=3").contains("2 files are named"));
+        assert!(
+            said("Name=gpu Count=many").contains("gres.conf:1:"),
+            "{}",
+            said("Name=gpu Count=many")
+        );
+        assert!(said("NodeName=n1 Type=tesla").contains("Name"));
+        assert!(said("Name=gpu Colour=blue").contains("Colour"));
+    }
+
+    #[test]
+    fn nodes_are_told_whom_to_ask_for_their_gpus() {
+        let conf = parse("AutoDetect=nvml\nNodeName=n[2-3] AutoDetect=RSMI\n").unwrap();
+        let found = ["n1", "n2"].map(|node| conf.detect_on(node));
+        assert_eq!((found, conf.warnings.len()), ([Detect::Nvml, Detect::Rsmi], 0));
+        let other = parse("AutoDetect=oneapi\nName=gpu File=/dev/x0 Cores=0-3 Links=-1\n").unwrap();
+        assert!(other.warnings[0].to_string().contains("AutoDetect"), "{:?}", other.warnings);
+        assert_eq!(other.lines[0].cores.as_deref(), Some("0-3"));
+        assert_eq!(parse("AutoDetect=off\n").unwrap().detect_on("n1"), Detect::Off);
+    }
+
+    #[test]
+    fn a_device_may_be_shared_by_many() {
+        let conf = parse("Name=shard Count=8 File=/dev/x[0-1]\nName=mps Count=200\n").unwrap();
+        assert_eq!((conf.lines[0].count, conf.lines[0].files.len()), (8, 2));
+    }
+}

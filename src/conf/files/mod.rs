@@ -1,0 +1,10 @@
+//! Configuration files other than slurm.conf.
+
+pub mod associations;
+pub(crate) mod blocks;
+pub(crate) mod burst_buffer;
+pub(crate) mod cgroup;
+pub(crate) mod flurm;
+pub(crate) mod gres;
+pub(crate) mod oci;
+pub(crate) mod topology;

@@ -1,0 +1,11 @@
+//! Typed settings of slurm.conf.
+
+pub(crate) mod conf;
+pub(crate) mod frequency;
+pub(crate) mod node;
+pub(crate) mod node_lines;
+pub(crate) mod partition;
+pub(crate) mod partition_lines;
+pub(crate) mod resolve;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,7 @@
+//! The syntax that all configuration files share: lines, includes, records and values.
+
+pub(crate) mod fields;
+pub(crate) mod lines;
+pub(crate) mod parameters;
+pub(crate) mod source;
+pub mod value;

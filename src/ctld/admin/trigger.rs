@@ -1,0 +1,183 @@
+//! `strigger`: sets, shows and clears event triggers (`trigger_mgr.c`).
+
+use flurm_base::{JobId, Time};
+use flurm_model::{
+    Cluster, Command, Errno, Told, Trigger, TriggerAct, Watched, trigger_events as on,
+};
+use flurm_wire::messages::{Trigger as Sent, Triggers};
+use flurm_wire::{Message, NO_VAL};
+
+use crate::access::identity::Identity;
+use crate::dispatch::{Answer, Then};
+use crate::job::submit::nodes;
+use crate::refused::Refused;
+use crate::view::context::Tables;
+
+/// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).
+const PERMANENT: u16 = 1;
+// What is watched (slurm.h, `TRIGGER_RES_TYPE_*`).
+const OF_JOB: u16 = 1;
+const OF_NODE: u16 = 2;
+const OF_CONTROLLER: u16 = 3;
+const OF_SLURMDBD: u16 = 4;
+const OF_DATABASE: u16 = 5;
+const OF_OTHERS: u16 = 7;
+/// Offsets travel with this added.
+const OFFSET_ZERO: i32 = 0x8000;
+
+/// Events that exist here, by what is watched.
+const OF_NODES: u32 = on::UP | on::DOWN | on::FAIL | on::DRAINED | on::DRAINING | on::RESUME;
+const OF_JOBS: u32 = OF_NODES | on::TIME | on::FINI;
+const OF_CONTROLLERS: u32 = on::PRIMARY_FAILED
+    | on::PRIMARY_WORKS
+    | on::PRIMARY_LEADS
+    | on::ACCOUNTING_FULL
+    | on::BACKUP_FAILED
+    | on::BACKUP_WORKS
+    | on::BACKUP_LEADS;
+
+/// What a trigger runs, and as whom.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TriggerCall {
+    /// The program.
+    pub program: String,
+    /// Its arguments, its own name first.
+    pub argv: Vec<String>,
+    /// The user.
+    pub uid: u32,
+    /// Their group.
+    pub gid: u32,
+}
+
+/// Path of the program that a request would have run, if it would.
+pub fn program_of(message: &Message) -> Option<&str> {
+    let Message::RequestTriggerSet(ask) = message else { return None };
+    let program = ask.triggers.first()?.program.as_deref().unwrap_or("");
+    Some(program.split_whitespace().next().unwrap_or(""))
+}
+
+/// Sets a trigger: by SlurmUser, and by everybody where the site says so. Where SlurmUser is not root,
+/// controllers can run programs as SlurmUser only.
+pub(crate) fn set(
+    asker: Identity,
+    ask: &Triggers,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    let settings = cluster.settings();
+    let slurm_uid = settings.slurm_uid;
+    if !settings.user_triggers && !asker.is_slurm_user(settings) {
+        let text = "triggers are for SlurmUser without SlurmctldParameters=allow_user_triggers";
+        return Err(Refused::because(Errno::AccessDenied.number(), text));
+    }
+    if slurm_uid != 0 && asker.uid != slurm_uid {
+        let text = "only SlurmUser may set triggers where SlurmUser is not root";
+        return Err(Refused::because(Errno::AccessDenied.number(), text));
+    }
+    let [sent] = &ask.triggers[..] else { return Err(Errno::NotSupported.into()) };
+    let trigger = Trigger {
+        of: watched(sent, cluster)?,
+        events: sent.trig_type,
+        offset_s: i32::from(sent.offset) - OFFSET_ZERO,
+        permanent: sent.flags & PERMANENT != 0,
+        uid: asker.uid,
+        gid: asker.gid,
+        program: sent.program.clone().unwrap_or_default(),
+    };
+    let act = Box::new(TriggerAct::Set(trigger));
+    Ok(Answer::Propose(Box::new(Command::OfTriggers { at: now, act }), Then::Code))
+}
+
+fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
+    let (known, of) = match sent.res_type {
+        OF_JOB => (OF_JOBS, Watched::Job(job_of(sent)?)),
+        OF_NODE => {
+            let named = sent.res_id.as_deref().filter(|list| !list.starts_with('*'));
+            let names = nodes(&named, "--node")?;
+            if names.iter().any(|name| cluster.node(name).is_none()) {
+                return Err(Errno::InvalidNodeName.into());
+            }
+            (OF_NODES | on::IDLE | on::RECONFIG, Watched::Nodes(names))
+        }
+        OF_CONTROLLER => (OF_CONTROLLERS, Watched::Controllers),
+        OF_SLURMDBD => (on::SLURMDBD_FAILED | on::SLURMDBD_WORKS, Watched::Slurmdbd),
+        OF_DATABASE => (on::DATABASE_FAILED | on::DATABASE_WORKS, Watched::Database),
+        OF_OTHERS => (on::BURST_BUFFER, Watched::BurstBuffers),
+        _ => (0, Watched::Controllers),
+    };
+    if sent.trig_type == 0 || sent.trig_type & !known != 0 {
+        let text = "this controller never sees such an event";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    Ok(of)
+}
+
+fn job_of(sent: &Sent) -> Result<JobId, Refused> {
+    let id = sent.res_id.as_deref().and_then(|id| id.parse().ok()).filter(|id| *id != 0);
+    id.map(JobId).ok_or_else(|| Errno::InvalidJobId.into())
+}
+
+/// Clears the triggers that a request describes.
+pub(crate) fn clear(
+    asker: Identity,
+    ask: &Triggers,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    let [sent] = &ask.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
+    let job = if sent.res_type == OF_JOB { Some(job_of(sent)?) } else { None };
+    let id = Some(sent.trig_id).filter(|id| *id != 0);
+    let uid = Some(sent.user_id).filter(|uid| *uid != NO_VAL);
+    if job.is_none() && id.is_none() && uid.is_none() {
+        return Err(Errno::NoSuchTrigger.into());
+    }
+    let by = asker.actor(cluster.settings());
+    let act = Box::new(TriggerAct::Clear { by, id, job, uid });
+    Ok(Answer::Propose(Box::new(Command::OfTriggers { at: now, act }), Then::Code))
+}
+
+/// All triggers: strigger itself leaves out what was not asked for.
+pub(crate) fn shown(tables: &Tables<'_>) -> Message {
+    let show = |(id, trigger): (u32, &Trigger)| {
+        let (res_type, res_id) = match &trigger.of {
+            Watched::Job(job) => (OF_JOB, job.to_string()),
+            Watched::Nodes(names) if names.is_empty() => (OF_NODE, String::from("*")),
+            Watched::Nodes(names) => (OF_NODE, tables.host_list(names)),
+            Watched::Controllers => (OF_CONTROLLER, String::from("*")),
+            Watched::Slurmdbd => (OF_SLURMDBD, String::from("*")),
+            Watched::Database => (OF_DATABASE, String::from("*")),
+            Watched::BurstBuffers => (OF_OTHERS, String::from("*")),
+        };
+        Sent {
+            flags: if trigger.permanent { PERMANENT } else { 0 },
+            trig_id: id,
+            res_type,
+            res_id: Some(res_id),
+            trig_type: trigger.events,
+            control_inx: 0,
+            offset: u16::try_from(trigger.offset_s + OFFSET_ZERO).unwrap_or(0),
+            user_id: trigger.uid,
+            program: Some(trigger.program.clone()),
+        }
+    };
+    let triggers = tables.cluster.triggers().map(show).collect();
+    Message::ResponseTriggerGet(Triggers { triggers })
+}
+
+impl Tables<'_> {
+    /// What a trigger that has fired runs.
+    pub fn trigger_call(&self, run: u32) -> Option<TriggerCall> {
+        let due = self.cluster.trigger_run(run)?;
+        let mut words = due.trigger.program.split_whitespace().map(str::to_owned);
+        let program = words.next()?;
+        let told = match &due.told {
+            Told::Job(job) => job.to_string(),
+            Told::Nodes(names) => self.host_list(names),
+            Told::Word(word) => word.clone(),
+        };
+        let name = program.rsplit('/').next().unwrap_or(&program).to_owned();
+        let told = Some(told).filter(|told| !told.is_empty());
+        let argv = std::iter::once(name).chain(words).chain(told).collect();
+        Some(TriggerCall { program, argv, uid: due.trigger.uid, gid: due.trigger.gid })
+    }
+}

@@ -1,0 +1,105 @@
+//! What administrators set of running daemons with scontrol: how much is logged, and how fair shares are
+//! dampened.
+//!
+//! Source of the rules: `_slurm_rpc_set_debug_level` and its neighbours in slurmctld's `proc_req.c`.
+
+use flurm_base::Time;
+use flurm_conf::words;
+use flurm_model::{Cluster, Command, Tune};
+use flurm_wire::{Errno, Message, Release};
+
+use crate::dispatch::{Answer, Request, Then};
+use crate::refused::Refused;
+
+/// What Slurm answers to whoever may not.
+const EACCES: u32 = 13;
+/// The loudest level, debug5.
+const LEVEL_MAX: u32 = 9;
+/// `Thread`, which had a bit of its own before 24.11.
+const THREAD: u64 = 1 << 43;
+/// That bit.
+const THREAD_BEFORE: u64 = 1 << 9;
+
+/// Words of `DebugFlags` that only later releases know.
+const LATER: [(&str, Release); 9] = [
+    ("Sack", Release::V23_11),
+    ("GLOB_SILENCE", Release::V23_11),
+    ("TLS", Release::V24_05),
+    ("AuditRPCs", Release::V24_05),
+    ("DBD_Agent", Release::V24_05),
+    ("ConMgr", Release::V24_11),
+    ("AuditTLS", Release::V25_05),
+    ("Metrics", Release::V25_11),
+    ("Thread", Release::V26_05),
+];
+
+/// `DebugFlags` as a release numbers them; bits have been given to other words over time.
+pub(crate) fn debug_flags_for(release: Release, flags: u64) -> u64 {
+    let known = known(release, flags);
+    let threads = flags & THREAD != 0 && release < Release::V24_11;
+    if threads { known | THREAD_BEFORE } else { known }
+}
+
+/// Those flags that a release has a word for.
+fn known(release: Release, flags: u64) -> u64 {
+    let later = LATER.map(|(word, since)| (words::DEBUG_FLAGS, word, since));
+    crate::view::build_info::known(release, flags, &later)
+}
+
+/// The same the other way round: what a client of a release means.
+fn debug_flags_from(release: Release, flags: u64) -> u64 {
+    let threads = flags & THREAD_BEFORE != 0 && release < Release::V24_11;
+    let known = known(release, flags);
+    if threads { known | THREAD } else { known }
+}
+
+/// What a request sets, of a controller or of a node daemon; `None` where it is about something else.
+pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
+    Some(match message {
+        Message::RequestSetDebugLevel(asked) => {
+            let level = asked.debug_level.min(LEVEL_MAX);
+            Tune::LogLevel(u8::try_from(level).expect("the loudest level is a small number"))
+        }
+        Message::RequestSetDebugFlags(asked) => Tune::DebugFlags {
+            on: debug_flags_from(release, asked.debug_flags_plus),
+            off: debug_flags_from(release, asked.debug_flags_minus),
+        },
+        Message::RequestSetSchedlogLevel(asked) => Tune::SchedulerLog(asked.debug_level > 0),
+        Message::RequestSetFsDampeningFactor(asked) => Tune::Dampening(asked.dampening_factor),
+        _ => return None,
+    })
+}
+
+/// Decides such a request; `None` for others.
+pub(crate) fn decide(
+    request: &Request<'_>,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Option<Answer>, Refused> {
+    let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
+    let Some(tune) = tune_of(request.message, release) else { return Ok(None) };
+    if !request.identity.is_administrator(cluster.settings()) {
+        return Err(Refused::plain(EACCES));
+    }
+    if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
+        return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
+    }
+    Ok(Some(Answer::Propose(Box::new(Command::Tune { at: now, tune }), Then::Code)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_mean_the_same_to_clients_of_all_releases() {
+        let flags = flurm_conf::words::DEBUG_FLAGS.iter().fold(0, |all, (_, bits)| all | bits);
+        for release in Release::ALL {
+            let told = debug_flags_for(release, flags);
+            let heard = debug_flags_from(release, told);
+            assert_eq!(debug_flags_for(release, heard), told, "{release:?}");
+        }
+        assert_eq!(debug_flags_from(Release::V22_05, 1 << 9), THREAD);
+        assert_eq!(debug_flags_from(Release::V26_05, 1 << 9), 1 << 9, "ConMgr");
+    }
+}

@@ -1,0 +1,16 @@
+//! Requests that create, change or signal jobs and steps.
+
+pub(crate) mod allocate;
+pub(crate) mod association_update;
+pub(crate) mod constraint;
+pub(crate) mod cron;
+pub(crate) mod het;
+pub(crate) mod kill;
+pub(crate) mod step_response;
+pub(crate) mod steps;
+pub(crate) mod submit;
+pub(crate) mod suspend;
+pub(crate) mod target;
+pub(crate) mod top;
+pub(crate) mod update;
+pub(crate) mod will_run;

@@ -1,0 +1,157 @@
+//! `scontrol update job`, hold and release: a sparse job description becomes changes.
+
+use flurm_model::{Cluster, Errno, JobChanges, PartitionName, PriorityChange, TresChanges};
+use flurm_wire::records::JobDesc;
+use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Text};
+
+use crate::access::identity::Level;
+use crate::job::submit::{NICE_OFFSET, count, flag, limit, memory, nodes, number, sharing, time};
+use crate::job::target::Target;
+use crate::refused::Refused;
+
+/// `alloc_sid` that makes a hold the user's (slurm.h, `ALLOC_SID_USER_HOLD`).
+const ALLOC_SID_USER_HOLD: u32 = 2;
+
+/// The jobs that an update is about.
+pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Refused> {
+    let size_max = cluster.settings().array_size_max();
+    match (&desc.job_id_str, desc.job_number()) {
+        (Some(text), _) if !text.is_empty() => Target::parse(text, size_max),
+        (_, Some(number)) => Ok(Target::number(number)),
+        (_, None) => Err(Errno::InvalidJobId.into()),
+    }
+}
+
+/// Translates an update.
+pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refused> {
+    refuse_what_is_not_done(desc)?;
+    let given = |value: &Option<Text>| value.as_deref().map(str::to_owned);
+    Ok(JobChanges {
+        priority: priority(desc),
+        nice: nice(desc, level)?,
+        time_limit: limit(desc.time_limit),
+        time_min: number(desc.time_min),
+        end: time(desc.end_time),
+        begin: time(desc.begin_time),
+        deadline: time(desc.deadline),
+        name: given(&desc.name),
+        partitions: partitions(desc),
+        account: given(&desc.account).map(|name| name.to_lowercase()),
+        qos: given(&desc.qos),
+        comment: given(&desc.comment),
+        admin_comment: admin_comment(desc, level)?,
+        extra: given(&desc.extra),
+        work_dir: given(&desc.work_dir),
+        std_in: given(&desc.std_in),
+        std_out: given(&desc.std_out),
+        std_err: given(&desc.std_err),
+        features: given(&desc.features),
+        nodes_required: node_list(&desc.req_nodes, "NodeList")?,
+        nodes_excluded: node_list(&desc.exc_nodes, "ExcNodeList")?,
+        nodes: range(desc.min_nodes, desc.max_nodes),
+        cpus: range(desc.min_cpus, desc.max_cpus),
+        tasks: number(desc.num_tasks),
+        cpus_per_task: count(desc.cpus_per_task),
+        cpus_per_node_min: count(desc.pn_min_cpus),
+        tasks_per_node: count(desc.ntasks_per_node),
+        memory: memory(desc.pn_min_memory),
+        tmp_disk_mb: number(desc.pn_min_tmp_disk),
+        sharing: sharing(desc.shared)?,
+        contiguous: flag(desc.contiguous),
+        requeue: flag(desc.requeue),
+        licenses: given(&desc.licenses),
+        dependency: given(&desc.dependency),
+        reservation: given(&desc.reservation),
+        wckey: given(&desc.wckey),
+        mail_types: (desc.mail_type != NO_VAL16).then_some(desc.mail_type),
+        mail_user: given(&desc.mail_user),
+        array_running_max: throttle(desc)?,
+        prefer: given(&desc.prefer),
+        cluster_features: given(&desc.cluster_features),
+        mcs_label: given(&desc.mcs_label),
+        site_factor: number(desc.site_factor)
+            .map(|value| value.wrapping_sub(NICE_OFFSET).cast_signed()),
+        core_spec: (desc.core_spec != NO_VAL16).then_some(desc.core_spec),
+        switches: number(desc.req_switch).map(|count| (count, number(desc.wait4switch))),
+        delay_boot_s: number(desc.delay_boot),
+        reboot: flag(desc.reboot),
+        tres: TresChanges {
+            bind: given(&desc.tres_bind),
+            freq: given(&desc.tres_freq),
+            per_job: given(&desc.tres_per_job),
+            per_node: given(&desc.tres_per_node),
+            per_socket: given(&desc.tres_per_socket),
+            per_task: given(&desc.tres_per_task),
+            cpus_each: given(&desc.cpus_per_tres),
+            memory_each: given(&desc.mem_per_tres),
+        },
+        shape: [desc.sockets_per_node, desc.cores_per_socket, desc.threads_per_core].map(count),
+    })
+}
+
+fn refuse_what_is_not_done(desc: &JobDesc) -> Result<(), Refused> {
+    let asked = |value: &Option<Text>| value.as_ref().is_some_and(|text| !text.is_empty());
+    let unsupported =
+        [(desc.burst_buffer.is_some(), "BurstBuffer"), (asked(&desc.clusters), "Clusters")];
+    for (asked, key) in unsupported {
+        if asked {
+            let text = format!("{key} is not supported by this controller");
+            return Err(Refused::because(Errno::NotSupported.number(), text));
+        }
+    }
+    Ok(())
+}
+
+fn priority(desc: &JobDesc) -> Option<PriorityChange> {
+    match desc.priority {
+        NO_VAL => None,
+        0 => Some(PriorityChange::Hold { as_user: desc.alloc_sid == ALLOC_SID_USER_HOLD }),
+        INFINITE => Some(PriorityChange::Release),
+        value => Some(PriorityChange::Set(value)),
+    }
+}
+
+fn nice(desc: &JobDesc, level: Level) -> Result<Option<i32>, Refused> {
+    let Some(value) = number(desc.nice) else { return Ok(None) };
+    let nice = i32::try_from(i64::from(value) - i64::from(NICE_OFFSET)).unwrap_or(0);
+    if nice < 0 && level < Level::Operator {
+        return Err(Errno::AccessDenied.into());
+    }
+    Ok(Some(nice))
+}
+
+fn admin_comment(desc: &JobDesc, level: Level) -> Result<Option<String>, Refused> {
+    match &desc.admin_comment {
+        None => Ok(None),
+        Some(text) if level >= Level::Administrator => Ok(Some(text.to_string())),
+        Some(_) => Err(Errno::AccessDenied.into()),
+    }
+}
+
+fn partitions(desc: &JobDesc) -> Option<Vec<PartitionName>> {
+    let list = desc.partition.as_deref()?;
+    let names = list.split(',').filter(|name| !name.is_empty());
+    Some(names.map(PartitionName::from).collect())
+}
+
+fn node_list(
+    value: &Option<Text>,
+    key: &str,
+) -> Result<Option<Vec<flurm_model::NodeName>>, Refused> {
+    match value {
+        None => Ok(None),
+        Some(_) => nodes(value, key).map(Some),
+    }
+}
+
+/// `ArrayTaskThrottle`.
+fn throttle(desc: &JobDesc) -> Result<Option<u32>, Refused> {
+    let Some(text) = desc.array_inx.as_deref() else { return Ok(None) };
+    let number = text.trim_start_matches('%').parse().ok();
+    number.map(Some).ok_or_else(|| Errno::InvalidArray.into())
+}
+
+fn range(min: u32, max: u32) -> Option<(u32, Option<u32>)> {
+    let min = number(min)?;
+    Some((min, number(max).filter(|max| *max > 0)))
+}

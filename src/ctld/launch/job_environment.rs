@@ -1,0 +1,92 @@
+//! What programs that a controller runs about a job are told of it (`job_common_env_vars`).
+
+use flurm_base::{AttemptId, JobId};
+use flurm_model::{Job, JobProgram};
+
+use crate::view::context::Tables;
+
+impl Tables<'_> {
+    /// The environment of `PrologSlurmctld` or `EpilogSlurmctld`; `None` where it is not to be run.
+    pub fn program_environment(
+        &self,
+        id: JobId,
+        attempt: AttemptId,
+        program: JobProgram,
+    ) -> Option<Vec<String>> {
+        let job = self.cluster.job(id).filter(|job| job.attempt == attempt)?;
+        job.programs.since(program)?;
+        let (ended, context) = match program {
+            JobProgram::Prolog => (None, "prolog_slurmctld"),
+            JobProgram::Epilog => (Some(job.exit_status), "epilog_slurmctld"),
+        };
+        let mut environment = self.job_environment(job, ended);
+        environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
+        Some(environment)
+    }
+
+    /// What all programs are told of a job, and of its status once it has ended.
+    pub(crate) fn job_environment(&self, job: &Job, ended: Option<u32>) -> Vec<String> {
+        let spec = &job.spec;
+        let shares = job.allocation.as_ref().map(|all| &all.shares[..]);
+        let over = |text: fn(u32) -> String| ended.map(text);
+        let array = job.array.as_ref().filter(|array| array.task.is_some());
+        let het = job.het.as_ref();
+        let place = het.map(|het| het.members.iter().take_while(|id| **id != job.id).count());
+        let licenses = job.licenses.iter().map(|(name, count)| format!("{name}:{count}"));
+        let licenses: Vec<String> = licenses.collect();
+        let streams = &spec.streams;
+        let told = [
+            ("SLURM_JOB_ACCOUNT", spec.account.clone()),
+            ("SLURM_JOB_DERIVED_EC", ended.map(|_| job.derived_exit_status.to_string())),
+            ("SLURM_JOB_EXIT_CODE2", over(|s| format!("{}:{}", (s >> 8) & 0xff, s & 0x7f))),
+            ("SLURM_JOB_EXIT_CODE", over(|status| status.to_string())),
+            ("SLURM_ARRAY_JOB_ID", array.map(|array| array.job.to_string())),
+            ("SLURM_ARRAY_TASK_ID", array.and_then(|array| Some(array.task?.to_string()))),
+            ("SLURM_CLUSTER_NAME", Some(self.cluster.settings().cluster_name.clone())),
+            ("SLURM_JOB_COMMENT", spec.comment.clone()),
+            ("SLURM_PACK_JOB_ID", het.map(|het| het.leader.to_string())),
+            ("SLURM_PACK_JOB_OFFSET", place.map(|place| place.to_string())),
+            ("SLURM_HET_JOB_ID", het.map(|het| het.leader.to_string())),
+            ("SLURM_HET_JOB_OFFSET", place.map(|place| place.to_string())),
+            ("SLURM_JOB_GID", Some(spec.gid.to_string())),
+            ("SLURM_JOBID", Some(job.id.to_string())),
+            ("SLURM_JOB_ID", Some(job.id.to_string())),
+            ("SLURM_JOB_LICENSES", (!licenses.is_empty()).then(|| licenses.join(","))),
+            ("SLURM_JOB_NAME", Some(spec.name.clone())),
+            (
+                "SLURM_JOB_NODELIST",
+                shares.map(|all| self.host_list(all.iter().map(|share| &share.node))),
+            ),
+            (
+                "SLURM_JOB_CPUS_PER_NODE",
+                shares.map(|all| crate::job::het::compressed(all.iter().map(|share| share.cpus))),
+            ),
+            ("SLURM_JOB_NUM_NODES", shares.map(|all| all.len().to_string())),
+            ("SLURM_JOB_PARTITION", Some(job.partition.to_string())),
+            ("SLURM_JOB_RESERVATION", spec.requests.reservation_text()),
+            ("SLURM_JOB_RESTART_COUNT", Some(job.restarts.to_string())),
+            ("SLURM_JOB_UID", Some(spec.uid.to_string())),
+            ("SLURM_JOB_USER", spec.user_name.clone()),
+            ("SLURM_JOB_CONSTRAINTS", spec.features.clone()),
+            ("SLURM_JOB_STDERR", streams.std_err.clone()),
+            ("SLURM_JOB_STDIN", streams.std_in.clone()),
+            ("SLURM_JOB_STDOUT", streams.std_out.clone()),
+            ("SLURM_JOB_WORK_DIR", Some(spec.work_dir.clone())),
+        ];
+        let told = told.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+        let nodes = self.nodes_of_components(job);
+        let nodes = nodes.iter().flat_map(|nodes| {
+            ["PACK", "HET"].map(|word| format!("SLURM_{word}_JOB_NODELIST={nodes}"))
+        });
+        let tasks = spec.array.as_deref().into_iter().flat_map(crate::view::array::environment);
+        told.chain(nodes).chain(tasks).collect()
+    }
+
+    /// All nodes of a heterogeneous job, for its first component.
+    fn nodes_of_components(&self, job: &Job) -> Option<String> {
+        let het = job.het.as_ref().filter(|het| het.leader == job.id)?;
+        let jobs = het.members.iter().filter_map(|id| self.cluster.job(*id));
+        let shares = jobs.filter_map(|job| job.allocation.as_ref()).flat_map(|all| &all.shares);
+        Some(self.host_list(shares.map(|share| &share.node)))
+    }
+}

@@ -1,0 +1,219 @@
+//! What the controller tells nodes: start this attempt, end this attempt.
+//!
+//! Messages are Slurm's. The attempt travels as the step id's SLUID; the term of the leader that
+//! orders, and the run of the node's daemon that the order is for, travel in the job's SPANK
+//! environment, where stock daemons ignore them.
+
+pub(crate) mod job_environment;
+pub(crate) mod option_env;
+pub(crate) mod prepare;
+
+use flurm_base::{Span, Time};
+use flurm_model::{Job, JobBase, JobFlags, Limit, NodeName, OpenMode, Share};
+use flurm_wire::records::{
+    BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs,
+};
+use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
+
+use crate::launch::prepare::CLIENT_ENTRY;
+use crate::view::context::{Tables, unix};
+
+/// The entry of the SPANK environment that carries the leader's term.
+pub const TERM_ENTRY: &str = "FLURM_TERM=";
+
+/// The term in a message's SPANK environment; 0 where a stock controller sent it.
+pub fn term_of(spank_job_env: &[String]) -> u64 {
+    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(TERM_ENTRY));
+    entry.and_then(|term| term.parse().ok()).unwrap_or(0)
+}
+
+/// The entry of the SPANK environment that carries the start stamp of the daemon's run.
+pub const RUN_ENTRY: &str = "FLURM_RUN=";
+
+/// The run of the node's daemon that a launch is for; `None` where the controller does not say.
+pub fn run_of(spank_job_env: &[String]) -> Option<Time> {
+    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(RUN_ENTRY))?;
+    entry.parse().ok().map(Time::from_secs)
+}
+
+/// An order to start a batch step, but for the signature of its credential.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UnsignedLaunch {
+    /// The message, without credential.
+    pub launch: BatchJobLaunch,
+    /// What the signature is to be made over.
+    pub credential: CredentialBody,
+}
+
+impl Tables<'_> {
+    /// The order to start a job's batch step; `None` when the job has no script or no nodes.
+    pub fn launch(&self, job: &Job, term: u64) -> Option<UnsignedLaunch> {
+        let batch = job.spec.batch.as_ref()?;
+        let allocation = job.allocation.as_ref()?;
+        let spec = &job.spec;
+        let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
+        let mut spank = batch.spank_environment.clone();
+        spank.push(format!("{TERM_ENTRY}{term}"));
+        spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
+        let host = self.cluster.node(allocation.batch_host().as_str());
+        let run = host.and_then(flurm_model::Node::run);
+        spank.extend(run.map(|run| format!("{RUN_ENTRY}{}", run.secs())));
+        let requests = &spec.requests;
+        let array = job.array.as_ref();
+        let het_job = job.het.as_ref().map_or(NO_VAL, |het| het.leader.0);
+        let launch = BatchJobLaunch {
+            het_job_id: het_job,
+            job_id: job.id.0,
+            uid: spec.uid,
+            gid: spec.gid,
+            user_name: spec.user_name.clone(),
+            gids: spec.groups.clone(),
+            partition: Some(job.partition.to_string()),
+            ntasks: spec.size.tasks.unwrap_or(0),
+            pn_min_memory: crate::view::context::memory(spec.size.memory),
+            open_mode: match spec.streams.open_mode {
+                Some(OpenMode::Append) => 1,
+                Some(OpenMode::Truncate) => 2,
+                None => 0,
+            },
+            overcommit: u8::from(spec.size.overcommit),
+            container: requests.container.clone(),
+            oom_kill_step: requests.oom_kill_step.unwrap_or(self.cluster.settings().oom_kills_step),
+            acctg_freq: requests.acctg_freq.clone(),
+            cpu_bind_type: requests.cpu_bind_type.unwrap_or(0),
+            cpu_bind: requests.cpu_bind.clone(),
+            cpus_per_task: spec.size.cpus_per_task.unwrap_or(0),
+            restart_cnt: job.restarts,
+            job_core_spec: spec.size.core_spec.unwrap_or(NO_VAL16),
+            cpus_per_node: self.cpu_runs(job, &allocation.shares),
+            nodes: Some(nodes.clone()),
+            script: Some(batch.script.clone()),
+            work_dir: Some(spec.work_dir.clone()),
+            std_err: spec.streams.std_err.clone(),
+            std_in: spec.streams.std_in.clone(),
+            std_out: spec.streams.std_out.clone(),
+            argv: batch.argv.clone(),
+            spank_job_env: spank,
+            environment: self.batch_environment(job, &batch.environment),
+            array_job_id: array.map_or(0, |array| array.job.0),
+            array_task_id: array.and_then(|array| array.task).unwrap_or(NO_VAL),
+            job_mem: allocation.share(allocation.batch_host()).map_or(0, |share| share.memory_mb),
+            account: spec.account.clone(),
+            qos: spec.qos.clone(),
+            resv_name: requests.reservation_text(),
+            profile: requests.profile.unwrap_or(0),
+            tres_bind: requests.tres_bind.clone(),
+            tres_freq: requests.tres_freq.clone(),
+            tres_per_task: requests.tres_per_task.clone(),
+            cpu_freq_min: requests.cpu_freq[0].unwrap_or(NO_VAL),
+            cpu_freq_max: requests.cpu_freq[1].unwrap_or(NO_VAL),
+            cpu_freq_gov: requests.cpu_freq[2].unwrap_or(NO_VAL),
+            ..BatchJobLaunch::default()
+        };
+        let credential = self.credential(job, &allocation.shares, nodes);
+        Some(UnsignedLaunch { launch, credential })
+    }
+
+    /// The submitter's environment and what a controller adds.
+    fn batch_environment(&self, job: &Job, own: &[String]) -> Vec<String> {
+        let mut environment = own.to_vec();
+        let array = job.spec.array.as_deref().into_iter();
+        environment.extend(array.flat_map(crate::view::array::environment));
+        environment.extend(self.het_environment(job));
+        environment.extend(job.burst.iter().flat_map(|burst| burst.environment.clone()));
+        self.tell_options(job, &mut environment);
+        environment
+    }
+
+    pub(crate) fn credential(&self, job: &Job, shares: &[Share], nodes: String) -> CredentialBody {
+        let spec = &job.spec;
+        let cores = self.job_cores(shares);
+        let count = u32::try_from(shares.len()).unwrap_or(u32::MAX);
+        let bitmap = Some(cores.bits(shares.iter().map(|share| Some(&share.cores))));
+        CredentialBody {
+            job_gres_list: crate::node::gres::job_states(self.cluster, shares),
+            step_id: StepId::step(job.id.0, BATCH_STEP).with_sluid(job.attempt.0),
+            id: Identity {
+                uid: spec.uid,
+                gid: spec.gid,
+                pw_name: spec.user_name.clone(),
+                gids: spec.groups.clone(),
+                ..Identity::default()
+            },
+            job_core_spec: spec.size.core_spec.unwrap_or(NO_VAL16),
+            job_account: spec.account.clone(),
+            job_comment: spec.comment.clone(),
+            job_constraints: spec.features.clone(),
+            job_end_time: unix(end_time(job)),
+            job_partition: PartitionAndSwitch::from(job.partition.as_str()),
+            job_qos: spec.qos.clone(),
+            job_licenses: spec.requests.licenses.clone(),
+            job_reservation: spec.requests.reservation_text(),
+            job_restart_cnt: job.restarts,
+            job_start_time: unix(job.start),
+            job_std_err: spec.streams.std_err.clone(),
+            job_std_in: spec.streams.std_in.clone(),
+            job_std_out: spec.streams.std_out.clone(),
+            job_x11: spec.requests.x11,
+            step_hostlist: Some(nodes.clone()),
+            ctime: UnixTime(self.now.secs()),
+            tot_core_cnt: cores.total(),
+            job_core_bitmap: bitmap.clone(),
+            step_core_bitmap: bitmap,
+            cores: cores.runs(),
+            cpu_array: self.cpu_runs(job, shares),
+            job_nhosts: count,
+            job_ntasks: spec.size.tasks_or_default(),
+            job_hostlist: Some(nodes),
+            job_mem_alloc: Runs::of(shares.iter().map(|share| share.memory_mb)),
+            step_mem_alloc: Runs::of(shares.iter().map(|share| share.memory_mb)),
+            ..CredentialBody::default()
+        }
+    }
+
+    /// The order to end an attempt on a node. The message's name tells the other causes.
+    pub fn terminate(&self, job: &Job, term: u64) -> KillJob {
+        let base = match job.failed_node.is_some() && job.base == JobBase::Pending {
+            true => JobBase::NodeFail,
+            false => job.base,
+        };
+        let nodes = job
+            .allocation
+            .as_ref()
+            .map(|allocation| self.host_list(allocation.all().map(|share| &share.node)));
+        KillJob {
+            derived_ec: job.derived_exit_status,
+            exit_code: job.exit_status,
+            step_id: StepId { step_id: NO_VAL, ..StepId::job(job.id.0).with_sluid(job.attempt.0) },
+            job_state: base.number() | JobFlags::COMPLETING,
+            job_uid: job.spec.uid,
+            job_gid: job.spec.gid,
+            nodes,
+            spank_job_env: vec![format!("{TERM_ENTRY}{term}")],
+            start_time: unix(job.start),
+            time: UnixTime(self.now.secs()),
+            work_dir: Some(job.spec.work_dir.clone()),
+            ..KillJob::default()
+        }
+    }
+}
+
+/// Ends an attempt that the cluster does not know (any more).
+pub fn terminate_orphan(job: u32, attempt: u64, node: &NodeName, term: u64, now: Time) -> KillJob {
+    KillJob {
+        step_id: StepId { step_id: NO_VAL, ..StepId::job(job).with_sluid(attempt) },
+        job_state: JobFlags::COMPLETING,
+        nodes: Some(node.to_string()),
+        spank_job_env: vec![format!("{TERM_ENTRY}{term}")],
+        time: UnixTime(now.secs()),
+        ..KillJob::default()
+    }
+}
+
+/// When the time limit ends the job.
+pub(crate) fn end_time(job: &Job) -> Option<Time> {
+    match (job.start, job.time_limit) {
+        (Some(start), Limit::Max(minutes)) => Some(start + Span::secs(u64::from(minutes) * 60)),
+        (Some(_), Limit::Unlimited) | (None, _) => None,
+    }
+}

@@ -1,0 +1,118 @@
+//! A node is made ready for a job that starts: what it is told, and what it says.
+//!
+//! Source: `launch_prolog`, `prolog_complete`.
+
+use flurm_base::{AttemptId, JobId, Time};
+use flurm_model::{Cluster, Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
+use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
+use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
+
+use crate::access::identity::Identity;
+use crate::dispatch::{Answer, Then};
+use crate::launch::{RUN_ENTRY, TERM_ENTRY};
+use crate::refused::Refused;
+use crate::view::context::{Tables, unix};
+
+/// The entry of the SPANK environment that carries the protocol number of the client's release.
+pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
+
+/// An order to make a node ready, but for the signature of its credential.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UnsignedPrepare {
+    /// The message, without credential.
+    pub launch: PrologLaunch,
+    /// What the signature is to be made over.
+    pub credential: CredentialBody,
+}
+
+impl Tables<'_> {
+    /// The order to make a node ready; `None` when the job has no nodes any more.
+    pub fn prepare(&self, job: &Job, node: &NodeName, term: u64) -> Option<UnsignedPrepare> {
+        let allocation = job.allocation.as_ref()?;
+        let spec = &job.spec;
+        let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
+        let mut spank: Vec<String> =
+            spec.batch.iter().flat_map(|batch| batch.spank_environment.clone()).collect();
+        spank.push(format!("{TERM_ENTRY}{term}"));
+        let run = self.cluster.node(node).and_then(flurm_model::Node::run);
+        spank.extend(run.map(|run| format!("{RUN_ENTRY}{}", run.secs())));
+        spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
+        let client = self.cluster.steps_of(job.id).and_then(|steps| steps.client.as_ref());
+        let display = spec.requests.display.as_ref();
+        let launch = PrologLaunch {
+            job_id: job.id.0,
+            het_job_id: job.het.as_ref().map_or(NO_VAL, |het| het.leader.0),
+            uid: spec.uid,
+            gid: spec.gid,
+            user_name: spec.user_name.clone(),
+            nodes: Some(nodes.clone()),
+            work_dir: Some(spec.work_dir.clone()),
+            x11: spec.requests.x11,
+            x11_alloc_host: client.map(|client| client.host.clone()),
+            x11_alloc_port: client.map_or(0, |client| client.message_port),
+            x11_magic_cookie: display.map(|display| display.cookie.clone()),
+            x11_target: display.map(|display| display.target.clone()),
+            x11_target_port: display.map_or(0, |display| display.port),
+            spank_job_env: spank,
+            ..PrologLaunch::default()
+        };
+        let credential = self.credential(job, &allocation.shares, nodes);
+        Some(UnsignedPrepare { launch, credential })
+    }
+
+    /// The step that holds what is started on a job's nodes outside of steps, where there is one.
+    pub(crate) fn extern_step(&self, job: &Job) -> Option<StepInfo> {
+        let rules = self.cluster.settings().programs;
+        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+        let batch = self.batch_step(job);
+        let shares = &job.allocation.as_ref()?.shares;
+        if !runs || !rules.has(prolog_flags::CONTAIN) {
+            return None;
+        }
+        let nodes = shares.iter().map(|share| &share.node);
+        let count = u32::try_from(shares.len()).unwrap_or(u32::MAX);
+        let cpus = shares.iter().map(|share| share.cpus).sum();
+        let memory_mb = shares.iter().map(|share| share.memory_mb).sum();
+        Some(StepInfo {
+            step_id: StepId::step(job.id.0, EXTERN_STEP).with_sluid(job.attempt.0),
+            num_cpus: cpus,
+            num_tasks: count,
+            time_limit: INFINITE,
+            start_time: unix(job.start),
+            nodes: Some(self.host_list(nodes.clone())),
+            name: Some("extern".to_owned()),
+            node_inx: self.bits(nodes.map(NodeName::as_str)),
+            tres_fmt_alloc_str: Some(crate::job::steps::step_tres(cpus, memory_mb, count)),
+            ..batch?
+        })
+    }
+}
+
+/// A node says that it is ready, or why not.
+pub(crate) fn complete(
+    asker: Identity,
+    end: &PrologComplete,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    if !asker.is_slurm_user(cluster.settings()) {
+        return Err(flurm_model::Errno::UserIdMissing.into());
+    }
+    let step = end.job.0;
+    let job = cluster.job(JobId(step.job_id));
+    let job = job.ok_or_else(|| Refused::from(flurm_model::Errno::InvalidJobId))?;
+    let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
+    let node = NodeName::from(end.node_name.as_deref().unwrap_or(""));
+    let errno = end.prolog_rc;
+    let command = Command::NodePrepared { at: now, job: job.id, attempt, node, errno };
+    Ok(Answer::Propose(Box::new(command), Then::Report))
+}
+
+/// Refuses `--x11` where there is nobody to show windows to, or the site does not want it.
+pub(crate) fn check_display(spec: &JobSpec, settings: &Settings) -> Result<(), Refused> {
+    let asked = spec.requests.x11 != 0;
+    if asked && (spec.batch.is_some() || !settings.programs.has(prolog_flags::X11)) {
+        return Err(Refused::plain(Errno::ESLURM_X11_NOT_AVAIL.0));
+    }
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! Node registration, reports and administration.
+
+pub(crate) mod dynamic;
+pub(crate) mod gres;
+pub(crate) mod health_check;
+pub(crate) mod power;
+pub(crate) mod reports;
+pub(crate) mod topology;
+pub(crate) mod update;

@@ -1,0 +1,235 @@
+//! `scontrol reboot`, and what slurm.conf says of nodes that are powered down.
+
+use flurm_base::{Hostlist, Time};
+use flurm_conf::{Conf, Parameters};
+use flurm_model::{
+    Cluster, Command, Errno, Job, JobFlags, Limit, NodeBase, NodeFlags, NodeName, PowerRules,
+    Reply, Sharing,
+};
+use flurm_wire::messages::{RcMsg, RebootNodes};
+use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
+
+use crate::access::identity::Identity;
+use crate::dispatch::{Answer, Gather, code};
+use crate::job::submit::nodes;
+use crate::refused::Refused;
+use crate::view::context::Tables;
+
+/// Do not wait for an idle moment: take no new jobs (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
+const FLAG_ASAP: u16 = 1;
+/// End what runs there (`REBOOT_FLAGS_FORCE`).
+const FLAG_FORCE: u16 = 2;
+/// What Slurm answers to whoever may not.
+const EACCES: u32 = 13;
+
+/// `scontrol reboot`: one command a node. Only administrators may.
+pub(crate) fn reboot(
+    asker: Identity,
+    ask: &RebootNodes,
+    release: u16,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    let settings = cluster.settings();
+    if !asker.is_administrator(settings) {
+        return Err(Refused::plain(EACCES));
+    }
+    if !settings.power.reboots || ask.power_action_name.is_some() {
+        let text = "there is no such program to reboot nodes with";
+        return Err(Refused::because(WireErrno::ESLURM_INVALID_POWER_ACTION.0, text));
+    }
+    if ask.flags & FLAG_FORCE != 0 {
+        let text = "nodes are only rebooted once their jobs have ended: cancel or requeue them";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    let list = ask.node_list.as_ref().filter(|list| !list.eq_ignore_ascii_case("ALL"));
+    let names = match list {
+        None => {
+            let there = cluster.nodes().filter(|node| node.base != NodeBase::Future);
+            there.map(|node| node.conf.name.clone()).collect()
+        }
+        Some(_) => nodes(&ask.node_list, "nodes")?,
+    };
+    if names.iter().any(|name| cluster.node(name).is_none()) {
+        return Err(Errno::InvalidNodeName.into());
+    }
+    let command = |node: &NodeName| {
+        Box::new(Command::Reboot {
+            at: now,
+            node: node.clone(),
+            by: asker.actor(settings),
+            asap: ask.flags & FLAG_ASAP != 0,
+            next_state: (ask.next_state != NO_VAL).then_some(ask.next_state),
+            reason: ask.reason.clone(),
+        })
+    };
+    let commands = names.iter().map(command).collect();
+    let tells = release >= Release::V24_11.version();
+    Ok(Answer::ProposeMany(commands, Gather::Rebooted { names, tells }))
+}
+
+/// Nodes that cannot reboot now are left out, and told to newer clients.
+pub(crate) fn rebooted(names: &[NodeName], tells: bool, replies: &[Reply]) -> Message {
+    let skipped = names.iter().zip(replies);
+    let skipped: Vec<&str> = skipped
+        .filter(|(_, reply)| matches!(reply, Reply::Refused(_)))
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if skipped.is_empty() || !tells {
+        return code(0);
+    }
+    let list = flurm_base::hostlist::compress(skipped);
+    let text = format!("Skipping reboot of nodes {list} due to current node state.");
+    Message::ResponseSlurmRcMsg(RcMsg { return_code: 0, err_msg: Some(text) })
+}
+
+/// What slurm.conf says of nodes that are powered down.
+pub(crate) fn rules(conf: &Conf) -> PowerRules {
+    let seconds = |limit: flurm_conf::Limit| limit.at().map_or(Limit::Unlimited, Limit::Max);
+    let rate = |key: &str| u32::try_from(conf.number(key).unwrap_or(0)).unwrap_or(u32::MAX);
+    let is_there = |key: &str| !conf.text(key).is_empty();
+    let (spared_flags, spares_down) = spared_states(conf.text("SuspendExcStates"));
+    let parts = conf.text("SuspendExcParts").split(',').filter(|name| !name.is_empty());
+    PowerRules {
+        reboots: is_there("RebootProgram"),
+        saves: is_there("SuspendProgram") && is_there("ResumeProgram"),
+        tells_failures: is_there("ResumeFailProgram"),
+        suspend_time_s: seconds(conf.times.suspend_time_s),
+        suspend_timeout: conf.times.suspend_timeout,
+        resume_timeout: conf.times.resume_timeout,
+        suspend_rate: rate("SuspendRate"),
+        resume_rate: rate("ResumeRate"),
+        spared: spared_nodes(conf.text("SuspendExcNodes")),
+        spared_partitions: parts.map(|name| name.trim().into()).collect(),
+        spared_flags,
+        spares_down,
+        heals: Parameters(conf.text("SlurmctldParameters").to_owned()).has("idle_on_node_suspend"),
+    }
+}
+
+/// `n[1-4]:2,m1`: groups of nodes, and how many of each stay up; all of them where it is not said.
+fn spared_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
+    let mut depth = 0;
+    let parts = text.split(|letter: char| {
+        depth += i32::from(letter == '[') - i32::from(letter == ']');
+        letter == ',' && depth == 0
+    });
+    let group = |part: &str| {
+        let (list, count) = part.split_once(':').unwrap_or((part, ""));
+        let hosts = Hostlist::parse(list.trim()).ok()?;
+        let names: Vec<NodeName> =
+            hosts.iter().map(|host| NodeName::from(host.to_string())).collect();
+        let all = u32::try_from(names.len()).unwrap_or(u32::MAX);
+        (all > 0).then(|| (names, count.trim().parse().unwrap_or(all)))
+    };
+    parts.filter_map(group).collect()
+}
+
+/// `SuspendExcStates`: flags, and whether DOWN is among the words (`_parse_exc_states`).
+fn spared_states(text: &str) -> (u32, bool) {
+    let known = [
+        ("CLOUD", NodeFlags::CLOUD),
+        ("DRAIN", NodeFlags::DRAIN),
+        ("FAIL", NodeFlags::FAIL),
+        ("INVALID_REG", NodeFlags::INVALID_REG),
+        ("MAINTENANCE", NodeFlags::MAINT),
+        ("NOT_RESPONDING", NodeFlags::NO_RESPOND),
+        ("RESERVED", NodeFlags::RESERVED),
+    ];
+    let words = text.split(',').map(|word| word.trim().to_ascii_uppercase());
+    let words: Vec<String> = words.filter(|word| !word.is_empty()).collect();
+    let named = |name: &str| words.iter().any(|word| name.starts_with(word.as_str()));
+    let flags = known.iter().filter(|(name, _)| named(name)).fold(0, |bits, (_, flag)| bits | flag);
+    (flags, named("DOWN"))
+}
+
+/// Seconds of a limit that travels in 32 bits; `unset` where a partition says nothing.
+pub(crate) fn time_of(limit: Option<Limit>, unset: u32) -> u32 {
+    limit.map_or(unset, |limit| limit.or(flurm_wire::INFINITE))
+}
+
+/// A job that waits for nodes to be powered up, as `ResumeProgram` is told of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResumedFor {
+    /// Its number.
+    pub job: u32,
+    /// `--extra`.
+    pub extra: Option<String>,
+    /// `--constraint`.
+    pub features: Option<String>,
+    /// All of its nodes.
+    pub nodes: String,
+    /// Those that are powered up.
+    pub resumed: String,
+    /// `OverSubscribe`, in scontrol's word.
+    pub oversubscribe: &'static str,
+    /// Its partition.
+    pub partition: String,
+    /// Its reservation.
+    pub reservation: Option<String>,
+}
+
+impl Tables<'_> {
+    /// What a node is sent that restarts: with the start of the run that is meant.
+    pub fn reboot_order(&self, node: &NodeName) -> Option<RebootNodes> {
+        let node = self.cluster.node(node)?;
+        Some(RebootNodes {
+            features: None,
+            flags: 0,
+            next_state: NO_VAL,
+            node_list: Some(node.conf.name.to_string()),
+            power_action_name: None,
+            reason: Some(format!("{RUN}{}", node.run()?.secs())),
+        })
+    }
+
+    /// The jobs for which nodes are powered up.
+    pub fn resumed_for(&self, nodes: &[NodeName]) -> Vec<ResumedFor> {
+        let waits = |job: &&Job| job.flags.has(JobFlags::CONFIGURING);
+        let told = |job: &Job| {
+            let shares = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
+            let resumed = shares.clone().filter(|node| nodes.contains(node));
+            let resumed = self.host_list(resumed);
+            (!resumed.is_empty()).then(|| ResumedFor {
+                job: job.id.0,
+                extra: job.spec.requests.extra.clone(),
+                features: job.spec.features.clone(),
+                nodes: self.host_list(shares),
+                resumed,
+                oversubscribe: match job.spec.sharing {
+                    Some(Sharing::Exclusive) => "NO",
+                    Some(Sharing::User) => "USER",
+                    Some(Sharing::Mcs) => "MCS",
+                    Some(Sharing::Topology) => "TOPO",
+                    Some(Sharing::Oversubscribe) => "YES",
+                    None => "OK",
+                },
+                partition: job.partition.to_string(),
+                reservation: job.spec.requests.reservation_text(),
+            })
+        };
+        self.cluster.holding().filter(waits).filter_map(told).collect()
+    }
+}
+
+/// Before the start of a node daemon's run, in an order to restart.
+const RUN: &str = "run ";
+
+/// Whether an order to restart is for the daemon that started then: a later one has restarted already.
+pub fn is_for_run(order: &RebootNodes, started: Time) -> bool {
+    let run = order.reason.as_deref().and_then(|text| text.strip_prefix(RUN)?.parse().ok());
+    run.is_none_or(|run: i64| run == started.secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_that_stay_up_are_listed_with_counts() {
+        let found = spared_nodes("n[1-2,5]:2,m1");
+        let names = |list: &[&str]| list.iter().map(|name| NodeName::from(*name)).collect();
+        assert_eq!(found, [(names(&["n1", "n2", "n5"]), 2), (names(&["m1"]), 1)]);
+        assert_eq!(spared_states("DOWN,drain"), (NodeFlags::DRAIN, true));
+    }
+}

@@ -1,0 +1,150 @@
+//! What node daemons report: themselves, the end of a batch script, and that nothing is left of an
+//! attempt.
+
+use flurm_base::{AttemptId, JobId, Time};
+use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName};
+use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
+use flurm_wire::records::{NodeRegistration, TresRecord};
+use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
+
+use crate::access::identity::Identity;
+use crate::dispatch::{Answer, Then};
+use crate::refused::Refused;
+
+/// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
+const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
+
+/// Only SlurmUser and root speak for nodes.
+fn from_node(asker: Identity, cluster: &Cluster) -> Result<(), Refused> {
+    if asker.is_slurm_user(cluster.settings()) {
+        return Ok(());
+    }
+    Err(Refused::plain(WireErrno::ESLURM_USER_ID_MISSING.0))
+}
+
+pub(crate) fn register(
+    asker: Identity,
+    registration: &NodeRegistration,
+    peer: &str,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    from_node(asker, cluster)?;
+    // Its daemon registers again once the node is there.
+    if let Some(command) = crate::node::dynamic::of_daemon(registration, peer, cluster, now)? {
+        return Ok(Answer::Propose(Box::new(command), Then::Again));
+    }
+    let name = registration.node_name.as_deref().unwrap_or("");
+    let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
+    let mut facts = facts(registration);
+    if node.is_away() {
+        // Whether it booted since an order is a question of this clock; its own may be behind or ahead.
+        let here = Some(Time::from_secs(now.secs() - i64::from(registration.up_time)));
+        let goes = node.flags.has(NodeFlags::POWERING_DOWN);
+        facts.boot = if goes { facts.boot.min(here) } else { facts.boot.max(here) };
+    }
+    let node = node.conf.name.clone();
+    let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
+    let running = running.map(|step| (JobId(step.job_id), AttemptId(step.sluid)));
+    let command = Command::NodeRegistered {
+        at: now,
+        node: node.clone(),
+        facts: Box::new(facts),
+        running: running.collect(),
+    };
+    let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
+    Ok(Answer::Propose(Box::new(command), Then::Registered { node, wants_tres }))
+}
+
+/// Whether a node has only been made ready for an attempt whose script belongs there. To list that
+/// attempt would confirm the launch, or hide that it was lost with the power.
+fn lacks_script(step: &StepId, node: &NodeName, cluster: &Cluster) -> bool {
+    let job = cluster.job(JobId(step.job_id)).filter(|job| job.attempt.0 == step.sluid);
+    let with_script = job.filter(|job| job.launch != Launch::None);
+    let host = with_script.and_then(|job| job.allocation.as_ref()).map(|all| all.batch_host());
+    step.step_id == EXTERN_STEP && host == Some(node)
+}
+
+fn facts(registration: &NodeRegistration) -> NodeFacts {
+    let time = |time: UnixTime| (time.0 != 0).then(|| Time::from_secs(time.0));
+    let boot = registration.timestamp.0 - i64::from(registration.up_time);
+    NodeFacts {
+        cpus: u32::from(registration.cpus),
+        boards: registration.boards,
+        sockets: registration.sockets,
+        cores_per_socket: registration.cores,
+        threads_per_core: registration.threads,
+        real_memory_mb: registration.real_memory,
+        tmp_disk_mb: registration.tmp_disk,
+        free_memory_mb: Some(registration.free_mem),
+        cpu_load: Some(registration.cpu_load),
+        boot: Some(Time::from_secs(boot)),
+        daemon_start: time(registration.slurmd_start_time),
+        arch: registration.arch.clone(),
+        os: registration.os.clone(),
+        version: registration.version.clone(),
+        gres: crate::node::gres::found(&registration.gres_info),
+        extra: registration.extra.clone(),
+    }
+}
+
+pub(crate) fn batch_complete(
+    asker: Identity,
+    end: &CompleteBatchScript,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    from_node(asker, cluster)?;
+    let step = end.step_id.0;
+    let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
+    let end = BatchEnd {
+        job: JobId(step.job_id),
+        attempt: AttemptId(step.sluid),
+        node: NodeName::from(end.node_name.as_deref().unwrap_or("")),
+        status: end.job_rc,
+        errno: if lost { 0 } else { end.slurm_rc },
+        out_of_memory: false,
+        node_restarted: lost,
+    };
+    Ok(Answer::Propose(Box::new(Command::BatchComplete { at: now, end }), Then::Report))
+}
+
+pub(crate) fn epilog_complete(
+    asker: Identity,
+    end: &EpilogComplete,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    from_node(asker, cluster)?;
+    let step = end.job.0;
+    let command = Command::EpilogComplete {
+        at: now,
+        job: JobId(step.job_id),
+        attempt: AttemptId(step.sluid),
+        node: NodeName::from(end.node_name.as_deref().unwrap_or("")),
+        rc: end.return_code,
+    };
+    Ok(Answer::Propose(Box::new(command), Then::Report))
+}
+
+/// The kinds of trackable resources, numbered as Slurm numbers them.
+pub(crate) fn tres_records() -> Vec<TresRecord> {
+    let kinds = [
+        (1, "cpu", None),
+        (2, "mem", None),
+        (3, "energy", None),
+        (4, "node", None),
+        (5, "billing", None),
+        (6, "fs", Some("disk")),
+        (7, "vmem", None),
+        (8, "pages", None),
+    ];
+    let record = |(id, kind, name): (u32, &str, Option<&str>)| TresRecord {
+        alloc_secs: 0,
+        count: 0,
+        id,
+        name: name.map(str::to_owned),
+        r#type: Some(kind.to_owned()),
+    };
+    kinds.into_iter().map(record).collect()
+}

@@ -1,0 +1,122 @@
+//! How nodes are connected: from topology.conf into the replicated state, and out of it for
+//! `scontrol show topology`.
+
+use flurm_conf::{Conf, TopologyConf};
+use flurm_model::{NodeName, Switch, Topology};
+use flurm_wire::Message;
+use flurm_wire::messages::{self, TOPOLOGY_BLOCK, TOPOLOGY_FLAT, TOPOLOGY_TREE, TopologyResponse};
+
+use crate::view::context::Tables;
+
+/// How long a job waits for fewer switches at most, unless `max_switch_wait` says.
+const WAIT_MAX_S: u64 = 300;
+
+/// Whether topology.conf counts.
+pub fn has_switches(conf: &Conf) -> bool {
+    ["tree", "block"].iter().any(|plugin| conf.text("TopologyPlugin").ends_with(plugin))
+}
+
+/// The switches of a cluster.
+pub fn topology(conf: &Conf, tree: &TopologyConf) -> Topology {
+    let switch = |switch: &flurm_conf::SwitchConf| Switch {
+        name: switch.name.clone(),
+        link_speed: switch.link_speed,
+        level: switch.level,
+        parent: switch.parent.and_then(|parent| u16::try_from(parent).ok()),
+        children: switch.children.clone(),
+        nodes: switch.nodes.iter().map(|node| NodeName::from(node.as_str())).collect(),
+    };
+    let wait = conf.scheduler_parameters.number("max_switch_wait").unwrap_or(WAIT_MAX_S);
+    Topology {
+        switches: tree.switches.iter().map(switch).collect(),
+        optional: conf.text("TopologyParam").to_ascii_lowercase().contains("topooptional"),
+        wait_max_s: u32::try_from(wait).unwrap_or(u32::MAX),
+        block_size: tree.block_size,
+    }
+}
+
+impl Tables<'_> {
+    /// All switches.
+    pub(crate) fn switches(&self) -> Message {
+        let topology = &self.cluster.settings().topology;
+        let switch = |(at, switch): (usize, &Switch)| messages::Switch {
+            level: switch.level,
+            link_speed: switch.link_speed,
+            name: Some(switch.name.clone()),
+            nodes: Some(self.host_list(&topology.nodes_below(u16::try_from(at).unwrap_or(0)))),
+            switches: (!switch.children.is_empty()).then(|| switch.children.clone()),
+        };
+        Message::ResponseTopoInfo(TopologyResponse {
+            plugin_id: match (topology.is_flat(), topology.block_size) {
+                (true, _) => TOPOLOGY_FLAT,
+                (false, 0) => TOPOLOGY_TREE,
+                (false, _) => TOPOLOGY_BLOCK,
+            },
+            switches: topology.switches.iter().enumerate().map(switch).collect(),
+            blocks: topology
+                .switches
+                .iter()
+                .zip(0..)
+                .map(|(one, at)| self.block(one, at))
+                .collect(),
+            tori: Vec::new(),
+            rings: Vec::new(),
+        })
+    }
+}
+
+impl Tables<'_> {
+    fn block(&self, block: &Switch, at: u16) -> messages::Block {
+        let topology = &self.cluster.settings().topology;
+        let leaves = |at: u16| topology.blocks_below(at);
+        messages::Block {
+            aggregated: block.level > 0,
+            block_index: at,
+            name: Some(block.name.clone()),
+            nodes: Some(self.host_list(&topology.nodes_below(at))),
+            size: topology.block_size.saturating_mul(leaves(at)),
+        }
+    }
+}
+
+/// Where a node is: its switches from the top down, itself last, and what each part is
+/// (`SLURM_TOPOLOGY_ADDR`, `SLURM_TOPOLOGY_ADDR_PATTERN`; source: `topo_get_node_addr`).
+pub fn address_of(topology: &Topology, node: &str) -> (String, String) {
+    if topology.block_size > 0 {
+        return (node.to_owned(), String::from("node"));
+    }
+    let ways = topology.ways_up();
+    let way = ways.get(&NodeName::from(node)).map_or(&[][..], |way| &way[..]);
+    let levels = topology.switches.iter().map(|switch| switch.level).max();
+    let (mut address, mut pattern) = (String::new(), String::new());
+    for level in (0..=levels.unwrap_or(0)).rev().filter(|_| !topology.is_flat()) {
+        let there = way.iter().filter_map(|at| topology.switches.get(usize::from(*at)));
+        let name = there.clone().find(|switch| switch.level == level).map(|switch| &*switch.name);
+        address.push_str(name.unwrap_or_default());
+        address.push('.');
+        pattern.push_str("switch.");
+    }
+    (address + node, pattern + "node")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_names_the_switches_from_the_top() {
+        let switch = |name: &str, level, parent, node: &str| Switch {
+            name: name.to_owned(),
+            level,
+            parent,
+            nodes: if node.is_empty() { Vec::new() } else { vec![NodeName::from(node)] },
+            ..Switch::default()
+        };
+        let switches = vec![switch("top", 1, None, ""), switch("s0", 0, Some(0), "n1")];
+        let topology = Topology { switches, ..Topology::default() };
+        let (address, pattern) = address_of(&topology, "n1");
+        assert_eq!((&*address, &*pattern), ("top.s0.n1", "switch.switch.node"));
+        assert_eq!(address_of(&topology, "n2").0, "..n2");
+        assert_eq!(address_of(&Topology::default(), "n1"), ("n1".into(), "node".into()));
+    }
+}

@@ -1,0 +1,138 @@
+//! `scontrol update node`: what operators do to nodes.
+
+use flurm_base::{Span, Time};
+use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeStateChange};
+use flurm_wire::records::UpdateNode;
+use flurm_wire::{INFINITE, NO_VAL};
+
+use crate::access::identity::Identity;
+use crate::dispatch::{Answer, Gather};
+use crate::job::submit::{nodes, number};
+use crate::refused::Refused;
+
+// Node states and flags as an update carries them (slurm.h, `enum node_states` and
+// `NODE_STATE_*`).
+const BASE_MASK: u32 = 0xf;
+const STATE_DOWN: u32 = 1;
+const STATE_IDLE: u32 = 2;
+const STATE_ALLOCATED: u32 = 3;
+const STATE_MIXED: u32 = 5;
+const STATE_FUTURE: u32 = 6;
+const FLAG_UNDRAIN: u32 = 1 << 6;
+const FLAG_RESUME: u32 = 1 << 8;
+const FLAG_DRAIN: u32 = 1 << 9;
+const FLAG_NO_RESPOND: u32 = 1 << 11;
+const FLAG_FAIL: u32 = 1 << 13;
+const FLAG_REBOOT_CANCEL: u32 = 1 << 17;
+const FLAG_POWER_DOWN: u32 = 1 << 23;
+const FLAG_POWER_UP: u32 = 1 << 24;
+// With POWER_DOWN: at once, and as soon as possible.
+const FLAG_POWERED_DOWN: u32 = 1 << 12;
+const FLAG_POWER_DRAIN: u32 = 1 << 25;
+
+/// Translates an update of nodes: one command a node.
+pub(crate) fn answer(
+    asker: Identity,
+    change: &UpdateNode,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Answer, Refused> {
+    let settings = cluster.settings();
+    if !asker.is_administrator(settings) {
+        return Err(Errno::UserIdMissing.into());
+    }
+    let names = nodes(&change.node_names, "NodeName")?;
+    if names.is_empty() {
+        return Err(Errno::InvalidNodeName.into());
+    }
+    if let Some(unknown) = names.iter().find(|name| cluster.node(name).is_none()) {
+        let text = format!("{unknown}: no such node");
+        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
+    }
+    let changes = changes(change)?;
+    let by = asker.actor(settings);
+    let command = |node| {
+        Box::new(Command::UpdateNode { at: now, node, by, changes: Box::new(changes.clone()) })
+    };
+    Ok(Answer::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
+}
+
+fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
+    let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
+    let unsupported = [
+        (asked(&change.power_action_name), "PowerAction"),
+        (asked(&change.cert_token), "CertToken"),
+    ];
+    for (asked, key) in unsupported {
+        if asked {
+            let text = format!("{key} is not supported by this controller");
+            return Err(Refused::because(Errno::NotSupported.number(), text));
+        }
+    }
+    let split = |list: &String| {
+        list.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    };
+    Ok(NodeChanges {
+        state: state(change.node_state)?,
+        reason: change.reason.clone(),
+        weight: number(change.weight),
+        features: change.features.as_ref().map(split),
+        features_active: change.features_act.as_ref().map(split),
+        extra: change.extra.clone(),
+        comment: change.comment.clone(),
+        address: change.node_addr.clone(),
+        hostname: change.node_hostname.clone(),
+        cpu_bind: binding(change.cpu_bind),
+        gres: change.gres.clone(),
+        topology: change.topology_str.clone(),
+        instance: [change.instance_id.clone(), change.instance_type.clone()],
+        resume_after: match change.resume_after {
+            NO_VAL => None,
+            INFINITE => Some(None),
+            seconds => Some(Some(Span::secs(u64::from(seconds)))),
+        },
+    })
+}
+
+/// `CpuBind` of a change: 0 changes nothing, and `off` takes it away (slurm.h, `CPU_BIND_OFF`).
+pub(crate) fn binding(bits: u32) -> Option<u32> {
+    const OFF: u32 = 0x8_0000;
+    (bits != 0).then_some(if bits & OFF == 0 { bits } else { 0 })
+}
+
+fn state(value: u32) -> Result<Option<NodeStateChange>, Refused> {
+    if value == NO_VAL {
+        return Ok(None);
+    }
+    let power = [
+        (FLAG_REBOOT_CANCEL, NodeStateChange::RebootCancel),
+        (FLAG_POWER_UP, NodeStateChange::PowerUp),
+        (FLAG_POWER_DOWN, NodeStateChange::PowerDown),
+        (FLAG_POWER_DOWN | FLAG_POWER_DRAIN, NodeStateChange::PowerDownAsap),
+        (FLAG_POWER_DOWN | FLAG_POWERED_DOWN, NodeStateChange::PowerDownForce),
+    ];
+    if let Some((_, change)) = power.iter().find(|(flags, _)| value == *flags) {
+        return Ok(Some(*change));
+    }
+    let flags = [
+        (FLAG_RESUME, NodeStateChange::Resume),
+        (FLAG_UNDRAIN, NodeStateChange::Undrain),
+        (FLAG_DRAIN, NodeStateChange::Drain),
+        (FLAG_FAIL, NodeStateChange::Fail),
+        (FLAG_NO_RESPOND, NodeStateChange::NoRespond),
+    ];
+    if let Some((_, change)) = flags.iter().find(|(flag, _)| value & flag != 0) {
+        return Ok(Some(*change));
+    }
+    match value & BASE_MASK {
+        STATE_DOWN if value == STATE_DOWN => Ok(Some(NodeStateChange::Down)),
+        STATE_IDLE | STATE_ALLOCATED | STATE_MIXED if value <= BASE_MASK => {
+            Ok(Some(NodeStateChange::Idle))
+        }
+        STATE_FUTURE if value == STATE_FUTURE => Ok(Some(NodeStateChange::Future)),
+        _ => {
+            let text = format!("node state {value:#x} cannot be set on this controller");
+            Err(Refused::because(Errno::InvalidNodeState.number(), text))
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! What a site's script reads and sets of a job's description, under the names of Slurm's job_submit/lua
+//! (`_get_job_req_field`, `_set_job_req_field`).
+
+use std::collections::BTreeMap;
+
+use flurm_wire::records::JobDesc;
+use flurm_wire::{NO_VAL64, Text, UnixTime, Visitor, Wire};
+use serde::{Deserialize, Serialize};
+
+use crate::job::submit::{MEM_PER_CPU, NICE_OFFSET};
+
+/// A value of a script. Slurm hands out every number as a floating-point one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Word {
+    /// `nil`.
+    Nothing,
+    /// A truth value.
+    Truth(bool),
+    /// A number.
+    Number(f64),
+    /// Text.
+    Text(String),
+    /// Texts, with the number that the first one has.
+    List(u8, Vec<String>),
+}
+
+/// Values by name.
+pub type Fields = BTreeMap<String, Word>;
+
+/// What kind of value a field takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldKind {
+    /// Text; empty text takes away what was there.
+    Text,
+    /// A number.
+    Number,
+}
+
+/// A field of a description that can be set.
+trait Slot {
+    fn put(&mut self, word: &Word);
+}
+
+impl Slot for Option<Text> {
+    fn put(&mut self, word: &Word) {
+        let text = match word {
+            Word::Text(text) => text.clone(),
+            Word::Number(number) => number.to_string(),
+            _ => String::new(),
+        };
+        *self = (!text.is_empty()).then(|| Text::from(text.as_str()));
+    }
+}
+
+macro_rules! number_slots {
+    ($($number:ty)*) => {
+        $(impl Slot for $number {
+            fn put(&mut self, word: &Word) {
+                if let Word::Number(number) = word {
+                    // What does not fit becomes the nearest that does.
+                    *self = *number as $number;
+                }
+            }
+        })*
+    };
+}
+
+number_slots!(u16 u32 u64);
+
+impl Slot for UnixTime {
+    fn put(&mut self, word: &Word) {
+        if let Word::Number(number) = word {
+            self.0 = *number as i64;
+        }
+    }
+}
+
+/// Declares the fields that scripts may set.
+macro_rules! settable {
+    (texts: $($text:ident)*; numbers: $($number:ident)*) => {
+        /// What kind of value a script may put into a field of a job's description; `None` for one that it
+        /// may only read, or that does not exist.
+        pub fn settable(name: &str) -> Option<FieldKind> {
+            match own_name(name) {
+                $(stringify!($text) => Some(FieldKind::Text),)*
+                $(stringify!($number) => Some(FieldKind::Number),)*
+                "min_mem_per_cpu" | "min_mem_per_node" => Some(FieldKind::Number),
+                _ => None,
+            }
+        }
+
+        /// Sets a field; one that cannot be set stays.
+        pub(crate) fn set(desc: &mut JobDesc, name: &str, word: &Word) {
+            match own_name(name) {
+                $(stringify!($text) => desc.$text.put(word),)*
+                $(stringify!($number) => desc.$number.put(word),)*
+                "min_mem_per_node" => desc.pn_min_memory.put(word),
+                "min_mem_per_cpu" => {
+                    desc.pn_min_memory.put(word);
+                    desc.pn_min_memory |= MEM_PER_CPU;
+                }
+                _ => {}
+            }
+            if name == "gres" {
+                desc.tres_per_node = desc.tres_per_node.as_deref().map(|list| typed(list).into());
+            }
+            if name == "site_factor" && desc.site_factor != flurm_wire::NO_VAL {
+                desc.site_factor = desc.site_factor.wrapping_add(NICE_OFFSET);
+            }
+        }
+    };
+}
+
+settable! {
+    texts:
+        account acctg_freq admin_comment array_inx batch_features burst_buffer clusters comment container
+        cpus_per_tres dependency exc_nodes extra features licenses mail_user mcs_label mem_per_tres name
+        partition prefer qos req_nodes reservation script std_err std_in std_out tres_bind tres_freq
+        tres_per_job tres_per_node tres_per_socket tres_per_task wckey work_dir;
+    numbers:
+        begin_time bitflags contiguous cores_per_socket cpu_freq_gov cpu_freq_max cpu_freq_min cpus_per_task
+        delay_boot end_time immediate mail_type max_cpus max_nodes min_cpus min_nodes nice ntasks_per_node
+        ntasks_per_socket ntasks_per_tres num_tasks pn_min_cpus pn_min_memory pn_min_tmp_disk priority
+        reboot req_switch requeue shared site_factor sockets_per_node threads_per_core time_limit time_min
+        wait4switch
+}
+
+/// Older and shorter names of fields.
+const OTHER_NAMES: [(&str, &str); 4] = [
+    ("gres", "tres_per_node"),
+    ("oversubscribe", "shared"),
+    ("ntasks_per_gpu", "ntasks_per_tres"),
+    ("pack_job_offset", "het_job_offset"),
+];
+
+fn own_name(name: &str) -> &str {
+    OTHER_NAMES.iter().find(|(other, _)| *other == name).map_or(name, |(_, own)| own)
+}
+
+/// A list of generic resources with the kind of resource before each, as clients send it.
+fn typed(list: &str) -> String {
+    let typed = |one: &str| match one.starts_with("gres") {
+        true => one.to_owned(),
+        false => format!("gres/{one}"),
+    };
+    list.split(',').map(typed).collect::<Vec<_>>().join(",")
+}
+
+/// The simple fields of a record, and lists of texts, under the names that they have on the wire.
+pub(crate) fn read(record: &impl Wire) -> Fields {
+    let mut reading = Reading::default();
+    record.view(&mut reading);
+    let mut fields = reading.fields;
+    name_also(&mut fields, &OTHER_NAMES);
+    fields
+}
+
+/// Gives fields a name more each; one that is not there is nil under both.
+pub(crate) fn name_also(fields: &mut Fields, names: &[(&str, &str)]) {
+    for (other, own) in names {
+        let word = fields.get(*own).cloned().unwrap_or(Word::Nothing);
+        fields.insert((*other).to_owned(), word);
+    }
+}
+
+/// Memory per node or per CPU, whichever was asked for.
+pub(crate) fn put_memory(fields: &mut Fields, memory: u64) {
+    if memory == NO_VAL64 {
+        return;
+    }
+    let name = if memory & MEM_PER_CPU == 0 { "min_mem_per_node" } else { "min_mem_per_cpu" };
+    fields.insert(name.to_owned(), Word::Number((memory & !MEM_PER_CPU) as f64));
+}
+
+/// Gathers the fields of the outermost record.
+#[derive(Default)]
+struct Reading {
+    fields: Fields,
+    name: Option<&'static str>,
+    records: usize,
+    list: Option<Vec<String>>,
+}
+
+impl Reading {
+    fn put(&mut self, word: Word) {
+        if self.records != 1 {
+            return;
+        }
+        match (&mut self.list, word) {
+            (Some(list), Word::Text(text)) => list.push(text),
+            (Some(_), _) => {}
+            (None, word) => {
+                if let Some(name) = self.name.take() {
+                    self.fields.insert(name.to_owned(), word);
+                }
+            }
+        }
+    }
+}
+
+impl Visitor for Reading {
+    fn record_begin(&mut self, _name: &'static str) {
+        self.records += 1;
+    }
+
+    fn field(&mut self, name: &'static str) {
+        if self.records == 1 {
+            self.name = Some(name);
+        }
+    }
+
+    fn record_end(&mut self) {
+        self.records -= 1;
+    }
+
+    fn list_begin(&mut self, _length: usize) {
+        if self.records == 1 {
+            self.list = Some(Vec::new());
+        }
+    }
+
+    fn list_end(&mut self) {
+        if self.records == 1 {
+            let texts = self.list.take().filter(|texts| !texts.is_empty());
+            self.put(texts.map_or(Word::Nothing, |texts| Word::List(0, texts)));
+        }
+    }
+
+    fn unsigned(&mut self, value: u64) {
+        self.put(Word::Number(value as f64));
+    }
+
+    fn signed(&mut self, value: i64) {
+        self.put(Word::Number(value as f64));
+    }
+
+    fn fraction(&mut self, value: f64) {
+        self.put(Word::Number(value));
+    }
+
+    fn boolean(&mut self, value: bool) {
+        self.put(Word::Truth(value));
+    }
+
+    fn text(&mut self, value: &str) {
+        self.put(Word::Text(value.to_owned()));
+    }
+
+    fn bytes(&mut self, _value: &[u8]) {
+        self.put(Word::Nothing);
+    }
+
+    fn null(&mut self) {
+        self.put(Word::Nothing);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn number(value: u32) -> Word {
+        Word::Number(f64::from(value))
+    }
+
+    #[test]
+    fn what_is_set_is_read_again_under_every_name() {
+        let mut desc = JobDesc::default();
+        set(&mut desc, "account", &Word::Text("physics".into()));
+        set(&mut desc, "gres", &Word::Text("gpu:2,gres/disk:1".into()));
+        set(&mut desc, "oversubscribe", &number(1));
+        set(&mut desc, "min_mem_per_cpu", &number(100));
+        set(&mut desc, "begin_time", &number(7));
+        let mut fields = read(&desc);
+        put_memory(&mut fields, desc.pn_min_memory);
+        let expected = [
+            ("account", Word::Text("physics".into())),
+            ("tres_per_node", Word::Text("gres/gpu:2,gres/disk:1".into())),
+            ("gres", Word::Text("gres/gpu:2,gres/disk:1".into())),
+            ("shared", number(1)),
+            ("min_mem_per_cpu", number(100)),
+            ("begin_time", number(7)),
+            ("comment", Word::Nothing),
+        ];
+        for (name, word) in expected {
+            assert_eq!(fields.get(name), Some(&word), "{name}");
+        }
+        set(&mut desc, "account", &Word::Text(String::new()));
+        assert_eq!(desc.account, None, "empty text takes away");
+        set(&mut desc, "user_id", &number(0));
+        assert_eq!(desc.user_id, JobDesc::default().user_id, "nobody becomes another user");
+    }
+
+    #[test]
+    fn numbers_that_do_not_fit_become_the_nearest() {
+        let mut desc = JobDesc::default();
+        set(&mut desc, "cpus_per_task", &Word::Number(1e9));
+        set(&mut desc, "min_nodes", &Word::Number(-3.0));
+        set(&mut desc, "min_cpus", &Word::Number(f64::NAN));
+        assert_eq!((desc.cpus_per_task, desc.min_nodes, desc.min_cpus), (u16::MAX, 0, 0));
+    }
+}

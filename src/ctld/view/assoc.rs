@@ -1,0 +1,373 @@
+//! Associations, qualities of service and users with their limits and what is used of them, as
+//! `scontrol show assoc_mgr` shows them.
+
+use std::collections::BTreeSet;
+
+use flurm_conf::associations::{AdminLevel, Association, Limits, Qos, Tres, USE_PARENT};
+use flurm_model::{InUse, Multifactor, QosInUse, Standing, Usage, preempt_bits, standings};
+use flurm_wire::dbd::{
+    self, AssocMgrInfo, AssociationUsage, AssociationWithUsage, QosUsage, QosWithUsage, UsedLimits,
+};
+use flurm_wire::messages::AssocMgrInfoRequest;
+use flurm_wire::{List, LongDouble, Message, NO_VAL};
+
+use crate::access::visibility::Sight;
+use crate::view::context::Tables;
+use crate::view::priority::TRACKED;
+
+/// What is asked for (slurm.h, `ASSOC_MGR_INFO_FLAG_*`).
+const ASSOCIATIONS: u32 = 1;
+const USERS: u32 = 2;
+const QOS: u32 = 4;
+/// No limit (slurm.h, `INFINITE` and `INFINITE64`).
+const UNLIMITED: u32 = u32::MAX;
+const UNLIMITED_64: u64 = u64::MAX;
+/// Number of the first resource that a site adds (slurmdb's `TRES_OFFSET`).
+const FIRST_ADDED: usize = 1_001;
+/// Users by their rights (slurmdb.h, `slurmdb_admin_level_t`).
+const NO_ADMIN: u16 = 1;
+const OPERATOR: u16 = 2;
+const ADMINISTRATOR: u16 = 3;
+/// `Flags` of a quality of service, in the order of their bits (slurmdb.h, `QOS_FLAG_*`).
+const QOS_FLAGS: [&str; 10] = [
+    "partitionminnodes",
+    "partitionmaxnodes",
+    "partitiontimelimit",
+    "enforceusagethreshold",
+    "noreserve",
+    "requiresreservation",
+    "denyonlimit",
+    "overpartqos",
+    "nodecay",
+    "usagefactorsafe",
+];
+
+/// The resources that every array counts, in this order.
+struct Names(Vec<String>);
+
+impl Names {
+    /// Those that Slurm always tracks, and all that somebody holds or that a limit is on.
+    fn of<'h>(lists: [&[&'h Limits]; 2], held: impl Iterator<Item = &'h InUse>) -> Self {
+        let limits = lists.into_iter().flatten().flat_map(|limits| tables(limits));
+        let limited = limits.flatten().map(|(name, _)| name.as_str());
+        let others = limited.chain(held.flat_map(InUse::other_names));
+        let others: BTreeSet<&str> = others.filter(|name| !TRACKED.contains(name)).collect();
+        Self(TRACKED.into_iter().chain(others).map(String::from).collect())
+    }
+
+    fn each<T>(&self, count: impl Fn(&str) -> T) -> Vec<T> {
+        self.0.iter().map(|name| count(name)).collect()
+    }
+
+    fn limits(&self, table: &Tres) -> Vec<u64> {
+        self.each(|name| {
+            let found = table.iter().find(|(known, _)| known == name);
+            found.map_or(UNLIMITED_64, |(_, most)| *most)
+        })
+    }
+
+    /// The same as text, by numbers: `1=4,1001=2`.
+    fn text(&self, table: &Tres) -> Option<String> {
+        let number = |at: usize| match at < TRACKED.len() {
+            true => at + 1,
+            false => at - TRACKED.len() + FIRST_ADDED,
+        };
+        let row = |(name, most): &(String, u64)| {
+            let at = self.0.iter().position(|known| known == name)?;
+            Some(format!("{}={most}", number(at)))
+        };
+        let rows: Vec<String> = table.iter().filter_map(row).collect();
+        (!rows.is_empty()).then(|| rows.join(","))
+    }
+
+    fn held(&self, part: &InUse) -> Vec<u64> {
+        self.each(|name| part.held(name))
+    }
+
+    /// What running jobs may still use, in seconds of each.
+    fn to_come(&self, part: &InUse) -> Vec<u64> {
+        self.each(|name| part.to_come.seconds(name) as u64)
+    }
+
+    fn used(&self, usage: &Usage) -> Vec<LongDouble> {
+        self.each(|name| LongDouble::from(usage.seconds(name)))
+    }
+}
+
+fn tables(limits: &Limits) -> [&Tres; 9] {
+    [
+        &limits.grp_tres,
+        &limits.grp_tres_mins,
+        &limits.grp_tres_run_mins,
+        &limits.max_tres_per_job,
+        &limits.max_tres_per_node,
+        &limits.max_tres_per_user,
+        &limits.max_tres_per_account,
+        &limits.max_tres_mins_per_job,
+        &limits.min_tres_per_job,
+    ]
+}
+
+fn most(limit: Option<u32>) -> u32 {
+    limit.unwrap_or(UNLIMITED)
+}
+
+fn number(at: usize) -> u32 {
+    u32::try_from(at).unwrap_or(u32::MAX).saturating_add(1)
+}
+
+fn some(text: &str) -> Option<String> {
+    Some(text.to_owned()).filter(|text| !text.is_empty())
+}
+
+/// Whether a name is among those asked for; all are where none is.
+pub(crate) fn is_among(wanted: &List<String>, name: &str) -> bool {
+    let wanted = wanted.as_deref().filter(|names| !names.is_empty());
+    wanted.is_none_or(|names| names.iter().any(|one| one.eq_ignore_ascii_case(name)))
+}
+
+impl Tables<'_> {
+    /// What is asked for and may be seen (`assoc_mgr_info_get_pack_msg`).
+    pub(crate) fn associations(&self, ask: &AssocMgrInfoRequest, sight: Sight<'_>) -> Message {
+        let (list, services) = (self.cluster.associations(), self.cluster.qos_all());
+        let (held, qos_held) = self.cluster.in_use(self.now);
+        let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
+        let of_qos: Vec<&Limits> = services.iter().map(|one| &one.limits).collect();
+        let all = held.iter().chain(qos_held.iter().map(|one| &one.all));
+        let names = Names::of([&own, &of_qos], all);
+        let fallback = Multifactor::default();
+        let rules = self.weigher().rules().unwrap_or(&fallback);
+        let rows = standings(self.cluster, rules, self.now);
+        let is_wanted = |at: &usize| {
+            let one = &list[*at];
+            let user = one.user.is_empty() || is_among(&ask.user_list, &one.user);
+            user && is_among(&ask.acct_list, &one.account) && sight.usage(&one.user)
+        };
+        let level_shares = self.level_shares();
+        let shown = self.depth_first().into_iter().enumerate();
+        let shown = shown.filter(|(_, at)| ask.flags & ASSOCIATIONS != 0 && is_wanted(at));
+        let assocs = shown.map(|(place, at)| {
+            let above = self.cluster.association_above(at);
+            let level = above.map_or(NO_VAL, |above| level_shares[above]);
+            self.association((at, place), level, &names, (&rows[at], &held[at]))
+        });
+        let shown = services.iter().zip(&qos_held).enumerate();
+        let shown = shown.filter(|(_, (one, _))| is_among(&ask.qos_list, &one.name));
+        let qos = shown.map(|(at, (one, held))| with_usage(at, one, held, &names));
+        let qos = if ask.flags & QOS != 0 { qos.collect() } else { Vec::new() };
+        let users = if ask.flags & USERS != 0 { self.users(ask, sight) } else { Vec::new() };
+        let info = AssocMgrInfo { assocs: assocs.collect(), qos, users, tres_names: names.0 };
+        Message::ResponseAssocMgrInfo(info)
+    }
+
+    fn association(
+        &self,
+        (at, place): (usize, usize),
+        level_shares: u32,
+        names: &Names,
+        (row, held): (&Standing, &InUse),
+    ) -> AssociationWithUsage {
+        let one = &self.cluster.associations()[at];
+        let limits = &one.limits;
+        AssociationWithUsage {
+            assoc: self.record(at, place, names),
+            usage: AssociationUsage {
+                accrue_cnt: held.accruing,
+                grp_used_tres: names.held(held),
+                grp_used_tres_run_secs: names.to_come(held),
+                grp_used_wall: row.usage.wall_s(),
+                fs_factor: row.factor,
+                level_shares,
+                shares_norm: row.shares_norm,
+                usage_efctv: LongDouble::from(row.usage_effective),
+                usage_norm: LongDouble::from(row.usage_norm),
+                usage_raw: LongDouble::from(row.usage.raw_s()),
+                usage_tres_raw: names.used(&row.usage),
+                used_jobs: held.running,
+                used_submit_jobs: held.submitted,
+                level_fs: LongDouble::from(row.level),
+                valid_qos: None,
+            },
+            grp_tres_mins_ctld: names.limits(&limits.grp_tres_mins),
+            grp_tres_run_mins_ctld: names.limits(&limits.grp_tres_run_mins),
+            grp_tres_ctld: names.limits(&limits.grp_tres),
+            max_tres_mins_ctld: names.limits(&limits.max_tres_mins_per_job),
+            max_tres_run_mins_ctld: names.limits(&Tres::new()),
+            max_tres_ctld: names.limits(&limits.max_tres_per_job),
+            max_tres_pn_ctld: names.limits(&limits.max_tres_per_node),
+        }
+    }
+
+    fn record(&self, at: usize, place: usize, names: &Names) -> dbd::Association {
+        let accounting = &self.cluster.settings().accounting;
+        let one = &accounting.associations.list[at];
+        let limits = &one.limits;
+        let service =
+            |name: &String| self.cluster.qos_all().iter().position(|qos| qos.name == *name);
+        let allowed = one.qos.iter().filter_map(service).map(|at| number(at).to_string());
+        let default = accounting.associations.default_accounts.get(&one.user);
+        dbd::Association {
+            acct: some(&one.account),
+            cluster: Some(self.cluster.settings().cluster_name.clone()),
+            def_qos_id: one.qos_default.as_ref().and_then(service).map_or(0, number),
+            shares_raw: one.shares,
+            grp_tres_mins: names.text(&limits.grp_tres_mins),
+            grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
+            grp_tres: names.text(&limits.grp_tres),
+            grp_jobs: most(limits.grp_jobs),
+            grp_jobs_accrue: UNLIMITED,
+            grp_submit_jobs: most(limits.grp_submit),
+            grp_wall: most(limits.grp_wall_min),
+            id: number(at),
+            is_def: u16::from(default == Some(&one.account)),
+            lft: number(place),
+            lineage: Some(self.lineage(at)),
+            max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
+            max_tres_pj: names.text(&limits.max_tres_per_job),
+            max_tres_pn: names.text(&limits.max_tres_per_node),
+            max_jobs: most(limits.max_jobs),
+            max_jobs_accrue: UNLIMITED,
+            min_prio_thresh: UNLIMITED,
+            max_submit_jobs: most(limits.max_submit),
+            max_wall_pj: most(limits.max_wall_min),
+            parent_acct: some(&one.parent),
+            parent_id: self.cluster.association_above(at).map_or(0, number),
+            partition: some(&one.partition),
+            priority: one.priority,
+            qos_list: List::from(allowed.collect::<Vec<String>>()),
+            uid: accounting.uids.get(&one.user).copied().unwrap_or(NO_VAL),
+            user: some(&one.user),
+            ..dbd::Association::default()
+        }
+    }
+
+    /// Accounts from the top, then user and partition (`_set_lineage`): `/physics/0-alice/`.
+    fn lineage(&self, at: usize) -> String {
+        let one = &self.cluster.associations()[at];
+        let above = self.cluster.association_above(at).map(|above| self.lineage(above));
+        let own = match (one.user.as_str(), one.partition.as_str()) {
+            ("", _) if above.is_none() => String::new(),
+            ("", _) => format!("{}/", one.account),
+            (user, "") => format!("0-{user}/"),
+            (user, partition) => format!("0-{user}/{partition}/"),
+        };
+        format!("{}{own}", above.unwrap_or_else(|| "/".to_owned()))
+    }
+
+    /// Shares of all that are right below each association.
+    fn level_shares(&self) -> Vec<u32> {
+        let list = self.cluster.associations();
+        let mut sums = vec![0_u32; list.len()];
+        for (at, one) in list.iter().enumerate().filter(|(_, one)| one.shares != USE_PARENT) {
+            if let Some(above) = self.cluster.association_above(at) {
+                sums[above] = sums[above].saturating_add(one.shares);
+            }
+        }
+        sums
+    }
+
+    fn users(&self, ask: &AssocMgrInfoRequest, sight: Sight<'_>) -> Vec<dbd::User> {
+        let accounting = &self.cluster.settings().accounting;
+        let named = |one: &Association| some(&one.user);
+        let names = accounting.associations.list.iter().filter_map(named);
+        let names: BTreeSet<String> =
+            names.chain(accounting.rights.admins.keys().cloned()).collect();
+        let shown = names.into_iter().filter(|name| is_among(&ask.user_list, name));
+        let user = |name: String| dbd::User {
+            admin_level: match accounting.rights.admins.get(&name) {
+                None => NO_ADMIN,
+                Some(AdminLevel::Operator) => OPERATOR,
+                Some(AdminLevel::Administrator) => ADMINISTRATOR,
+            },
+            default_acct: accounting.associations.default_accounts.get(&name).cloned(),
+            default_wckey: Some(String::new()),
+            uid: accounting.uids.get(&name).copied().unwrap_or(NO_VAL),
+            name: Some(name),
+            ..dbd::User::default()
+        };
+        shown.filter(|name| sight.user(name)).map(user).collect()
+    }
+}
+
+fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &Names) -> QosWithUsage {
+    let limits = &one.limits;
+    let used = |part: &InUse| UsedLimits {
+        accrue_cnt: part.accruing,
+        acct: None,
+        jobs: part.running,
+        submit_jobs: part.submitted,
+        tres: names.held(part),
+        tres_run_secs: names.to_come(part),
+        uid: NO_VAL,
+    };
+    let users = held.users.iter().map(|(uid, part)| UsedLimits { uid: *uid, ..used(part) });
+    let accounts =
+        held.accounts.iter().map(|(name, part)| UsedLimits { acct: some(name), ..used(part) });
+    QosWithUsage {
+        qos: service(at, one, names),
+        grp_tres_mins_ctld: names.limits(&limits.grp_tres_mins),
+        grp_tres_run_mins_ctld: names.limits(&limits.grp_tres_run_mins),
+        grp_tres_ctld: names.limits(&limits.grp_tres),
+        max_tres_mins_pj_ctld: names.limits(&limits.max_tres_mins_per_job),
+        max_tres_run_mins_pa_ctld: names.limits(&Tres::new()),
+        max_tres_run_mins_pu_ctld: names.limits(&Tres::new()),
+        max_tres_pa_ctld: names.limits(&limits.max_tres_per_account),
+        max_tres_pj_ctld: names.limits(&limits.max_tres_per_job),
+        max_tres_pn_ctld: names.limits(&limits.max_tres_per_node),
+        max_tres_pu_ctld: names.limits(&limits.max_tres_per_user),
+        min_tres_pj_ctld: names.limits(&limits.min_tres_per_job),
+        usage: QosUsage {
+            accrue_cnt: held.all.accruing,
+            grp_used_jobs: held.all.running,
+            grp_used_submit_jobs: held.all.submitted,
+            grp_used_tres: names.held(&held.all),
+            grp_used_tres_run_secs: names.to_come(&held.all),
+            grp_used_wall: held.used.wall_s(),
+            norm_priority: 0.0,
+            usage_raw: LongDouble::from(held.used.raw_s()),
+            usage_tres_raw: names.used(&held.used),
+            user_limit_list: List::from(users.collect::<Vec<UsedLimits>>()),
+            acct_limit_list: List::from(accounts.collect::<Vec<UsedLimits>>()),
+        },
+    }
+}
+
+fn service(at: usize, one: &Qos, names: &Names) -> dbd::Qos {
+    let limits = &one.limits;
+    let flags = QOS_FLAGS.iter().enumerate();
+    let flags = flags.filter(|(_, name)| one.flags.iter().any(|flag| flag == *name));
+    dbd::Qos {
+        description: Some(one.name.clone()),
+        id: number(at),
+        flags: flags.fold(0, |bits, (at, _)| bits | 1 << at),
+        grace_time: one.grace_s,
+        grp_tres_mins: names.text(&limits.grp_tres_mins),
+        grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
+        grp_tres: names.text(&limits.grp_tres),
+        grp_jobs: most(limits.grp_jobs),
+        grp_jobs_accrue: UNLIMITED,
+        grp_submit_jobs: most(limits.grp_submit),
+        grp_wall: most(limits.grp_wall_min),
+        max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
+        max_tres_pa: names.text(&limits.max_tres_per_account),
+        max_tres_pj: names.text(&limits.max_tres_per_job),
+        max_tres_pn: names.text(&limits.max_tres_per_node),
+        max_tres_pu: names.text(&limits.max_tres_per_user),
+        max_jobs_pa: most(limits.max_jobs_per_account),
+        max_jobs_pu: most(limits.max_jobs),
+        max_jobs_accrue_pa: UNLIMITED,
+        max_jobs_accrue_pu: UNLIMITED,
+        min_prio_thresh: UNLIMITED,
+        max_submit_jobs_pa: most(limits.max_submit_per_account),
+        max_submit_jobs_pu: most(limits.max_submit),
+        max_wall_pj: most(limits.max_wall_min),
+        min_tres_pj: names.text(&limits.min_tres_per_job),
+        name: Some(one.name.clone()),
+        preempt_list: List::from(one.preempts.clone()),
+        preempt_mode: preempt_bits(&one.preempt_mode),
+        preempt_exempt_time: most(one.exempt_s),
+        priority: one.priority,
+        usage_factor: f64::from(one.usage_thousandths) / 1_000.0,
+        ..dbd::Qos::default()
+    }
+}

@@ -1,0 +1,109 @@
+//! Cores on the wire: those of all nodes of a job, node after node, as credentials and
+//! `scontrol -d show job` have them.
+
+use flurm_base::BitSet;
+use flurm_model::{CoreMap, Job, JobSteps, Share, Sharing};
+use flurm_wire::records::{CoreRuns, JobInfo, JobResources, Runs};
+use flurm_wire::{Bits, NO_VAL16};
+
+use crate::view::context::Tables;
+use crate::view::node::narrow;
+
+/// A job takes parts of nodes (job_resources.h, `NODE_CR_ONE_ROW`).
+const ONE_ROW: u32 = 1;
+
+/// How the cores of a job's nodes are arranged.
+pub(crate) struct JobCores(Vec<CoreMap>);
+
+impl JobCores {
+    /// How many there are.
+    pub(crate) fn total(&self) -> u32 {
+        self.0.iter().map(|map| map.count()).fold(0, u32::saturating_add)
+    }
+
+    /// Some cores of each node, in one bitmap.
+    pub(crate) fn bits<'c>(&self, chosen: impl IntoIterator<Item = Option<&'c BitSet>>) -> Bits {
+        let mut bits = Bits::new(self.total());
+        let mut base = 0;
+        for (map, cores) in self.0.iter().zip(chosen) {
+            let cores = cores.into_iter().flat_map(BitSet::iter);
+            let cores = cores.filter_map(|core| u32::try_from(core).ok());
+            cores.filter(|core| *core < map.count()).for_each(|core| bits.set(base + core));
+            base += map.count();
+        }
+        bits
+    }
+
+    /// Sockets and cores of the nodes.
+    pub(crate) fn runs(&self) -> CoreRuns {
+        let shapes = Runs::of(self.0.iter().map(|map| (map.per_socket, map.sockets)));
+        CoreRuns {
+            cores_per_socket: shapes.values.iter().map(|(per_socket, _)| *per_socket).collect(),
+            sockets_per_node: shapes.values.iter().map(|(_, sockets)| *sockets).collect(),
+            sock_core_rep_count: shapes.repeats,
+        }
+    }
+}
+
+impl Tables<'_> {
+    /// How the cores of a job's nodes are arranged.
+    pub(crate) fn job_cores(&self, shares: &[Share]) -> JobCores {
+        let map = |share: &Share| {
+            let node = self.cluster.node(&share.node);
+            node.map_or(CoreMap::of(&flurm_model::NodeConf::default()), |n| CoreMap::of(&n.conf))
+        };
+        JobCores(shares.iter().map(map).collect())
+    }
+
+    /// CPUs of each node that a job is told of: those of its cores that it uses (`--threads-per-core`; source:
+    /// `build_job_resources_cpu_array`).
+    pub(crate) fn cpu_runs(&self, job: &Job, shares: &[Share]) -> Runs<u16> {
+        let threads = job.spec.size.threads_used();
+        Runs::of(shares.iter().map(|share| {
+            let node = self.cluster.node(&share.node);
+            let per_core = node.map_or(1, |node| CoreMap::of(&node.conf).cpus_per_core);
+            narrow(flurm_model::cpus_with_memory(share.cpus, u32::from(per_core), threads))
+        }))
+    }
+
+    /// Fills in what only a listing in detail tells: the CPUs, memory and devices of each node.
+    pub(crate) fn put_details(&self, job: &Job, info: &mut JobInfo) {
+        crate::node::gres::put_details(self.cluster, job, info);
+        info.job_resrcs = self.resources(job);
+    }
+
+    fn resources(&self, job: &Job) -> Option<JobResources> {
+        let allocation = job.allocation.as_ref()?;
+        let shares = &allocation.shares[..];
+        let cores = self.job_cores(shares);
+        let runs = cores.runs();
+        let none = JobSteps::default();
+        let steps = self.cluster.steps_of(job.id).unwrap_or(&none);
+        let in_steps: Vec<(u32, u64)> = shares.iter().map(|s| steps.used_on(&s.node)).collect();
+        let used: Vec<BitSet> = shares.iter().map(|s| steps.cores_on(&s.node)).collect();
+        let cpus = self.cpu_runs(job, shares);
+        Some(JobResources {
+            nhosts: u32::try_from(shares.len()).unwrap_or(u32::MAX),
+            ncpus: allocation.cpus(),
+            next_step_node_inx: 0,
+            node_req: ONE_ROW,
+            nodes: Some(self.host_list(shares.iter().map(|share| &share.node)).into()),
+            whole_node: u8::from(job.spec.sharing == Some(Sharing::Exclusive)),
+            threads_per_core: job.spec.size.threads_per_core.unwrap_or(NO_VAL16),
+            cr_type: crate::config::select_bits(self.cluster.settings().select),
+            cpu_array_reps: cpus.repeats.into(),
+            cpu_array_value: cpus.values.into(),
+            cpus: shares.iter().map(|share| narrow(share.cpus)).collect::<Vec<_>>().into(),
+            cpus_used: in_steps.iter().map(|(cpus, _)| narrow(*cpus)).collect::<Vec<_>>().into(),
+            memory_allocated: shares.iter().map(|share| share.memory_mb).collect::<Vec<_>>().into(),
+            memory_used: in_steps.iter().map(|(_, mb)| *mb).collect::<Vec<_>>().into(),
+            sockets_per_node: runs.sockets_per_node.into(),
+            cores_per_socket: runs.cores_per_socket.into(),
+            sock_core_rep_count: runs.sock_core_rep_count.into(),
+            core_bitmap: Some(cores.bits(shares.iter().map(|share| Some(&share.cores)))),
+            core_bitmap_used: Some(cores.bits(used.iter().map(Some))),
+            node_bitmap: self.bits(shares.iter().map(|share| share.node.as_str())),
+            node_ranks: Vec::new().into(),
+        })
+    }
+}

@@ -1,0 +1,285 @@
+//! What a controller counts for sdiag.
+
+use std::collections::BTreeMap;
+
+use flurm_base::{Span, Time};
+use flurm_model::{Cluster, Event, JobBase, Reason};
+use flurm_wire::records::Stats;
+
+use crate::view::context::unix;
+
+/// Counts start anew every day at midnight, UTC (sdiag(1)).
+const DAY_S: i64 = 86_400;
+/// Users whose requests are counted apart; those of later ones are only counted by kind.
+const USERS_MAX: usize = 200;
+/// Ways in which Slurm's schedulers end a pass.
+const EXITS: usize = 6;
+/// Of these: the end of the queue, and as many starts as one pass may have.
+const EXIT_END: usize = 0;
+const EXIT_STARTS: usize = 2;
+/// The same for its backfill scheduler.
+const BACKFILL_EXIT_STARTS: usize = 1;
+
+/// One pass of the planner.
+#[derive(Clone, Copy, Debug)]
+pub struct PlannerPass {
+    /// When it ended.
+    pub at: Time,
+    /// How long it took.
+    pub took: Span,
+    /// Jobs that waited.
+    pub queue: usize,
+    /// Jobs it started before others who wait for room and come first.
+    pub backfilled: usize,
+    /// Whether it looked ahead (`SchedulerType=sched/backfill`).
+    pub plans_ahead: bool,
+    /// Whether it ended before the queue did.
+    pub is_cut: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    count: u32,
+    micros: u64,
+}
+
+impl Tally {
+    fn add(&mut self, took: Span) {
+        self.count = self.count.saturating_add(1);
+        self.micros = self.micros.saturating_add(took.0);
+    }
+}
+
+/// Counts since the last midnight or reset; nothing before [`Diagnostics::begin`].
+#[derive(Debug, Default)]
+pub struct Diagnostics {
+    since: Option<Time>,
+    submitted: u32,
+    started: u32,
+    completed: u32,
+    canceled: u32,
+    failed: u32,
+    passes: Tally,
+    longest: Span,
+    queues: u64,
+    cut: u32,
+    last: Option<PlannerPass>,
+    /// Since the start or the last reset by hand.
+    backfilled: u32,
+    backfilled_today: u32,
+    serving: usize,
+    messages: BTreeMap<u16, Tally>,
+    users: BTreeMap<u32, Tally>,
+}
+
+impl Diagnostics {
+    /// Counts from now on.
+    pub fn begin(&mut self, now: Time) {
+        self.since = Some(now);
+    }
+
+    /// Forgets everything, as an operator wants it.
+    pub fn reset(&mut self, now: Time) {
+        *self = Self { since: Some(now), serving: self.serving, ..Self::default() };
+    }
+
+    /// A new day has begun.
+    fn roll(&mut self, now: Time) {
+        let day = |time: Time| time.secs().div_euclid(DAY_S);
+        if self.since.is_some_and(|since| day(since) < day(now)) {
+            let (backfilled, last) = (self.backfilled, self.last);
+            let (messages, users) =
+                (std::mem::take(&mut self.messages), std::mem::take(&mut self.users));
+            let (since, serving) = (Some(now), self.serving);
+            *self = Self { since, backfilled, last, serving, messages, users, ..Self::default() };
+        }
+    }
+
+    /// A request is being answered from now on.
+    pub fn enter(&mut self) {
+        self.serving += 1;
+    }
+
+    /// It is not any more, whether or not there was an answer.
+    pub fn leave(&mut self) {
+        self.serving = self.serving.saturating_sub(1);
+    }
+
+    /// A request was answered.
+    pub fn message(&mut self, msg_type: u16, uid: u32, took: Span) {
+        self.messages.entry(msg_type).or_default().add(took);
+        if self.users.len() < USERS_MAX || self.users.contains_key(&uid) {
+            self.users.entry(uid).or_default().add(took);
+        }
+    }
+
+    /// Something happened to a job, at the time of the cluster's last change. What is told of again after a
+    /// restart does not count.
+    pub fn event(&mut self, cluster: &Cluster, event: &Event) {
+        let at = cluster.updated().jobs;
+        if self.since.is_none_or(|since| at < since) {
+            return;
+        }
+        self.roll(at);
+        let counter = match event {
+            Event::JobSubmitted(_) => &mut self.submitted,
+            Event::JobStarted(..) => &mut self.started,
+            Event::JobEnded(job, _) => match cluster.job(*job).map(|job| (job.base, job.reason)) {
+                Some((JobBase::Cancelled, _)) => &mut self.canceled,
+                // What its own script or limits ended was served all the same (sdiag(1)).
+                Some((JobBase::NodeFail | JobBase::BootFail, _) | (_, Reason::Launch)) => {
+                    &mut self.failed
+                }
+                _ => &mut self.completed,
+            },
+            _ => return,
+        };
+        *counter = counter.saturating_add(1);
+    }
+
+    /// The planner has looked at the queue.
+    pub fn pass(&mut self, pass: PlannerPass) {
+        self.roll(pass.at);
+        self.passes.add(pass.took);
+        self.longest = self.longest.max(pass.took);
+        self.queues = self.queues.saturating_add(pass.queue as u64);
+        self.cut = self.cut.saturating_add(u32::from(pass.is_cut));
+        self.backfilled = self.backfilled.saturating_add(small(pass.backfilled));
+        self.backfilled_today = self.backfilled_today.saturating_add(small(pass.backfilled));
+        self.last = Some(pass);
+    }
+
+    /// What sdiag shows: the counts, and what there is now.
+    pub fn answer(&mut self, cluster: &Cluster, now: Time) -> Stats {
+        self.roll(now);
+        let runs = cluster.jobs().filter(|job| job.base == JobBase::Running).count();
+        let (types, users) = (tallies(&self.messages), tallies(&self.users));
+        let mut stats = Stats {
+            parts_packed: 1,
+            req_time: unix(Some(now)),
+            req_time_start: unix(self.since),
+            server_thread_count: small(self.serving),
+            agent_queue_size: small(cluster.outstanding().count()),
+            jobs_submitted: self.submitted,
+            jobs_started: self.started,
+            jobs_completed: self.completed,
+            jobs_canceled: self.canceled,
+            jobs_failed: self.failed,
+            jobs_pending: small(cluster.pending_count()),
+            jobs_running: small(runs),
+            job_states_ts: unix(Some(now)),
+            schedule_exit: self.exits(EXIT_STARTS),
+            bf_exit: vec![0; EXITS],
+            rpc_type_size: small(types.0.len()),
+            rpc_type_id: types.0,
+            rpc_type_cnt: types.1,
+            rpc_type_time: types.2,
+            rpc_user_size: small(users.0.len()),
+            rpc_user_id: users.0,
+            rpc_user_cnt: users.1,
+            rpc_user_time: users.2,
+            ..Stats::default()
+        };
+        if let Some(last) = self.last {
+            self.put_passes(last, &mut stats);
+        }
+        stats
+    }
+
+    /// There is one planner: its passes are those of Slurm's main scheduler and, where it looks ahead, of its
+    /// backfill scheduler.
+    fn put_passes(&self, last: PlannerPass, stats: &mut Stats) {
+        let micros_of = |span: Span| u32::try_from(span.0).unwrap_or(u32::MAX);
+        let depth = u32::try_from(self.queues).unwrap_or(u32::MAX);
+        stats.schedule_cycle_max = micros_of(self.longest);
+        stats.schedule_cycle_last = micros_of(last.took);
+        stats.schedule_cycle_sum = self.passes.micros;
+        stats.schedule_cycle_counter = self.passes.count;
+        stats.schedule_cycle_depth = depth;
+        stats.schedule_queue_len = small(last.queue);
+        if !last.plans_ahead {
+            return;
+        }
+        stats.bf_backfilled_jobs = self.backfilled;
+        stats.bf_last_backfilled_jobs = self.backfilled_today;
+        stats.bf_cycle_counter = self.passes.count;
+        stats.bf_cycle_sum = self.passes.micros;
+        stats.bf_cycle_last = micros_of(last.took);
+        stats.bf_cycle_max = micros_of(self.longest);
+        stats.bf_last_depth = small(last.queue);
+        stats.bf_last_depth_try = small(last.queue);
+        stats.bf_queue_len = small(last.queue);
+        stats.bf_when_last_cycle = unix(Some(last.at));
+        stats.bf_depth_sum = depth;
+        stats.bf_depth_try_sum = depth;
+        stats.bf_queue_len_sum = depth;
+        stats.bf_exit = self.exits(BACKFILL_EXIT_STARTS);
+    }
+
+    fn exits(&self, starts: usize) -> Vec<u32> {
+        let mut exits = vec![0; EXITS];
+        exits[EXIT_END] = self.passes.count - self.cut.min(self.passes.count);
+        exits[starts] = self.cut;
+        exits
+    }
+}
+
+/// Numbers, counts and times of kinds, the busiest first.
+fn tallies<K: Copy>(of: &BTreeMap<K, Tally>) -> (Vec<K>, Vec<u32>, Vec<u64>) {
+    let mut rows: Vec<(K, Tally)> = of.iter().map(|(key, tally)| (*key, *tally)).collect();
+    rows.sort_by_key(|(_, tally)| std::cmp::Reverse(tally.count));
+    let counts = rows.iter().map(|(_, tally)| tally.count).collect();
+    let times = rows.iter().map(|(_, tally)| tally.micros).collect();
+    (rows.into_iter().map(|(key, _)| key).collect(), counts, times)
+}
+
+fn small(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pass(at: Time, backfilled: usize) -> PlannerPass {
+        PlannerPass {
+            at,
+            took: Span::millis(3),
+            queue: 7,
+            backfilled,
+            plans_ahead: true,
+            is_cut: false,
+        }
+    }
+
+    #[test]
+    fn a_new_day_begins_with_nothing_but_what_was_ever_backfilled() {
+        let (evening, morning) = (Time::from_secs(DAY_S - 60), Time::from_secs(DAY_S + 60));
+        let (mut counts, cluster) = (Diagnostics::default(), Cluster::default());
+        counts.begin(evening);
+        counts.message(4003, 1000, Span::millis(2));
+        counts.pass(pass(evening, 2));
+        let stats = counts.answer(&cluster, evening);
+        assert_eq!((stats.schedule_cycle_counter, stats.schedule_cycle_sum), (1, 3_000));
+        assert_eq!((stats.bf_backfilled_jobs, stats.bf_last_backfilled_jobs), (2, 2));
+        assert_eq!((stats.rpc_type_id, stats.rpc_type_time), (vec![4003], vec![2_000]));
+        let stats = counts.answer(&cluster, morning);
+        assert_eq!((stats.schedule_cycle_counter, stats.bf_cycle_counter), (0, 0));
+        assert_eq!((stats.bf_backfilled_jobs, stats.bf_last_backfilled_jobs), (2, 0));
+        assert_eq!(stats.req_time_start, unix(Some(morning)));
+        assert_eq!(stats.rpc_user_id, [1000], "requests are counted until an operator resets them");
+        counts.reset(morning);
+        let stats = counts.answer(&cluster, morning);
+        assert_eq!((stats.bf_backfilled_jobs, stats.rpc_type_size), (0, 0));
+    }
+
+    #[test]
+    fn users_beyond_the_bound_are_counted_by_message_only() {
+        let mut counts = Diagnostics::default();
+        counts.begin(Time(0));
+        let all = u32::try_from(USERS_MAX).unwrap() + 5;
+        (0..all).for_each(|uid| counts.message(1, uid, Span(0)));
+        let stats = counts.answer(&Cluster::default(), Time(0));
+        assert_eq!((stats.rpc_user_size, stats.rpc_type_cnt), (all - 5, vec![all]));
+    }
+}

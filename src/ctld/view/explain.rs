@@ -1,0 +1,146 @@
+//! What is told about a waiting job, for `flurm explain` and, where the site wants it, for squeue.
+
+use flurm_base::Span;
+use flurm_model::{Job, JobBase, Limit, PartitionConf, Reason};
+use flurm_sched::{Findings, Obstacle, WayOut};
+use flurm_wire::records::JobInfo;
+
+use crate::view::context::Tables;
+
+/// Among the flags of a request for one job: say all about why it waits. It is FLURM's own; Slurm's
+/// programs use the lower bits only (slurm.h, `SHOW_*`).
+pub const SHOW_FINDINGS: u16 = 1 << 15;
+
+/// Begins a line that says what keeps the job back.
+pub const OBSTACLE: &str = "- ";
+/// Begins a line that says with what it would start.
+pub const WAY_OUT: &str = "+ ";
+
+impl Tables<'_> {
+    /// One job, described by everything that keeps it back instead of by Slurm's one reason.
+    pub(crate) fn explained(&self, job: &Job) -> JobInfo {
+        let mut info = self.job(job);
+        let waits = job.base == JobBase::Pending;
+        let found = waits.then(|| flurm_sched::findings(self.cluster, self.now, job.id)).flatten();
+        let Some(found) = found else { return info };
+        info.state_desc = Some(self.lines_of(job, &found).into());
+        if info.start_time.0 == 0 {
+            let asked = flurm_sched::Asked::Waiting(job.id);
+            if let Some(seen) = flurm_sched::forecast(self.cluster, self.now, asked) {
+                let nodes = seen.placements.iter().map(|part| &part.node);
+                info.start_time = crate::view::context::unix(Some(seen.start));
+                info.sched_nodes = Some(self.host_list(nodes).into());
+            }
+        }
+        info
+    }
+
+    /// A line for each obstacle and each way out.
+    fn lines_of(&self, job: &Job, found: &Findings) -> String {
+        let mut lines = Vec::new();
+        for Obstacle { reason, text } in &found.obstacles {
+            let more = if text.is_empty() { self.sentence(job, *reason) } else { text.clone() };
+            let colon = if more.is_empty() { "" } else { ": " };
+            lines.push(format!("{OBSTACLE}{}{colon}{more}", reason.text()));
+        }
+        if found.before > 0 {
+            let first: Vec<String> = found.before_first.iter().map(ToString::to_string).collect();
+            let rest = if found.before > first.len() { ", …" } else { "" };
+            let jobs = if found.before == 1 { "job comes" } else { "jobs come" };
+            let reason = Reason::Priority.text();
+            let (count, first) = (found.before, first.join(", "));
+            lines.push(format!("{OBSTACLE}{reason}: {count} {jobs} before it: {first}{rest}"));
+        }
+        lines.extend(found.ways_out.iter().map(|way| format!("{WAY_OUT}{}", way_out(job, way))));
+        lines.join("\n")
+    }
+
+    /// What Slurm's word for a reason leaves open.
+    fn sentence(&self, job: &Job, reason: Reason) -> String {
+        let spec = &job.spec;
+        let partition = || {
+            let first = job.partitions.first()?;
+            self.cluster.partition(first.as_str()).map(|partition| &*partition.conf)
+        };
+        match reason {
+            Reason::HeldUser | Reason::HeldAdmin => format!("scontrol release {}", job.id),
+            Reason::BeginTime => {
+                let begin = spec.begin.unwrap_or(self.now);
+                format!("it may begin in {}", duration(begin.since(self.now)))
+            }
+            Reason::Dependency | Reason::DependencyNeverSatisfied => {
+                job.depends.as_ref().map(ToString::to_string).unwrap_or_default()
+            }
+            Reason::Licenses => self.licenses_short_of(spec.requests.licenses.as_deref()),
+            Reason::PartitionTimeLimit => partition().map(time_limit_of).unwrap_or_default(),
+            Reason::PartitionNodeLimit => partition().map(node_limit_of).unwrap_or_default(),
+            Reason::PartitionDown | Reason::PartitionInactive => {
+                partition().map(|conf| conf.name.to_string()).unwrap_or_default()
+            }
+            Reason::Reservation => spec.requests.reservation_text().unwrap_or_default(),
+            _ => String::new(),
+        }
+    }
+
+    fn licenses_short_of(&self, asked: Option<&str>) -> String {
+        let free: Vec<String> = self
+            .cluster
+            .licenses()
+            .filter(|one| asked.is_some_and(|asked| asked.contains(one.name)))
+            .map(|one| {
+                format!("{} of {} {}", one.total.saturating_sub(one.used), one.total, one.name)
+            })
+            .collect();
+        format!("{} asked for; free are {}", asked.unwrap_or_default(), free.join(", "))
+    }
+}
+
+fn time_limit_of(conf: &PartitionConf) -> String {
+    match conf.time_max {
+        Limit::Max(minutes) => {
+            let most = duration(Span::secs(u64::from(minutes) * 60));
+            format!("partition {} gives {most}", conf.name)
+        }
+        Limit::Unlimited => String::new(),
+    }
+}
+
+fn node_limit_of(conf: &PartitionConf) -> String {
+    let least = conf.nodes_min.max(1);
+    match conf.nodes_max {
+        Limit::Max(most) => format!("partition {} gives {least} to {most} nodes", conf.name),
+        Limit::Unlimited => format!("partition {} gives {least} nodes or more", conf.name),
+    }
+}
+
+/// A way out, as options of sbatch where there are some.
+fn way_out(job: &Job, way: &WayOut) -> String {
+    match way {
+        WayOut::TimeLimit(minutes) => {
+            format!("--time={} or less", duration(Span::secs(u64::from(*minutes) * 60)))
+        }
+        WayOut::Tasks(tasks) => {
+            let fewer = *tasks < job.spec.size.nodes_min;
+            let nodes = if fewer { format!(" --nodes={tasks}") } else { String::new() };
+            let or_less = if *tasks > 1 { " or less" } else { "" };
+            format!("--ntasks={tasks}{nodes}{or_less}")
+        }
+        WayOut::Partition(name) => format!("--partition={name}"),
+        WayOut::AnyFeatures => String::from("without --constraint"),
+        WayOut::AnyNodes => String::from("without --nodelist and --exclude"),
+        WayOut::SharedNodes => String::from("without --exclusive"),
+    }
+}
+
+/// A span as Slurm writes it: `D-HH:MM:SS`.
+pub fn duration(span: Span) -> String {
+    let secs = span.as_secs();
+    let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
+    let rest = format!("{hours:02}:{minutes:02}:{:02}", secs % 60);
+    if days > 0 { format!("{days}-{rest}") } else { rest }
+}
+
+/// How squeue is told of a reason with more to say: the word, then the sentence.
+pub fn in_queue(reason: Reason, text: &str) -> String {
+    format!("{}: {text}", reason.text())
+}

@@ -1,0 +1,390 @@
+//! Jobs as squeue and `scontrol show job` show them.
+
+use flurm_base::Span;
+use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing};
+use flurm_wire::records::{JobInfo, MultiCore};
+use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
+
+use crate::Expected;
+use crate::job::submit::NICE_OFFSET;
+use crate::view::context::{Tables, given, limit, memory, seconds, tres, unix};
+
+/// Slurm shows an unlimited job's end one year after its start.
+const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
+/// "Any" on the wire where Slurm prints `*`.
+const ANY: u16 = u16::MAX;
+
+/// What is shown as the user wrote it.
+fn asked(requests: &Requests) -> JobInfo {
+    let text = |value: &Option<String>| value.as_deref().map(Text::from);
+    JobInfo {
+        cpus_per_tres: text(&requests.cpus_per_tres),
+        mem_per_tres: text(&requests.mem_per_tres),
+        tres_per_job: text(&requests.tres_per_job),
+        tres_per_node: text(&requests.tres_per_node),
+        tres_per_socket: text(&requests.tres_per_socket),
+        tres_per_task: text(&requests.tres_per_task),
+        extra: text(&requests.extra),
+        container: text(&requests.container),
+        container_again: text(&requests.container),
+        container_id: text(&requests.container_id),
+        container_type: text(&requests.container_type),
+        network: text(&requests.network),
+        segment_size: requests.segment,
+        oom_kill_step: requests.oom_kill_step.map_or(NO_VAL16, u16::from),
+        mem_update_margin: requests.mem_update.map_or(0, |(margin, _)| margin),
+        mem_update_delay: requests.mem_update.map_or(0, |(_, delay)| delay),
+        prefer: text(&requests.prefer),
+        cluster_features: text(&requests.cluster_features),
+        profile: requests.profile.unwrap_or(0),
+        batch_features: text(&requests.batch_features),
+        mcs_label: text(&requests.mcs_label),
+        tres_bind: text(&requests.tres_bind),
+        tres_freq: text(&requests.tres_freq),
+        wckey: text(&requests.wckey),
+        bitflags: requests.bitflags,
+        cpu_freq_min: given(requests.cpu_freq[0]),
+        cpu_freq_max: given(requests.cpu_freq[1]),
+        cpu_freq_gov: given(requests.cpu_freq[2]),
+        delay_boot: requests.delay_boot_s.unwrap_or(0),
+        ..JobInfo::default()
+    }
+}
+
+impl Tables<'_> {
+    /// One job.
+    pub fn job(&self, job: &Job) -> JobInfo {
+        let mut info = self.identity(job);
+        self.put_times(job, &mut info);
+        self.put_places(job, &mut info);
+        self.put_size(job, &mut info);
+        put_files(job, self.script_spec(job), self.release, &mut info);
+        crate::view::array::put_array(job, &mut info);
+        crate::node::gres::put_total(self.cluster, job, &mut info);
+        crate::job::het::put(job, &mut info);
+        info
+    }
+
+    /// Who has the script of a job: for all components of a heterogeneous one the first.
+    fn script_spec<'j>(&'j self, job: &'j Job) -> &'j JobSpec {
+        let leader = job.het.as_ref().and_then(|het| self.cluster.job(het.leader));
+        leader.map_or(&job.spec, |leader| &leader.spec)
+    }
+
+    fn identity(&self, job: &Job) -> JobInfo {
+        let spec = &job.spec;
+        let requests = &spec.requests;
+        let said = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
+        let desc = said.or_else(|| self.sentence_of(job).cloned());
+        let desc = desc.or_else(|| self.nodes_lacking(job));
+        let batch = self.script_spec(job).batch.as_ref();
+        let command = batch.and_then(|batch| command(&batch.argv, self.release));
+        JobInfo {
+            step_id: StepId::job(job.id.0).with_sluid(job.attempt.0),
+            job_id: job.id.0,
+            account: spec.account.as_deref().map(Text::from),
+            admin_comment: spec.admin_comment.as_deref().map(Text::from),
+            alloc_node: spec.submit_host.as_deref().map(Text::from),
+            alloc_sid: spec.alloc_sid,
+            batch_flag: u16::from(batch.is_some()),
+            cronspec: spec.cron.as_ref().map(|cron| cron.text.as_str().into()),
+            comment: spec.comment.as_deref().map(Text::from),
+            cluster: Some(self.cluster.settings().cluster_name.clone().into()),
+            derived_ec: job.derived_exit_status,
+            exit_code: job.exit_status,
+            failed_node: job.failed_node.as_ref().map(|node| node.to_string()).map(Text::from),
+            features: spec.features.as_deref().map(Text::from),
+            group_id: spec.gid,
+            job_state: job.state_number(),
+            mail_type: spec.mail.types,
+            resv_name: requests.reservation_text().map(Text::from),
+            licenses: requests.licenses.as_deref().map(Text::from),
+            licenses_allocated: licenses_of(job).as_deref().map(Text::from),
+            mail_user: Some(self.mail_user(job).into()),
+            name: Some(spec.name.clone().into()),
+            priority: self.priority(job),
+            qos: spec.qos.as_deref().map(Text::from),
+            req_switch: requests.switches.map_or(0, |(count, _)| count),
+            wait4switch: requests.switches.and_then(|(_, wait)| wait).unwrap_or(0),
+            restart_cnt: job.restarts,
+            site_factor: NICE_OFFSET.wrapping_add_signed(requests.site_factor),
+            start_protocol_ver: spec.client_release,
+            state_desc: desc.map(Text::from),
+            state_reason: job.reason.number(),
+            user_id: spec.uid,
+            user_name: spec.user_name.as_deref().map(Text::from),
+            nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
+            command: command.map(Text::from),
+            submit_line: spec.submit_line.as_deref().map(Text::from),
+            work_dir: Some(spec.work_dir.clone().into()),
+            requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
+            dependency: job.depends.as_ref().map(|depends| depends.to_string()).map(Text::from),
+            reboot: spec.reboot.into(),
+            ..asked(requests)
+        }
+    }
+
+    fn priority(&self, job: &Job) -> u32 {
+        match (job.hold, job.base) {
+            // Slurm keeps the one that was suspended by hand from going on by itself.
+            (Hold::None, _) if job.gives_cpus_away() => 0,
+            (Hold::None, _) => self.weigher().priority(job),
+            (Hold::User | Hold::Admin, _) => 0,
+        }
+    }
+
+    /// Which of the nodes that a job needs are out of service, in the words that tools look for (source:
+    /// `select_nodes`).
+    fn nodes_lacking(&self, job: &Job) -> Option<String> {
+        if job.reason != Reason::RequiredNodeNotAvailable {
+            return None;
+        }
+        let partition = self.cluster.partition(&job.partition)?;
+        let named = &job.spec.nodes_required;
+        let nodes = partition.conf.nodes.iter().filter(|name| {
+            let node = self.cluster.node(name);
+            let needed = named.is_empty() || named.contains(name);
+            needed && node.is_some_and(|node| !node.is_usable())
+        });
+        let nodes: Vec<&NodeName> = nodes.collect();
+        let list = (!nodes.is_empty()).then(|| self.host_list(nodes))?;
+        Some(format!("ReqNodeNotAvail, UnavailableNodes:{list}"))
+    }
+
+    fn put_times(&self, job: &Job, info: &mut JobInfo) {
+        let spec = &job.spec;
+        info.submit_time = unix(Some(job.submit));
+        info.eligible_time = unix(job.eligible);
+        info.accrue_time = unix(job.accrue.or(job.eligible));
+        info.start_time = unix(job.start.or_else(|| self.expected_start(job)));
+        info.suspend_time = unix(job.suspend);
+        info.resize_time = unix(job.resized);
+        info.pre_sus_time = UnixTime(seconds(job.ran_before()));
+        info.preempt_time = unix(job.preempt);
+        info.last_sched_eval = unix(job.last_sched);
+        info.deadline = unix(spec.deadline);
+        info.time_limit = limit(job.time_limit);
+        info.time_min = spec.time_min.unwrap_or(0);
+        let end = match (job.end, job.start, job.time_limit) {
+            (Some(end), _, _) => Some(end),
+            (None, Some(start), Limit::Unlimited) => Some(start + UNLIMITED_RUN),
+            (None, Some(start), Limit::Max(minutes)) => {
+                let counted = job.suspend.map_or(start, |last| last - job.ran_before());
+                Some(counted + Span::secs(u64::from(minutes) * 60))
+            }
+            (None, None, _) => None,
+        };
+        let room = job.making_room.map(|room| room.until);
+        info.end_time = unix(end.map(|end| room.map_or(end, |room| room.min(end))));
+        let yields = self.cluster.preempt_mode(job).is_some();
+        info.preemptable_time = unix(self.cluster.preemptable_from(job).filter(|_| yields));
+    }
+
+    /// A waiting job's start as far as it is planned, or else the begin time that it waits for: both
+    /// as Slurm shows them.
+    fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
+        let begin = job.spec.begin.filter(|begin| *begin > self.now);
+        let expected = self.expected(job).map(|expected| expected.start);
+        (job.base == JobBase::Pending).then_some(expected.or(begin)).flatten()
+    }
+
+    /// What the planner expects of a job that waits.
+    fn expected(&self, job: &Job) -> Option<&Expected> {
+        let waits = job.base == JobBase::Pending && job.hold == Hold::None;
+        self.outlook.filter(|_| waits)?.jobs.get(&job.id)
+    }
+
+    /// What exactly a job waits for, where views shall say so.
+    fn sentence_of(&self, job: &Job) -> Option<&String> {
+        let waits = job.base == JobBase::Pending && job.hold == Hold::None;
+        self.outlook.filter(|_| waits)?.sentences.get(&job.id)
+    }
+
+    /// When the planner last planned ahead.
+    pub(crate) fn last_backfill(&self) -> UnixTime {
+        unix(self.outlook.and_then(|outlook| outlook.made))
+    }
+
+    fn put_places(&self, job: &Job, info: &mut JobInfo) {
+        let spec = &job.spec;
+        info.partition = Some(match job.base {
+            JobBase::Pending => {
+                let names: Vec<&str> = job.partitions.iter().map(|name| name.as_str()).collect();
+                names.join(",").into()
+            }
+            _ => job.partition.to_string().into(),
+        });
+        if let Some(allocation) = &job.allocation {
+            info.batch_host = Some(allocation.batch_host().to_string().into());
+            let nodes: Vec<&NodeName> = allocation
+                .shares
+                .iter()
+                .filter(|share| !info_is_completing(job) || share.is_open())
+                .map(|share| &share.node)
+                .collect();
+            info.nodes = Some(self.host_list(nodes.iter().copied()).into());
+            info.node_inx = self.bits(nodes.iter().map(|name| name.as_str()));
+        }
+        if let Some(expected) = self.expected(job) {
+            info.sched_nodes = Some(self.host_list(&expected.nodes).into());
+        }
+        if !spec.nodes_required.is_empty() {
+            info.req_nodes = Some(self.host_list(&spec.nodes_required).into());
+            info.req_node_inx = self.bits(spec.nodes_required.iter().map(|name| name.as_str()));
+        }
+        if !spec.nodes_excluded.is_empty() {
+            info.exc_nodes = Some(self.host_list(&spec.nodes_excluded).into());
+            info.exc_node_inx = self.bits(spec.nodes_excluded.iter().map(|name| name.as_str()));
+        }
+    }
+
+    /// How many nodes a job without any is going to take: those planned for it, or else as many of the
+    /// partition's largest as its tasks fill (source: `_pack_default_job_details`).
+    fn nodes_needed(&self, job: &Job) -> u32 {
+        let size = &job.spec.size;
+        if let Some(expected) = self.expected(job) {
+            return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);
+        }
+        let waits = job.partitions.first().filter(|_| job.base == JobBase::Pending);
+        let Some(cpus) = waits.and_then(|partition| self.largest_node(partition)) else {
+            return size.nodes_min;
+        };
+        let fit = (cpus / size.cpus_per_task_or_default()).max(1);
+        let per_node = size.tasks_per_node.map_or(fit, |given| fit.min(u32::from(given).max(1)));
+        let by_tasks = size.tasks_or_default().div_ceil(per_node);
+        size.nodes_min.max(by_tasks).max(size.cpus_min.div_ceil(cpus))
+    }
+
+    fn put_size(&self, job: &Job, info: &mut JobInfo) {
+        let size = &job.spec.size;
+        let allocation = job.allocation.as_ref();
+        info.num_cpus = allocation.map_or(size.cpus_asked(), |held| held.cpus());
+        info.max_cpus = size.cpus_max.unwrap_or(0);
+        let held = allocation.map(|held| u32::try_from(held.shares.len()).unwrap_or(u32::MAX));
+        info.num_nodes = held.unwrap_or_else(|| self.nodes_needed(job));
+        // 26.05 tells the most nodes that the tasks can be on.
+        let by_tasks = size.tasks.filter(|_| self.release >= Release::V26_05);
+        info.max_nodes = if held.is_some() { 0 } else { size.nodes_max.or(by_tasks).unwrap_or(0) };
+        info.num_tasks = held.map_or_else(|| size.tasks_or_default(), |nodes| size.tasks_on(nodes));
+        info.cpus_per_task = size.cpus_per_task.unwrap_or(1);
+        info.ntasks_per_node = size.tasks_per_node.unwrap_or(0);
+        info.ntasks_per_tres = size.tasks_per_tres.unwrap_or(NO_VAL16);
+        let per_task = size.cpus_per_task.unwrap_or(1);
+        let floor = size.tasks_per_node.unwrap_or(1).saturating_mul(per_task);
+        info.pn_min_cpus = size.cpus_per_node_min.unwrap_or(0).max(floor);
+        info.pn_min_memory = memory(size.memory);
+        info.pn_min_tmp_disk = size.tmp_disk_mb;
+        info.core_spec = size.core_spec.unwrap_or(NO_VAL16);
+        info.contiguous = u16::from(job.spec.contiguous);
+        info.shared = match job.spec.sharing {
+            None => NO_VAL16,
+            Some(Sharing::Exclusive) => 0,
+            Some(Sharing::Oversubscribe) => 1,
+            Some(Sharing::User) => 2,
+            Some(Sharing::Mcs) => 3,
+            Some(Sharing::Topology) => 4,
+        };
+        info.burst_buffer = job.spec.requests.burst_buffer.as_deref().map(Text::from);
+        info.burst_buffer_state = crate::plugins::burst_buffer::shown(job).map(Text::from);
+        (info.exclusive, info.oversubscribe) = self.split_sharing(job);
+        info.mc = Some(MultiCore {
+            boards_per_node: size.boards_per_node.unwrap_or(0),
+            sockets_per_board: size.sockets_per_board.unwrap_or(0),
+            sockets_per_node: size.sockets_per_node.unwrap_or(NO_VAL16),
+            cores_per_socket: size.cores_per_socket.unwrap_or(NO_VAL16),
+            threads_per_core: size.threads_per_core.unwrap_or(NO_VAL16),
+            ntasks_per_board: size.tasks_per_board.unwrap_or(0),
+            ntasks_per_socket: size.tasks_per_socket.unwrap_or(ANY),
+            ntasks_per_core: size.tasks_per_core.unwrap_or(ANY),
+            plane_size: job.spec.requests.plane_size.unwrap_or(0),
+        });
+        self.put_tres(job, info);
+    }
+
+    /// 26.05 tells exclusive use and oversubscription apart (slurm.h, `JOB_EXCLUSIVE_*`,
+    /// `JOB_OVERSUBSCRIBE_*`; source: `get_job_oversubscribe_value`).
+    pub(crate) fn split_sharing(&self, job: &Job) -> (u16, u16) {
+        let partition = self.cluster.partition(&job.partition);
+        let may = partition.is_some_and(|partition| partition.conf.rows_max() > 1);
+        let usual = if may { 2 } else { 0 };
+        match job.spec.sharing {
+            None => (0, usual),
+            Some(Sharing::Exclusive) => (1, 0),
+            Some(Sharing::Oversubscribe) => (0, 1),
+            Some(Sharing::User) => (2, usual),
+            Some(Sharing::Mcs) => (3, usual),
+            Some(Sharing::Topology) => (4, usual),
+        }
+    }
+
+    fn put_tres(&self, job: &Job, info: &mut JobInfo) {
+        let size = &job.spec.size;
+        let asked = size.memory.map_or(0, |memory| memory.on_node(size.cpus_asked(), 0));
+        let per_node = matches!(size.memory, Some(flurm_model::Memory::PerNode(_)));
+        let asked = if per_node { asked * u64::from(size.nodes_min) } else { asked };
+        info.tres_req_str = Some(tres(size.cpus_asked(), asked, Some(size.nodes_min)).into());
+        if let Some(allocation) = &job.allocation {
+            let mb = allocation.shares.iter().map(|share| share.memory_mb).sum();
+            let nodes = u32::try_from(allocation.shares.len()).unwrap_or(u32::MAX);
+            info.tres_alloc_str = Some(tres(allocation.cpus(), mb, Some(nodes)).into());
+            info.billable_tres = f64::from(allocation.cpus());
+        } else {
+            info.billable_tres = f64::from(NO_VAL);
+        }
+    }
+}
+
+/// The licences that a job has, while it has them.
+fn licenses_of(job: &Job) -> Option<String> {
+    let open = job.allocation.as_deref().is_some_and(flurm_model::Allocation::is_open);
+    let held = job.licenses.iter().filter(|_| open);
+    let texts: Vec<String> = held.map(|(name, count)| format!("{name}:{count}")).collect();
+    (!texts.is_empty()).then(|| texts.join(","))
+}
+
+fn info_is_completing(job: &Job) -> bool {
+    job.flags.has(flurm_model::JobFlags::COMPLETING)
+}
+
+/// The output files, as Slurm shows them: absolute, with the patterns that the controller can
+/// expand, and `slurm-<id>.out` where none was named.
+fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
+    if spec.batch.is_none() {
+        return;
+    }
+    let streams = &spec.streams;
+    let absolute = |path: &str| {
+        if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", spec.work_dir) }
+    };
+    let numbers = crate::view::array::numbers(job);
+    let default = if numbers.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
+    let out = streams.std_out.as_deref().unwrap_or(default);
+    let input = streams.std_in.as_deref().unwrap_or("/dev/null");
+    // From 24.11 on clients expand the patterns themselves; what is shown is the same.
+    let expand = |path: &str| {
+        if !path.contains('%') {
+            return absolute(path);
+        }
+        let id = job.id.0.to_string();
+        let user = spec.user_name.clone().unwrap_or_else(|| spec.uid.to_string());
+        let (array, task) = numbers.unwrap_or((job.id.0, NO_VAL));
+        let (array, task) = (array.to_string(), task.to_string());
+        let named = [("%j", &id), ("%A", &array), ("%a", &task)];
+        let short = named.into_iter().chain([("%x", &spec.name), ("%u", &user)]);
+        short.fold(absolute(path), |path, (pattern, text)| path.replace(pattern, text))
+    };
+    let shown = expand(out);
+    // Clients of 26.05 show what the user gave.
+    let usual = (reader < Release::V26_05).then(|| shown.clone());
+    info.std_err = streams.std_err.as_deref().map(expand).or(usual).map(Text::from);
+    info.std_out = Some(shown.into());
+    info.std_in = Some(expand(input).into());
+}
+
+/// What a job runs: clients of 22.05 are told all arguments, later ones the script's name.
+fn command(argv: &[String], reader: Release) -> Option<String> {
+    if argv.is_empty() || Release::V23_02 <= reader {
+        return argv.first().cloned();
+    }
+    Some(argv.join(" "))
+}

@@ -1,0 +1,16 @@
+//! Read-only views of the cluster as Slurm's records.
+
+pub(crate) mod array;
+pub(crate) mod assoc;
+pub(crate) mod build_info;
+pub(crate) mod context;
+pub(crate) mod cores;
+pub(crate) mod diagnostics;
+pub(crate) mod estimates;
+pub mod explain;
+pub(crate) mod job;
+pub(crate) mod license;
+pub(crate) mod node;
+pub(crate) mod partition;
+pub(crate) mod priority;
+pub(crate) mod shares;

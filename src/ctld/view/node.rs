@@ -1,0 +1,163 @@
+//! Nodes as sinfo and `scontrol show node` show them.
+
+use std::sync::Arc;
+
+use flurm_base::{BitSet, Time};
+use flurm_model::{CoreMap, JobSpec, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing};
+use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
+use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
+
+use crate::view::context::{Tables, limit, tres, unix};
+
+/// Among the flags of a node's state (slurm.h, `NODE_STATE_PLANNED`).
+const PLANNED: u32 = 1 << 21;
+/// Its base state where nothing is left to plan with (`NODE_STATE_ALLOCATED`).
+const ALLOCATED: u32 = 3;
+
+impl Tables<'_> {
+    /// The state of a node, with what is planned for it.
+    fn state(&self, node: &Node) -> u32 {
+        let name = &node.conf.name;
+        let state = self.cluster.node_state_number(node);
+        let planned = state & 0xf != ALLOCATED && self.is_planned(name);
+        state | self.cluster.reserved_state(name, self.now) | if planned { PLANNED } else { 0 }
+    }
+
+    /// Clients show a node with some CPUs taken as MIXED, even a DOWN one: there the shares of jobs that
+    /// are being ended are not shown, as in slurmctld.
+    fn shown_use(&self, node: &Node) -> NodeUse {
+        match node.is_down() {
+            true => NodeUse::default(),
+            false => self.cluster.node_use(&node.conf.name),
+        }
+    }
+
+    /// One node.
+    pub fn node(&self, node: &Node) -> NodeInfo {
+        let conf = &node.conf;
+        let used = self.shown_use(node);
+        let none = NodeFacts::default();
+        let facts = node.facts.as_ref().unwrap_or(&none);
+        let (owner, label) = self.tenant(node);
+        let list = |features: &[String]| (!features.is_empty()).then(|| features.join(","));
+        let extra = node.extra.clone().or_else(|| facts.extra.clone());
+        let alloc_tres = alloc_tres(&used);
+        NodeInfo {
+            name: Some(conf.name.to_string().into()),
+            node_hostname: Some(conf.hostname.clone().into()),
+            node_addr: Some(conf.address.clone().into()),
+            port: conf.port,
+            next_state: node.power.next_state.unwrap_or(NO_VAL),
+            node_state: self.state(node),
+            version: facts.version.as_deref().map(Text::from),
+            cpus: narrow(conf.cpus),
+            boards: conf.boards,
+            sockets: conf.sockets,
+            cores: conf.cores_per_socket,
+            threads: conf.threads_per_core,
+            real_memory: conf.real_memory_mb,
+            tmp_disk: conf.tmp_disk_mb,
+            owner: owner.unwrap_or(NO_VAL),
+            mcs_label: label.map(Text::from),
+            core_spec_cnt: conf.spec_cores,
+            cpu_spec_list: cpu_spec_list(conf).map(Text::from),
+            mem_spec_limit: conf.spec_memory_mb,
+            cpus_efctv: narrow(conf.usable_cpus()),
+            cpu_load: facts.cpu_load.unwrap_or(NO_VAL),
+            free_mem: facts.free_memory_mb.unwrap_or(NO_VAL64),
+            weight: conf.weight,
+            cpu_bind: conf.cpu_bind,
+            reason_uid: if node.reason.is_empty() { NO_VAL } else { node.reason_uid },
+            suspend_time: limit(self.cluster.suspend_time(&conf.name)),
+            boot_time: unix(facts.boot),
+            resume_after: unix(node.resume_at),
+            last_busy: unix(node.last_busy),
+            reason_time: unix(node.reason_at),
+            slurmd_start_time: unix(facts.daemon_start),
+            select_nodeinfo: SelectNodeInfo {
+                alloc_cpus: narrow(used.cpus.min(conf.cpus)),
+                alloc_memory: used.memory_mb,
+                tres_alloc_fmt_str: alloc_tres.as_deref().map(Text::from),
+                tres_alloc_weighted: f64::from(used.cpus),
+                ..SelectNodeInfo::default()
+            },
+            alloc_cpus: narrow(used.cpus.min(conf.cpus)),
+            alloc_memory: used.memory_mb,
+            alloc_tres_fmt_str: alloc_tres.map(Text::from),
+            arch: facts.arch.as_deref().map(Text::from),
+            features: list(&conf.features).map(Text::from),
+            features_act: list(node.features_active()).map(Text::from),
+            os: facts.os.as_deref().map(Text::from),
+            comment: told(&node.comment),
+            instance_id: told(&node.instance[0]),
+            instance_type: told(&node.instance[1]),
+            extra: extra.filter(|text| !text.is_empty()).map(Text::from),
+            reason: told(&node.reason),
+            topology_str: told(&conf.topology),
+            energy: node.energy.as_ref().map(energy).unwrap_or_default(),
+            ext_sensors: no_sensors(),
+            power: PowerCap { cap_watts: NO_VAL },
+            tres_fmt_str: Some(tres(conf.cpus, conf.real_memory_mb, None).into()),
+            ..crate::node::gres::of_node(self.cluster, conf)
+        }
+    }
+
+    /// The user, or the label, whose jobs keep others off a node (`make_node_alloc`).
+    fn tenant(&self, node: &Node) -> (Option<u32>, Option<&str>) {
+        let jobs = || self.cluster.jobs_on(&node.conf.name).map(|job| &job.spec);
+        let owner = jobs().find(|spec| spec.sharing == Some(Sharing::User)).map(|spec| spec.uid);
+        let apart = |spec: &&Arc<JobSpec>| spec.sharing == Some(Sharing::Mcs);
+        (owner, jobs().find(apart).and_then(|spec| spec.requests.mcs_label.as_deref()))
+    }
+}
+
+fn energy(used: &PowerUse) -> Energy {
+    Energy {
+        ave_watts: used.average_watts,
+        consumed_energy: used.joules,
+        current_watts: used.watts,
+        previous_consumed_energy: used.joules,
+        poll_time: UnixTime(used.measured.secs()),
+        ..Energy::default()
+    }
+}
+
+/// What a node's sensors measured together; `None` where it has none.
+pub fn power_use(sensors: &[Energy]) -> Option<PowerUse> {
+    let watts = |all: fn(&Energy) -> u32| sensors.iter().map(all).fold(0, u32::saturating_add);
+    let joules = sensors.iter().map(|one| one.consumed_energy);
+    Some(PowerUse {
+        joules: joules.fold(0, u64::saturating_add),
+        watts: watts(|one| one.current_watts),
+        average_watts: watts(|one| one.ave_watts),
+        measured: Time::from_secs(sensors.iter().map(|one| one.poll_time.0).max()?),
+    })
+}
+
+/// Nothing outside the nodes measures them.
+fn no_sensors() -> ExtSensors {
+    ExtSensors { consumed_energy: NO_VAL64, temperature: NO_VAL, ..ExtSensors::default() }
+}
+
+fn told(text: &str) -> Option<Text> {
+    (!text.is_empty()).then(|| text.into())
+}
+
+/// What jobs have of a node, without what is billed.
+fn alloc_tres(used: &NodeUse) -> Option<String> {
+    let text = (used.cpus > 0).then(|| tres(used.cpus, used.memory_mb, None));
+    text.map(|text| text.rsplit_once(',').map_or(text.clone(), |(text, _)| text.into()))
+}
+
+/// The CPUs that the configuration keeps for the system, where it names them.
+fn cpu_spec_list(conf: &NodeConf) -> Option<String> {
+    let each = usize::from(CoreMap::of(conf).cpus_per_core);
+    let cpus = |core: usize| core * each..(core + 1) * each;
+    let all: BitSet = conf.spec_core_list.iter().flat_map(cpus).collect();
+    (!all.is_empty()).then(|| all.to_string())
+}
+
+/// Counts of CPUs travel in sixteen bits.
+pub(crate) fn narrow(value: u32) -> u16 {
+    u16::try_from(value).unwrap_or(u16::MAX)
+}

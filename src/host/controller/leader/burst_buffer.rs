@@ -1,0 +1,156 @@
+//! Runs the functions of `burst_buffer.lua` on the leading controller, each in a process of its own.
+//!
+//! A stage is repeated from its beginning when the leader is lost while it works: the functions have to bear
+//! that, as they have to with Slurm when slurmctld is restarted.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use flurm_base::JobId;
+use flurm_model::{BurstAct, BurstPool, Command};
+use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Proc, Standard};
+use flurm_wire::Message;
+use tokio::io::AsyncReadExt;
+
+use crate::controller::Controller;
+use crate::controller::leader::agent::commit;
+use crate::log_target::BURST_BUFFER;
+
+/// What a function may say, and what it may write about paths.
+const SAID_MAX: usize = 64 << 10;
+/// How long a submission waits for the site's word (`ValidateTimeout`).
+const JUDGED_MAX: Duration = Duration::from_secs(5);
+
+/// Calls a function: what it said, or what went wrong.
+async fn call<E: Env>(
+    controller: &Controller<E>,
+    function: &str,
+    arguments: &[String],
+    about: &[String],
+    wait: Duration,
+) -> Result<String, String> {
+    let file = controller.setup().conf_path().with_file_name("burst_buffer.lua");
+    let proc = controller.env().proc();
+    let mut random = [0; 8];
+    controller.env().random(&mut random);
+    let name = format!("lua_{}", flurm_base::hex::encode(&random));
+    let container = proc.container(&name).await.map_err(|error| error.to_string())?;
+    let program = controller.lua().to_path_buf();
+    let head = ["flurmlua".to_owned(), file.display().to_string(), function.to_owned()];
+    let named = std::iter::once("--".to_owned()).chain(about.iter().cloned());
+    let argv = head.into_iter().chain(arguments.iter().cloned()).chain(named).collect();
+    let spawn = crate::site_program::as_lua(program, argv, name);
+    let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
+    let pipe = child.take_pipe(Standard::Output);
+    let ends = async {
+        let mut said = Vec::new();
+        if let Some(pipe) = pipe {
+            // What cannot be read was not said.
+            let _unread = pipe.take(SAID_MAX as u64).read_to_end(&mut said).await;
+        }
+        (child.wait().await, String::from_utf8_lossy(&said).into_owned())
+    };
+    let ended = E::Rt::timeout(wait, Box::pin(ends)).await;
+    for done in [container.kill().await.map(drop), container.remove().await] {
+        if let Err(error) = done {
+            tracing::debug!(target: BURST_BUFFER, "could not tidy up after {function}: {error}");
+        }
+    }
+    match ended {
+        Ok((Ok(status), said)) if status.0 == 0 => Ok(said),
+        Ok((Ok(_), said)) => Err(said),
+        Ok((Err(error), _)) => Err(error.to_string()),
+        Err(_) => Err(format!("{function} ran longer than {} s", wait.as_secs())),
+    }
+}
+
+/// A folder for scripts and paths that functions look at.
+async fn folder<E: Env>(controller: &Controller<E>) -> Result<PathBuf, String> {
+    let state = controller.setup().conf().paths.state_save_location.clone();
+    let folder = Path::new(&state).join("burst_buffer");
+    let made = controller.env().fs().create_folder(&folder, 0o700).await;
+    made.map_err(|error| format!("{}: {error}", folder.display()))?;
+    Ok(folder)
+}
+
+/// Works on a stage and says how that ended.
+pub(crate) async fn work<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    job: JobId,
+    turn: u32,
+) -> Result<(), String> {
+    if controller.leading() != Some(term) {
+        return Err("no longer the leader".into());
+    }
+    let folder = folder(controller).await?;
+    let (script, paths) =
+        (folder.join(format!("{job}.script")), folder.join(format!("{job}.paths")));
+    let names = (script.display().to_string(), paths.display().to_string());
+    let work = controller.with_tables(|tables| tables.burst_work(job, turn, &names.0, &names.1));
+    let Some(work) = work else { return Ok(()) };
+    let fs = controller.env().fs();
+    for (path, text) in [(&script, work.script.as_str()), (&paths, "")] {
+        let written = fs.replace(path, text.as_bytes(), 0o600).await;
+        written.map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    let mut error = None;
+    for one in &work.calls {
+        let ended = call(controller, one.function, &one.arguments, &work.about, one.wait).await;
+        if let Err(text) = ended {
+            tracing::error!(target: BURST_BUFFER, job = job.0, "{}: {text}", one.function);
+            error = Some(format!("burst_buffer/lua: {}: {text}", one.function));
+            break;
+        }
+    }
+    let written = fs.read(&paths, SAID_MAX).await.unwrap_or_default();
+    let written = String::from_utf8_lossy(&written).into_owned();
+    let environment =
+        written.lines().filter(|line| line.contains('=')).map(str::to_owned).collect();
+    for path in [&script, &paths] {
+        // Whoever comes next writes it anew.
+        let _kept = fs.remove(path).await;
+    }
+    let at = controller.env().clock().wall();
+    let act = Box::new(BurstAct::Done { turn, error, environment });
+    commit(controller, &Command::OfBurst { at, job, act }).await
+}
+
+/// Asks the site about a submission with a burst buffer.
+pub(crate) async fn judge<E: Env>(
+    controller: &Controller<E>,
+    command: &Command,
+) -> Option<Message> {
+    let Command::Submit { spec, .. } = command else { return None };
+    spec.requests.burst_buffer.as_ref()?;
+    let mut random = [0; 8];
+    controller.env().random(&mut random);
+    let judged = async {
+        let path = folder(controller).await?.join(flurm_base::hex::encode(&random));
+        let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
+        let written = controller.env().fs().replace(&path, script.as_bytes(), 0o600).await;
+        written.map_err(|error| error.to_string())?;
+        let arguments = [path.display().to_string(), spec.uid.to_string(), spec.gid.to_string()];
+        let said = call(controller, "slurm_bb_job_process", &arguments, &[], JUDGED_MAX).await;
+        let _kept = controller.env().fs().remove(&path).await;
+        said
+    };
+    judged.await.err().map(|text| flurm_ctld::burst_refused(&text))
+}
+
+/// What the site has for burst buffers.
+pub(crate) async fn pools<E: Env>(controller: &Controller<E>) -> Vec<BurstPool> {
+    match call(controller, "slurm_bb_pools", &[], &[], JUDGED_MAX).await {
+        Ok(said) => flurm_ctld::burst_pools(&said),
+        Err(text) => {
+            tracing::error!(target: BURST_BUFFER, "slurm_bb_pools: {text}");
+            Vec::new()
+        }
+    }
+}
+
+/// `scontrol show bbstat`.
+pub(crate) async fn status<E: Env>(controller: &Controller<E>, words: &[String]) -> String {
+    let said = call(controller, "slurm_bb_get_status", words, &[], JUDGED_MAX).await;
+    said.unwrap_or_else(|text| text)
+}

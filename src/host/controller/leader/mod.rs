@@ -1,0 +1,281 @@
+//! The leader's duties: plan, enforce limits, forget the old, and see that nodes do what the
+//! replicated state says.
+//!
+//! Everything here follows from the state, so a new leader begins with what it finds and nothing is
+//! handed over. What a deposed leader still has on its way is stopped by its term.
+
+pub(crate) mod agent;
+pub(crate) mod burst_buffer;
+pub(crate) mod energy;
+pub(crate) mod health_check;
+pub(crate) mod job_programs;
+pub(crate) mod mail;
+pub(crate) mod node_ping;
+pub(crate) mod peer_liveness;
+pub(crate) mod power;
+pub(crate) mod scheduler;
+pub(crate) mod srun_ping;
+pub(crate) mod trigger;
+
+use std::time::Duration;
+
+use flurm_base::knob::Knob;
+use flurm_base::{Span, Time};
+use flurm_ctld::Outlook;
+use flurm_model::{Actor, BurstAct, Command, NodeChanges, NodeStateChange, TriggerAct};
+use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
+
+use crate::controller::leader::energy::MeterReader;
+use crate::controller::leader::peer_liveness::Silence;
+use crate::controller::leader::scheduler::Planning;
+use crate::controller::members::{self, Occasion, Steward};
+use crate::controller::{Controller, NotTaken, Turn};
+use crate::reconfigure;
+use crate::site_program::{self, SiteProgram};
+use crate::task::detach;
+
+/// The leader looks around at least this often, whatever happens.
+static ROUND_MAX: Knob<Span> =
+    Knob::new("host.leader.round_max", Span::secs(1), Span::millis(100), Span::secs(5));
+/// Pause after a command could not be committed.
+static TROUBLE_PAUSE: Knob<Duration> = Knob::new(
+    "host.leader.trouble_pause",
+    Duration::from_millis(100),
+    Duration::from_millis(1),
+    Duration::from_secs(1),
+);
+/// How long `SlurmctldPrimaryOnProg` and `SlurmctldPrimaryOffProg` may run.
+const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
+
+/// Leads whenever this replica is elected, for ever.
+pub(crate) async fn run<E: Env>(controller: Controller<E>) {
+    let mut watch = controller.raft().watch();
+    let mut configured = controller.replica().configured();
+    loop {
+        let status = watch.current();
+        controller.turn_dial();
+        let Some(term) = status.leading() else {
+            reconfigure::follow(&controller, &mut configured).await;
+            if !watch.changed().await {
+                return;
+            }
+            continue;
+        };
+        tracing::info!(term, "this controller leads");
+        tell_site(&controller, "SlurmctldPrimaryOnProg", term);
+        lead(&controller, term).await;
+        configured = controller.replica().configured();
+        tracing::info!(term, "this controller no longer leads");
+        tell_site(&controller, "SlurmctldPrimaryOffProg", term);
+        controller.expect(Outlook::default());
+        // A term ends because the status changed. Where nothing can change any more, because the log
+        // has stopped, there is nothing left to lead.
+        if !watch.changed().await {
+            return;
+        }
+    }
+}
+
+/// Runs the site's program for a controller that leads, or no longer does. Nobody waits for it.
+fn tell_site<E: Env>(controller: &Controller<E>, key: &'static str, term: u64) {
+    let program = SiteProgram {
+        container: controller.container_name(format_args!("{key}_{term}")),
+        command: controller.setup().conf().text(key).to_owned(),
+        arguments: Vec::new(),
+        environment: Vec::new(),
+        limit: PRIMARY_PROGRAM_MAX,
+    };
+    if program.command.is_empty() {
+        return;
+    }
+    let controller = controller.clone();
+    detach::<E>(async move {
+        if let Err(text) = site_program::run(controller.env(), program).await {
+            tracing::error!("{key}: {text}");
+        }
+    });
+}
+
+async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
+    configure_anew(controller).await;
+    node_ping::begin(controller, term);
+    health_check::begin(controller, term);
+    srun_ping::begin(controller, term);
+    let mut orders = agent::Orders::new(term);
+    let mut planning = Planning::default();
+    let mut steward = Steward::default();
+    let mut silence = Silence::default();
+    let mut meter_reader = MeterReader::default();
+    let began = controller.env().clock().wall();
+    let mut watch = controller.raft().watch();
+    while controller.leading() == Some(term) {
+        let _ = watch.current();
+        if !controller.replica().cluster().is_configured() {
+            E::Rt::sleep(TROUBLE_PAUSE.get()).await;
+            configure_anew(controller).await;
+        }
+        let duties = async {
+            enforce(controller, began).await?;
+            judge_triggers(controller, &mut silence).await?;
+            power::look(controller).await?;
+            planning.look(controller).await
+        };
+        if duties.await.is_err() {
+            E::Rt::sleep(TROUBLE_PAUSE.get()).await;
+        }
+        orders.carry_out(controller);
+        controller.turn_dial();
+        steward.look(controller, term);
+        meter_reader.look(controller, term);
+        let pause = E::Rt::sleep(next_round(controller, &orders, &planning).duration());
+        match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
+            Select2::First(false) => return,
+            Select2::First(true) | Select2::Second(()) => {}
+        }
+    }
+}
+
+/// What a new leader reads may be wrong or unreadable: an earlier leader's configuration stays then,
+/// and where there is none, the leader tries again.
+async fn configure_anew<E: Env>(controller: &Controller<E>) {
+    if let Err(text) = configure(controller, Occasion::Election).await {
+        tracing::error!("could not put the configuration into the log: {text}");
+    }
+}
+
+/// Reads the configuration and makes it the cluster's, unless it is already.
+pub(crate) async fn configure<E: Env>(
+    controller: &Controller<E>,
+    occasion: Occasion,
+) -> Result<(), String> {
+    // Otherwise a new leader's could take back who is a member by an order of the same moment.
+    let _turn = Turn::take(controller).await;
+    let setup = controller.setup();
+    let read = setup.read_again().await?;
+    let mut config = Box::new(setup.cluster_config(&read).await?);
+    config.settings.controllers = members::wanted(controller, read.members(), occasion)?;
+    config.by_order = occasion == Occasion::Order;
+    setup.adopt(read).await?;
+    if let Some(rules) = &mut config.settings.burst {
+        rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
+    }
+    let at = controller.env().clock().wall();
+    match controller.propose(&Command::Configure { at, config }).await {
+        Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
+        Ok(_) => Ok(()),
+        Err(NotTaken::NotLeader | NotTaken::Unknown) => Err("leadership was lost".into()),
+        Err(NotTaken::Busy) => Err("too many commands are waiting".into()),
+        Err(NotTaken::TooLarge) => Err("the configuration is larger than the log takes".into()),
+    }
+}
+
+/// Time limits and what announces them, and ended jobs that nobody needs any more.
+async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), NotTaken> {
+    let now = controller.env().clock().wall();
+    let mut due: Vec<_> = controller.replica().cluster().time_limits_reached(now).collect();
+    if flurm_base::planted::is("host_forgets_time_limits_of_others") {
+        let replica = controller.replica();
+        let own = |id| replica.cluster().job(id).is_some_and(|job| job.start >= Some(began));
+        due.retain(|(id, _)| own(*id));
+    }
+    for (job, attempt) in due {
+        controller.propose(&Command::TimeLimitReached { at: now, job, attempt }).await?;
+    }
+    let due: Vec<_> = controller.replica().cluster().warnings_due(now).collect();
+    for (job, attempt) in due {
+        controller.propose(&Command::Warn { at: now, job, attempt }).await?;
+    }
+    let due: Vec<_> = controller.replica().cluster().marks_passed(now).collect();
+    for (job, attempt) in due {
+        controller.propose(&Command::MarkPassed { at: now, job, attempt }).await?;
+    }
+    let due = controller.replica().cluster().step_limits_reached(now);
+    for (job, attempt, step) in due {
+        let reached = Command::StepTimeLimitReached { at: now, job, attempt, step };
+        controller.propose(&reached).await?;
+    }
+    let due = controller.replica().cluster().nodes_to_resume(now);
+    for node in due {
+        let by = Actor { uid: 0, privileged: true };
+        let state = Some(NodeStateChange::ResumeDue);
+        let changes = Box::new(NodeChanges { state, ..NodeChanges::default() });
+        controller.propose(&Command::UpdateNode { at: now, node, by, changes }).await?;
+    }
+    let over = controller.replica().cluster().reservations_over(now);
+    for name in over {
+        controller.propose(&Command::ReservationOver { at: now, name }).await?;
+    }
+    let due = controller.replica().cluster().reservations_to_judge(now);
+    for name in due {
+        controller.propose(&Command::JudgeReservation { at: now, name }).await?;
+    }
+    let due = controller.replica().cluster().bursts_to_begin(now);
+    for job in due {
+        let act = Box::new(BurstAct::Begin);
+        controller.propose(&Command::OfBurst { at: now, job, act }).await?;
+    }
+    let purge = controller.replica().cluster().purge_next();
+    if purge.is_some_and(|at| at <= now) {
+        controller.propose(&Command::Purge { at: now }).await?;
+    }
+    Ok(())
+}
+
+/// Event triggers learn who leads, which controllers are silent, and that time has passed.
+async fn judge_triggers<E: Env>(
+    controller: &Controller<E>,
+    silence: &mut Silence,
+) -> Result<(), NotTaken> {
+    if !controller.replica().cluster().is_watched_by_triggers() {
+        return Ok(());
+    }
+    let now = controller.env().clock().wall();
+    let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
+    let silent = silence.look(controller);
+    let (news, silence, due) = {
+        let replica = controller.replica();
+        let cluster = replica.cluster();
+        let silence = cluster.triggers_miss_silence(&silent);
+        (cluster.triggers_miss_leader(leader), silence, cluster.trigger_next())
+    };
+    let acts = [
+        news.then_some(TriggerAct::Leads(leader)),
+        silence.then_some(TriggerAct::Silent(silent)),
+        due.filter(|due| *due <= now).map(|_| TriggerAct::Judge),
+    ];
+    for act in acts.into_iter().flatten() {
+        controller.propose(&Command::OfTriggers { at: now, act: Box::new(act) }).await?;
+    }
+    Ok(())
+}
+
+/// When to look around again if nothing changes.
+fn next_round<E: Env>(
+    controller: &Controller<E>,
+    orders: &agent::Orders,
+    planning: &Planning,
+) -> Span {
+    let rested = planning.rests_for(controller);
+    let clock = controller.env().clock();
+    let now = clock.wall();
+    let replica = controller.replica();
+    let cluster = replica.cluster();
+    let ends = [
+        cluster.time_limit_next(),
+        cluster.warning_next(),
+        cluster.mark_next(),
+        cluster.purge_next(),
+        cluster.step_limit_next(),
+        cluster.trigger_next(),
+        cluster.node_resume_next(),
+    ];
+    let until = ends.into_iter().chain([cluster.begin_next(now)]).flatten().map(|at| at.since(now));
+    let retry = orders.next_retry(clock.monotonic());
+    until
+        .chain(retry)
+        .chain(rested)
+        .chain([ROUND_MAX.get()])
+        .min()
+        .unwrap_or(ROUND_MAX.get())
+        .max(Span::millis(1))
+}

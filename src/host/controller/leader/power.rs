@@ -1,0 +1,133 @@
+//! Restarts nodes and powers them down and up, by the site's programs.
+//!
+//! The leader commits what is due; the programs are orders that follow from that, and are run until
+//! the leader has committed that they were. As with Slurm a program that fails is told in the log and
+//! not run again: what counts is whether the node comes, or goes, in time.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use flurm_base::{Time, hostlist};
+use flurm_model::{Command, NodeName, PowerProgram};
+use flurm_rt::{Clock, Env, Fs};
+use flurm_wire::{Errno, Message};
+
+use crate::controller::leader::agent::{ask, commit};
+use crate::controller::{Controller, NotTaken};
+use crate::log_target::POWER;
+use crate::net::rpc::return_code;
+use crate::site_program::{self, SiteProgram};
+
+/// Commits what is due of nodes' power.
+pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), NotTaken> {
+    let at = controller.env().clock().wall();
+    let due = controller.replica().cluster().power_due(at);
+    for (step, nodes) in due {
+        tracing::info!(target: POWER, "{step:?}: {}", hostlist::compress(nodes.iter().map(NodeName::as_str)));
+        controller.propose(&Command::Power { at, step, nodes }).await?;
+    }
+    Ok(())
+}
+
+/// Runs a program for nodes, or has a node run it.
+pub(crate) async fn run<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    program: PowerProgram,
+    since: Time,
+    nodes: &[NodeName],
+) -> Result<(), String> {
+    if controller.leading() != Some(term) {
+        return Err("no longer the leader".into());
+    }
+    let key = match program {
+        PowerProgram::Reboot => {
+            for node in nodes {
+                reboot(controller, node).await?;
+            }
+            return told(controller, program, since, nodes).await;
+        }
+        PowerProgram::Suspend => "SuspendProgram",
+        PowerProgram::Resume => "ResumeProgram",
+        PowerProgram::ResumeFail => "ResumeFailProgram",
+    };
+    let conf = controller.setup().conf();
+    let mut environment = vec![format!("SLURM_CLUSTER_NAME={}", conf.cluster_name)];
+    environment.push(format!("SLURM_CONF={}", controller.setup().conf_path().display()));
+    let file = match program {
+        PowerProgram::Resume => resume_file(controller, since, nodes).await,
+        _ => None,
+    };
+    environment.extend(file.iter().map(|path| format!("SLURM_RESUME_FILE={}", path.display())));
+    let longest = conf.times.suspend_timeout.max(conf.times.resume_timeout);
+    let site = SiteProgram {
+        container: controller.container_name(format_args!("{program:?}_{}", since.0)),
+        command: conf.text(key).to_owned(),
+        arguments: vec![hostlist::compress(nodes.iter().map(NodeName::as_str))],
+        environment,
+        limit: longest.duration().max(Duration::from_secs(1)),
+    };
+    if let Err(text) = site_program::run(controller.env(), site).await {
+        tracing::error!(target: POWER, "{key}: {text}");
+    }
+    if let Some(path) = file
+        && let Err(error) = controller.env().fs().remove(&path).await
+    {
+        tracing::debug!(target: POWER, "{}: {error}", path.display());
+    }
+    told(controller, program, since, nodes).await
+}
+
+async fn told<E: Env>(
+    controller: &Controller<E>,
+    program: PowerProgram,
+    since: Time,
+    nodes: &[NodeName],
+) -> Result<(), String> {
+    let at = controller.env().clock().wall();
+    let nodes = nodes.to_vec();
+    commit(controller, &Command::PowerTold { at, program, since, nodes }).await
+}
+
+async fn reboot<E: Env>(controller: &Controller<E>, node: &NodeName) -> Result<(), String> {
+    let order = controller.with_tables(|tables| tables.reboot_order(node));
+    let Some(order) = order else { return Ok(()) };
+    let reply = ask(controller, node, &Message::RequestRebootNodes(order)).await?;
+    match return_code(&reply).map_err(|error| error.to_string())? {
+        Errno::SLURM_SUCCESS => Ok(()),
+        errno => Err(format!("{node} does not restart: {errno}")),
+    }
+}
+
+/// Writes what nodes are powered up for where `ResumeProgram` can read it.
+async fn resume_file<E: Env>(
+    controller: &Controller<E>,
+    since: Time,
+    nodes: &[NodeName],
+) -> Option<PathBuf> {
+    let jobs = controller.with_tables(|tables| tables.resumed_for(nodes));
+    let job = |job: flurm_ctld::ResumedFor| {
+        serde_json::json!({
+            "extra": job.extra,
+            "features": job.features,
+            "job_id": job.job,
+            "nodes_alloc": job.nodes,
+            "nodes_resume": job.resumed,
+            "oversubscribe": job.oversubscribe,
+            "partition": job.partition,
+            "reservation": job.reservation,
+        })
+    };
+    let all = hostlist::compress(nodes.iter().map(NodeName::as_str));
+    let jobs: Vec<_> = jobs.into_iter().map(job).collect();
+    let text = serde_json::json!({ "all_nodes_resume": all, "jobs": jobs }).to_string();
+    let path = controller.folder();
+    let path = path.join(format!("resume_{}.json", since.0));
+    match controller.env().fs().replace(&path, text.as_bytes(), 0o600).await {
+        Ok(()) => Some(path),
+        Err(error) => {
+            tracing::error!(target: POWER, "{}: {error}", path.display());
+            None
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The request path: decode, look up, decide, commit, reply.
+
+pub(crate) mod allocations;
+pub(crate) mod dispatch;
+pub(crate) mod job_submit;
+pub(crate) mod session;
+pub(crate) mod token_request;

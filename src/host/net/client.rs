@@ -1,0 +1,124 @@
+//! One question of a user's command to the controllers, under the user's own name.
+//!
+//! Users hold no key of auth/slurm: where that is the cluster's authentication, the machine's daemon
+//! makes the token over its socket, as for Slurm's commands.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use flurm_rt::{Addr, AsyncRuntime, Env, Net};
+use flurm_wire::hash::{HashKind, hash_block};
+use flurm_wire::sack::{REQUEST_BYTES_MAX, SackRequest};
+use flurm_wire::{AuthBlock, Header, Message, Reader, Release, Wire, frame};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::auth::Auth;
+use crate::auth::munge::UID_ANY;
+use crate::auth::settings::{AuthSettings, Kind, Own, Role};
+use crate::conf_files::read_conf;
+use crate::net::addresses::resolve;
+use crate::net::rpc::{exchange, is_standby};
+use crate::setup::uid_of;
+
+/// A daemon makes a token within this time.
+const TOKEN_MAX: Duration = Duration::from_secs(5);
+/// The release whose protocol is spoken: the first that needs no credential in replies and has the
+/// newest way to name jobs.
+const RELEASE: Release = Release::NEWEST;
+
+/// What a command knows of who runs it.
+#[derive(Clone, Debug)]
+pub struct Asker {
+    /// Who it runs as.
+    pub own: Own,
+    /// A token of auth/jwt (`SLURM_JWT`), which goes before everything else.
+    pub jwt: Option<String>,
+    /// Where daemons make tokens of auth/slurm, the first choice first.
+    pub sockets: Vec<PathBuf>,
+}
+
+/// Asks one controller after the other until one answers.
+///
+/// # Errors
+/// What is wrong with the configuration, or why no controller answered.
+pub async fn ask<E: Env>(
+    env: E,
+    conf_path: &Path,
+    asker: &Asker,
+    message: &Message,
+) -> Result<Message, String> {
+    let conf = read_conf(&env, conf_path).await?;
+    let wait = conf.times.message_timeout.duration();
+    let body = message.to_bytes(RELEASE);
+    let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
+    let own = &asker.own;
+    let settings = AuthSettings::of(&env, &conf, conf_path, slurm_uid, own, Role::Node).await?;
+    let mut last = String::from("slurm.conf names no controller");
+    for host in &conf.controllers {
+        let addr = match resolve(&env, &host.addr, conf.slurmctld_ports.first).await {
+            Ok(addr) => addr,
+            Err(text) => {
+                last = text;
+                continue;
+            }
+        };
+        // Each gets a credential of its own: one that was seen before is a replay.
+        let block = sign(&env, asker, settings.clone(), message.msg_type(), &body).await?;
+        let bytes = frame::build(Header::new(RELEASE, message.msg_type()), Some(&block), &body);
+        match exchange(&env, addr, &bytes, wait).await {
+            Ok(reply) if is_standby(&reply) => last = format!("{addr}: no controller leads"),
+            Ok(reply) => return Ok(reply),
+            Err(error) => last = error.to_string(),
+        }
+    }
+    Err(last)
+}
+
+async fn sign<E: Env>(
+    env: &E,
+    asker: &Asker,
+    settings: AuthSettings,
+    msg_type: u16,
+    body: &[u8],
+) -> Result<AuthBlock, String> {
+    if let Some(token) = &asker.jwt {
+        return Ok(AuthBlock::Jwt { token: Some(token.clone()), username: None });
+    }
+    if settings.primary == Kind::Slurm {
+        let payload = hash_block(HashKind::K12, body, msg_type);
+        let token = token_from(env, &asker.sockets, payload).await?;
+        return Ok(AuthBlock::Slurm { token: Some(token) });
+    }
+    let auth = Auth::load(env.clone(), settings).await?;
+    let signed = auth.sign(RELEASE, msg_type, body, UID_ANY).await;
+    signed.map_err(|error| error.to_string())
+}
+
+async fn token_from<E: Env>(
+    env: &E,
+    sockets: &[PathBuf],
+    payload: Vec<u8>,
+) -> Result<String, String> {
+    let request = SackRequest::Create { reader: UID_ANY, payload }.to_bytes(RELEASE);
+    let mut last = String::from("no socket is known");
+    for path in sockets {
+        match E::Rt::timeout(TOKEN_MAX, token_at(env, path, &request)).await {
+            Ok(Ok(token)) => return Ok(token),
+            Ok(Err(error)) => last = format!("{}: {error}", path.display()),
+            Err(_) => last = format!("{}: no answer", path.display()),
+        }
+    }
+    Err(format!("could not get a token of auth/slurm: {last}"))
+}
+
+async fn token_at<E: Env>(env: &E, path: &Path, request: &[u8]) -> std::io::Result<String> {
+    let mut stream = env.net().connect(&Addr::Local(path.to_path_buf())).await?;
+    stream.write_all(request).await?;
+    stream.flush().await?;
+    let mut bytes = Vec::new();
+    // The reply ends with the connection.
+    stream.take(REQUEST_BYTES_MAX as u64).read_to_end(&mut bytes).await?;
+    let token: Option<String> = Wire::decode(&mut Reader::new(RELEASE, &bytes))
+        .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))?;
+    token.ok_or_else(|| std::io::ErrorKind::InvalidData.into())
+}

@@ -1,0 +1,6 @@
+//! Framing, RPC clients and controller addresses.
+
+pub(crate) mod addresses;
+pub mod client;
+pub(crate) mod frame_io;
+pub(crate) mod rpc;

@@ -1,0 +1,195 @@
+//! Requests that a node passes on to others: srun, scancel, sbcast and their kin talk to `TreeWidth`
+//! nodes themselves, each of which has the rest of its branch to tell.
+//!
+//! A request goes on with the asker's own credential and body, byte for byte, and its answer carries
+//! those of the whole branch: one for each node, also where a node could not be reached. Source:
+//! `common/forward.c`.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flurm_base::Hostlist;
+use flurm_base::hostlist::compress;
+use flurm_rt::{Addr, AsyncRuntime, Env, Peer};
+use flurm_wire::header::{Forward, Returned};
+use flurm_wire::{Errno, Frame, Header, Message, WireAddr, frame};
+
+use crate::net::rpc::{RpcError, exchange_frame};
+use crate::node::NodeDaemon;
+
+/// Nodes that one request may be passed on to.
+const NODES_MAX: usize = 1 << 16;
+/// A branch has answered within this time.
+const ANSWER_MAX: Duration = Duration::from_secs(600);
+
+type Task<E> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<Vec<Returned>>;
+
+/// Branches that are being asked.
+pub(crate) struct Branches<E: Env>(Vec<Task<E>>);
+
+impl<E: Env> Branches<E> {
+    /// The answers of all nodes.
+    pub(crate) async fn answers(self) -> Vec<Returned> {
+        let mut answers = Vec::new();
+        for task in self.0 {
+            answers.extend(task.await.unwrap_or_default());
+        }
+        answers
+    }
+}
+
+/// A request on its way.
+struct Request<E: Env> {
+    daemon: NodeDaemon<E>,
+    header: Header,
+    forward: Forward,
+    auth: Vec<u8>,
+    body: Vec<u8>,
+}
+
+/// Begins to pass a request on, if it is to be.
+pub(crate) fn pass_on<E: Env>(
+    daemon: &NodeDaemon<E>,
+    frame: &Frame<'_>,
+    peer: &Peer,
+) -> Branches<E> {
+    let Some(forward) = &frame.header.forward else { return Branches(Vec::new()) };
+    let names = Hostlist::parse(forward.nodelist.as_deref().unwrap_or_default());
+    let names: Vec<String> = match &names {
+        Ok(names) => names.iter().take(NODES_MAX).collect(),
+        Err(error) => {
+            tracing::warn!("a request cannot be passed on: {error}");
+            Vec::new()
+        }
+    };
+    let orig_addr = match (frame.header.orig_addr, &peer.addr) {
+        (WireAddr::Unspecified, Addr::Ip(from)) => wire_addr(*from),
+        (given, _) => given,
+    };
+    let width = match forward.tree_width {
+        0 => daemon.setup().conf().tree_width,
+        width => width,
+    };
+    let request = Arc::new(Request {
+        daemon: daemon.clone(),
+        header: Header { forward: None, orig_addr, ..frame.header.clone() },
+        forward: Forward { tree_width: width, ..forward.clone() },
+        auth: frame.auth_bytes.to_vec(),
+        body: frame.body.to_vec(),
+    });
+    let branches = split(names, usize::from(width));
+    Branches(
+        branches.into_iter().map(|names| E::Rt::spawn(branch(request.clone(), names))).collect(),
+    )
+}
+
+fn wire_addr(addr: SocketAddr) -> WireAddr {
+    match addr {
+        SocketAddr::V4(addr) => WireAddr::V4(*addr.ip(), addr.port()),
+        SocketAddr::V6(addr) => WireAddr::V6(*addr.ip(), addr.port()),
+    }
+}
+
+/// As many branches as a node tells itself, of about the same size.
+fn split(names: Vec<String>, width: usize) -> Vec<Vec<String>> {
+    let size = names.len().div_ceil(width.max(1)).max(1);
+    names.chunks(size).map(<[String]>::to_vec).collect()
+}
+
+/// Tells a branch by its first node. Where that cannot be reached, each of the others is told by
+/// itself, so that nobody waits for one silent node after the other.
+async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Returned> {
+    let Some((first, rest)) = names.split_first() else { return Vec::new() };
+    match request.ask(first, rest).await {
+        Ok(answers) => answers,
+        Err(RpcError::NotSent(text) | RpcError::NobodyListens(text)) => {
+            tracing::info!("{first} is not told what was to be passed on: {text}");
+            let others: Vec<Task<E>> = rest
+                .iter()
+                .map(|name| {
+                    let (request, name) = (request.clone(), name.clone());
+                    E::Rt::spawn(async move {
+                        let asked = request.ask(&name, &[]).await;
+                        asked.unwrap_or_else(|_| vec![failed(&name)])
+                    })
+                })
+                .collect();
+            let mut answers = Branches::<E>(others).answers().await;
+            answers.push(failed(first));
+            answers
+        }
+        Err(RpcError::NoReply(text)) => {
+            tracing::info!("{first} did not answer what was passed on: {text}");
+            names.iter().map(|name| failed(name)).collect()
+        }
+    }
+}
+
+impl<E: Env> Request<E> {
+    /// Asks a node, which tells the `rest`; the answers of all of them.
+    async fn ask(&self, name: &str, rest: &[String]) -> Result<Vec<Returned>, RpcError> {
+        let setup = self.daemon.setup();
+        let place = setup.conf().node(name).map(|node| (node.addr.clone(), node.port));
+        let (host, port) = place.ok_or_else(|| RpcError::NotSent(format!("no node {name}")))?;
+        let addr = setup.resolve(&host, port).await.map_err(RpcError::NotSent)?;
+        let forward = (!rest.is_empty()).then(|| Forward {
+            count: u16::try_from(rest.len()).unwrap_or(u16::MAX),
+            nodelist: Some(compress(rest.iter().map(String::as_str))),
+            tree_depth: self.forward.tree_depth.saturating_sub(1),
+            ..self.forward.clone()
+        });
+        let header = Header { forward, ..self.header.clone() };
+        let bytes = frame::build_raw(&header, &self.auth, &self.body);
+        let reply =
+            exchange_frame(self.daemon.env(), addr, &bytes, self.patience(rest.len())).await?;
+        let lost = |error: &dyn std::fmt::Display| RpcError::NoReply(error.to_string());
+        let reply = frame::split(&reply).map_err(|error| lost(&error))?;
+        let message = reply.message().map_err(|error| lost(&error))?;
+        let own = Returned { error: 0, node_name: Some(name.to_owned()), message };
+        let mut answers = reply.header.returned;
+        let told: BTreeSet<Option<&str>> =
+            answers.iter().map(|answer| answer.node_name.as_deref()).collect();
+        let silent = rest.iter().filter(|name| !told.contains(&Some(name.as_str())));
+        let silent: Vec<Returned> = silent.map(|name| failed(name)).collect();
+        answers.push(own);
+        answers.extend(silent);
+        Ok(answers)
+    }
+
+    /// How long a branch with so many nodes below its first one may take.
+    fn patience(&self, below: usize) -> Duration {
+        let each = match self.forward.timeout_ms {
+            0 => self.daemon.setup().conf().times.message_timeout.duration(),
+            timeout => Duration::from_millis(timeout.into()),
+        };
+        let levels = 2 + below / usize::from(self.forward.tree_width.max(1));
+        each.saturating_mul(u32::try_from(levels).unwrap_or(u32::MAX)).min(ANSWER_MAX)
+    }
+}
+
+/// What is told of a node that was not reached.
+fn failed(name: &str) -> Returned {
+    Returned {
+        error: Errno::SLURM_COMMUNICATIONS_CONNECTION_ERROR.0,
+        node_name: Some(name.to_owned()),
+        message: Message::ResponseForwardFailed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn branches_are_as_many_as_the_tree_is_wide_and_hold_everybody() {
+        let names: Vec<String> = (1..=7).map(|number| format!("n{number}")).collect();
+        let sizes = |width| split(names.clone(), width).iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(sizes(3), [3, 3, 1]);
+        assert_eq!(sizes(50), [1; 7]);
+        assert_eq!(sizes(1), [7]);
+        assert_eq!(split(names.clone(), 2).concat(), names);
+        assert!(split(Vec::new(), 2).is_empty());
+    }
+}

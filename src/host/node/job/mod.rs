@@ -1,0 +1,10 @@
+//! Jobs and steps on this node, from prolog to epilog.
+
+pub(crate) mod attempts;
+pub(crate) mod bcast;
+pub(crate) mod prepare;
+pub(crate) mod programs;
+pub(crate) mod prolog;
+pub(crate) mod steps;
+pub(crate) mod suspend;
+pub(crate) mod unkillable;

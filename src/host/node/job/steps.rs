@@ -1,0 +1,653 @@
+//! Steps on a node: launches that srun sends, signals for them, and what becomes of their remains.
+
+use std::net::IpAddr;
+
+use flurm_base::hostlist::Hostlist;
+use flurm_base::{AttemptId, JobId, Span};
+use flurm_ctld::{Identity, attempt_of};
+use flurm_node::attach::AttachOrder;
+use flurm_node::batch::BatchOrder;
+use flurm_node::binding::Binding;
+use flurm_node::farewell::{self, signals};
+use flurm_node::ledger::LaunchVerdict;
+use flurm_node::programs::JobFacts;
+use flurm_node::step::{HetPlace, Mpi, StepEnd, StepOrder, launch_flags};
+use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
+use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
+use flurm_wire::records::{Credential, CredentialBody, LaunchTasks, Reattach};
+use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, NO_VAL, Release, StepId};
+
+use crate::node::NodeDaemon;
+use crate::node::job::attempts;
+use crate::node::job::attempts::Part;
+use crate::node::job::bcast;
+use crate::node::job::prolog;
+use crate::node::resources::binding;
+use crate::node::resources::cgroup;
+use crate::node::resources::gres;
+use crate::spool::AttemptFolder;
+use crate::spool::report::report_step;
+use crate::stepd::io::hub;
+use crate::stepd::io::x11;
+use crate::task::detach;
+
+/// How old a credential may be (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
+const CREDENTIAL_AGE_MAX: Span = Span::secs(120);
+/// So long after a boot a credential may be from before it: its age, and the 300 s by which munge lets clocks
+/// differ.
+const DOUBT_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
+/// `--open-mode=append`.
+const OPEN_MODE_APPEND: u8 = 1;
+/// Operation not permitted (errno.h).
+const EPERM: Errno = Errno(1);
+/// Slurm's level of errors.
+const ERRORS: u16 = 2;
+const SIGKILL: u16 = 9;
+const SIGTERM: i32 = 15;
+const SIGCONT: i32 = 18;
+/// The largest signal of the system; above it are Slurm's own.
+const SIGNAL_MAX: u16 = 64;
+
+/// Launches a step's tasks on this node.
+///
+/// # Errors
+/// What is wrong with `--cpu-bind`, in words for the user.
+pub(crate) async fn launch<E: Env>(
+    daemon: &NodeDaemon<E>,
+    message_release: Release,
+    launch: LaunchTasks,
+    asker: Identity,
+    srun: IpAddr,
+) -> Result<Errno, String> {
+    if !daemon.registrar().is_introduced() {
+        return Ok(crate::controller::leader::agent::TRY_AGAIN);
+    }
+    if let Some(what) = not_done(&launch) {
+        tracing::info!(job = launch.step_id.job_id, "refused a step: {what} is not supported");
+        return Ok(Errno::ESLURM_NOT_SUPPORTED);
+    }
+    let release = launch.cred.release.unwrap_or(message_release);
+    let body = match open(daemon, release, &launch, asker).await {
+        Ok(body) => body,
+        Err(text) => {
+            tracing::warn!(job = launch.step_id.job_id, "refused a step: {text}");
+            return Ok(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
+        }
+    };
+    let mpi = match mpi(&launch, &body) {
+        Ok(mpi) => mpi,
+        Err(plugin) => {
+            tracing::info!(job = launch.step_id.job_id, "refused a step: no --mpi={plugin} here");
+            return Ok(Errno::SLURM_MPI_PLUGIN_NAME_INVALID);
+        }
+    };
+    let mut order = match order_of(daemon, release, message_release, &launch, &body, srun) {
+        Ok(order) => StepOrder { mpi, ..order },
+        Err(text) => {
+            tracing::warn!(job = launch.step_id.job_id, "refused a step: {text}");
+            return Ok(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
+        }
+    };
+    (order.binding, order.cpus) = binding::of_step(daemon, &launch, &body, order.tasks.len())?;
+    bcast::lead_to_copies(daemon, launch.step_id, &mut order).await;
+    if body.job_x11 != 0 {
+        let of_job = daemon.spool().attempt(order.job, order.attempt);
+        let shown = x11::environment(daemon, &of_job.step(EXTERN_STEP)).await;
+        order.environment = gres::put(&order.environment, shown);
+    }
+    let place = Hostlist::parse(body.job_hostlist.as_deref().unwrap_or_default()).ok();
+    let place = place.and_then(|hosts| hosts.iter().position(|host| host == order.node_name));
+    let tasks = (order.tasks.len(), &order.cpus[..]);
+    order.devices = gres::of_tasks(daemon, &launch, &body, place.unwrap_or(0), tasks);
+    let facts = gres::job_facts(daemon, &body, order.attempt, &order.work_dir);
+    Ok(accept(daemon, &order, &facts).await)
+}
+
+/// What a launch asks for that this node does not do.
+fn not_done(launch: &LaunchTasks) -> Option<&'static str> {
+    let refused = [
+        (launch.flags & launch_flags::NO_ALLOC != 0, "--no-allocate"),
+        (!launch.options.options.is_empty(), "an option of a SPANK plugin"),
+    ];
+    refused.into_iter().find(|(asked, _)| *asked).map(|(_, what)| what)
+}
+
+/// What the tasks of a launch are to find for MPI; else the name of the plugin that is not served
+/// (`interfaces/mpi.h`).
+fn mpi(launch: &LaunchTasks, body: &CredentialBody) -> Result<Mpi, &'static str> {
+    match launch.mpi_plugin_id {
+        // Releases since 23.11 leave mpi/none out.
+        101 | NO_VAL => Ok(Mpi::None),
+        102 => Ok(Mpi::Pmi2),
+        103 => Err("cray_shasta"),
+        104..=108 => Ok(Mpi::Pmix(nodes(launch, body))),
+        _ => Err("unknown"),
+    }
+}
+
+/// The nodes of a step, each with its tasks.
+fn nodes(launch: &LaunchTasks, body: &CredentialBody) -> Vec<(String, Vec<u32>)> {
+    let hosts = Hostlist::parse(body.step_hostlist.as_deref().unwrap_or("")).unwrap_or_default();
+    let tasks = launch.tasks.iter().map(|tasks| tasks.global_task_ids.clone());
+    hosts.iter().map(|host| host.to_string()).zip(tasks).collect()
+}
+
+/// A credential must be signed by SlurmUser or root, be fresh, be the asker's own, and be about this
+/// step.
+async fn open<E: Env>(
+    daemon: &NodeDaemon<E>,
+    release: Release,
+    launch: &LaunchTasks,
+    asker: Identity,
+) -> Result<CredentialBody, String> {
+    let auth = daemon.setup().auth();
+    let body = auth.open_credential(&launch.cred.credential, release).await?;
+    let (step, asked) = (body.step_id, launch.step_id);
+    if (step.job_id, step.number()) != (asked.job_id, asked.number()) {
+        return Err(format!("the credential is for step {}.{}", step.job_id, step.step_id));
+    }
+    if asker.uid != body.id.uid && !auth.is_slurm_user(asker.uid) {
+        return Err(format!("uid {} launches a step of uid {}", asker.uid, body.id.uid));
+    }
+    let age = daemon.env().clock().wall().since(flurm_base::Time::from_secs(body.ctime.0));
+    if age > CREDENTIAL_AGE_MAX {
+        return Err("the credential has expired".into());
+    }
+    if attempt_of(&body) == 0 {
+        return Err("the credential names no attempt".into());
+    }
+    Ok(body)
+}
+
+fn order_of<E: Env>(
+    daemon: &NodeDaemon<E>,
+    release: Release,
+    message_release: Release,
+    launch: &LaunchTasks,
+    body: &CredentialBody,
+    srun: IpAddr,
+) -> Result<StepOrder, String> {
+    let place = |list: &Option<String>| {
+        let hosts = Hostlist::parse(list.as_deref().unwrap_or("")).map_err(|e| e.to_string())?;
+        let own = daemon.conf().name.as_str();
+        let found = hosts.iter().position(|host| host == own);
+        found.ok_or_else(|| format!("the credential is for other nodes: {hosts}"))
+    };
+    let in_step = place(&body.step_hostlist)?;
+    let in_job = u32::try_from(place(&body.job_hostlist)?).map_err(|e| e.to_string())?;
+    let tasks = launch.tasks.get(in_step).ok_or("no tasks are said for this node")?;
+    let io_key = match &launch.cred.credential {
+        Credential::Signed(signed) => signed.signature.0.clone(),
+        Credential::Token(token) => Some(token.clone()),
+    };
+    let io_key = io_key.filter(|_| release == message_release || !launch.io_port.is_empty());
+    let memory_mb =
+        u32::try_from(in_step).ok().and_then(|at| body.step_mem_alloc.at(at)).unwrap_or(0);
+    let mut own = gres::of_step(daemon, body, in_job as usize);
+    let ends_together = ends_together(daemon, launch, message_release);
+    own.extend(crate::node::resources::environment::of_step(message_release, body, ends_together));
+    Ok(StepOrder {
+        job: JobId(body.step_id.job_id),
+        attempt: AttemptId(attempt_of(body)),
+        step: body.step_id.number(),
+        uid: body.id.uid,
+        gid: body.id.gid,
+        user_name: body.id.pw_name.clone().unwrap_or_else(|| body.id.uid.to_string()),
+        groups: body.id.gids.clone(),
+        node_name: daemon.conf().name.clone(),
+        hostname: daemon.env().hostname(),
+        node_id: u32::try_from(in_step).map_err(|error| error.to_string())?,
+        ntasks: launch.ntasks,
+        tasks: tasks.global_task_ids.clone(),
+        cpus_on_node: crate::node::resources::binding::step_cpus(daemon, body, in_job),
+        partition: body.job_partition.name.clone().unwrap_or_default(),
+        argv: launch.argv.clone(),
+        environment: gres::put(&launch.env, own),
+        work_dir: launch.cwd.clone().unwrap_or_else(|| "/tmp".into()),
+        flags: launch.flags,
+        files: [launch.ifname.clone(), launch.ofname.clone(), launch.efname.clone()],
+        append: launch.open_mode == OPEN_MODE_APPEND,
+        srun,
+        io_ports: launch.io_port.clone(),
+        response_ports: launch.resp_port.clone(),
+        io_key,
+        release: message_release.version(),
+        binding: Binding::default(),
+        cpus: Vec::new(),
+        memory_mb,
+        holds: cgroup::of_step(daemon, body, in_job as usize, memory_mb),
+        task_prolog: launch.task_prolog.clone(),
+        task_epilog: launch.task_epilog.clone(),
+        mpi: Mpi::None,
+        het: het_place(launch),
+        windows: None,
+        address: daemon.address(),
+        devices: Vec::new(),
+        container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
+        ends_together,
+        log_level: log_level(launch, message_release),
+    })
+}
+
+/// Whether all tasks end where one lacks memory. Clients before 24.11 leave it to the site.
+fn ends_together<E: Env>(daemon: &NodeDaemon<E>, launch: &LaunchTasks, client: Release) -> bool {
+    match client >= Release::V24_11 {
+        true => launch.oom_kill_step,
+        false => daemon.setup().conf().oom_kills_step(),
+    }
+}
+
+/// Up to which level srun wants to hear of a step daemon's work. Clients before 23.02 say how much more than
+/// errors that is.
+fn log_level(launch: &LaunchTasks, client: Release) -> u16 {
+    match client >= Release::V23_02 {
+        true => launch.slurmd_debug,
+        false => launch.slurmd_debug.saturating_add(ERRORS),
+    }
+}
+
+/// Where the launch lies in a step over several components of a job.
+fn het_place(launch: &LaunchTasks) -> Option<HetPlace> {
+    let given = |value: u32| Some(value).filter(|value| *value != NO_VAL);
+    let job = given(launch.het_job_id).filter(|job| *job != 0)?;
+    Some(HetPlace {
+        job: JobId(job),
+        nodes_before: given(launch.het_job_node_offset).unwrap_or(0),
+        tasks_before: given(launch.het_job_task_offset).unwrap_or(0),
+    })
+}
+
+/// A node without a disk forgets with a boot which attempts were ended, and credentials for their steps stay
+/// good for a while. So for that while the controllers are asked about an attempt that is not known here. An
+/// end that is decided after their answer finds this run's ledger.
+async fn confirm_after_boot<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) -> Result<(), Errno> {
+    let up_for = daemon.env().clock().wall().since(daemon.booted());
+    if DOUBT_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
+        return Ok(());
+    }
+    let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
+    let controllers = daemon.setup().controllers();
+    let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await;
+    let Message::ResponseJobAllocationInfo(granted) =
+        reply.map_err(|_| crate::controller::leader::agent::TRY_AGAIN)?
+    else {
+        flurm_base::sometimes!("a node that had booted was told that a step's job is over");
+        return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
+    };
+    let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
+    let is_here = hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name));
+    (is_here && granted.step_id.sluid == attempt.0)
+        .then_some(())
+        .ok_or(Errno::ESLURMD_CREDENTIAL_REVOKED)
+}
+
+/// Enters a step and starts its step daemon.
+async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFacts) -> Errno {
+    let (job, attempt) = (order.job, order.attempt);
+    if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
+        return errno;
+    }
+    let verdict = daemon.ledger().on_step(job, attempt);
+    match verdict {
+        LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
+        LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
+            return crate::controller::leader::agent::TRY_AGAIN;
+        }
+        LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
+    }
+    // Every step sees to the records, since the first may still be writing them, or have failed to.
+    let saved = match prolog::prepare_once(daemon, facts).await {
+        Ok(()) => daemon.save_ledger().await,
+        Err(text) => Err(text),
+    };
+    if let Err(text) = saved {
+        tracing::error!(job = job.0, "{text}");
+        return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
+    }
+    if let Err(errno) = prolog::await_for_step(daemon, job, attempt).await {
+        return errno;
+    }
+    let folder = daemon.spool().attempt(job, attempt).step(order.step);
+    begin(daemon, &folder, order).await
+}
+
+/// Starts the step daemon of a step that the ledger lets in, once.
+pub(crate) async fn begin<E: Env>(
+    daemon: &NodeDaemon<E>,
+    folder: &AttemptFolder,
+    order: &StepOrder,
+) -> Errno {
+    let (job, attempt) = (order.job, order.attempt);
+    let of_attempt = daemon.spool().attempt(job, attempt);
+    match claim(daemon, &of_attempt, order.step).await {
+        Ok(true) => {}
+        Ok(false) if flurm_base::planted::is("host_starts_a_step_again") => {}
+        Ok(false) => return Errno::ESLURMD_STEP_EXISTS,
+        Err(error) => {
+            tracing::error!(job = job.0, "could not note that step {} came: {error}", order.step);
+            return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
+        }
+    }
+    let started = start(daemon, folder, order).await;
+    if started != Errno::SLURM_SUCCESS
+        && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await
+    {
+        tracing::debug!(job = job.0, "step {} cannot be tried again: {error}", order.step);
+    }
+    started
+}
+
+/// Takes a step's number for good; false when somebody has before. Of two who ask at once one gets it.
+async fn claim<E: Env>(
+    daemon: &NodeDaemon<E>,
+    of_attempt: &AttemptFolder,
+    step: u32,
+) -> std::io::Result<bool> {
+    let fs = daemon.env().fs();
+    fs.create_folder(&of_attempt.claims(), 0o751).await?;
+    match fs.open(&of_attempt.claim(step), flurm_rt::OpenMode::CreateNew).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+async fn start<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder, order: &StepOrder) -> Errno {
+    let (job, attempt) = (order.job, order.attempt);
+    let (env, greeted) = (daemon.env().clone(), order.clone());
+    let greeting = E::Rt::spawn(async move { hub::greet(&env, &greeted).await });
+    if let Err(text) = write(daemon, folder, order).await {
+        tracing::error!(job = job.0, "{text}");
+        return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
+    }
+    // Whoever ends the attempt looks for steps only after it has said so in the ledger.
+    let still = daemon.ledger().phase(job, attempt);
+    if still != Some(flurm_node::ledger::Phase::Launched) {
+        flurm_base::sometimes!("a step came while its job was being ended");
+        remove(daemon, folder).await;
+        return Errno::ESLURMD_CREDENTIAL_REVOKED;
+    }
+    tracing::info!(job = job.0, "launching step {} for uid {}", order.step, order.uid);
+    if let Err(error) = attempts::spawn_stepd(daemon, folder, greeting.await.unwrap_or(None)).await
+    {
+        tracing::error!(job = job.0, "{error}");
+        remove(daemon, folder).await;
+        return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
+    }
+    detach::<E>(watch(daemon.clone(), job, attempt, order.step));
+    if daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops) {
+        detach::<E>(crate::node::job::suspend::stop_late_comer(daemon.clone(), job, attempt));
+    }
+    Errno::SLURM_SUCCESS
+}
+
+async fn write<E: Env>(
+    daemon: &NodeDaemon<E>,
+    folder: &AttemptFolder,
+    order: &StepOrder,
+) -> Result<(), String> {
+    let fs = daemon.env().fs();
+    let failed = |error: std::io::Error| format!("could not write a step's order: {error}");
+    fs.create_folder(folder.path(), 0o751).await.map_err(failed)?;
+    fs.put(&folder.launch(), &order.encode(), 0o600).await.map_err(failed)
+}
+
+async fn remove<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
+    if let Err(error) = daemon.env().fs().remove_tree(folder.path()).await
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!("could not remove {}: {error}", folder.path().display());
+    }
+}
+
+/// Watches over a step's step daemon: what it leaves is cleared away, and an end that it could not
+/// report is reported for it.
+pub(crate) async fn watch<E: Env>(
+    daemon: NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+    step: u32,
+) {
+    let part = Part::of_step(&daemon, job, attempt, step);
+    attempts::outlive(&daemon, &part.folder, (job, attempt), false).await;
+    let launched = daemon.ledger().phase(job, attempt);
+    if launched != Some(flurm_node::ledger::Phase::Launched) {
+        // Whoever ends the job ends what is left of its steps.
+        return;
+    }
+    if !attempts::has(&daemon, &part.folder.reported()).await {
+        flurm_base::sometimes!("a step daemon was gone before it had reported its step");
+        attempts::kill_all(&daemon, (job, attempt), part.step, &part.container).await;
+        report_for_stepd(&daemon, &part.folder).await;
+    }
+    attempts::put_down(&daemon, (job, attempt), &part).await;
+    remove(&daemon, &part.folder).await;
+}
+
+async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
+    let Some(order) = attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await else {
+        return;
+    };
+    let end = attempts::decoded(daemon, &folder.end(), StepEnd::decode).await;
+    let lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
+    report_step(daemon.setup(), folder, &order, &end.unwrap_or(lost)).await;
+}
+
+/// Signals a step, or all steps of a job where the batch step is named.
+pub(crate) async fn signal<E: Env>(
+    daemon: &NodeDaemon<E>,
+    wanted: &SignalTasks,
+    asker: Identity,
+) -> Errno {
+    let job = JobId(wanted.step_id.job_id);
+    // Clients before 24.11 do not name the attempt.
+    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
+    let attempt = match wanted.step_id.sluid {
+        0 => live,
+        sluid => Some(AttemptId(sluid)),
+    };
+    let Some(attempt) = attempt else { return Errno::ESLURM_INVALID_JOB_ID };
+    let mut sent = Errno::ESLURMD_STEP_NOTRUNNING;
+    for part in attempts::parts(daemon, job, attempt).await {
+        // What is held for others than its steps is ended with the job, and signalled by nobody.
+        let Some(step) = part.step.filter(|step| *step != EXTERN_STEP) else { continue };
+        if wanted.step_id.step_id != BATCH_STEP && !wanted.step_id.means(step) {
+            continue;
+        }
+        if !owns(daemon, &part.folder, asker).await {
+            return Errno::ESLURM_USER_ID_MISSING;
+        }
+        sent = signal_part(daemon, &part, wanted.signal).await;
+    }
+    let buries = matches!(wanted.signal, SIGKILL | signals::TIME_LIMIT)
+        && wanted.step_id.step_id != BATCH_STEP;
+    if sent == Errno::ESLURMD_STEP_NOTRUNNING
+        && buries
+        && daemon.setup().auth().is_slurm_user(asker.uid)
+    {
+        bury(daemon, job, attempt, wanted.step_id.number()).await;
+    }
+    sent
+}
+
+/// Attaches a client to a step on this node.
+pub(crate) async fn attach<E: Env>(
+    daemon: &NodeDaemon<E>,
+    release: Release,
+    asked: Reattach,
+    asker: Identity,
+    client: IpAddr,
+) -> Reattached {
+    let node_name = Some(daemon.conf().name.clone());
+    let refused = |errno: Errno| Reattached {
+        node_name: node_name.clone(),
+        return_code: errno.0,
+        ntasks: 0,
+        gtids: Vec::new(),
+        local_pids: Vec::new(),
+        executable_names: Vec::new(),
+    };
+    let job = JobId(asked.step_id.job_id);
+    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
+    let Some(attempt) = live else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
+    let parts = attempts::parts(daemon, job, attempt).await.into_iter();
+    let mut here = parts.filter(|part| part.step.is_some_and(|step| asked.step_id.means(step)));
+    let Some(part) = here.next() else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
+    if !attempts::has(daemon, &part.folder.launch()).await {
+        return refused(Errno::ESLURM_INVALID_JOB_ID);
+    }
+    if !owns(daemon, &part.folder, asker).await {
+        tracing::warn!(job = job.0, "uid {} may not attach to a step", asker.uid);
+        return refused(EPERM);
+    }
+    let of_credential = match *asked.cred {
+        Credential::Signed(signed) => signed.signature.0,
+        Credential::Token(token) => Some(token),
+    };
+    let order = AttachOrder {
+        client,
+        io_ports: asked.io_port,
+        response_ports: asked.resp_port,
+        io_key: asked.io_key.or(of_credential),
+        release: release.version(),
+    };
+    let socket = part.folder.socket();
+    let attached = match crate::stepd::socket::attach(daemon.env(), &socket, &order).await {
+        Ok(attached) => attached,
+        Err(text) => {
+            tracing::info!(job = job.0, "could not attach to a step: {text}");
+            return refused(Errno::ESLURMD_STEP_NOTRUNNING);
+        }
+    };
+    let tasks = attached.tasks;
+    Reattached {
+        node_name,
+        return_code: attached.errno,
+        ntasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
+        gtids: tasks.iter().map(|task| task.task).collect(),
+        local_pids: tasks.iter().map(|task| task.pid).collect(),
+        executable_names: tasks.into_iter().map(|task| Some(task.program)).collect(),
+    }
+}
+
+/// A step that is killed before it came must not come later.
+async fn bury<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, step: u32) {
+    let live = daemon.ledger().phase(job, attempt);
+    if live != Some(flurm_node::ledger::Phase::Launched) {
+        return;
+    }
+    if let Err(error) = claim(daemon, &daemon.spool().attempt(job, attempt), step).await {
+        tracing::warn!(job = job.0, "could not note that step {step} must not come: {error}");
+    }
+}
+
+/// This node's place in a step.
+pub(crate) async fn node_id<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) -> u32 {
+    let order = attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await;
+    order.map_or(0, |order| order.node_id)
+}
+
+/// Whether what runs in a folder, a step or a batch script, is the asker's own.
+pub(crate) async fn owns<E: Env>(
+    daemon: &NodeDaemon<E>,
+    folder: &AttemptFolder,
+    asker: Identity,
+) -> bool {
+    if daemon.setup().auth().is_slurm_user(asker.uid) {
+        return true;
+    }
+    let Ok(bytes) = attempts::record(daemon, &folder.launch()).await else {
+        return false;
+    };
+    let uid = match StepOrder::is_in(&bytes) {
+        true => StepOrder::decode(&bytes).map(|order| order.uid),
+        false => BatchOrder::decode(&bytes).map(|order| order.uid),
+    };
+    uid == Ok(asker.uid)
+}
+
+async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -> Errno {
+    if !attempts::has(daemon, &part.folder.launch()).await {
+        return Errno::ESLURMD_STEP_NOTRUNNING;
+    }
+    let container = match daemon.env().proc().container(&part.container).await {
+        Ok(container) => container,
+        Err(error) => {
+            tracing::warn!("could not open a step's container: {error}");
+            return Errno::ESLURMD_KILL_TASK_FAILED;
+        }
+    };
+    if signal == signals::DEBUG_WAKE {
+        return match container.wake().await {
+            Ok(true) => Errno::SLURM_SUCCESS,
+            _ => Errno::ESLURMD_STEP_NOTRUNNING,
+        };
+    }
+    if farewell::ends(signal) {
+        crate::stepd::socket::foretell(daemon.env(), &part.folder.socket(), signal).await;
+    }
+    if signal > SIGNAL_MAX {
+        let found = container.pids().await.is_ok_and(|pids| !pids.is_empty());
+        if found {
+            detach::<E>(end_gently(daemon.clone(), container));
+        }
+        return if found {
+            Errno::SLURM_SUCCESS
+        } else {
+            crate::controller::leader::agent::TRY_AGAIN
+        };
+    }
+    match container.signal(i32::from(signal)).await {
+        Ok(true) => Errno::SLURM_SUCCESS,
+        // Its tasks are about to start, or have just ended: the asker finds out by asking again.
+        Ok(false) if !attempts::has(daemon, &part.folder.end()).await => {
+            crate::controller::leader::agent::TRY_AGAIN
+        }
+        Ok(false) => Errno::SLURM_SUCCESS,
+        Err(error) => {
+            tracing::warn!("could not signal a step: {error}");
+            Errno::ESLURMD_KILL_TASK_FAILED
+        }
+    }
+}
+
+/// SIGTERM, `KillWait`, SIGKILL: what Slurm's own signals mean.
+async fn end_gently<E: Env>(daemon: NodeDaemon<E>, container: <E::Proc as Proc>::Container) {
+    for signal in [SIGCONT, SIGTERM] {
+        if let Err(error) = container.signal(signal).await {
+            tracing::warn!("could not signal a step: {error}");
+        }
+    }
+    E::Rt::sleep(daemon.setup().conf().times.kill_wait.duration()).await;
+    if let Err(error) = container.kill().await {
+        tracing::warn!("could not kill a step: {error}");
+    }
+}
+
+/// Whether a signal for a job also concerns its steps.
+pub(crate) const fn concerns_steps(wanted: &SignalTasks) -> bool {
+    wanted.step_id.step_id != BATCH_STEP || wanted.flags & kill_flags::BATCH == 0
+}
+
+/// Shows a text in the output of a batch job (`_rpc_job_notify`).
+pub(crate) async fn show_text<E: Env>(daemon: &NodeDaemon<E>, wanted: &JobNotify) -> Errno {
+    let job = JobId(wanted.step_id.job_id);
+    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
+    let Some(attempt) = live else { return Errno::ESLURM_INVALID_JOB_ID };
+    let parts = attempts::parts(daemon, job, attempt).await;
+    let Some(script) = parts.into_iter().find(|part| part.step.is_none()) else {
+        return Errno::ESLURM_INVALID_JOB_ID;
+    };
+    let text = wanted.message.as_deref().unwrap_or_default();
+    match crate::stepd::socket::say(daemon.env(), &script.folder.socket(), text).await {
+        Ok(()) => Errno::SLURM_SUCCESS,
+        Err(text) => {
+            tracing::info!(job = job.0, "a text was not shown: {text}");
+            Errno::ESLURMD_STEP_NOTRUNNING
+        }
+    }
+}

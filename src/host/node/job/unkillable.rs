@@ -1,0 +1,39 @@
+//! A step whose processes cannot be killed within `UnkillableStepTimeout`: the site's program is told, and
+//! the node takes itself out of service (step_terminate_monitor.c). Its job keeps the node for as long as
+//! they are there.
+
+use flurm_base::{AttemptId, JobId, Span};
+use flurm_rt::Env;
+use flurm_wire::BATCH_STEP;
+
+use crate::node::NodeDaemon;
+use crate::node::job::programs;
+use crate::node::job::prolog;
+
+/// Slurm's words for it (`ESLURMD_KILL_TASK_FAILED`).
+const REASON: &str = "Kill task failed";
+/// The program may take so long.
+const PROGRAM_TIME_MAX: Span = Span::secs(300);
+
+/// Runs `UnkillableStepProgram`, and drains this node. `step` is the step's number; `None` for the batch
+/// script.
+pub(crate) async fn tell<E: Env>(
+    daemon: NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+    step: Option<u32>,
+) {
+    let program = daemon.setup().conf().paths.unkillable_step_program.clone();
+    if !program.is_empty() {
+        let step = step.unwrap_or(BATCH_STEP);
+        let named = [("SLURM_JOBID", job.0), ("SLURM_JOB_ID", job.0)];
+        let named = named.into_iter().chain([("SLURM_STEPID", step), ("SLURM_STEP_ID", step)]);
+        let environment = named.map(|(name, value)| format!("{name}={value}")).collect();
+        let kind = format!("unkillable{step}");
+        let of = (job, attempt, kind.as_str());
+        let limit = Some(PROGRAM_TIME_MAX);
+        let status = programs::run_beside(&daemon, &program, of, environment, limit).await;
+        tracing::info!(job = job.0, "{program} ended with status {status}");
+    }
+    prolog::drain(daemon, REASON).await;
+}

@@ -1,0 +1,63 @@
+//! Programs that a node runs about itself: `RebootProgram` and `HealthCheckProgram`.
+
+use std::time::Duration;
+
+use flurm_ctld::{checks_at_start, is_for_run};
+use flurm_rt::Env;
+use flurm_wire::Errno;
+use flurm_wire::messages::RebootNodes;
+
+use crate::controller::leader::agent::TRY_AGAIN;
+use crate::node::NodeDaemon;
+use crate::site_program::{self, SiteProgram};
+use crate::task::detach;
+
+/// How long a node may need to go down.
+const REBOOT_MAX: Duration = Duration::from_secs(600);
+
+/// Restarts this machine. An order for an earlier run of this daemon has been carried out already.
+pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Errno {
+    if !daemon.registrar().is_introduced() {
+        return TRY_AGAIN;
+    }
+    if !is_for_run(order, daemon.started()) {
+        return Errno::SLURM_SUCCESS;
+    }
+    let command = daemon.setup().conf().text("RebootProgram").to_owned();
+    tracing::info!("this node restarts: {command}");
+    detach::<E>(run(daemon.clone(), "reboot", command, REBOOT_MAX));
+    Errno::SLURM_SUCCESS
+}
+
+/// Checks this node when its daemon starts: before it registers, so that it can drain itself first.
+pub(crate) async fn check_at_start<E: Env>(daemon: &NodeDaemon<E>) {
+    let states = daemon.setup().conf().number("HealthCheckNodeState").unwrap_or(0);
+    if checks_at_start(states, daemon.has_booted()) {
+        check(daemon.clone()).await;
+    }
+}
+
+/// Runs `HealthCheckProgram`, if there is one and it is wanted at all.
+pub(crate) async fn check<E: Env>(daemon: NodeDaemon<E>) {
+    let conf = daemon.setup().conf();
+    let command = conf.paths.health_check_program.clone();
+    if command.is_empty() || conf.times.health_check_interval.is_none() {
+        return;
+    }
+    let limit = Duration::from_secs(conf.number("HealthCheckTimeout").unwrap_or(60).max(1));
+    run(daemon, "health", command, limit).await;
+}
+
+async fn run<E: Env>(daemon: NodeDaemon<E>, kind: &str, command: String, limit: Duration) {
+    let node = daemon.conf().name.clone();
+    let program = SiteProgram {
+        container: format!("{}_{node}_{kind}", daemon.setup().cluster_realm()),
+        command,
+        arguments: Vec::new(),
+        environment: vec![format!("SLURMD_NODENAME={node}")],
+        limit,
+    };
+    if let Err(text) = site_program::run(daemon.env(), program).await {
+        tracing::error!("{kind}: {text}");
+    }
+}

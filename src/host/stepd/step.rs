@@ -1,0 +1,710 @@
+//! The step daemon of a step: starts its tasks on this node, carries their input and output to srun,
+//! and tells srun and the controllers how they ended.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flurm_base::JobId;
+use flurm_base::knob::Knob;
+use flurm_node::attach::RunningTask;
+use flurm_node::oci;
+use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
+use flurm_rt::{
+    AsyncRuntime, Child, Container, Env, ExitStatus, Fs, Limit, Output, Proc, Spawn, SpawnError,
+    SpawnStage, Standard, User, Window,
+};
+use flurm_wire::io_channel::Stream;
+use flurm_wire::messages::{LaunchedTasks, TaskExit};
+use flurm_wire::{Errno, Message, Release, StepId};
+
+use crate::auth::munge::UID_ANY;
+use crate::net::rpc::RpcError;
+use crate::node::resources::cgroup;
+use crate::node::resources::gres;
+use crate::setup::Setup;
+use crate::spool::report::report_step;
+use crate::spool::{AttemptFolder, container_name, step_container};
+use crate::stepd::exec_error::{self, FALLBACK_DIR, plain};
+use crate::stepd::io::channel::{self, Downlink};
+use crate::stepd::io::hub::{Hub, Listener, Source};
+use crate::stepd::io::label::Labels;
+use crate::stepd::io::log::StepLog;
+use crate::stepd::io::task_exits::{Ends, GATHER_MAX};
+use crate::stepd::job_user;
+use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
+use crate::stepd::mpi::pmi::{self, Pmi};
+use crate::stepd::mpi::pmix::Pmix;
+use crate::stepd::oci::Oci;
+use crate::stepd::pam_session;
+use crate::stepd::task_programs::{self, Failed, Programs};
+use crate::stepd::{empty, wait};
+use crate::task::detach;
+
+/// srun must take a message within this time.
+static TELL_MAX: Knob<Duration> = Knob::new(
+    "host.step_run.tell_max",
+    Duration::from_secs(10),
+    Duration::from_secs(2),
+    Duration::from_secs(20),
+);
+/// Tries to tell srun something; it may be stopped, or gone.
+const TELL_TRIES: u32 = 3;
+/// Pause between them.
+static TELL_PAUSE: Knob<Duration> = Knob::new(
+    "host.step_run.tell_pause",
+    Duration::from_millis(200),
+    Duration::from_millis(10),
+    Duration::from_secs(2),
+);
+/// How long the last output may take to leave once all tasks have ended.
+static DRAIN_MAX: Knob<Duration> = Knob::new(
+    "host.step_run.drain_max",
+    Duration::from_secs(30),
+    Duration::from_secs(5),
+    Duration::from_secs(60),
+);
+/// Anybody may run it.
+const EXECUTABLE: u32 = 0o111;
+/// Largest record of an end.
+const RECORD_MAX: usize = 4_096;
+
+/// What tasks are connected with.
+#[derive(Clone)]
+pub(crate) struct Links<E: Env> {
+    /// Takes their output and gives them input.
+    pub hub: Hub<E>,
+    /// Tells them of each other, where they speak PMI.
+    pub pmi: Option<Pmi<E>>,
+    /// The same, where they speak PMIx.
+    pub pmix: Option<Pmix<E>>,
+}
+
+impl<E: Env> Links<E> {
+    /// Takes what was sent to the step for its PMI or its PMIx. False when it has neither.
+    pub(crate) fn take(&self, bytes: &[u8]) -> bool {
+        match (&self.pmi, &self.pmix) {
+            (Some(pmi), _) => pmi.take(bytes),
+            (None, Some(pmix)) => pmix.take(bytes),
+            (None, None) => return false,
+        }
+        true
+    }
+}
+
+/// Runs the step in the folder to its end and reports it.
+pub(crate) async fn run<E: Env>(
+    env: &E,
+    setup: &Setup<E>,
+    folder: &AttemptFolder,
+    order: &StepOrder,
+    links: &Links<E>,
+) -> Result<(), String> {
+    let end = match env.fs().read(&folder.end(), RECORD_MAX).await {
+        Ok(bytes) => StepEnd::decode(&bytes)?,
+        Err(_) => run_and_record(env, setup, folder, order, links).await?,
+    };
+    report_step(setup, folder, order, &end).await;
+    Ok(())
+}
+
+async fn run_and_record<E: Env>(
+    env: &E,
+    setup: &Setup<E>,
+    folder: &AttemptFolder,
+    order: &StepOrder,
+    links: &Links<E>,
+) -> Result<StepEnd, String> {
+    let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
+    let name = step_container(&scope, order.step);
+    let container = env.proc().container(&name).await;
+    let container = container.map_err(|error| format!("could not make the container: {error}"))?;
+    cgroup::hold(env, &scope, &name, &order.holds).await;
+    // srun first: it takes a lost connection for the end of the node.
+    let joined = links.hub.join_srun(env, order).await;
+    let mut downlink = None;
+    let begun = match joined {
+        Ok(joined) => {
+            downlink = Some(joined);
+            Step::begin((env, setup), order, links, &name, folder, &mut downlink).await
+        }
+        Err(text) => Err((Errno::ESLURMD_IO_ERROR, text)),
+    };
+    let status = match begun {
+        Ok(step) => step.finish(&container).await,
+        Err((errno, text)) => {
+            tracing::error!(job = order.job.0, "could not start a step: {text}");
+            let srun = Srun { setup, order };
+            // It waits for every task that it does not hear of.
+            let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
+            srun.launched(errno, &none).await;
+            if let Some(downlink) = downlink {
+                links.hub.leave(order, downlink).await;
+            }
+            ExitStatus::exited(1).0
+        }
+    };
+    let used = container.usage().await.unwrap_or_default();
+    empty::<E>(&container).await;
+    pam_session::close(setup).await;
+    let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
+    if let Err(error) = env.fs().put(&folder.end(), &end.encode(), 0o600).await {
+        // The report still goes out; only a restart before it is taken could lose the status.
+        tracing::error!(job = order.job.0, "could not record a step's end: {error}");
+    }
+    Ok(end)
+}
+
+type Join<E, T> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<T>;
+
+/// A task by its number on the node: its process, or with what status it could not be started.
+type Started<E> = (usize, Option<<<E as Env>::Proc as Proc>::Child>, u32);
+
+/// A step whose tasks were started.
+struct Step<'a, E: Env> {
+    stage: Stage<'a, E>,
+    /// Ends of tasks, in the order of their numbers.
+    ends: Vec<Join<E, u32>>,
+    pumps: Vec<Join<E, ()>>,
+    /// Streams of errors, which stay open until everything is said about the tasks.
+    errors: Vec<Source>,
+    /// The highest status of tasks that could not be started.
+    status: u32,
+}
+
+/// What tasks are started with.
+struct Stage<'a, E: Env> {
+    srun: Srun<'a, E>,
+    links: Links<E>,
+    watch: MemoryWatch,
+    /// What the PMIx library wants in the environment of each task.
+    variables: Vec<Vec<String>>,
+    /// The containers of its tasks.
+    oci: Option<Arc<Oci<E>>>,
+    log: StepLog<E>,
+    ends: Ends,
+}
+
+impl<'a, E: Env> Step<'a, E> {
+    /// Starts the tasks, and tells srun. `downlink` is what srun sends; it is taken when tasks can hear it.
+    async fn begin(
+        (env, setup): (&E, &'a Setup<E>),
+        order: &'a StepOrder,
+        links: &Links<E>,
+        container: &str,
+        folder: &AttemptFolder,
+        downlink: &mut Option<Downlink<E>>,
+    ) -> Result<Self, (Errno, String)> {
+        let srun = Srun { setup, order };
+        let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
+        let user = user.map_err(|text| (Errno::ESLURM_USER_ID_MISSING, text))?;
+        let opened = pam_session::open(setup, &order.user_name).await;
+        opened.map_err(|text| (Errno::ESLURMD_EXECVE_FAILED, text))?;
+        let limits = (order.memory_mb, order.ends_together);
+        let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
+        let variables = match &links.pmix {
+            Some(pmix) => pmix.start(&user, container, folder.path()).await,
+            None => Ok(Vec::new()),
+        };
+        let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
+        let variables = variables.map_err(|text| (unprepared, text))?;
+        let asked = (order.container.as_deref(), order.work_dir.as_str());
+        let oci = Oci::of(setup, asked, &user, folder.path()).await;
+        let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
+        let (oci, log, ends) = (oci.map(Arc::new), StepLog::of(order, &links.hub), Ends::default());
+        let stage = Stage { srun, links: links.clone(), watch, variables, oci, log, ends };
+        let mut step =
+            Self { stage, ends: Vec::new(), pumps: Vec::new(), errors: Vec::new(), status: 0 };
+        let mut inputs = BTreeMap::new();
+        let mut children = Vec::new();
+        for local_id in 0..order.tasks.len() {
+            let started = step.stage.start(env, local_id, &user, container).await;
+            let mut child = match started {
+                Ok((child, writers)) => {
+                    step.pumps.extend(writers);
+                    child
+                }
+                Err(Start::Task(status)) => {
+                    step.status = step.status.max(status);
+                    children.push((local_id, None, status));
+                    continue;
+                }
+                Err(Start::Node(errno, text)) => return Err((errno, text)),
+            };
+            if let Some(pipe) = child.take_pipe(Standard::Input) {
+                inputs.insert(narrow(order.tasks[local_id]), pipe);
+            }
+            step.stage.tell_binding(local_id, child.pid()).await;
+            step.carry(&mut child, local_id);
+            if let (Some(pmi), Some(channel)) = (&links.pmi, child.take_channel()) {
+                pmi.serve(local_id, channel).await;
+            }
+            step.stage.follow_window(env, &mut child);
+            children.push((local_id, Some(child), 0));
+        }
+        let pids: Vec<(u32, u32)> = children
+            .iter()
+            .map(|(local, child, _)| (child.as_ref().map_or(0, Child::pid), order.tasks[*local]))
+            .collect();
+        links.hub.begin(inputs, running(order, &pids), downlink.take()).await;
+        step.stage.log.started(order, &pids).await;
+        step.stage.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
+        for (local_id, child, status) in children {
+            let spawn = step.stage.spawn_of(local_id, order.argv.clone(), &user, container);
+            step.await_end(env, (local_id, child, status), spawn);
+        }
+        Ok(step)
+    }
+
+    /// Passes on what a task writes.
+    fn carry(&mut self, child: &mut <E::Proc as Proc>::Child, local_id: usize) {
+        for (stream, which) in
+            [(Stream::Stdout, Standard::Output), (Stream::Stderr, Standard::Error)]
+        {
+            if let Some(pipe) = child.take_pipe(which).filter(|_| self.stage.pipes(which, local_id))
+            {
+                let source = self.stage.source(stream, local_id);
+                let hub = self.stage.links.hub.clone();
+                if which == Standard::Error {
+                    self.errors.push(source);
+                }
+                self.pumps.push(E::Rt::spawn(async move {
+                    channel::pump::<E>(pipe, hub.clone(), source).await;
+                    if which == Standard::Output {
+                        source.end(&hub).await;
+                    }
+                }));
+            }
+        }
+    }
+
+    /// Waits for a task's end, and tells srun.
+    fn await_end(&mut self, env: &E, (local_id, child, status): Started<E>, spawn: Spawn) {
+        let srun = &self.stage.srun;
+        let (setup, order) = (srun.setup.clone(), srun.order.clone());
+        let (hub, env) = (self.stage.links.hub.clone(), env.clone());
+        let (watch, stderr) =
+            (self.stage.watch.clone(), self.stage.source(Stream::Stderr, local_id));
+        let oci = self.stage.oci.clone();
+        let (log, ends) = (self.stage.log.clone(), self.stage.ends.clone());
+        self.ends.push(E::Rt::spawn(async move {
+            let status = match child {
+                None => status,
+                Some(mut child) => {
+                    let ended = wait(&mut child).await;
+                    if let Some(oci) = oci {
+                        let task = oci.task(task_of(&order, local_id, &spawn.argv));
+                        oci.leave(&task, &spawn, child.pid()).await;
+                    }
+                    ended.map_or_else(
+                        |error| {
+                            tracing::error!(job = order.job.0, "{error}");
+                            ExitStatus::exited(1).0
+                        },
+                        |status| status.0,
+                    )
+                }
+            };
+            let over = watch.verdict(&env, &format!("{}.{}", order.job, order.step)).await;
+            let status = if over.is_some() { OUT_OF_MEMORY } else { status };
+            if let Some(text) = over.filter(|_| watch.is_news()) {
+                stderr.say(&hub, &format!("{text}\n")).await;
+            }
+            let conf = setup.conf();
+            let programs =
+                Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
+            for text in task_programs::epilogs(&env, programs, &spawn).await {
+                stderr.say(&hub, &format!("slurmstepd: error: {text}\n")).await;
+            }
+            let srun = Srun { setup: &setup, order: &order };
+            log.ended(order.tasks[local_id], status).await;
+            srun.ended(&hub, &ends, (order.tasks[local_id], status)).await;
+            status
+        }));
+    }
+
+    /// Waits for everything: tasks, then what they left, then their last output.
+    async fn finish(self, container: &<E::Proc as Proc>::Container) -> u32 {
+        let mut highest = self.status;
+        for end in self.ends {
+            highest = highest.max(end.await.unwrap_or(ExitStatus::exited(1).0));
+        }
+        if let Some(pmix) = &self.stage.links.pmix {
+            pmix.close();
+        }
+        empty::<E>(container).await;
+        let pumps = self.pumps;
+        let drained = async move {
+            for pump in pumps {
+                // A pump cannot fail; one that was cut off has nothing to say.
+                let _ = pump.await;
+            }
+        };
+        if E::Rt::timeout(DRAIN_MAX.get(), drained).await.is_err() {
+            tracing::warn!("the last output of a step was not taken");
+        }
+        for source in &self.errors {
+            source.end(&self.stage.links.hub).await;
+        }
+        self.stage.links.hub.close().await;
+        highest
+    }
+}
+
+impl<E: Env> Stage<'_, E> {
+    /// Whether an output goes through srun.
+    fn pipes(&self, which: Standard, local_id: usize) -> bool {
+        let order = self.srun.order;
+        match which {
+            Standard::Input => order.file(0, local_id).is_none(),
+            Standard::Output => order.carries_output(local_id),
+            Standard::Error => order.carries_errors(local_id),
+        }
+    }
+
+    fn source(&self, stream: Stream, local_id: usize) -> Source {
+        let order = self.srun.order;
+        Source {
+            stream,
+            gtaskid: narrow(order.tasks[local_id]),
+            ltaskid: u16::try_from(local_id).unwrap_or(u16::MAX),
+            buffered: order.flags & launch_flags::BUFFERED_IO != 0
+                && order.terminal(local_id).is_none(),
+        }
+    }
+
+    /// Keeps the size of a task's terminal that of srun's.
+    fn follow_window(&self, env: &E, child: &mut <E::Proc as Proc>::Child) {
+        let order = self.srun.order;
+        if let (Some(terminal), Some(port)) = (child.take_terminal(), order.window_port()) {
+            let addr = SocketAddr::new(order.srun, port);
+            detach::<E>(channel::follow_window(env.clone(), addr, terminal));
+        }
+    }
+
+    async fn start(
+        &self,
+        env: &E,
+        local_id: usize,
+        user: &User,
+        container: &str,
+    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), Start> {
+        let order = self.srun.order;
+        if local_id == 0 {
+            self.log.begins().await;
+        }
+        let argv = match order.argv_of(local_id) {
+            Ok(argv) if !argv.is_empty() => argv,
+            Ok(_) => return Err(self.failed(local_id, "no program was named", 1).await),
+            Err(text) => return Err(self.failed(local_id, &text, 1).await),
+        };
+        let name = argv[0].clone();
+        let mut spawn = self.spawn_of(local_id, argv, user, container);
+        let conf = self.srun.setup.conf();
+        let programs =
+            Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
+        match task_programs::prologs(env, programs, &mut spawn).await {
+            Ok(text) if text.is_empty() => {}
+            Ok(text) if order.carries_output(local_id) => {
+                let text = match order.terminal(local_id) {
+                    Some(_) => text.replace('\n', "\r\n"),
+                    None => text,
+                };
+                self.source(Stream::Stdout, local_id).say(&self.links.hub, &text).await;
+            }
+            Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
+            Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
+        }
+        match &self.oci {
+            None => spawn.program = find_program(env, &spawn.environment, &name).await,
+            Some(oci) => {
+                let argv = spawn.argv.clone();
+                let task = oci.task(task_of(order, local_id, &argv));
+                if let Err(text) = oci.enter(&task, &mut spawn).await {
+                    return Err(self.failed(local_id, &text, 1).await);
+                }
+            }
+        }
+        let labels = match Labels::take(env, order, local_id, &mut spawn).await {
+            Ok(labels) => labels,
+            Err(error) => return Err(self.not_started(env, local_id, error).await),
+        };
+        let mut child = self.launch(env, local_id, spawn).await?;
+        let writers = labels.follow(&mut child);
+        Ok((child, writers))
+    }
+
+    /// Starts a task in its folder, or where there is always one.
+    async fn launch(
+        &self,
+        env: &E,
+        local_id: usize,
+        mut spawn: Spawn,
+    ) -> Result<<E::Proc as Proc>::Child, Start> {
+        let order = self.srun.order;
+        match env.proc().spawn(spawn.clone()).await {
+            Ok(child) => Ok(child),
+            Err(SpawnError { stage: SpawnStage::WorkDir, source }) => {
+                let text = exec_error::folder_text(&order.work_dir, &source);
+                self.complain(local_id, &text).await;
+                spawn.work_dir = PathBuf::from(FALLBACK_DIR);
+                match env.proc().spawn(spawn).await {
+                    Ok(child) => Ok(child),
+                    Err(error) => Err(self.not_started(env, local_id, error).await),
+                }
+            }
+            Err(error) => Err(self.not_started(env, local_id, error).await),
+        }
+    }
+
+    /// Says why a task was not started, and whose fault it is.
+    async fn not_started(&self, env: &E, local_id: usize, error: SpawnError) -> Start {
+        let order = self.srun.order;
+        let number = error.source.raw_os_error().and_then(|number| u8::try_from(number).ok());
+        match error.stage {
+            SpawnStage::Exec => {
+                let program = order.argv_of(local_id).ok().and_then(|argv| argv.first().cloned());
+                let program = program.unwrap_or_default();
+                let text = exec_error::program_text(env, &program, &error.source).await;
+                self.failed(local_id, &text, number.unwrap_or(1)).await
+            }
+            SpawnStage::Stdin | SpawnStage::Stdout | SpawnStage::Stderr => {
+                let at = match error.stage {
+                    SpawnStage::Stdin => 0,
+                    SpawnStage::Stdout => 1,
+                    _ => 2,
+                };
+                let file = order.file(at, local_id).unwrap_or_default();
+                let text = format!("Could not open file {file}: {}", plain(&error.source));
+                self.failed(local_id, &text, 1).await
+            }
+            SpawnStage::Identity => {
+                Start::Node(Errno::ESLURMD_SET_UID_OR_GID_ERROR, error.to_string())
+            }
+            SpawnStage::Fork | SpawnStage::WorkDir => {
+                Start::Node(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())
+            }
+        }
+    }
+
+    /// A task that cannot run says why, as slurmstepd does, and has ended.
+    async fn failed(&self, local_id: usize, text: &str, code: u8) -> Start {
+        self.complain(local_id, text).await;
+        if self.pipes(Standard::Output, local_id) {
+            self.source(Stream::Stdout, local_id).end(&self.links.hub).await;
+        }
+        if self.pipes(Standard::Error, local_id) {
+            self.source(Stream::Stderr, local_id).end(&self.links.hub).await;
+        }
+        Start::Task(ExitStatus::exited(code).0)
+    }
+
+    async fn complain(&self, local_id: usize, text: &str) {
+        self.say(local_id, &format!("slurmstepd: error: {text}")).await;
+    }
+
+    async fn say(&self, local_id: usize, text: &str) {
+        let (stream, end) = match self.srun.order.terminal(local_id) {
+            Some(_) => (Stream::Stdout, "\r\n"),
+            None => (Stream::Stderr, "\n"),
+        };
+        self.source(stream, local_id).say(&self.links.hub, &format!("{text}{end}")).await;
+    }
+
+    /// Says where a task was bound, where srun asks for it.
+    async fn tell_binding(&self, local_id: usize, pid: u32) {
+        let order = self.srun.order;
+        if let Some(text) = order.devices.get(local_id).and_then(|devices| devices.said.as_ref()) {
+            self.say(local_id, text).await;
+        }
+        let (Some(cpus), Some(task)) = (order.cpus.get(local_id), order.tasks.get(local_id)) else {
+            return;
+        };
+        let local = u32::try_from(local_id).unwrap_or(u32::MAX);
+        if let Some(text) = order.binding.said(&order.node_name, (*task, local, pid), cpus) {
+            self.say(local_id, &text).await;
+        }
+    }
+
+    fn spawn_of(&self, local_id: usize, argv: Vec<String>, user: &User, container: &str) -> Spawn {
+        let (order, setup) = (self.srun.order, self.srun.setup);
+        let conf_path = setup.conf_path().to_string_lossy().into_owned();
+        let cluster_name = setup.cluster_name();
+        let facts = StepFacts { cluster_name: &cluster_name, slurm_conf: &conf_path };
+        let file = |at| {
+            let path = order.file(at, local_id)?;
+            Some(Output::File { path: PathBuf::from(path), append: order.append })
+        };
+        let stdout = match order.flags & launch_flags::BUFFERED_IO {
+            0 => Output::RawTerminal,
+            _ => Output::Pipe,
+        };
+        let stderr = match (file(2), order.carries_errors(local_id)) {
+            (Some(file), _) => file,
+            (None, true) => Output::Pipe,
+            (None, false) => Output::SameAsStdout,
+        };
+        let limits = order.limits().into_iter();
+        let mut own = self.variables.get(local_id).cloned().unwrap_or_default();
+        own.extend(order.devices.get(local_id).iter().flat_map(|of| of.variables.clone()));
+        Spawn {
+            handed: None,
+            program: argv.first().map(PathBuf::from).unwrap_or_default(),
+            argv,
+            environment: gres::put(&order.environment_of(&facts, local_id), own),
+            own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
+            work_dir: PathBuf::from(&order.work_dir),
+            user: Some(user.clone()),
+            umask: order.umask(),
+            limits: limits.map(|(name, soft)| Limit { name, soft }).collect(),
+            cpus: order.cpus.get(local_id).cloned().unwrap_or_default(),
+            stdin: file(0).unwrap_or(Output::Pipe),
+            stdout: file(1).unwrap_or(stdout),
+            stderr,
+            terminal: order
+                .terminal(local_id)
+                .map(|size| Window { rows: size.rows, columns: size.columns }),
+            channel_variable: self.links.pmi.as_ref().map(|_| pmi::CHANNEL.to_owned()),
+            container: Some(container.to_owned()),
+            stopped: order.flags & launch_flags::PARALLEL_DEBUG != 0,
+            detached: false,
+            nursery: None,
+        }
+    }
+}
+
+/// A task as one of a container.
+fn task_of<'a>(order: &'a StepOrder, local_id: usize, argv: &'a [String]) -> oci::Task<'a> {
+    oci::Task {
+        bundle: "",
+        own_folder: "",
+        job: order.job.0,
+        step: order.step,
+        task: order.tasks.get(local_id).copied().unwrap_or(0),
+        node: &order.node_name,
+        user: &order.user_name,
+        uid: order.uid,
+        work_dir: &order.work_dir,
+        argv,
+        is_script: false,
+        terminal: order.terminal(local_id).is_some(),
+    }
+}
+
+/// The tasks that run, by process and number.
+fn running(order: &StepOrder, pids: &[(u32, u32)]) -> Vec<RunningTask> {
+    let running = pids.iter().filter(|(pid, _)| *pid != 0).map(|(pid, task)| RunningTask {
+        task: *task,
+        pid: *pid,
+        program: order.argv.first().cloned().unwrap_or_default(),
+    });
+    running.collect()
+}
+
+/// Why a task did not start.
+enum Start {
+    /// The task is at fault and has ended with this status.
+    Task(u32),
+    /// The node is.
+    Node(Errno, String),
+}
+
+fn narrow(task: u32) -> u16 {
+    u16::try_from(task).unwrap_or(u16::MAX)
+}
+
+/// An error as the C library says it.
+fn narrow_count(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+/// A program's file, as the user's `PATH` leads to it.
+async fn find_program<E: Env>(env: &E, environment: &[String], name: &str) -> PathBuf {
+    if !name.contains('/') {
+        for candidate in StepOrder::program_candidates(environment, name) {
+            let path = PathBuf::from(candidate);
+            let found = env.fs().access(&path).await;
+            if found.is_ok_and(|access| access.unix_mode & EXECUTABLE != 0) {
+                return path;
+            }
+        }
+    }
+    PathBuf::from(name)
+}
+
+/// The srun that a step belongs to.
+struct Srun<'a, E: Env> {
+    setup: &'a Setup<E>,
+    order: &'a StepOrder,
+}
+
+impl<E: Env> Srun<'_, E> {
+    fn step_id(&self) -> StepId {
+        StepId::numbered(self.order.job.0, self.order.step).with_sluid(self.order.attempt.0)
+    }
+
+    /// Says that the tasks were started, or why not.
+    async fn launched(&self, errno: Errno, pids: &[(u32, u32)]) {
+        let message = Message::ResponseLaunchTasks(LaunchedTasks {
+            step_id: self.step_id(),
+            return_code: errno.0,
+            node_name: Some(self.order.node_name.clone()),
+            count_of_pids: narrow_count(pids.len()),
+            local_pids: pids.iter().map(|(pid, _)| *pid).collect(),
+            task_ids: pids.iter().map(|(_, task)| *task).collect(),
+        });
+        self.tell(&message).await;
+    }
+
+    /// Says how a task ended, and others that did so at the same time, to everybody who wants to hear it.
+    async fn ended(&self, hub: &Hub<E>, ends: &Ends, (task, status): (u32, u32)) {
+        let lies = flurm_base::planted::is("host_tells_srun_of_success");
+        let listeners = hub.task_ended(task);
+        if ends.add(task, if lies { 0 } else { status }) < self.order.tasks.len() {
+            E::Rt::sleep(GATHER_MAX.get()).await;
+        }
+        for (return_code, task_ids) in ends.take() {
+            let message = Message::MessageTaskExit(TaskExit {
+                return_code,
+                num_tasks: narrow_count(task_ids.len()),
+                task_ids,
+                step_id: self.step_id(),
+            });
+            let tells = listeners.iter().map(|listener| {
+                let (setup, job) = (self.setup.clone(), self.order.job);
+                let (listener, message) = (*listener, message.clone());
+                E::Rt::spawn(async move { tell(&setup, job, listener, &message).await })
+            });
+            for told in tells.collect::<Vec<_>>() {
+                // Telling cannot fail; one that was cut off has nobody to tell.
+                let _ = told.await;
+            }
+        }
+    }
+
+    async fn tell(&self, message: &Message) {
+        let Some(port) = self.order.port_among(&self.order.response_ports) else { return };
+        let release = Release::from_version(self.order.release).unwrap_or(Release::NEWEST);
+        let srun = Listener { addr: SocketAddr::new(self.order.srun, port), release };
+        tell(self.setup, self.order.job, srun, message).await;
+    }
+}
+
+/// Tells a client something, which may be stopped, or gone.
+async fn tell<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
+    let rpc = setup.rpc();
+    for _ in 0..TELL_TRIES {
+        match rpc.call_in(to.release, to.addr, message, UID_ANY, TELL_MAX.get()).await {
+            Ok(_) | Err(RpcError::NoReply(_)) => return,
+            Err(error) => {
+                tracing::info!(job = job.0, "srun was not told: {error}");
+                if matches!(error, RpcError::NobodyListens(_)) {
+                    return;
+                }
+            }
+        }
+        E::Rt::sleep(TELL_PAUSE.get()).await;
+    }
+}

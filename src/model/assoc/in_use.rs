@@ -1,0 +1,106 @@
+//! Who has how many jobs and what these hold, by association and quality of service, whether limits are
+//! enforced or not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::{Span, Time};
+
+use crate::assoc::usage::Rates;
+use crate::{Amounts, Cluster, Hold, Job, JobBase, NodeName, Usage};
+
+/// Jobs of one kind, and what they have together.
+#[derive(Clone, Debug, Default)]
+pub struct InUse {
+    /// Jobs that run or are suspended.
+    pub running: u32,
+    /// Those and the ones that wait, each task of an array for itself.
+    pub submitted: u32,
+    /// Waiting jobs whose priority grows with time.
+    pub accruing: u32,
+    /// What running jobs may still use.
+    pub to_come: Usage,
+    held: Amounts,
+    places: BTreeSet<NodeName>,
+}
+
+impl InUse {
+    /// How much of a resource running jobs hold, by the resource's name. A node that several share counts
+    /// once.
+    pub fn held(&self, name: &str) -> u64 {
+        if name == "node" { self.places.len() as u64 } else { self.held.of(name) }
+    }
+
+    /// Names of the resources that they hold beside CPUs, memory and nodes.
+    pub fn other_names(&self) -> impl Iterator<Item = &str> {
+        self.held.others.keys().map(String::as_str)
+    }
+
+    fn add(&mut self, part: &InUse) {
+        self.running += part.running;
+        self.submitted = self.submitted.saturating_add(part.submitted);
+        self.accruing = self.accruing.saturating_add(part.accruing);
+        self.to_come = self.to_come.plus(&part.to_come, Span(0));
+        self.held.join(&part.held);
+        self.places.extend(part.places.iter().cloned());
+    }
+}
+
+/// What a quality of service is used for.
+#[derive(Clone, Debug, Default)]
+pub struct QosInUse {
+    /// By all.
+    pub all: InUse,
+    /// By each user.
+    pub users: BTreeMap<u32, InUse>,
+    /// By each account.
+    pub accounts: BTreeMap<String, InUse>,
+    /// What was used of it.
+    pub used: Usage,
+}
+
+impl Cluster {
+    /// Jobs of every association, those below it included, and of every quality of service, in their
+    /// lists' order.
+    pub fn in_use(&self, now: Time) -> (Vec<InUse>, Vec<QosInUse>) {
+        let mut associations = vec![InUse::default(); self.associations().len()];
+        let used = self.qos_usage_at(now).into_iter();
+        let mut qos: Vec<QosInUse> =
+            used.map(|used| QosInUse { used, ..QosInUse::default() }).collect();
+        for job in self.jobs() {
+            let Some(part) = self.part_of(job, now) else { continue };
+            for at in self.association_of(job).into_iter().flat_map(|at| self.associations_up(at)) {
+                associations[at].add(&part);
+            }
+            let account = job.spec.account.clone().unwrap_or_default();
+            for at in self.qos_over(&job.spec, &job.partition) {
+                qos[at].all.add(&part);
+                qos[at].users.entry(job.spec.uid).or_default().add(&part);
+                qos[at].accounts.entry(account.clone()).or_default().add(&part);
+            }
+        }
+        (associations, qos)
+    }
+
+    fn part_of(&self, job: &Job, now: Time) -> Option<InUse> {
+        match job.base {
+            JobBase::Pending => {
+                let submitted = job.tasks_waiting().max(1);
+                let is_eligible = job.eligible.is_some_and(|since| since <= now);
+                let accrues = is_eligible && job.hold == Hold::None;
+                let accruing = if accrues { submitted } else { 0 };
+                Some(InUse { submitted, accruing, ..InUse::default() })
+            }
+            JobBase::Running | JobBase::Suspended => {
+                let mut amounts = Amounts::held(job);
+                amounts.billing = self.billing(&job.partition, &amounts);
+                let places = amounts.places.iter().cloned().collect();
+                let rates = Rates { amounts, factor: 1_000 };
+                let end = job.time_limit_end().unwrap_or(now).max(now);
+                let to_come = Usage::of_run(now, end, &rates, Span(0));
+                let held = rates.amounts;
+                Some(InUse { running: 1, submitted: 1, accruing: 0, to_come, held, places })
+            }
+            _ => None,
+        }
+    }
+}

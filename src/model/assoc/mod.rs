@@ -1,0 +1,10 @@
+//! Associations and QOS, with their limits and usage.
+
+pub(crate) mod association;
+pub(crate) mod in_use;
+pub(crate) mod limits;
+#[cfg(test)]
+mod tests;
+pub(crate) mod update;
+pub(crate) mod usage;
+pub(crate) mod usage_reset;

@@ -1,0 +1,363 @@
+//! Configuration: nodes and partitions appear, change and vanish under live jobs.
+//!
+//! Idempotent: what was changed by hand since stays changed unless the configuration itself says
+//! something new, or an operator asks for it anew. What vanished under a waiting job makes it a held job
+//! with a reason; a node that vanished under a live attempt stays in the table, out of service, until its
+//! end is confirmed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_base::{JobId, Time, fnv1a};
+
+use crate::cluster::apply::{Events, Outcome, PRIORITY_FIRST};
+use crate::job::lifecycle::hold_for;
+use crate::{
+    Cluster, Config, Errno, Event, InitialState, KeepPartitions, Node, NodeBase, NodeConf,
+    NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason, Refusal, Reply,
+};
+
+/// How many ended jobs one purge forgets.
+pub(crate) const PURGE_MAX: usize = 10_000;
+
+impl Cluster {
+    pub(crate) fn configure(&mut self, at: Time, config: &Config, events: &mut Events) -> Outcome {
+        check_config(config)?;
+        if self.cluster_id == 0 {
+            self.cluster_id = cluster_id_of(&config.settings.cluster_name);
+            self.job_id_next = config.settings.job_id_first.max(1);
+            self.priority_next = PRIORITY_FIRST;
+        }
+        let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
+        self.settings = config.settings.clone();
+        if config.by_order {
+            self.undo_changes();
+        }
+        self.obey_tuning();
+        self.configure_nodes(at, &config.nodes, events);
+        self.place_nodes();
+        self.configure_partitions(&config.partitions, events);
+        self.join_partitions();
+        self.reindex();
+        self.end_on_removed_nodes(at, events);
+        self.hold_homeless(at, events);
+        if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
+            self.updated.config = self.updated.config.max(at);
+            self.updated.nodes = self.updated.nodes.max(at);
+            self.updated.partitions = self.updated.partitions.max(at);
+            events.push(Event::Configured);
+            self.note_reconfiguration(at);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Takes back what was set by hand, what operators changed of nodes' features, and of partitions but
+    /// for what `ReconfigFlags` keeps (scontrol(1), slurm.conf(5)).
+    fn undo_changes(&mut self) {
+        self.tuning = crate::Tuning::default();
+        for node in self.nodes.values_mut() {
+            node.conf.features.clone_from(&node.configured.features);
+            node.features_active = None;
+        }
+        let keep = self.settings.keep_partitions;
+        if keep == KeepPartitions::All {
+            return;
+        }
+        for partition in self.partitions.values_mut() {
+            let state = partition.conf.state;
+            partition.by_hand = false;
+            partition.conf = Arc::new(partition.configured.clone());
+            if keep == KeepPartitions::State {
+                Arc::make_mut(&mut partition.conf).state = state;
+            }
+        }
+    }
+
+    fn configure_nodes(&mut self, at: Time, confs: &[NodeConf], events: &mut Events) {
+        let named: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
+        let gone: Vec<NodeName> = self.unnamed(&named);
+        for name in gone {
+            if self.is_vacant(&name) {
+                self.nodes.remove(&name);
+                events.push(Event::NodeRemoved(name));
+                continue;
+            }
+            flurm_base::sometimes!("a node was removed from the configuration under a live job");
+            let uid = self.settings.slurm_uid;
+            let last = u32::try_from(confs.len() + self.nodes.len()).unwrap_or(u32::MAX);
+            self.change_node(at, &name, events, |node| {
+                if !node.removed {
+                    node.removed = true;
+                    node.base = NodeBase::Down;
+                    node.set_reason(at, uid, "removed from the configuration");
+                    node.index = node.index.saturating_add(last);
+                }
+            });
+        }
+        for (index, conf) in confs.iter().enumerate() {
+            let index = u32::try_from(index).expect("a configuration has fewer nodes");
+            let used = self.node_use(&conf.name);
+            match self.nodes.get_mut(&conf.name) {
+                Some(node) => {
+                    let before = node.clone();
+                    node.index = index;
+                    reconfigure(node, conf, (used.cpus, used.memory_mb));
+                    if *node != before {
+                        self.touch_node(at, &conf.name, events);
+                    }
+                }
+                None => {
+                    self.nodes.insert(conf.name.clone(), new_node(at, conf, index));
+                    self.touch_node(at, &conf.name, events);
+                }
+            }
+        }
+    }
+
+    /// Nodes that are not configured any more. Those that were made while the cluster runs come after
+    /// the configured ones.
+    fn unnamed(&mut self, named: &BTreeSet<&NodeName>) -> Vec<NodeName> {
+        let unnamed = self.nodes.values_mut().filter(|node| !named.contains(&node.conf.name));
+        let (made, gone): (Vec<&mut Node>, Vec<&mut Node>) =
+            unnamed.partition(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
+        let first = u32::try_from(named.len()).unwrap_or(u32::MAX);
+        let gone = gone.into_iter().map(|node| node.conf.name.clone()).collect();
+        for (index, node) in (first..).zip(made) {
+            node.index = index;
+        }
+        gone
+    }
+
+    fn configure_partitions(&mut self, confs: &[PartitionConf], events: &mut Events) {
+        let mut kept: BTreeMap<PartitionName, Partition> = BTreeMap::new();
+        for (index, conf) in confs.iter().enumerate() {
+            let index = u32::try_from(index).expect("a configuration has fewer partitions");
+            let earlier = self.partitions.remove(&conf.name);
+            let changed = earlier.filter(|old| !old.by_hand && old.configured == *conf);
+            let now = changed.map_or_else(|| Arc::new(conf.clone()), |old| old.conf);
+            let configured = conf.clone();
+            let partition = Partition { conf: now, configured, index, by_hand: false };
+            kept.insert(conf.name.clone(), partition);
+        }
+        let by_hand = std::mem::take(&mut self.partitions);
+        let mut next = u32::try_from(kept.len()).unwrap_or(u32::MAX);
+        for (name, mut partition) in by_hand {
+            if partition.by_hand {
+                partition.index = next;
+                next = next.saturating_add(1);
+                kept.insert(name, partition);
+            } else {
+                events.push(Event::PartitionRemoved(name));
+            }
+        }
+        self.partitions = kept;
+    }
+
+    /// Attempts on nodes that are no longer configured end as on a failed node.
+    fn end_on_removed_nodes(&mut self, at: Time, events: &mut Events) {
+        let removed: Vec<NodeName> =
+            self.nodes.values().filter(|node| node.removed).map(|n| n.conf.name.clone()).collect();
+        for name in removed {
+            self.fail_jobs_on(at, &name, events);
+        }
+    }
+
+    /// Waiting jobs that ask for what no longer exists are held with a reason.
+    pub(crate) fn hold_homeless(&mut self, at: Time, events: &mut Events) {
+        let mut homeless: Vec<(JobId, Reason, String)> = Vec::new();
+        for job in self.pending() {
+            let gone = |name: &&PartitionName| !self.partitions.contains_key(*name);
+            if job.partitions.iter().all(|name| gone(&name)) {
+                let text = format!("partition {} was removed", job.partition);
+                homeless.push((job.id, Reason::FailDownPartition, text));
+                continue;
+            }
+            let lost = |name: &&NodeName| self.nodes.get(*name).is_none_or(|node| node.removed);
+            if let Some(name) = job.spec.nodes_required.iter().find(lost) {
+                let text = format!("node {name} was removed");
+                homeless.push((job.id, Reason::BadConstraints, text));
+            }
+        }
+        for (id, reason, text) in homeless {
+            if self.jobs[&id].reason == reason && self.jobs[&id].reason_text == text {
+                continue;
+            }
+            flurm_base::sometimes!("a job lost its partition or node and was held");
+            self.change_job(at, id, |job, _| hold_for(job, reason, &text));
+            events.push(Event::JobChanged(id));
+        }
+    }
+
+    /// A node that left the configuration is forgotten once nothing of any job is there.
+    pub(crate) fn forget_removed_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        let removed = self.nodes.get(name).is_some_and(|node| node.removed);
+        if removed && self.is_vacant(name) {
+            self.nodes.remove(name);
+            self.index.node_order.retain(|known| known != name);
+            self.index.gres_parts.remove(name);
+            self.index.orphaned.remove(name);
+            self.index.resuming.remove(name);
+            self.index.powered.remove(name);
+            self.updated.nodes = self.updated.nodes.max(at);
+            events.push(Event::NodeRemoved(name.clone()));
+        }
+    }
+
+    pub(crate) fn update_partition(
+        &mut self,
+        at: Time,
+        create: bool,
+        conf: &PartitionConf,
+        events: &mut Events,
+    ) -> Outcome {
+        let known = self.partitions.contains_key(&conf.name);
+        if conf.name.is_empty() || known == create {
+            let text =
+                if known { "there is such a partition" } else { "there is no such partition" };
+            return Err(Refusal::new(Errno::InvalidPartitionName, text));
+        }
+        if let Some(name) = conf.nodes.iter().find(|name| !self.nodes.contains_key(*name)) {
+            return Err(Refusal::new(Errno::InvalidNodeName, format!("there is no node {name}")));
+        }
+        if conf.is_default {
+            for partition in self.partitions.values_mut() {
+                Arc::make_mut(&mut partition.conf).is_default = false;
+            }
+        }
+        let last = self.partitions.values().map(|partition| partition.index).max();
+        match self.partitions.get_mut(&conf.name) {
+            Some(partition) => partition.conf = Arc::new(conf.clone()),
+            None => {
+                let index = last.map_or(0, |last| last.saturating_add(1));
+                let configured = conf.clone();
+                let partition =
+                    Partition { conf: Arc::new(conf.clone()), configured, index, by_hand: true };
+                self.partitions.insert(conf.name.clone(), partition);
+            }
+        }
+        self.reindex();
+        self.updated.partitions = self.updated.partitions.max(at);
+        events.push(Event::PartitionChanged(conf.name.clone()));
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn delete_partition(
+        &mut self,
+        at: Time,
+        name: &PartitionName,
+        events: &mut Events,
+    ) -> Outcome {
+        if !self.partitions.contains_key(name) {
+            return Err(Refusal::from(Errno::InvalidPartitionName));
+        }
+        // A job that ended and is only tidied up does not keep it (source: `partition_in_use`).
+        let uses = |job: &crate::Job| {
+            let live = !job.base.is_terminal();
+            live && (job.partition == *name || job.partitions.contains(name))
+        };
+        if self.jobs.values().any(uses) {
+            return Err(Refusal::from(Errno::PartitionInUse));
+        }
+        self.partitions.remove(name);
+        self.reindex();
+        self.updated.partitions = self.updated.partitions.max(at);
+        events.push(Event::PartitionRemoved(name.clone()));
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn purge(&mut self, at: Time, events: &mut Events) -> Reply {
+        self.forget_requests(at);
+        self.forget_faded(at);
+        let age = self.settings.job_age_min;
+        if age.0 == 0 {
+            return Reply::Done;
+        }
+        let due = self.index.finished.iter().take_while(|(ended, _)| *ended + age <= at);
+        let due = due.map(|(_, id)| *id).filter(|id| self.may_forget(*id));
+        let ids: Vec<JobId> = due.take(PURGE_MAX).collect();
+        for id in ids {
+            self.remove_job(at, id);
+            events.push(Event::JobPurged(id));
+        }
+        Reply::Done
+    }
+}
+
+fn check_config(config: &Config) -> Result<(), Refusal> {
+    let names: BTreeSet<&NodeName> = config.nodes.iter().map(|conf| &conf.name).collect();
+    if names.len() != config.nodes.len() {
+        return Err(Refusal::new(Errno::InvalidNodeName, "a node is configured twice"));
+    }
+    let partitions: BTreeSet<&PartitionName> =
+        config.partitions.iter().map(|conf| &conf.name).collect();
+    if partitions.len() != config.partitions.len() {
+        let text = "a partition is configured twice";
+        return Err(Refusal::new(Errno::InvalidPartitionName, text));
+    }
+    let members = config.partitions.iter().flat_map(|conf| &conf.nodes);
+    for name in members {
+        if !names.contains(name) {
+            let text = format!("a partition names node {name}, which is not configured");
+            return Err(Refusal::new(Errno::InvalidNodeName, text));
+        }
+    }
+    Ok(())
+}
+
+fn reconfigure(node: &mut Node, conf: &NodeConf, used: (u32, u64)) {
+    if node.removed {
+        node.removed = false;
+        node.base = if node.registered.is_some() { NodeBase::Up } else { NodeBase::Unknown };
+        node.clear_reason();
+    }
+    node.flags.set(NodeFlags::DYNAMIC_NORM, false);
+    if node.configured != *conf {
+        if node.configured.features != conf.features {
+            node.features_active = None;
+        }
+        node.conf = conf.clone();
+        node.configured = conf.clone();
+        node.overhang = used;
+    }
+}
+
+pub(crate) fn new_node(at: Time, conf: &NodeConf, index: u32) -> Node {
+    let (base, flags) = match conf.initial {
+        InitialState::Unknown => (NodeBase::Unknown, 0),
+        InitialState::Down => (NodeBase::Down, 0),
+        InitialState::Drain => (NodeBase::Unknown, NodeFlags::DRAIN),
+        InitialState::Fail => (NodeBase::Unknown, NodeFlags::FAIL),
+        InitialState::Future => (NodeBase::Future, 0),
+        // There once it is powered up.
+        InitialState::Cloud => (NodeBase::Up, NodeFlags::CLOUD | NodeFlags::POWERED_DOWN),
+    };
+    Node {
+        conf: conf.clone(),
+        configured: conf.clone(),
+        overhang: (0, 0),
+        index,
+        base,
+        flags: NodeFlags(flags),
+        reason: conf.reason.clone().unwrap_or_default(),
+        reason_uid: 0,
+        reason_at: conf.reason.as_ref().map(|_| at),
+        comment: String::new(),
+        operator_down: false,
+        removed: false,
+        facts: None,
+        registered: None,
+        last_busy: None,
+        features_active: None,
+        extra: None,
+        orphans: Default::default(),
+        power: crate::NodePower::default(),
+        resume_at: None,
+        instance: Default::default(),
+        energy: None,
+    }
+}
+
+/// The cluster's number in attempts' ids, 2 to 4095 as in Slurm: a digest (FNV-1a) of its name.
+fn cluster_id_of(name: &str) -> u16 {
+    u16::try_from(fnv1a(name.bytes()) % 4_094).expect("a remainder of 4094 fits") + 2
+}

@@ -1,0 +1,7 @@
+//! Replicated configuration: settings, partitions and their changes.
+
+pub(crate) mod configure;
+pub(crate) mod job_defaults;
+pub(crate) mod partition;
+pub(crate) mod settings;
+pub(crate) mod tuning;

@@ -1,0 +1,197 @@
+//! Nodes that are made ready for a job as soon as it starts (slurm.conf(5), `PrologFlags=Alloc`).
+//!
+//! Each of them is told to run its prolog, and to open the step that holds what is started there
+//! outside of steps (`Contain`). A job waits for `Prolog` until all have said that they are ready; its
+//! script starts when its own node is, or, with `DeferBatch`, when all are.
+
+use flurm_base::{AttemptId, JobId, Time};
+
+use crate::cluster::apply::Events;
+use crate::{Cluster, Event, Job, JobBase, JobFlags, NodeName, Order, ProgramRules, Reason, Reply};
+
+/// `PrologFlags` (slurm.h, `PROLOG_FLAG_*`).
+pub mod prolog_flags {
+    /// Prologs run as soon as a job starts.
+    pub const ALLOC: u16 = 1 << 0;
+    /// The job's client does not wait for them.
+    pub const NO_HOLD: u16 = 1 << 1;
+    /// Each node opens a step for what is started there outside of steps.
+    pub const CONTAIN: u16 = 1 << 2;
+    /// One program of the site runs on a node at a time.
+    pub const SERIAL: u16 = 1 << 3;
+    /// Windows of the job's programs are shown where its client runs.
+    pub const X11: u16 = 1 << 4;
+    /// A script waits for all nodes of its job.
+    pub const DEFER_BATCH: u16 = 1 << 5;
+    /// A job that is not to be requeued is, where a prolog failed.
+    pub const FORCE_REQUEUE: u16 = 1 << 6;
+    /// Prologs and epilogs run among the processes of their job.
+    pub const RUN_IN_JOB: u16 = 1 << 7;
+    /// A job whose prolog failed may try other nodes at once. Not one of Slurm's `PrologFlags`, but
+    /// `SchedulerParameters=nohold_on_prolog_fail`.
+    pub const RETRY_ELSEWHERE: u16 = 1 << 15;
+}
+use prolog_flags as flags;
+
+impl ProgramRules {
+    /// Whether one of the `PrologFlags` is set.
+    pub const fn has(&self, flag: u16) -> bool {
+        self.node_flags & flag != 0
+    }
+}
+
+impl Job {
+    /// Its nodes are to be made ready, once they have booted.
+    pub(crate) fn needs_nodes_ready(&mut self, rules: ProgramRules) {
+        let shares = self.allocation.iter().flat_map(|all| &all.shares);
+        let nodes = shares
+            .map(|share| share.node.clone())
+            .filter(|_| rules.has(flags::ALLOC) && !self.spec.is_external());
+        self.unready = nodes.collect();
+        self.show_waiting(rules);
+    }
+
+    /// Says whether it waits for its nodes.
+    pub(crate) fn show_waiting(&mut self, rules: ProgramRules) {
+        let begun = self.base == JobBase::Running && !self.flags.has(JobFlags::CONFIGURING);
+        let waits = begun && !self.unready.is_empty() && !rules.has(flags::NO_HOLD);
+        match (waits, self.reason) {
+            (true, Reason::None) => self.reason = Reason::Prolog,
+            (false, Reason::Prolog) => self.reason = Reason::None,
+            (true | false, _) => {}
+        }
+    }
+
+    /// Its script waits for other nodes than its own.
+    pub(crate) fn defers_batch(&self, rules: ProgramRules) -> bool {
+        rules.has(flags::DEFER_BATCH) && !self.unready.is_empty()
+    }
+}
+
+impl Cluster {
+    /// Whether the client of a job waits for its nodes.
+    pub fn awaits_prolog(&self, job: &Job) -> bool {
+        let holds = !self.settings.programs.has(flags::NO_HOLD);
+        holds && job.base == JobBase::Running && !job.unready.is_empty()
+    }
+
+    /// Nodes that are to be made ready.
+    pub(crate) fn prepare_orders(&self) -> impl Iterator<Item = Order> {
+        let jobs = self.index.unready.iter().map(|id| &self.jobs[id]);
+        let begun = jobs.filter(|job| !job.flags.has(JobFlags::CONFIGURING));
+        begun.flat_map(|job| {
+            let (job, attempt) = (job, job.attempt);
+            let nodes = job.unready.iter().cloned();
+            nodes.map(move |node| Order::Prepare { job: job.id, attempt, node })
+        })
+    }
+
+    /// A node is ready for a job, or could not be made so.
+    pub(crate) fn node_prepared(
+        &mut self,
+        at: Time,
+        (id, attempt): (JobId, AttemptId),
+        node: &NodeName,
+        errno: u32,
+        events: &mut Events,
+    ) -> Reply {
+        let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
+        if !job.is_some_and(|job| job.unready.contains(node)) {
+            return Reply::Stale;
+        }
+        if errno != 0 {
+            flurm_base::sometimes!("a node could not be made ready for a job");
+            self.drain_at_fault(at, node, errno, events);
+            self.fail_launch(at, id, errno, 0, events);
+            return Reply::Done;
+        }
+        let rules = self.settings.programs;
+        self.change_job(at, id, |job, _| {
+            job.unready.retain(|name| name != node);
+            job.show_waiting(rules);
+        });
+        events.push(Event::JobChanged(id));
+        Reply::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{Kit, config, name, spec};
+    use crate::{Command, JobSpec, Size};
+
+    fn kit(flags: u16) -> Kit {
+        let mut kit = Kit::new(2);
+        let mut config = config(2);
+        config.settings.programs.node_flags = flags;
+        kit.configure(config);
+        kit
+    }
+
+    fn submits(kit: &mut Kit) -> JobId {
+        let size = Size { nodes_min: 2, ..spec().size };
+        kit.try_submit(JobSpec { size, ..spec() }).unwrap()
+    }
+
+    fn ready(kit: &mut Kit, job: JobId, node: &str, errno: u32) -> Reply {
+        let (at, attempt) = (kit.now, kit.attempt(job));
+        kit.apply(&Command::NodePrepared { at, job, attempt, node: name(node), errno }).reply
+    }
+
+    #[test]
+    fn a_job_waits_until_all_its_nodes_are_ready() {
+        let mut kit = kit(flags::ALLOC);
+        let job = submits(&mut kit);
+        kit.starts(job, &["n1", "n2"]);
+        assert_eq!(kit.orders(), ["launch 1 n1", "prepare 1 n1", "prepare 1 n2"]);
+        assert!(kit.cluster.awaits_prolog(kit.job(job)));
+        assert_eq!(ready(&mut kit, job, "n1", 0), Reply::Done);
+        assert_eq!(ready(&mut kit, job, "n1", 0), Reply::Stale);
+        assert!(kit.cluster.awaits_prolog(kit.job(job)));
+        assert_eq!(ready(&mut kit, job, "n2", 0), Reply::Done);
+        assert_eq!(kit.job(job).reason, Reason::None);
+        assert_eq!(kit.orders(), ["launch 1 n1"]);
+    }
+
+    #[test]
+    fn a_script_may_wait_for_all_nodes_and_nobody_else() {
+        let mut kit = kit(flags::ALLOC | flags::DEFER_BATCH | flags::NO_HOLD);
+        let job = submits(&mut kit);
+        kit.starts(job, &["n1", "n2"]);
+        assert!(!kit.cluster.awaits_prolog(kit.job(job)));
+        assert_eq!(kit.orders(), ["prepare 1 n1", "prepare 1 n2"]);
+        ready(&mut kit, job, "n1", 0);
+        assert_eq!(kit.orders(), ["prepare 1 n2"]);
+        ready(&mut kit, job, "n2", 0);
+        assert_eq!(kit.orders(), ["launch 1 n1"]);
+    }
+
+    #[test]
+    fn a_node_that_cannot_be_made_ready_is_drained_and_its_job_held() {
+        let mut kit = kit(flags::ALLOC);
+        let job = submits(&mut kit);
+        kit.starts(job, &["n1", "n2"]);
+        assert_eq!(ready(&mut kit, job, "n2", 4022), Reply::Done);
+        assert!(kit.cluster.node("n2").unwrap().flags.has(crate::NodeFlags::DRAIN));
+        assert_eq!(kit.orders(), ["terminate 1 n1 Killed", "terminate 1 n2 Killed"]);
+        kit.epilog(job, "n1");
+        kit.epilog(job, "n2");
+        assert_eq!(kit.state(job), "Pending");
+        assert_eq!(kit.job(job).reason, Reason::HeldUser);
+    }
+
+    #[test]
+    fn a_job_that_may_not_run_again_does_so_where_the_site_wants_it() {
+        for (flags, state) in
+            [(flags::ALLOC, "Failed"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
+        {
+            let mut kit = kit(flags);
+            let job = kit.try_submit(JobSpec { requeue: Some(false), ..spec() }).unwrap();
+            kit.starts(job, &["n1"]);
+            ready(&mut kit, job, "n1", 4022);
+            kit.epilog(job, "n1");
+            assert_eq!(kit.state(job), state);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! A running job goes on with fewer nodes: because its user gives some back, or because one failed.
+
+use flurm_base::{JobId, Time};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::job::lifecycle::{end_shares, open_nodes};
+use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal};
+
+/// The nodes that an update of a running job gives back (`_update_job`, `permit_job_shrink`): `NodeList`
+/// names those that stay, `NumNodes` says how many. The batch host always stays.
+fn given_back(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
+    let shares = job.allocation.iter().flat_map(|all| &all.shares);
+    let names: Vec<&NodeName> = shares.map(|share| &share.node).collect();
+    let mut stay = names.clone();
+    if let Some(list) = &changes.nodes_required {
+        let host = crate::job::lifecycle::batch_host(job);
+        let has_host = !job.is_batch() || host.is_some_and(|host| list.contains(host));
+        if list.is_empty() || !has_host || list.iter().any(|name| !names.contains(&name)) {
+            return Err(Refusal::from(Errno::InvalidNodeName));
+        }
+        stay.retain(|name| list.contains(name));
+    }
+    if let Some((count, _)) = changes.nodes {
+        let count = usize::try_from(count).unwrap_or(usize::MAX);
+        if count == 0 || count > stay.len() {
+            return Err(Refusal::from(Errno::InvalidNodeCount));
+        }
+        let host = crate::job::lifecycle::batch_host(job);
+        stay.sort_by_key(|name| Some(*name) != host);
+        stay.truncate(count);
+    }
+    Ok(names.into_iter().filter(|name| !stay.contains(name)).cloned().collect())
+}
+
+impl Cluster {
+    pub(crate) fn update_job(
+        &mut self,
+        at: Time,
+        id: JobId,
+        by: Actor,
+        changes: &JobChanges,
+        events: &mut Events,
+    ) -> Outcome {
+        let job = self.find_job(id)?;
+        if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
+            return self.update_fields(at, id, by, changes, events);
+        }
+        let gone = given_back(job, changes)?;
+        let others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
+        let reply = self.update_fields(at, id, by, &others, events)?;
+        if !gone.is_empty() {
+            flurm_base::sometimes!("a running job gave nodes back");
+            self.go_on_without(at, id, &gone, events);
+        }
+        Ok(reply)
+    }
+
+    /// A running attempt goes on without some of its nodes, which end what they have of it.
+    pub(crate) fn go_on_without(
+        &mut self,
+        at: Time,
+        id: JobId,
+        nodes: &[NodeName],
+        events: &mut Events,
+    ) {
+        let open = open_nodes(&self.jobs[&id]);
+        let rules = self.settings.programs;
+        self.change_job(at, id, |job, known| {
+            end_shares(job, known, at, |share| nodes.contains(share));
+            if let Some(allocation) = &mut job.allocation {
+                allocation.leave(|share| nodes.contains(share));
+            }
+            if let Some(suspension) = &mut job.suspension {
+                suspension.untold.retain(|untold| !nodes.contains(untold));
+            }
+            job.unready.retain(|unready| !nodes.contains(unready));
+            job.show_waiting(rules);
+            job.resized = Some(at);
+        });
+        self.doubt_words(at, id, &open, events);
+        self.settle_steps(at, id, events);
+        self.touch_nodes_of(at, id, events);
+        events.push(Event::JobChanged(id));
+    }
+}

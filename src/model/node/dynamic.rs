@@ -1,0 +1,169 @@
+//! Nodes that are made while the cluster runs: by an operator, or by their own daemons (`slurmd -Z`).
+//!
+//! They belong to every partition of all nodes, and to those that name a set which their features are
+//! in. A reconfiguration keeps them; one that names them makes them ordinary nodes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use flurm_base::{Hostlist, Time};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::config::configure::new_node;
+use crate::{
+    Cluster, Errno, Event, Node, NodeConf, NodeFlags, NodeName, PartitionConf, Refusal, Reply,
+};
+
+impl Cluster {
+    pub(crate) fn create_nodes(
+        &mut self,
+        at: Time,
+        confs: &[NodeConf],
+        events: &mut Events,
+    ) -> Outcome {
+        let names: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
+        if let Some(known) = names.iter().find(|name| self.nodes.contains_key(**name)) {
+            let text = format!("there is a node {known} already");
+            return Err(Refusal::new(Errno::InvalidNodeName, text));
+        }
+        if confs.is_empty() || names.len() < confs.len() {
+            return Err(Refusal::new(Errno::InvalidNodeName, "each node needs a name of its own"));
+        }
+        let most = self.settings.nodes_max;
+        if most > 0 && self.nodes.len() + confs.len() > usize::try_from(most).unwrap_or(usize::MAX)
+        {
+            let text = format!("there may be {most} nodes at most (MaxNodeCount)");
+            return Err(Refusal::new(Errno::InvalidNodeCount, text));
+        }
+        let last = self.nodes.values().map(|node| node.index).max();
+        for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
+            let mut node = new_node(at, conf, index);
+            node.flags.set(NodeFlags::DYNAMIC_NORM, true);
+            self.nodes.insert(conf.name.clone(), node);
+            events.push(Event::NodeChanged(conf.name.clone()));
+        }
+        self.updated.nodes = self.updated.nodes.max(at);
+        self.updated.partitions = self.updated.partitions.max(at);
+        self.place_nodes();
+        self.join_partitions();
+        self.reindex();
+        Ok(Reply::Done)
+    }
+
+    pub(crate) fn delete_node(
+        &mut self,
+        at: Time,
+        name: &NodeName,
+        events: &mut Events,
+    ) -> Outcome {
+        let node = self.find_node(name)?;
+        if !node.flags.has(NodeFlags::DYNAMIC_NORM) {
+            let text = format!("{name} is in slurm.conf: take it out there, and reconfigure");
+            return Err(Refusal::new(Errno::InvalidNodeName, text));
+        }
+        let reserved = self.reservations.values().any(|all| all.nodes.contains(name));
+        if !self.is_vacant(name) || !node.orphans.is_empty() || reserved {
+            return Err(Refusal::from(Errno::NodesBusy));
+        }
+        self.nodes.remove(name);
+        for switch in &mut self.settings.topology.switches {
+            switch.nodes.retain(|node| node != name);
+        }
+        for partition in self.partitions.values_mut() {
+            Arc::make_mut(&mut partition.conf).nodes.retain(|member| member != name);
+        }
+        self.updated.nodes = self.updated.nodes.max(at);
+        self.updated.partitions = self.updated.partitions.max(at);
+        self.reindex();
+        events.push(Event::NodeRemoved(name.clone()));
+        self.hold_homeless(at, events);
+        Ok(Reply::Done)
+    }
+
+    /// Dynamic nodes are members of the partitions that they belong to.
+    pub(crate) fn join_partitions(&mut self) {
+        let made = self.nodes.values().filter(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
+        let made: Vec<&Node> = made.filter(|node| !node.removed).collect();
+        let sets = &self.settings.node_sets;
+        for partition in self.partitions.values_mut() {
+            for node in &made {
+                let name = &node.conf.name;
+                let joins = belongs(node, &partition.conf, sets);
+                if joins && !partition.conf.nodes.contains(name) {
+                    Arc::make_mut(&mut partition.conf).nodes.push(name.clone());
+                }
+            }
+        }
+    }
+}
+
+/// Whether a partition is for all nodes, or for a set that a feature of this one is in.
+fn belongs(node: &Node, partition: &PartitionConf, sets: &[(String, String)]) -> bool {
+    let Ok(words) = Hostlist::parse(&partition.nodes_text) else { return false };
+    words.iter().any(|word| {
+        let in_set = |(set, feature): &(String, String)| {
+            *set == word && node.conf.features.contains(feature)
+        };
+        word.eq_ignore_ascii_case("ALL") || sets.iter().any(in_set)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{Kit, config, facts, name};
+    use crate::{Command, InitialState};
+
+    fn creates(kit: &mut Kit, node: &str, features: &[&str]) -> Reply {
+        let features = features.iter().map(|text| (*text).to_owned()).collect();
+        let conf = NodeConf {
+            name: name(node),
+            cpus: 4,
+            cores_per_socket: 4,
+            real_memory_mb: 4_000,
+            features,
+            initial: InitialState::Unknown,
+            ..NodeConf::default()
+        };
+        let (at, nodes) = (kit.now, vec![conf]);
+        kit.apply(&Command::CreateNodes { at, nodes }).reply
+    }
+
+    fn sets(count: u32) -> crate::Config {
+        let mut config = config(count);
+        config.partitions[0].nodes_text = "ALL".into();
+        config.partitions[1].nodes_text = "big,n[1-2]".into();
+        config.settings.node_sets = vec![("big".into(), "bigmem".into())];
+        config
+    }
+
+    #[test]
+    fn a_node_that_is_made_joins_its_partitions_and_outlives_a_reconfiguration() {
+        let mut kit = Kit::new(2);
+        kit.configure(sets(2));
+        assert_eq!(creates(&mut kit, "d1", &[]), Reply::Done);
+        assert_eq!(creates(&mut kit, "d2", &["bigmem"]), Reply::Done);
+        assert!(matches!(creates(&mut kit, "d1", &[]), Reply::Refused(_)));
+        kit.registers_with("d2", facts(), &[]);
+        let members =
+            |kit: &Kit, name: &str| kit.cluster.partition(name).unwrap().conf.nodes.join(",");
+        for _ in 0..2 {
+            assert_eq!(members(&kit, "main"), "n1,n2,d1,d2");
+            assert_eq!(members(&kit, "short"), "n1,n2,d2");
+            let mut changed = sets(2);
+            changed.partitions[0].priority_tier = 9;
+            kit.configure(changed);
+        }
+        let job = kit.runs("d2");
+        let delete = |kit: &mut Kit, node: &str| {
+            let (at, node) = (kit.now, name(node));
+            kit.apply(&Command::DeleteNode { at, node }).reply
+        };
+        assert_eq!(delete(&mut kit, "d2"), Reply::Refused(Errno::NodesBusy.into()));
+        kit.ends(job, "d2", 0);
+        kit.epilog(job, "d2");
+        assert_eq!(delete(&mut kit, "d2"), Reply::Done);
+        assert_eq!(members(&kit, "short"), "n1,n2");
+        assert!(matches!(delete(&mut kit, "n1"), Reply::Refused(_)));
+    }
+}

@@ -1,0 +1,201 @@
+//! What happens to reservations while they last: nodes are replaced, one without jobs ends early, one
+//! time is left out, and licences are kept.
+
+use flurm_base::{Span, Time};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::reservation_flags as flags;
+use crate::{Cluster, Errno, Event, JobSpec, Limit, NodeName, Refusal, Reply, Reservation};
+
+/// Nodes of such reservations stay the same.
+const FIXED: u64 =
+    flags::STATIC | flags::SPEC_NODES | flags::MAINT | flags::ALL_NODES | flags::PART_NODES;
+
+/// Licences that a reservation keeps and its jobs do not use.
+pub type KeptLicenses = Vec<(Reservation, Vec<(String, u32)>)>;
+
+impl Cluster {
+    /// Reservations with something to be done: each deserves `Command::JudgeReservation`.
+    pub fn reservations_to_judge(&self, now: Time) -> Vec<String> {
+        let due = self.reservations.values().filter(|one| {
+            self.is_to_begin(one, now)
+                || self.idles(one, now).is_some()
+                || self.is_to_purge(one, now)
+                || self.refilled(one).is_some()
+        });
+        due.map(|one| one.name.clone()).collect()
+    }
+
+    /// Whether programs have to be told that a reservation has begun.
+    fn is_to_begin(&self, one: &Reservation, now: Time) -> bool {
+        let told = self.settings.reservation_programs.iter().any(|program| !program.is_empty());
+        told && !one.begun && one.is_active(now)
+    }
+
+    /// The site's programs hear that a reservation has begun, or is over.
+    pub(crate) fn tell_of_reservation(&mut self, name: &str, begun: bool) {
+        let Some(one) = self.reservations.get_mut(name).filter(|one| one.begun != begun) else {
+            return;
+        };
+        one.begun = begun;
+        let program = self.settings.reservation_programs[usize::from(!begun)].clone();
+        self.run_for_slurm_user(program, crate::Told::Word(name.to_owned()));
+    }
+
+    /// Whether a reservation that ends when it is idle has just become so, or is no longer.
+    fn idles(&self, one: &Reservation, now: Time) -> Option<bool> {
+        let counts = one.has(flags::PURGE_COMP) && one.is_active(now);
+        let idle = !self.index.reserved_jobs.contains_key(&one.name);
+        (counts && idle != one.idle_since.is_some()).then_some(idle)
+    }
+
+    fn is_to_purge(&self, one: &Reservation, now: Time) -> bool {
+        let due = one.idle_since.is_some_and(|since| since + one.purge_after <= now);
+        due && one.has(flags::PURGE_COMP) && one.is_active(now)
+    }
+
+    /// Its nodes, when those that are of no use are replaced by others; `None` where nothing changes.
+    fn refilled(&self, one: &Reservation) -> Option<Vec<NodeName>> {
+        if one.flags & FIXED != 0 || one.nodes_wanted == 0 || one.is_partial() {
+            return None;
+        }
+        let keeps = |name: &&NodeName| {
+            let serves = self.nodes.get(*name).is_some_and(crate::Node::is_usable);
+            serves && (!one.has(flags::REPLACE) || self.is_vacant(name))
+        };
+        let (kept, useless): (Vec<&NodeName>, Vec<&NodeName>) = one.nodes.iter().partition(keeps);
+        if useless.is_empty() {
+            return None;
+        }
+        let others = self.free_nodes(one).ok()?;
+        let fresh = others.iter().filter(|name| !one.nodes.contains(name) && self.is_vacant(name));
+        let fresh: Vec<&NodeName> = fresh.take(useless.len()).collect();
+        if fresh.is_empty() {
+            return None;
+        }
+        let rest = useless.into_iter().skip(fresh.len());
+        let mut nodes: Vec<NodeName> = kept.into_iter().chain(fresh).chain(rest).cloned().collect();
+        nodes.sort_by_key(|name| self.nodes.get(name).map(|node| node.index));
+        Some(nodes)
+    }
+
+    pub(crate) fn judge_reservation(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+        let Some(one) = self.reservations.get(name) else { return Reply::Stale };
+        if self.is_to_begin(one, at) {
+            self.tell_of_reservation(name, true);
+            return Reply::Done;
+        }
+        let idle = self.idles(one, at);
+        if idle.is_none() && self.is_to_purge(one, at) {
+            flurm_base::sometimes!("a reservation without jobs ended early");
+            return match one.has(flags::COMES_AGAIN) {
+                true => self.advance_reservation(at, name, events),
+                false => {
+                    self.tell_of_reservation(name, false);
+                    self.drop_reservation(at, name, events);
+                    Reply::Done
+                }
+            };
+        }
+        let refilled = self.refilled(one);
+        if idle.is_none() && refilled.is_none() {
+            return Reply::Stale;
+        }
+        let before = one.nodes.clone();
+        let one = self.reservations.get_mut(name).expect("it was just read");
+        if let Some(idle) = idle {
+            one.idle_since = idle.then_some(at);
+        }
+        if let Some(nodes) = refilled {
+            flurm_base::sometimes!("a node of a reservation was replaced");
+            one.nodes = nodes;
+            let after = one.nodes.clone();
+            before.iter().chain(&after).for_each(|node| self.touch_node(at, node, events));
+        }
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+        Reply::Done
+    }
+
+    fn advance_reservation(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+        self.tell_of_reservation(name, false);
+        let one = self.reservations.get_mut(name).expect("callers found it");
+        one.advance(&self.settings.zone);
+        let nodes = one.nodes.clone();
+        nodes.iter().for_each(|node| self.touch_node(at, node, events));
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+        Reply::Done
+    }
+
+    /// `Flags=SKIP`: the present or next time of a reservation that comes again is left out.
+    pub(crate) fn skip_reservation(
+        &mut self,
+        at: Time,
+        wanted: Reservation,
+        events: &mut Events,
+    ) -> Outcome {
+        if !wanted.has(flags::COMES_AGAIN) {
+            return Err(Refusal::from(Errno::ReservationNoSkip));
+        }
+        let running = |job: &crate::Job| {
+            let named = job.spec.requests.reservation.as_ref() == Some(&wanted.name);
+            named && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
+        };
+        if self.holding().any(running) {
+            return Err(Refusal::from(Errno::ReservationBusy));
+        }
+        let name = wanted.name.clone();
+        self.reservations.insert(name.clone(), wanted);
+        Ok(self.advance_reservation(at, &name, events))
+    }
+
+    /// Day of the week by local time, 0 for Sunday.
+    pub(crate) fn weekday(&self, at: Time) -> u8 {
+        let day = self.settings.zone.local(at).div_euclid(flurm_base::calendar::DAY_S);
+        u8::try_from(flurm_base::calendar::weekday(day)).unwrap_or(0)
+    }
+
+    pub(crate) fn check_reserved_licenses(&self, wanted: &Reservation) -> Result<(), Refusal> {
+        let has = |(name, count): &(String, u32)| {
+            let known = self.settings.licenses.iter().find(|(known, _)| known == name);
+            known.is_some_and(|(_, total)| count <= total)
+        };
+        match wanted.licenses.iter().find(|one| !has(one)) {
+            None => Ok(()),
+            Some((name, count)) => {
+                let text = format!("there are not {count} licenses {name}");
+                Err(Refusal::new(Errno::InvalidLicenses, text))
+            }
+        }
+    }
+
+    /// Licences that reservations keep for jobs of their own.
+    pub fn kept_licenses(&self) -> KeptLicenses {
+        let keeping = self.reservations.values().filter(|one| !one.licenses.is_empty());
+        let unused = |one: &Reservation| {
+            let mine =
+                |job: &&crate::Job| job.spec.requests.reservation.as_ref() == Some(&one.name);
+            let used = |name: &str| {
+                let held = self.holding().filter(mine).flat_map(|job| &job.licenses);
+                held.filter(|(held, _)| held == name).map(|(_, count)| *count).sum::<u32>()
+            };
+            let left = one.licenses.iter();
+            left.map(|(name, count)| (name.clone(), count.saturating_sub(used(name)))).collect()
+        };
+        keeping.map(|one| (one.clone(), unused(one))).collect()
+    }
+}
+
+/// How many of a licence reservations keep from a job that starts now.
+pub fn licenses_kept_from(kept: &KeptLicenses, spec: &JobSpec, now: Time, name: &str) -> u32 {
+    let until = match spec.time_limit {
+        Some(Limit::Max(minutes)) => now + Span::secs(u64::from(minutes) * 60),
+        Some(Limit::Unlimited) | None => now + Span::secs(365 * 24 * 3_600),
+    };
+    let others = kept.iter().filter(|(one, _)| {
+        spec.requests.reservation.as_ref() != Some(&one.name) && one.meets(now, until)
+    });
+    let counts = others.flat_map(|(_, left)| left).filter(|(kept, _)| kept == name);
+    counts.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+}

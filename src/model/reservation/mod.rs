@@ -1,0 +1,684 @@
+//! Reservations: nodes kept for some users for some time.
+//!
+//! A job without a reservation has no node of one while it could still run there. A job with one has
+//! its nodes, in its time. Both are looked at when the planner places a job, and again when a start
+//! is applied.
+
+pub(crate) mod availability;
+pub(crate) mod choice;
+pub(crate) mod lifecycle;
+pub(crate) mod partial_nodes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use flurm_base::{Span, Time};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::{
+    Chosen, Cluster, Errno, Event, GresTake, Hold, Job, JobBase, JobFlags, JobSpec, Limit,
+    NodeName, PartitionName, Reason, Refusal, Reply,
+};
+
+/// Slurm's flags of reservations, at Slurm's bits (slurm.h, `RESERVE_FLAG_*`).
+pub mod reservation_flags {
+    /// For maintenance: may overlap others, which give way.
+    pub const MAINT: u64 = 1 << 0;
+    /// Comes again each day.
+    pub const DAILY: u64 = 1 << 2;
+    /// Comes again each week.
+    pub const WEEKLY: u64 = 1 << 4;
+    /// Jobs that run there do not matter.
+    pub const IGNORE_JOBS: u64 = 1 << 6;
+    /// Its jobs may have any nodes: it keeps licences.
+    pub const ANY_NODES: u64 = 1 << 8;
+    /// Its nodes stay the same.
+    pub const STATIC: u64 = 1 << 10;
+    /// All nodes of its partition.
+    pub const PART_NODES: u64 = 1 << 12;
+    /// May overlap others.
+    pub const OVERLAP: u64 = 1 << 14;
+    /// Its nodes were named.
+    pub const SPEC_NODES: u64 = 1 << 15;
+    /// Of its nodes the first cores only.
+    pub const FIRST_CORES: u64 = 1 << 16;
+    /// Always begins so long from now.
+    pub const TIME_FLOAT: u64 = 1 << 17;
+    /// Nodes that its jobs have got, or that fail, are replaced by idle ones.
+    pub const REPLACE: u64 = 1 << 18;
+    /// All nodes.
+    pub const ALL_NODES: u64 = 1 << 19;
+    /// Ends early when it has had no job for a while.
+    pub const PURGE_COMP: u64 = 1 << 20;
+    /// Comes again from Monday to Friday.
+    pub const WEEKDAY: u64 = 1 << 21;
+    /// Comes again on Saturday and Sunday.
+    pub const WEEKEND: u64 = 1 << 23;
+    /// Its jobs may start earlier, end later, and have other nodes too.
+    pub const FLEX: u64 = 1 << 25;
+    /// Jobs that still wait for it when it is over are not held.
+    pub const NO_HOLD_JOBS: u64 = 1 << 29;
+    /// Nodes that fail are replaced, as they are anyway.
+    pub const REPLACE_DOWN: u64 = 1 << 30;
+    /// Jobs that may use it need not ask for it.
+    pub const MAGNETIC: u64 = 1 << 32;
+    /// Leaves out one time; not kept.
+    pub const SKIP: u64 = 1 << 34;
+    /// Comes again each hour.
+    pub const HOURLY: u64 = 1 << 35;
+    /// It has generic resources.
+    pub const GRES_REQ: u64 = 1 << 37;
+    /// So much of each node (`TRESPerNode`).
+    pub const TRES_PER_NODE: u64 = 1 << 38;
+    /// Those who may use it may delete it.
+    pub const USER_DELETE: u64 = 1 << 39;
+    /// It may have begun in the past.
+    pub const FORCE_START: u64 = 1 << 42;
+    /// Those that come again.
+    pub const COMES_AGAIN: u64 = DAILY | WEEKLY | WEEKDAY | WEEKEND | HOURLY;
+}
+use reservation_flags as flags;
+
+/// Reservations that there may be.
+pub(crate) const RESERVATIONS_MAX: usize = 1_000;
+const HOUR: Span = Span::secs(3_600);
+const YEAR: Span = Span::secs(365 * 24 * 3_600);
+/// Periods that one step of the time may pass over: about three years of days, more than a year of
+/// hours.
+const PERIODS_MAX: u32 = 10_000;
+
+/// A reservation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reservation {
+    /// Its name.
+    pub name: String,
+    /// When it begins; of one that comes again, the next time or the present one.
+    pub start: Time,
+    /// When it ends.
+    pub end: Time,
+    /// Slurm's `RESERVE_FLAG_*` bits.
+    pub flags: u64,
+    /// Its nodes, in the configuration's order.
+    pub nodes: Vec<NodeName>,
+    /// How many nodes it shall have, where none are named.
+    pub nodes_wanted: u32,
+    /// `PartitionName`.
+    pub partition: Option<PartitionName>,
+    /// `Users`: login names; each with `-` before it where others may use it.
+    pub users: Vec<String>,
+    /// `Accounts`, in the same way.
+    pub accounts: Vec<String>,
+    /// `Comment`.
+    pub comment: Option<String>,
+    /// `Groups`, by name and number.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub groups: Vec<(String, u32)>,
+    /// `QOS`; each with `-` before it where others may use it.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub qos: Vec<String>,
+    /// `AllowedPartitions`, in the same way.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub partitions_allowed: Vec<String>,
+    /// `Licenses` that it keeps for its jobs.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub licenses: Vec<(String, u32)>,
+    /// `Features` of nodes that are chosen for it.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub features: Option<String>,
+    /// How long it may be without a job (`PURGE_COMP`).
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub purge_after: Span,
+    /// Since when it has been without one.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub idle_since: Option<Time>,
+    /// How far ahead it always begins, and how long it lasts then; without that it ends when it ends
+    /// (`TIME_FLOAT`).
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub floats: Option<(Span, Option<Span>)>,
+    /// Day of the week on which it begins by local time, 0 for Sunday.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub weekday: u8,
+    /// `CoreCnt`: cores that it wants over all its nodes, or on each of those that are named.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub cores_wanted: Vec<u32>,
+    /// `TRES=gres/…`: generic resources that it wants over all its nodes.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub gres_wanted: Vec<GresTake>,
+    /// What it has of its nodes, in their order; nothing where it has them as a whole.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub parts: Vec<(NodeName, Chosen)>,
+    /// `BurstBuffer`, as it was written: kept and shown, as with `burst_buffer/lua`.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub burst_buffer: Option<String>,
+    /// `MaxStartDelay`: jobs that go within this time when its own need their nodes may have them.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub lends_for: Span,
+    /// `ResvProlog` was told that it has begun.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub begun: bool,
+}
+
+impl Reservation {
+    /// Whether a flag is set.
+    pub const fn has(&self, flag: u64) -> bool {
+        self.flags & flag != 0
+    }
+
+    /// Whether it holds at a time.
+    pub fn is_active(&self, now: Time) -> bool {
+        self.floats.is_none() && self.start <= now && now < self.end
+    }
+
+    /// When it begins and ends, for somebody who asks now.
+    pub fn times(&self, now: Time) -> (Time, Time) {
+        let Some((ahead, lasts)) = self.floats else { return (self.start, self.end) };
+        let start = now + ahead;
+        let end = lasts.map_or(self.end, |lasts| start + lasts);
+        (start.min(end), end)
+    }
+
+    /// Whether a job may use it.
+    pub fn lets_in(&self, spec: &JobSpec) -> bool {
+        let of_group = self.groups.iter().any(|(_, gid)| spec.groups.contains(gid));
+        let named = listed(&self.users, spec.user_name.as_deref());
+        let user = if self.groups.is_empty() { named } else { of_group };
+        let account = listed(&self.accounts, spec.account.as_deref());
+        let qos = self.qos.is_empty() || listed(&self.qos, spec.qos.as_deref());
+        let within = |name: &PartitionName| listed(&self.partitions_allowed, Some(name));
+        let partition = self.partitions_allowed.is_empty() || spec.partitions.iter().any(within);
+        if !qos || !partition || self.floats.is_some() {
+            return false;
+        }
+        let users_count = self.users.len() + self.groups.len();
+        if users_count + self.accounts.len() == 0 {
+            // Only its qualities of service or partitions say for whom it is.
+            return !self.qos.is_empty() || !self.partitions_allowed.is_empty();
+        }
+        match (users_count == 0, self.accounts.is_empty()) {
+            (false, true) => user,
+            (true, _) => account,
+            (false, false) => user && account,
+        }
+    }
+
+    /// Whether a job that asks for no reservation may run in it all the same.
+    fn draws(&self, spec: &JobSpec, from: Time, until: Time) -> bool {
+        let in_time = self.is_active(from) && until <= self.end;
+        self.has(flags::MAGNETIC) && in_time && self.lets_in(spec)
+    }
+
+    /// Whether a job that is not its own may have its nodes until its own need them (`--signal=R:`).
+    pub(crate) fn lends_to(&self, spec: &JobSpec) -> bool {
+        let leaves_in = spec.borrows().filter(|_| self.lends_for.0 > 0);
+        leaves_in.is_some_and(|leaves_in| leaves_in <= self.lends_for)
+    }
+
+    /// Whether a job that runs, and is not one of its own, may still be there when it begins.
+    pub(crate) fn is_met_by(&self, job: &Job) -> bool {
+        let is_its = job.spec.requests.reservation.as_ref() == Some(&self.name);
+        // Slurm too gives a job without a limit a year (`YEAR_SECONDS`).
+        let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
+        let stays = ends.is_none_or(|end| end > self.start);
+        !is_its && stays && !self.lends_to(&job.spec)
+    }
+
+    /// Days until it comes again after one of these days of the week, if it does so by days
+    /// (`_advance_resv_time`).
+    fn days_apart(&self, weekday: u8) -> Option<u8> {
+        match weekday {
+            _ if self.has(flags::HOURLY) => None,
+            _ if self.has(flags::DAILY) => Some(1),
+            5 | 6 if self.has(flags::WEEKDAY) => Some(8 - weekday),
+            _ if self.has(flags::WEEKDAY) => Some(1),
+            6 if self.has(flags::WEEKEND) => Some(1),
+            _ if self.has(flags::WEEKEND) => Some(6 - weekday),
+            _ => self.has(flags::WEEKLY).then_some(7),
+        }
+    }
+
+    /// How much later it comes again, and the day of the week then.
+    fn next_after(&self, weekday: u8) -> Option<(Span, u8)> {
+        if self.has(flags::HOURLY) {
+            return Some((HOUR, weekday));
+        }
+        let days = self.days_apart(weekday)?;
+        Some((Span::secs(u64::from(days) * 24 * 3_600), (weekday + days) % 7))
+    }
+
+    /// Whether it takes any time between two points, this time or a later one.
+    pub(crate) fn meets(&self, from: Time, until: Time) -> bool {
+        let (mut start, mut end) = self.times(from);
+        let mut weekday = self.weekday;
+        for _ in 0..PERIODS_MAX {
+            if start >= until {
+                return false;
+            }
+            if end > from {
+                return true;
+            }
+            let Some((period, then)) = self.next_after(weekday) else { return false };
+            start = start + period;
+            end = end + period;
+            weekday = then;
+        }
+        false
+    }
+
+    /// Its next time, at the same time of day.
+    pub(crate) fn advance(&mut self, zone: &flurm_base::Zone) -> bool {
+        let Some((period, weekday)) = self.next_after(self.weekday) else { return false };
+        let later = |at: Time| match self.has(flags::HOURLY) {
+            true => at + period,
+            false => {
+                let days = i64::try_from(period.as_secs()).unwrap_or(0);
+                zone.time(zone.local(at) + days) + Span(at.0.rem_euclid(1_000_000).unsigned_abs())
+            }
+        };
+        (self.start, self.end) = (later(self.start), later(self.end));
+        (self.weekday, self.idle_since) = (weekday, None);
+        true
+    }
+}
+
+/// Whether a name is on a list, or not on a list of those who are kept out.
+fn listed(names: &[String], name: Option<&str>) -> bool {
+    let denies = names.first().is_some_and(|first| first.starts_with('-'));
+    let found = names.iter().any(|known| Some(known.trim_start_matches('-')) == name);
+    found != denies
+}
+
+/// The nodes that reservations leave to a job.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeBounds {
+    only: Option<BTreeSet<NodeName>>,
+    barred: BTreeSet<NodeName>,
+    /// Other reservations that have parts of nodes.
+    pub(crate) parts_kept: Vec<String>,
+    /// The job's own reservation, where it has parts of nodes and the job may have nothing else.
+    pub(crate) parts_own: Option<String>,
+}
+
+impl NodeBounds {
+    /// Whether the job may have a node.
+    pub fn allow(&self, node: &NodeName) -> bool {
+        let within = self.only.as_ref().is_none_or(|only| only.contains(node));
+        within && !self.barred.contains(node)
+    }
+
+    /// Whether nothing is said.
+    pub fn is_open(&self) -> bool {
+        self.only.is_none() && self.barred.is_empty() && !self.has_parts()
+    }
+
+    /// Whether of some nodes a part is left.
+    pub fn has_parts(&self) -> bool {
+        !self.parts_kept.is_empty() || self.parts_own.is_some()
+    }
+}
+
+/// What reservations leave to a job that would start now.
+///
+/// # Errors
+/// Why it cannot start, whatever nodes are free.
+pub fn bounds<'a>(
+    reservations: impl Iterator<Item = &'a Reservation> + Clone,
+    spec: &JobSpec,
+    limit: Limit,
+    now: Time,
+) -> Result<NodeBounds, Reason> {
+    let mut bounds = NodeBounds::default();
+    let mut until = match limit {
+        Limit::Max(minutes) => now + Span::secs(u64::from(minutes) * 60),
+        Limit::Unlimited => now + Span::secs(365 * 24 * 3_600),
+    };
+    let own = match &spec.requests.reservation {
+        None => None,
+        Some(name) => {
+            let own = reservations.clone().find(|one| one.name == *name);
+            let own = own.filter(|own| own.lets_in(spec)).ok_or(Reason::Reservation)?;
+            if !own.has(flags::FLEX) {
+                // The end of the reservation ends what is longer.
+                until = until.min(own.end);
+                let at_any_time = flurm_base::planted::is("model_starts_reserved_jobs_at_any_time");
+                if !own.is_active(now) && !at_any_time {
+                    return Err(Reason::Reservation);
+                }
+                let anywhere = flurm_base::planted::is("model_starts_reserved_jobs_anywhere");
+                if !anywhere && !own.has(flags::ANY_NODES) {
+                    bounds.only = Some(own.nodes.iter().cloned().collect());
+                    bounds.parts_own = Some(own.name.clone()).filter(|_| !own.parts.is_empty());
+                }
+            }
+            Some(own)
+        }
+    };
+    for other in reservations {
+        let gives_way = own.is_some_and(|own| {
+            own.name == other.name
+                || own.has(flags::MAINT)
+                || (own.has(flags::OVERLAP) && !other.has(flags::MAINT))
+        });
+        let open = own.is_none() && (other.draws(spec, now, until) || other.lends_to(spec));
+        if !gives_way && !open && other.meets(now, until) {
+            match other.parts.is_empty() {
+                true => bounds.barred.extend(other.nodes.iter().cloned()),
+                false => bounds.parts_kept.push(other.name.clone()),
+            }
+        }
+    }
+    if flurm_base::planted::is("model_forgets_reservations") {
+        return Ok(NodeBounds::default());
+    }
+    Ok(bounds)
+}
+
+impl Cluster {
+    /// All reservations, by name.
+    pub fn reservations(&self) -> impl Iterator<Item = &Reservation> + Clone {
+        self.reservations.values()
+    }
+
+    /// A reservation.
+    pub fn reservation(&self, name: &str) -> Option<&Reservation> {
+        self.reservations.get(name)
+    }
+
+    /// The next time after `now` at which a reservation begins or ends.
+    pub fn reservation_next(&self, now: Time) -> Option<Time> {
+        let purge = |one: &Reservation| one.idle_since.map(|since| since + one.purge_after);
+        let all = self.reservations.values();
+        let times = all.flat_map(|one| [Some(one.start), Some(one.end), purge(one)]).flatten();
+        times.filter(|at| *at > now).min()
+    }
+
+    /// Reservations whose time is over: each deserves `Command::ReservationOver`.
+    pub fn reservations_over(&self, now: Time) -> Vec<String> {
+        let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
+        let over = self.reservations.values().filter(ends).filter(|one| one.end <= now);
+        over.map(|one| one.name.clone()).collect()
+    }
+
+    /// Refuses a job that names a reservation which is not there or not for it.
+    pub(crate) fn check_reservation(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let check = |name: &String| match self.reservations.get(name) {
+            None => {
+                let text = format!("there is no reservation {name}");
+                Err(Refusal::new(Errno::ReservationInvalid, text))
+            }
+            Some(own) if !own.lets_in(spec) => {
+                let text = format!("reservation {name} is for others");
+                Err(Refusal::new(Errno::ReservationAccess, text))
+            }
+            Some(_) => Ok(()),
+        };
+        spec.requests.reservations().try_for_each(check)
+    }
+
+    pub(crate) fn put_reservation(
+        &mut self,
+        at: Time,
+        create: bool,
+        wanted: &Reservation,
+        events: &mut Events,
+    ) -> Outcome {
+        let known = self.reservations.contains_key(&wanted.name);
+        match (create, known) {
+            (true, true) => return Err(Refusal::from(Errno::ReservationNameDup)),
+            (false, false) => return Err(Refusal::from(Errno::ReservationInvalid)),
+            (true, false) if self.reservations.len() >= RESERVATIONS_MAX => {
+                let text = format!("there are {RESERVATIONS_MAX} reservations at most");
+                return Err(Refusal::new(Errno::NotSupported, text));
+            }
+            (true, false) | (false, true) => {}
+        }
+        let mut wanted = wanted.clone();
+        if wanted.end <= wanted.start {
+            return Err(Refusal::from(Errno::InvalidTimeValue));
+        }
+        let users = wanted.users.len() + wanted.groups.len() + wanted.accounts.len();
+        if users + wanted.qos.len() + wanted.partitions_allowed.len() == 0 {
+            return Err(Refusal::from(Errno::ReservationEmpty));
+        }
+        if !wanted.users.is_empty() && !wanted.groups.is_empty() {
+            return Err(Refusal::from(Errno::ReservationUserGroup));
+        }
+        self.check_reserved_licenses(&wanted)?;
+        wanted.weekday = self.weekday(wanted.start);
+        if wanted.has(flags::SKIP) {
+            wanted.flags &= !flags::SKIP;
+            return self.skip_reservation(at, wanted, events);
+        }
+        let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
+        if !has_nodes && wanted.has(flags::ANY_NODES) {
+            if wanted.licenses.is_empty() {
+                return Err(Refusal::from(Errno::ReservationInvalid));
+            }
+        } else if wanted.is_partial() {
+            self.pick_parts(&mut wanted)?;
+        } else if wanted.nodes.is_empty() {
+            let default = || self.partition_default().map(|partition| partition.conf.name.clone());
+            wanted.partition = wanted.partition.take().or_else(default);
+            wanted.nodes = self.pick_nodes(&wanted)?;
+        } else {
+            self.check_reserved_nodes(&wanted)?;
+        }
+        for name in &wanted.nodes {
+            self.touch_node(at, name, events);
+        }
+        self.reservations.insert(wanted.name.clone(), wanted);
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+        Ok(Reply::Done)
+    }
+
+    fn check_reserved_nodes(&self, wanted: &Reservation) -> Result<(), Refusal> {
+        for name in &wanted.nodes {
+            if self.nodes.get(name).is_none_or(|node| node.removed) {
+                return Err(Refusal::from(Errno::InvalidNodeName));
+            }
+            if let Some(other) = self.reserved_by_other(wanted, name) {
+                let text = format!("reservation {} has node {name} then", other.name);
+                return Err(Refusal::new(Errno::ReservationOverlap, text));
+            }
+            if self.is_taken(wanted, name) {
+                let text = format!("jobs run on node {name} then");
+                return Err(Refusal::new(Errno::NodesBusy, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Another reservation that has all of a node at the same time. One that has a part of it is in
+    /// nobody's way, as in Slurm: jobs get what both leave.
+    pub(crate) fn reserved_by_other(
+        &self,
+        wanted: &Reservation,
+        node: &NodeName,
+    ) -> Option<&Reservation> {
+        if wanted.has(flags::MAINT | flags::OVERLAP) {
+            return None;
+        }
+        let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
+        others.find(|other| {
+            let has_it = other.parts.is_empty() && other.nodes.contains(node);
+            has_it && self.at_once(wanted, other)
+        })
+    }
+
+    /// Whether two reservations last at the same time.
+    pub(crate) fn at_once(&self, one: &Reservation, other: &Reservation) -> bool {
+        other.meets(one.start, one.end) || one.meets(other.start, other.end)
+    }
+
+    /// Whether another reservation has a part of a node at the same time.
+    fn is_divided(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
+        others.any(|other| {
+            let has_part = other.parts.iter().any(|(name, _)| name == node);
+            has_part && self.at_once(wanted, other)
+        })
+    }
+
+    /// Whether a job that is not of the reservation may still run on a node when it begins.
+    fn is_taken(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        let blind = flurm_base::planted::is("model_reserves_what_is_taken");
+        if wanted.has(flags::IGNORE_JOBS) || blind {
+            return false;
+        }
+        self.jobs_on(node).any(|job| wanted.is_met_by(job))
+    }
+
+    fn pick_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let count = wanted.nodes_wanted as usize;
+        if count == 0 {
+            return Err(Refusal::from(Errno::InvalidNodeName));
+        }
+        let mut nodes = self.free_nodes(wanted)?;
+        nodes.truncate(count);
+        if nodes.len() < count {
+            let text = format!("{} of {count} nodes are free then", nodes.len());
+            return Err(Refusal::new(Errno::NodesBusy, text));
+        }
+        Ok(nodes)
+    }
+
+    /// Nodes that a reservation could have as a whole.
+    pub(crate) fn free_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let free = |name: &NodeName| {
+            self.reserved_by_other(wanted, name).is_none()
+                && !self.is_divided(wanted, name)
+                && !self.is_taken(wanted, name)
+        };
+        let mut nodes = self.open_nodes(wanted)?;
+        nodes.retain(free);
+        Ok(nodes)
+    }
+
+    /// Nodes in service of the kind that a reservation wants, whoever has them.
+    pub(crate) fn open_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let partition = match &wanted.partition {
+            Some(name) => self.partitions.get(name),
+            None => self.partition_default(),
+        };
+        let partition = partition.ok_or_else(|| Refusal::from(Errno::InvalidPartitionName))?;
+        let members = &self.index.members[&partition.conf.name];
+        let features = wanted.features.as_deref().map(crate::Constraint::parse);
+        if let Some(None) = features {
+            return Err(Refusal::from(Errno::InvalidFeature));
+        }
+        let constraint = features.flatten().unwrap_or_default();
+        let suits = |node: &&crate::Node| {
+            let each = constraint.each.as_ref();
+            let features = each.is_none_or(|each| each.met_by(node.features_active()));
+            members.contains(&node.conf.name) && features && node.is_usable()
+        };
+        Ok(self.nodes().filter(suits).map(|node| node.conf.name.clone()).collect())
+    }
+
+    pub(crate) fn delete_reservation(
+        &mut self,
+        at: Time,
+        name: &str,
+        events: &mut Events,
+    ) -> Outcome {
+        if !self.reservations.contains_key(name) {
+            return Err(Refusal::from(Errno::ReservationInvalid));
+        }
+        let uses = |job: &Job| {
+            let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+            let open = runs || job.flags.has(JobFlags::COMPLETING) || job.base == JobBase::Pending;
+            open && job.reservations().any(|own| own == name)
+        };
+        let blind = flurm_base::planted::is("model_deletes_reservations_in_use");
+        if self.jobs.values().any(uses) && !blind {
+            return Err(Refusal::from(Errno::ReservationBusy));
+        }
+        self.drop_reservation(at, name, events);
+        Ok(Reply::Done)
+    }
+
+    /// Its time is over: it comes again, or is gone, and jobs that still wait for it are held.
+    pub(crate) fn reservation_over(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+        let early = flurm_base::planted::is("model_ends_reservations_early");
+        let over = |one: &&mut Reservation| one.end <= at || early;
+        let Some(one) = self.reservations.get_mut(name).filter(over) else {
+            return Reply::Stale;
+        };
+        let (comes_again, flexible) = (one.has(flags::COMES_AGAIN), one.has(flags::FLEX));
+        self.tell_of_reservation(name, false);
+        if !flexible {
+            self.end_with_reservation(at, name, events);
+        }
+        if comes_again {
+            let one = self.reservations.get_mut(name).expect("it was there");
+            for _ in 0..PERIODS_MAX {
+                if one.end > at || !one.advance(&self.settings.zone) {
+                    break;
+                }
+            }
+            let nodes = one.nodes.clone();
+            nodes.iter().for_each(|node| self.touch_node(at, node, events));
+            self.updated.config = self.updated.config.max(at);
+            events.push(Event::Configured);
+            return Reply::Done;
+        }
+        self.drop_reservation(at, name, events);
+        Reply::Done
+    }
+
+    /// What runs in a reservation has to be gone once that and `ResvOverRun` are over (`job_time_limit`
+    /// of Slurm).
+    fn end_with_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+        let runs = |job: &&Job| {
+            matches!(job.base, JobBase::Running | JobBase::Suspended)
+                && job.spec.requests.reservation.as_deref() == Some(name)
+        };
+        let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
+        let leaves_by = Some(at + self.settings.reservation_over_run);
+        for id in running {
+            flurm_base::sometimes!("a job ran when its reservation ended");
+            self.change_job(at, id, |job, _| job.leaves_by = leaves_by);
+            events.push(Event::JobChanged(id));
+        }
+    }
+
+    pub(crate) fn drop_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+        let gone = self.reservations.remove(name).expect("callers drop those that they found");
+        for node in &gone.nodes {
+            self.touch_node(at, node, events);
+        }
+        // One that runs goes on, and would be queued again without it.
+        let waits = |job: &&Job| {
+            !job.base.is_terminal() && job.spec.requests.reservations().any(|own| own == name)
+        };
+        let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
+        let holds = !gone.has(flags::NO_HOLD_JOBS)
+            && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
+        for id in waiting {
+            self.change_job(at, id, |job, _| {
+                let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
+                let waits = job.base == JobBase::Pending && job.hold == Hold::None && !has_other;
+                if holds && waits {
+                    flurm_base::sometimes!("a job was held because its reservation is over");
+                    crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, "");
+                }
+            });
+            events.push(Event::JobChanged(id));
+        }
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+    }
+
+    /// The bits that reservations set in a node's state at a time (slurm.h, `NODE_STATE_RES` and
+    /// `NODE_STATE_MAINT`).
+    pub fn reserved_state(&self, node: &NodeName, now: Time) -> u32 {
+        let active = self.reservations.values().filter(|one| one.is_active(now));
+        active.filter(|one| one.nodes.contains(node)).fold(0, |bits, one| {
+            let maint = if one.has(flags::MAINT) { crate::NodeFlags::MAINT } else { 0 };
+            bits | crate::NodeFlags::RESERVED | maint
+        })
+    }
+}

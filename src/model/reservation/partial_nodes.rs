@@ -1,0 +1,200 @@
+//! Cores and devices for reservations that want no whole nodes (scontrol(1), `CoreCnt`, `TRES`,
+//! `TRESPerNode`).
+
+use flurm_base::BitSet;
+
+use crate::reservation_flags as flags;
+use crate::resources::gres_select::Cores;
+use crate::{
+    Chosen, Cluster, Errno, GresUses, GresWish, Layout, NodeName, NodeRoom, Refusal, Reservation,
+    SelectUnit,
+};
+
+/// What is still to be found.
+#[derive(Clone, Debug)]
+struct Needs {
+    cores: u32,
+    /// No others than the first cores of a node.
+    first: bool,
+    gres: Vec<(GresWish, u64)>,
+}
+
+impl Needs {
+    /// Of a reservation on so many nodes; 0 where that is not said.
+    fn of(wanted: &Reservation, nodes: usize) -> Self {
+        let each = match wanted.has(flags::TRES_PER_NODE) {
+            true => u32::try_from(nodes).unwrap_or(u32::MAX).max(1),
+            false => 1,
+        };
+        let cores = wanted.cores_wanted.iter().fold(0_u32, |sum, count| sum.saturating_add(*count));
+        let gres = wanted.gres_wanted.iter().map(|take| {
+            let count = take.count.saturating_mul(u64::from(each));
+            let (name, kind) = (take.name.clone(), take.kind.clone());
+            (GresWish { name, kind, per_job: count, ..GresWish::default() }, count)
+        });
+        let first = wanted.has(flags::FIRST_CORES);
+        Self { cores: cores.saturating_mul(each), first, gres: gres.collect() }
+    }
+
+    fn is_met(&self) -> bool {
+        self.cores == 0 && self.gres.iter().all(|(_, count)| *count == 0)
+    }
+
+    /// What one of so many nodes gives: its share, as far as it has that.
+    fn share(&self, nodes: usize, room: &NodeRoom) -> Self {
+        let nodes = nodes.max(1);
+        let cores = self.cores.div_ceil(u32::try_from(nodes).unwrap_or(u32::MAX));
+        let gres = self.gres.iter().map(|(wish, count)| {
+            let share = count.div_ceil(nodes as u64);
+            (wish.clone(), share.min(room.free_like(wish)))
+        });
+        Self { cores: cores.min(room.free_cores()), first: self.first, gres: gres.collect() }
+    }
+
+    fn less(&mut self, given: &Self) {
+        self.cores = self.cores.saturating_sub(given.cores);
+        for ((_, left), (_, given)) in self.gres.iter_mut().zip(&given.gres) {
+            *left = left.saturating_sub(*given);
+        }
+    }
+
+    /// The cores and devices of a node; a device comes with one core at least. `None` where the node
+    /// has not that much.
+    fn take(&self, room: &NodeRoom) -> Option<Chosen> {
+        let cores = self.cores.max(1);
+        let enough = self.gres.iter().all(|(wish, count)| *count <= room.free_like(wish));
+        if cores > room.free_cores() || !enough {
+            return None;
+        }
+        let wanted: Vec<(GresWish, u64)> =
+            self.gres.iter().filter(|(_, count)| *count > 0).cloned().collect();
+        let cpus = Cores::Free(cores.saturating_mul(room.cpus_per_core()));
+        let chosen = room.choose(&Layout::default(), cpus, &wanted)?;
+        if !self.first {
+            return Some(chosen);
+        }
+        let cores: BitSet = (0..cores as usize).collect();
+        cores.is_subset(room.free()).then_some(Chosen { cores, ..chosen })
+    }
+}
+
+impl Reservation {
+    /// Whether it has, or wants, no whole nodes.
+    pub fn is_partial(&self) -> bool {
+        !self.cores_wanted.is_empty() || !self.gres_wanted.is_empty()
+    }
+}
+
+impl Cluster {
+    /// Finds its parts of nodes. Those that it has are kept as long as nobody else has them.
+    pub(crate) fn pick_parts(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
+        if self.settings.select.unit == SelectUnit::Node {
+            let text = "CoreCnt only supported with cons_tres.";
+            return Err(Refusal::new(Errno::NotSupported, text));
+        }
+        if wanted.has(flags::REPLACE | flags::REPLACE_DOWN) {
+            let text = "REPLACE and REPLACE_DOWN go with NodeCnt, not with CoreCnt";
+            return Err(Refusal::new(Errno::InvalidCpuCount, text));
+        }
+        if !wanted.parts.is_empty() {
+            let is_free = |(name, part): &(NodeName, Chosen)| {
+                let room = self.room_then(wanted, name);
+                room.is_some_and(|room| part.cores.is_subset(room.free()))
+            };
+            return match wanted.parts.iter().all(is_free) {
+                true => Ok(()),
+                false => Err(Refusal::new(Errno::NodesBusy, "its cores are not free then")),
+            };
+        }
+        let is_named = !wanted.nodes.is_empty();
+        let names = if is_named { wanted.nodes.clone() } else { self.open_nodes(wanted)? };
+        let rooms: Vec<(NodeName, NodeRoom)> = names
+            .into_iter()
+            .filter_map(|name| self.room_then(wanted, &name).map(|room| (name, room)))
+            .collect();
+        if is_named && rooms.len() < wanted.nodes.len() {
+            return Err(Refusal::new(Errno::ReservationOverlap, "another has some of its nodes"));
+        }
+        let count = if is_named { rooms.len() } else { wanted.nodes_wanted as usize };
+        let parts = match is_named && wanted.cores_wanted.len() == count && count > 1 {
+            true => each_as_told(wanted, &rooms),
+            false => spread(Needs::of(wanted, count), count, &rooms),
+        };
+        let parts = parts.ok_or_else(|| {
+            Refusal::new(Errno::NodesBusy, "there are not so many cores or devices free then")
+        })?;
+        wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();
+        wanted.parts = parts;
+        Ok(())
+    }
+
+    /// What of a node is free while a reservation lasts; `None` where another has all of it.
+    fn room_then(&self, wanted: &Reservation, name: &NodeName) -> Option<NodeRoom> {
+        let node = self.nodes.get(name).filter(|node| !node.removed)?;
+        if self.reserved_by_other(wanted, name).is_some() {
+            return None;
+        }
+        let parts = self.gres_shared(name).unwrap_or_else(|| [].into());
+        let mut room = self.vacant_room(&node.conf, parts, GresUses::default());
+        if !wanted.has(flags::MAINT | flags::OVERLAP) {
+            let others = self.reservations.values().filter(|other| other.name != wanted.name);
+            for other in others.filter(|other| self.at_once(wanted, other)) {
+                let own = other.parts.iter().filter(|(node, _)| node == name);
+                own.for_each(|(_, part)| room.take(part));
+            }
+        }
+        if !wanted.has(flags::IGNORE_JOBS) {
+            for job in self.jobs_on(name).filter(|job| wanted.is_met_by(job)) {
+                let share = job.allocation.as_ref().and_then(|all| all.share(name));
+                for share in share.into_iter().filter(|share| share.is_open()) {
+                    room.take(&Chosen { cores: share.cores.clone(), gres: share.gres.clone() });
+                }
+            }
+        }
+        Some(room)
+    }
+}
+
+/// Each of the named nodes gives as many cores as was said for it (`CoreCnt=2,4`).
+fn each_as_told(
+    wanted: &Reservation,
+    rooms: &[(NodeName, NodeRoom)],
+) -> Option<Vec<(NodeName, Chosen)>> {
+    let mut left = Needs::of(wanted, rooms.len());
+    let mut parts = Vec::new();
+    for (nth, ((name, room), cores)) in rooms.iter().zip(&wanted.cores_wanted).enumerate() {
+        let share = Needs { cores: *cores, ..left.share(rooms.len() - nth, room) };
+        parts.push((name.clone(), share.take(room)?));
+        left.less(&share);
+    }
+    left.is_met().then_some(parts)
+}
+
+/// So many nodes give what is needed together, each about the same; without a number as few as can.
+fn spread(
+    mut left: Needs,
+    count: usize,
+    rooms: &[(NodeName, NodeRoom)],
+) -> Option<Vec<(NodeName, Chosen)>> {
+    if count == 0 {
+        let alone = |(name, room): &(NodeName, NodeRoom)| Some((name.clone(), left.take(room)?));
+        if let Some(part) = rooms.iter().find_map(alone) {
+            return Some(vec![part]);
+        }
+    }
+    let mut parts = Vec::new();
+    for (name, room) in rooms {
+        if left.is_met() || count > 0 && parts.len() == count {
+            break;
+        }
+        let share = left.share(count.saturating_sub(parts.len()), room);
+        if share.is_met() {
+            continue;
+        }
+        if let Some(part) = share.take(room) {
+            left.less(&share);
+            parts.push((name.clone(), part));
+        }
+    }
+    (left.is_met() && (count == 0 || parts.len() == count)).then_some(parts)
+}

@@ -1,0 +1,373 @@
+//! Cores of nodes: what a node has, and which of them a job is given (slurm.conf(5),
+//! `SelectTypeParameters`; srun(1), `--distribution`).
+//!
+//! The planner counts CPUs; which cores they are follows from the state when a job starts. Cores are
+//! numbered socket after socket, without those threads that their CPUs are.
+
+#[cfg(test)]
+mod tests;
+
+use flurm_base::BitSet;
+
+use crate::NodeConf;
+
+/// Part of a distribution that says how tasks spread over sockets (slurm.h, `SLURM_DIST_SOCKMASK`).
+const DIST_SOCKETS: u32 = 0x00f0;
+const DIST_SOCKETS_BLOCK: u32 = 0x0020;
+const DIST_SOCKETS_FULL: u32 = 0x0030;
+/// Part of a distribution that is no flag.
+const DIST_BASE: u32 = 0xffff;
+const DIST_PLANE: u32 = 4;
+
+/// In which order cores are taken from sockets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spread {
+    /// One socket after the other.
+    Block,
+    /// Each task on the next socket.
+    Cyclic,
+    /// Each CPU on the next socket.
+    Full,
+}
+
+impl Spread {
+    /// What a `--distribution` says of sockets; `None` where it says nothing.
+    pub(crate) fn of(distribution: u32) -> Option<Self> {
+        match distribution & DIST_SOCKETS {
+            _ if distribution & DIST_BASE == DIST_PLANE => Some(Self::Block),
+            0 => None,
+            DIST_SOCKETS_BLOCK => Some(Self::Block),
+            DIST_SOCKETS_FULL => Some(Self::Full),
+            _ => Some(Self::Cyclic),
+        }
+    }
+}
+
+/// What a job needs of a node's cores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CoreWish {
+    /// CPUs.
+    pub(crate) cpus: u32,
+    /// CPUs of each task.
+    pub(crate) cpus_per_task: u32,
+    /// `--ntasks-per-socket`.
+    pub(crate) tasks_per_socket: Option<u32>,
+    /// How they spread.
+    pub(crate) spread: Spread,
+}
+
+/// How a node's cores are arranged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CoreMap {
+    /// Sockets.
+    pub sockets: u16,
+    /// Cores of each.
+    pub per_socket: u16,
+    /// CPUs that each core counts for.
+    pub cpus_per_core: u16,
+}
+
+impl CoreMap {
+    /// Of a node. One with more CPUs than its cores can have counts each CPU as a core.
+    pub fn of(conf: &NodeConf) -> Self {
+        let (sockets, per_socket) = (conf.sockets.max(1), conf.cores_per_socket.max(1));
+        let cores = u32::from(sockets) * u32::from(per_socket);
+        let cpus_per_core = if conf.cpus <= cores { 1 } else { conf.threads_per_core.max(1) };
+        if cores.saturating_mul(u32::from(cpus_per_core)) < conf.cpus {
+            let per_socket = u16::try_from(conf.cpus).unwrap_or(u16::MAX);
+            return Self { sockets: 1, per_socket, cpus_per_core: 1 };
+        }
+        Self { sockets, per_socket, cpus_per_core }
+    }
+
+    /// How many cores there are.
+    pub fn count(self) -> u32 {
+        u32::from(self.sockets) * u32::from(self.per_socket)
+    }
+
+    /// Cores that so many CPUs take.
+    pub fn cores_of(self, cpus: u32) -> u32 {
+        cpus.div_ceil(u32::from(self.cpus_per_core)).min(self.count())
+    }
+
+    /// Cores that jobs may have: the system keeps the last ones of all sockets in turns
+    /// (`CoreSpecCount`).
+    pub fn usable(self, kept: u16) -> BitSet {
+        let mut cores = BitSet::full(self.count() as usize);
+        let kept = usize::from(kept).min(self.count() as usize);
+        for core in self.in_turns().rev().take(kept) {
+            cores.remove(core);
+        }
+        cores
+    }
+
+    /// The first cores of all sockets, then the second ones.
+    fn in_turns(self) -> impl DoubleEndedIterator<Item = usize> {
+        let (sockets, per_socket) = (usize::from(self.sockets), usize::from(self.per_socket));
+        (0..sockets * per_socket).map(move |nth| nth % sockets * per_socket + nth / sockets)
+    }
+
+    /// The free cores of each socket.
+    fn by_socket(self, free: &BitSet) -> Vec<Vec<usize>> {
+        let per_socket = usize::from(self.per_socket);
+        let mut sockets = vec![Vec::new(); usize::from(self.sockets)];
+        for core in free.iter().take_while(|core| *core < self.count() as usize) {
+            sockets[core / per_socket].push(core);
+        }
+        sockets
+    }
+
+    /// The cores that a job gets of those that are free, as many as there are of what it needs.
+    pub(crate) fn choose(self, free: &BitSet, wish: &CoreWish) -> BitSet {
+        let mut sockets = self.by_socket(free);
+        if let Some(tasks) = wish.tasks_per_socket {
+            let most = self.cores_of(tasks.saturating_mul(wish.cpus_per_task)) as usize;
+            sockets.iter_mut().for_each(|cores| cores.truncate(most));
+        }
+        let needed = self.cores_of(wish.cpus) as usize;
+        let mut chosen = match wish.spread {
+            Spread::Block => best_fit(&mut sockets, needed),
+            Spread::Cyclic | Spread::Full => self.in_cycles(&mut sockets, wish),
+        };
+        let rest = free.iter().filter(|core| *core < self.count() as usize);
+        for core in rest {
+            if chosen.len() >= needed {
+                break;
+            }
+            chosen.insert(core);
+        }
+        chosen
+    }
+
+    /// Core after core from socket after socket; tasks of several CPUs stay on one as long as whole
+    /// ones fit there (source: `_cyclic_sync_core_bitmap`).
+    fn in_cycles(self, sockets: &mut [Vec<usize>], wish: &CoreWish) -> BitSet {
+        let each = u32::from(self.cpus_per_core);
+        let room = |cores: &Vec<usize>| u32::try_from(cores.len()).unwrap_or(u32::MAX) * each;
+        let mut left = wish.cpus;
+        let mut chosen = BitSet::new();
+        let mut next = vec![0; sockets.len()];
+        if let Some(tasks) = wish.tasks_per_socket {
+            let limit = tasks.saturating_mul(wish.cpus_per_task);
+            avoid(sockets, room, limit, wish.cpus);
+        } else if wish.cpus_per_task > 1 {
+            for (cores, next) in sockets.iter().zip(&mut next) {
+                let mut whole = room(cores) / wish.cpus_per_task * wish.cpus_per_task;
+                while whole > 0 && left > 0 {
+                    chosen.insert(cores[*next]);
+                    *next += 1;
+                    whole = whole.saturating_sub(each);
+                    left = left.saturating_sub(each);
+                }
+            }
+        }
+        loop {
+            let before = left;
+            for (cores, next) in sockets.iter().zip(&mut next) {
+                if let Some(core) = cores.get(*next).filter(|_| left > 0) {
+                    chosen.insert(*core);
+                    *next += 1;
+                    left = left.saturating_sub(each);
+                }
+            }
+            if left == 0 || left == before {
+                return chosen;
+            }
+        }
+    }
+
+    /// So many of a job's cores for one of its steps, where each task has `per_task` of them
+    /// (source: `_handle_core_select`).
+    pub(crate) fn pick(
+        self,
+        from: &BitSet,
+        count: usize,
+        per_task: usize,
+        spread: Spread,
+    ) -> BitSet {
+        let mut picked = BitSet::new();
+        let mut take = |core: usize| {
+            if picked.len() < count {
+                picked.insert(core);
+            }
+        };
+        match spread {
+            Spread::Block => from.iter().for_each(take),
+            Spread::Full => self.in_turns().filter(|core| from.contains(*core)).for_each(take),
+            Spread::Cyclic => {
+                let sockets = self.by_socket(from);
+                let most = sockets.iter().map(Vec::len).max().unwrap_or(0);
+                let per_task = per_task.max(1);
+                for from in (0..most).step_by(per_task) {
+                    for cores in &sockets {
+                        cores.iter().skip(from).take(per_task).for_each(|core| take(*core));
+                    }
+                }
+            }
+        }
+        picked
+    }
+}
+
+/// The socket that leaves the fewest free is taken first; where none suffices, the largest (source:
+/// `_block_sync_core_bitmap`).
+fn best_fit(sockets: &mut [Vec<usize>], needed: usize) -> BitSet {
+    let mut chosen = BitSet::new();
+    while chosen.len() < needed {
+        let open = sockets.iter_mut().filter(|cores| !cores.is_empty());
+        let fit = |cores: &&mut Vec<usize>| match cores.len() >= needed {
+            true => (false, cores.len()),
+            false => (true, usize::MAX - cores.len()),
+        };
+        let Some(best) = open.min_by_key(fit) else { break };
+        let more = (needed - chosen.len()).min(best.len());
+        best.drain(..more).for_each(|core| _ = chosen.insert(core));
+    }
+    chosen
+}
+
+/// Leaves out sockets that are not needed where each has at most so many CPUs to give.
+fn avoid(sockets: &mut [Vec<usize>], room: impl Fn(&Vec<usize>) -> u32, limit: u32, cpus: u32) {
+    let mut rooms: Vec<u32> = sockets.iter().map(room).collect();
+    let mut total: u32 = rooms.iter().sum();
+    for room in &mut rooms {
+        if total > cpus && *room > limit {
+            total -= *room - limit;
+            *room = limit;
+        }
+    }
+    for (cores, room) in sockets.iter_mut().zip(rooms) {
+        if total > cpus && total - room >= cpus {
+            total -= room;
+            cores.clear();
+        }
+    }
+}
+
+/// Cores of a node that jobs have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CoreUse {
+    /// Those that somebody has.
+    pub(crate) taken: BitSet,
+    /// Those that several jobs have, since one of them was suspended: once for each but the first.
+    again: Vec<usize>,
+}
+
+impl CoreUse {
+    /// Takes a job's cores in or out.
+    pub(crate) fn count(&mut self, cores: &BitSet, add: bool) {
+        if add && !self.taken.intersects(cores) {
+            self.taken.union_with(cores);
+        } else if !add && self.again.is_empty() {
+            self.taken.subtract(cores);
+        } else {
+            cores.iter().for_each(|core| self.count_one(core, add));
+        }
+    }
+
+    fn count_one(&mut self, core: usize, add: bool) {
+        let place = self.again.binary_search(&core);
+        match (add, place) {
+            (true, _) if self.taken.insert(core) => {}
+            (true, Ok(at) | Err(at)) => self.again.insert(at, core),
+            (false, Ok(at)) => _ = self.again.remove(at),
+            (false, Err(_)) => _ = self.taken.remove(core),
+        }
+    }
+}
+
+#[cfg(test)]
+mod unit_tests {
+    use super::*;
+
+    const TWO_BY_FOUR: CoreMap = CoreMap { sockets: 2, per_socket: 4, cpus_per_core: 1 };
+
+    fn set(cores: &[usize]) -> BitSet {
+        let mut set = BitSet::new();
+        cores.iter().for_each(|core| _ = set.insert(*core));
+        set
+    }
+
+    fn list(set: &BitSet) -> Vec<usize> {
+        set.iter().collect()
+    }
+
+    fn wish(cpus: u32, cpus_per_task: u32, spread: Spread) -> CoreWish {
+        CoreWish { cpus, cpus_per_task, tasks_per_socket: None, spread }
+    }
+
+    #[test]
+    fn a_node_has_as_many_cores_as_its_cpus_need() {
+        let conf = |cpus, sockets, cores_per_socket, threads_per_core| NodeConf {
+            cpus,
+            sockets,
+            cores_per_socket,
+            threads_per_core,
+            ..NodeConf::default()
+        };
+        let short = |conf: &NodeConf| {
+            let map = CoreMap::of(conf);
+            (map.sockets, map.per_socket, map.cpus_per_core)
+        };
+        assert_eq!(short(&conf(8, 2, 2, 2)), (2, 2, 2));
+        assert_eq!(short(&conf(4, 2, 2, 2)), (2, 2, 1), "CPUs= names the cores");
+        assert_eq!(short(&conf(6, 1, 1, 1)), (1, 6, 1), "a record that contradicts itself");
+        assert_eq!(list(&TWO_BY_FOUR.usable(3)), [0, 1, 2, 4, 5], "the last ones in turns");
+    }
+
+    #[test]
+    fn cores_come_from_the_sockets_in_turns() {
+        let all = TWO_BY_FOUR.usable(0);
+        assert_eq!(list(&TWO_BY_FOUR.choose(&all, &wish(3, 1, Spread::Cyclic))), [0, 1, 4]);
+        let free = set(&[1, 2, 3, 7]);
+        assert_eq!(list(&TWO_BY_FOUR.choose(&free, &wish(3, 1, Spread::Cyclic))), [1, 2, 7]);
+        let tasks = wish(4, 2, Spread::Cyclic);
+        assert_eq!(list(&TWO_BY_FOUR.choose(&free, &tasks)), [1, 2, 3, 7], "whole tasks first");
+        let threads = CoreMap { sockets: 2, per_socket: 2, cpus_per_core: 2 };
+        assert_eq!(list(&threads.choose(&threads.usable(0), &wish(4, 1, Spread::Cyclic))), [0, 2]);
+    }
+
+    #[test]
+    fn a_limit_of_tasks_for_each_socket_leaves_out_what_is_not_needed() {
+        let all = TWO_BY_FOUR.usable(0);
+        let one = CoreWish { tasks_per_socket: Some(1), ..wish(2, 1, Spread::Cyclic) };
+        assert_eq!(list(&TWO_BY_FOUR.choose(&all, &one)), [0, 4]);
+        let four = CoreWish { tasks_per_socket: Some(4), ..wish(4, 1, Spread::Cyclic) };
+        assert_eq!(list(&TWO_BY_FOUR.choose(&all, &four)), [4, 5, 6, 7]);
+    }
+
+    #[test]
+    fn in_blocks_the_tightest_socket_is_taken() {
+        let free = set(&[0, 1, 2, 3, 5, 6]);
+        let take = |cpus| list(&TWO_BY_FOUR.choose(&free, &wish(cpus, 1, Spread::Block)));
+        assert_eq!(take(2), [5, 6]);
+        assert_eq!(take(3), [0, 1, 2]);
+        assert_eq!(take(5), [0, 1, 2, 3, 5]);
+        assert_eq!(take(9), [0, 1, 2, 3, 5, 6], "no more than there are");
+        let one = CoreWish { tasks_per_socket: Some(1), ..wish(2, 1, Spread::Block) };
+        assert_eq!(list(&TWO_BY_FOUR.choose(&free, &one)), [0, 5]);
+    }
+
+    #[test]
+    fn steps_take_their_jobs_cores_task_by_task() {
+        let all = TWO_BY_FOUR.usable(0);
+        let pick = |count, per_task, spread| list(&TWO_BY_FOUR.pick(&all, count, per_task, spread));
+        assert_eq!(pick(3, 1, Spread::Cyclic), [0, 1, 4]);
+        assert_eq!(pick(4, 2, Spread::Cyclic), [0, 1, 4, 5]);
+        assert_eq!(pick(3, 2, Spread::Block), [0, 1, 2]);
+        assert_eq!(pick(3, 3, Spread::Full), [0, 1, 4]);
+    }
+
+    #[test]
+    fn cores_that_several_have_stay_taken_until_the_last_one_leaves() {
+        let mut used = CoreUse::default();
+        used.count(&set(&[0, 1]), true);
+        used.count(&set(&[1, 2]), true);
+        used.count(&set(&[1]), true);
+        used.count(&set(&[0, 1]), false);
+        assert_eq!(list(&used.taken), [1, 2]);
+        used.count(&set(&[1]), false);
+        used.count(&set(&[1, 2]), false);
+        assert_eq!(used, CoreUse::default());
+    }
+}

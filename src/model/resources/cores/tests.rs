@@ -1,0 +1,129 @@
+//! Cores: every job has its own, and its steps have theirs of these.
+
+use flurm_base::JobId;
+
+use crate::test_support::{ALICE, Kit, config, spec};
+use crate::{
+    AllocClient, Command, Config, Errno, JobSpec, NodeConf, Reply, SelectUnit, Size, StepSpec,
+};
+
+/// Nodes of two sockets with two cores of two threads.
+fn threaded() -> Config {
+    let mut config = config(1);
+    config.settings.select.unit = SelectUnit::Core;
+    for node in &mut config.nodes {
+        let shape = NodeConf { cpus: 8, sockets: 2, cores_per_socket: 2, ..node.clone() };
+        *node = NodeConf { threads_per_core: 2, real_memory_mb: 9_000, ..shape };
+    }
+    config
+}
+
+fn kit_of(config: Config) -> Kit {
+    let mut kit = Kit::new(1);
+    kit.configure(config);
+    kit
+}
+
+fn cores(kit: &Kit, job: JobId) -> Vec<usize> {
+    kit.job(job).allocation.as_ref().unwrap().shares[0].cores.iter().collect()
+}
+
+/// A job that runs with so many CPUs.
+fn runs(kit: &mut Kit, cpus: u32, spec: JobSpec) -> JobId {
+    let id = kit.try_submit(spec).unwrap();
+    let mut start = kit.start_of(id, &["n1"]);
+    start.placements[0].cpus = cpus;
+    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    assert_eq!(refused, []);
+    id
+}
+
+#[test]
+fn jobs_have_cores_of_their_own() {
+    let mut kit = Kit::new(1);
+    let first = runs(&mut kit, 2, spec());
+    let second = runs(&mut kit, 1, spec());
+    assert_eq!((cores(&kit, first), cores(&kit, second)), (vec![0, 1], vec![2]));
+    kit.cancels(first, ALICE);
+    let third = runs(&mut kit, 1, spec());
+    assert_eq!(cores(&kit, third), [3], "the node has not confirmed the end yet");
+    kit.epilog(first, "n1");
+    let fourth = runs(&mut kit, 2, spec());
+    assert_eq!(cores(&kit, fourth), [0, 1]);
+}
+
+#[test]
+fn a_distribution_chooses_sockets() {
+    let mut kit = kit_of(threaded());
+    let cyclic = runs(&mut kit, 4, spec());
+    assert_eq!(cores(&kit, cyclic), [0, 2]);
+    kit.cancels(cyclic, ALICE);
+    kit.epilog(cyclic, "n1");
+    let mut in_blocks = spec();
+    in_blocks.requests.task_dist = Some(0x0022);
+    let block = runs(&mut kit, 4, in_blocks);
+    assert_eq!(cores(&kit, block), [0, 1]);
+}
+
+#[test]
+fn the_cores_of_a_suspended_job_go_to_others() {
+    let mut kit = Kit::new(1);
+    let first = runs(&mut kit, 4, spec());
+    kit.suspends(first);
+    let second = runs(&mut kit, 3, spec());
+    assert_eq!(cores(&kit, second), [0, 1, 2]);
+    kit.resumes(first);
+    kit.cancels(second, ALICE);
+    kit.epilog(second, "n1");
+    let id = kit.submits();
+    let start = kit.start_of(id, &["n1"]);
+    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    assert_eq!(refused.len(), 1, "the first one has them all again");
+}
+
+#[test]
+fn a_core_with_a_job_is_full_though_its_threads_are_not_all_counted() {
+    let mut kit = kit_of(threaded());
+    let ids = [(); 4].map(|()| runs(&mut kit, 1, spec()));
+    assert_eq!(ids.map(|id| cores(&kit, id)[0]), [0, 1, 2, 3]);
+    let id = kit.submits();
+    let start = kit.start_of(id, &["n1"]);
+    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    assert_eq!(refused.len(), 1);
+}
+
+#[test]
+fn steps_divide_the_cores_of_their_job() {
+    let mut kit = kit_of(threaded());
+    let client = AllocClient {
+        host: String::from("login"),
+        allocation_port: 1,
+        message_port: 2,
+        release: 0x2d00,
+    };
+    let size = Size { cpus_min: 6, ..spec().size };
+    let spec = Box::new(JobSpec { batch: None, size, ..spec() });
+    let at = kit.now;
+    let ask = Command::Allocate { at, key: None, by: ALICE, spec, client: Box::new(client) };
+    let Reply::Submitted { job, .. } = kit.apply(&ask).reply else { panic!("not accepted") };
+    let mut start = kit.start_of(job, &["n1"]);
+    start.placements[0].cpus = 6;
+    kit.schedule(vec![start]);
+    assert_eq!(cores(&kit, job), [0, 1, 2]);
+    let mut step = |cpus: u32| {
+        let spec =
+            StepSpec { cpus, tasks: 1, nodes_min: Some(1), distribution: 2, ..StepSpec::default() };
+        let ask = Command::CreateStep { at, job, key: None, spec: Box::new(spec) };
+        match kit.apply(&ask).reply {
+            Reply::StepCreated { step, .. } => {
+                let part = &kit.cluster.step(job, step).unwrap().parts[0];
+                Ok(part.cores.iter().collect::<Vec<usize>>())
+            }
+            Reply::Refused(refusal) => Err(refusal.errno),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(step(1), Ok(vec![0]));
+    assert_eq!(step(3), Ok(vec![1, 2]));
+    assert_eq!(step(1), Err(Errno::NodesBusy), "a thread is left, and no core");
+}

@@ -1,0 +1,701 @@
+//! Which cores and which devices of a node a job gets, where it matters: where devices are near some of
+//! the cores, are connected with each other, or are shared (gres.conf(5), `Cores`, `Links`; sbatch(1),
+//! `--gres-flags`).
+//!
+//! The planner looks ahead with the same choice that a start makes, so that both agree. Follows
+//! `gres_select_filter.c`.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use flurm_base::BitSet;
+use serde::{Deserialize, Serialize};
+
+use crate::resources::cores::{CoreWish, Spread};
+use crate::{
+    CoreMap, GresDevice, GresHeld, GresPart, GresTake, GresUses, GresWish, JobSpec, SelectUnit,
+    is_shared_gres,
+};
+
+/// `--gres-flags` among a job's flags (slurm.h).
+const ENFORCE_BIND: u64 = 1 << 4;
+const DISABLE_BIND: u64 = 1 << 19;
+/// Links between devices are told apart in so many steps at most, as in Slurm.
+const LINK_STEPS: u32 = 4;
+
+/// What a job says of where on a node it wants to be.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Layout {
+    cpus_per_task: u32,
+    tasks_per_socket: Option<u32>,
+    distribution: Option<u32>,
+    /// `--gres-flags=enforce-binding`: devices near its cores, or none.
+    enforce: bool,
+    /// `--gres-flags=disable-binding`: no matter which.
+    disable: bool,
+}
+
+/// How cores are handed out on all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CoreRules {
+    pub(crate) unit: SelectUnit,
+    /// `CR_CORE_DEFAULT_DIST_BLOCK`.
+    pub(crate) in_blocks: bool,
+}
+
+impl Layout {
+    /// Of a job.
+    pub fn of(spec: &JobSpec) -> Self {
+        let size = &spec.size;
+        let flags = spec.requests.bitflags;
+        Self {
+            cpus_per_task: if size.overcommit { 1 } else { size.cpus_per_task_or_default() },
+            tasks_per_socket: size.tasks_per_socket.filter(|tasks| *tasks > 0).map(u32::from),
+            distribution: spec.requests.task_dist,
+            enforce: flags & ENFORCE_BIND != 0,
+            disable: flags & DISABLE_BIND != 0,
+        }
+    }
+
+    /// Whether a job with these wishes can have only some of what is free.
+    pub fn is_strict(&self, wishes: &[GresWish]) -> bool {
+        let by_socket = wishes.iter().any(|wish| wish.per_socket > 0);
+        let shares = wishes.iter().any(|wish| is_shared_gres(&wish.name));
+        !wishes.is_empty() && (self.enforce || by_socket || shares)
+    }
+
+    pub(crate) fn core_wish(&self, rules: CoreRules, cpus: u32) -> CoreWish {
+        let spread = match rules.unit {
+            // Whole sockets, or no matter where.
+            SelectUnit::Node | SelectUnit::Socket | SelectUnit::Cpu => Spread::Block,
+            SelectUnit::Core => {
+                let usual = if rules.in_blocks { Spread::Block } else { Spread::Cyclic };
+                self.distribution.and_then(Spread::of).unwrap_or(usual)
+            }
+        };
+        CoreWish {
+            cpus,
+            cpus_per_task: self.cpus_per_task,
+            tasks_per_socket: self.tasks_per_socket,
+            spread,
+        }
+    }
+}
+
+/// Cores and devices of a node: what a job gets, or what a reservation has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Chosen {
+    /// Cores.
+    pub cores: BitSet,
+    /// Generic resources.
+    pub gres: Vec<GresHeld>,
+}
+
+/// Which cores a job is to have.
+#[derive(Clone, Copy, Debug)]
+pub enum Cores<'c> {
+    /// So many CPUs, of the free ones.
+    Free(u32),
+    /// These: all of the node's, or some that it shares.
+    These(&'c BitSet),
+}
+
+/// What of a node is free, core by core and device by device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeRoom {
+    map: CoreMap,
+    usable: BitSet,
+    free: BitSet,
+    parts: Arc<[GresPart]>,
+    uses: GresUses,
+    rules: CoreRules,
+}
+
+/// A device that a job could have.
+struct Candidate<'r> {
+    part: usize,
+    device: &'r GresDevice,
+    free: u64,
+    /// Sockets that it is near to; `None` for all.
+    sockets: Option<Vec<usize>>,
+}
+
+impl Candidate<'_> {
+    fn is_near(&self, socket: usize) -> bool {
+        self.sockets.as_ref().is_some_and(|sockets| sockets.contains(&socket))
+    }
+
+    /// Whether it is as near to any of these as a device can be.
+    fn serves(&self, sockets: &[usize]) -> bool {
+        self.sockets.as_ref().is_none_or(|near| near.iter().any(|one| sockets.contains(one)))
+    }
+}
+
+/// So many of something.
+type Wanted = (GresWish, u64);
+
+impl NodeRoom {
+    pub(crate) fn new(
+        map: CoreMap,
+        usable: BitSet,
+        parts: Arc<[GresPart]>,
+        uses: GresUses,
+        rules: CoreRules,
+    ) -> Self {
+        Self { map, free: usable.clone(), usable, parts, uses, rules }
+    }
+
+    /// Forgets what runs there.
+    pub fn vacate(&mut self) {
+        self.free = self.usable.clone();
+        self.uses.clear();
+    }
+
+    /// Takes what a job was given.
+    pub fn take(&mut self, chosen: &Chosen) {
+        self.free.subtract(&chosen.cores);
+        self.count(&chosen.gres, true);
+    }
+
+    /// Leaves nothing free but what a reservation has.
+    pub(crate) fn keep_only(&mut self, own: &Chosen) {
+        self.free.intersect_with(&own.cores);
+        let parts = Arc::clone(&self.parts);
+        for part in parts.iter() {
+            let like = |held: &&GresHeld| held.name == part.name && held.kind == part.kind;
+            let own = own.gres.iter().find(like);
+            let is_its = |number: u32| own.is_some_and(|own| own.devices.contains(&number));
+            for device in part.devices.iter().filter(|device| !is_its(device.number)) {
+                let (name, kind) = part.key();
+                let devices = vec![device.number];
+                self.count(&[GresHeld { name, kind, count: device.amount, devices }], true);
+            }
+            if part.devices.is_empty() {
+                let (name, kind) = part.key();
+                let least = own.map_or(0, |own| own.count);
+                let count = self.uncounted(part).saturating_sub(least);
+                self.count(&[GresHeld { name, kind, count, devices: Vec::new() }], true);
+            }
+        }
+    }
+
+    /// Cores that are free.
+    pub(crate) fn free(&self) -> &BitSet {
+        &self.free
+    }
+
+    /// How many of them there are.
+    pub(crate) fn free_cores(&self) -> u32 {
+        u32::try_from(self.free.len()).unwrap_or(u32::MAX)
+    }
+
+    /// CPUs that each core counts for.
+    pub(crate) fn cpus_per_core(&self) -> u32 {
+        u32::from(self.map.cpus_per_core)
+    }
+
+    /// How many are free of what a wish names.
+    pub(crate) fn free_like(&self, wish: &GresWish) -> u64 {
+        let devices = self.candidates(&Layout::default(), wish);
+        let free = devices.iter().map(|one| one.free).fold(0, u64::saturating_add);
+        free.saturating_add(self.counted(wish))
+    }
+
+    /// Gives back the cores of a job that keeps its devices.
+    pub fn give_cores_back(&mut self, chosen: &Chosen) {
+        let mut back = chosen.cores.clone();
+        back.intersect_with(&self.usable);
+        self.free.union_with(&back);
+    }
+
+    /// Gives back what a job has.
+    pub fn give_back(&mut self, chosen: &Chosen) {
+        self.give_cores_back(chosen);
+        self.count(&chosen.gres, false);
+    }
+
+    fn count(&mut self, gres: &[GresHeld], add: bool) {
+        for held in gres {
+            let key = (held.name.clone(), held.kind.clone());
+            self.uses.entry(key).or_default().change(held, add);
+        }
+        self.uses.retain(|_, used| used.count > 0);
+    }
+
+    /// Whether it depends on more than numbers if a job can have something.
+    pub fn is_particular(&self, layout: &Layout, wishes: &[GresWish]) -> bool {
+        let shares = self.parts.iter().any(|part| is_shared_gres(&part.name));
+        !wishes.is_empty() && (shares || layout.is_strict(wishes))
+    }
+
+    /// What a placement is in terms of what the job asked for.
+    pub fn wanted(wishes: &[GresWish], takes: &[GresTake], whole: bool) -> Vec<Wanted> {
+        let of = |wish: &GresWish| {
+            let like = takes.iter().filter(|take| wish.is_met_by(&take.name, take.kind.as_deref()));
+            like.map(|take| take.count).fold(0, u64::saturating_add)
+        };
+        let mut wanted: Vec<Wanted> = match whole {
+            true => Vec::new(),
+            false => wishes.iter().map(|wish| (wish.clone(), of(wish))).collect(),
+        };
+        // What comes with a whole node nobody asked for.
+        for take in takes {
+            let like = |(wish, _): &Wanted| wish.is_met_by(&take.name, take.kind.as_deref());
+            if !wanted.iter().any(like) {
+                let (name, kind) = (take.name.clone(), take.kind.clone());
+                let wish = GresWish { name, kind, per_node: take.count, ..GresWish::default() };
+                wanted.push((wish, take.count));
+            }
+        }
+        wanted
+    }
+
+    /// The cores and devices that a job would get; `None` where it cannot have them as it wants them.
+    pub fn choose(&self, layout: &Layout, cores: Cores<'_>, wanted: &[Wanted]) -> Option<Chosen> {
+        let candidates: Vec<Vec<Candidate<'_>>> =
+            wanted.iter().map(|(wish, _)| self.candidates(layout, wish)).collect();
+        let by_socket = wanted.iter().any(|(wish, _)| wish.per_socket > 0);
+        let strict = layout.enforce || by_socket;
+        let (cores, sockets) = match cores {
+            Cores::These(cores) => (cores.clone(), None),
+            Cores::Free(cpus) => {
+                let near = self.sockets_for(wanted, &candidates);
+                let near = near.filter(|near| self.suffice(near, cpus));
+                if strict && near.is_none() {
+                    return None;
+                }
+                (self.cores_for(layout, cpus, near.as_deref(), by_socket), near)
+            }
+        };
+        let used = self.sockets_of(&cores);
+        let mut chosen = Chosen { cores, gres: Vec::new() };
+        for ((wish, count), candidates) in wanted.iter().zip(&candidates) {
+            // Who insists on near devices may have those of the sockets that were looked out for it.
+            let only = sockets.as_deref().filter(|_| strict);
+            let held = self.hold(layout, (wish, *count), candidates, &used, only, &chosen.cores)?;
+            chosen.gres.extend(held);
+        }
+        Some(chosen)
+    }
+
+    /// Devices that are free and like a wish.
+    fn candidates(&self, layout: &Layout, wish: &GresWish) -> Vec<Candidate<'_>> {
+        let mut all = Vec::new();
+        let parts = self.parts.iter().enumerate();
+        for (at, part) in parts.filter(|(_, p)| wish.is_met_by(&p.name, p.kind.as_deref())) {
+            for device in &part.devices {
+                let free = self.free_of(part, device);
+                let sockets = if layout.disable { None } else { self.near_to(device) };
+                if free > 0 {
+                    all.push(Candidate { part: at, device, free, sockets });
+                }
+            }
+        }
+        all
+    }
+
+    /// How much of a device is free: who has a GPU keeps off those who would share it.
+    fn free_of(&self, part: &GresPart, device: &GresDevice) -> u64 {
+        let shared = is_shared_gres(&part.name);
+        let excludes = |name: &str| match shared {
+            true => name == "gpu" || is_shared_gres(name),
+            false => part.name == "gpu" && is_shared_gres(name),
+        };
+        let mut mine = 0_u64;
+        let mut in_use = false;
+        for ((name, _), using) in &self.uses {
+            let amount = using.devices.get(&device.number).copied().unwrap_or(0);
+            if *name == part.name {
+                mine = mine.saturating_add(amount);
+                in_use |= using.count > 0;
+            } else if amount > 0 && excludes(name) {
+                return 0;
+            }
+        }
+        if part.one_at_once && in_use && mine == 0 {
+            return 0;
+        }
+        device.amount.saturating_sub(mine)
+    }
+
+    /// Sockets of the cores that a device is near to; `None` where those are on all sockets.
+    fn near_to(&self, device: &GresDevice) -> Option<Vec<usize>> {
+        let sockets = self.sockets_of(&device.near);
+        let all = sockets.is_empty() || sockets.len() == usize::from(self.map.sockets);
+        (!all).then_some(sockets)
+    }
+
+    fn sockets_of(&self, cores: &BitSet) -> Vec<usize> {
+        let per_socket = usize::from(self.map.per_socket);
+        let all = cores.iter().take_while(|core| *core < self.map.count() as usize);
+        let mut sockets: Vec<usize> = all.map(|core| core / per_socket).collect();
+        sockets.dedup();
+        sockets
+    }
+
+    fn free_on(&self, socket: usize) -> usize {
+        let per_socket = usize::from(self.map.per_socket);
+        (socket * per_socket..(socket + 1) * per_socket)
+            .filter(|core| self.free.contains(*core))
+            .count()
+    }
+
+    /// The sockets that have both cores and what is wanted; all where it is no matter. Those with the
+    /// most free cores come first.
+    fn sockets_for(
+        &self,
+        wanted: &[Wanted],
+        candidates: &[Vec<Candidate<'_>>],
+    ) -> Option<Vec<usize>> {
+        let mut open: Vec<usize> =
+            (0..usize::from(self.map.sockets)).filter(|socket| self.free_on(*socket) > 0).collect();
+        let per_socket = wanted.iter().any(|(wish, _)| wish.per_socket > 0);
+        let of = |socket: usize, all: &[Candidate<'_>]| -> u64 {
+            all.iter().filter(|one| one.serves(&[socket])).map(|one| one.free).sum()
+        };
+        let satisfied = |sockets: &[usize]| {
+            wanted.iter().zip(candidates).all(|((wish, count), all)| {
+                let counted = self.counted(wish);
+                let near = all.iter().filter(|one| one.serves(sockets)).map(|one| one.free);
+                counted.saturating_add(near.sum()) >= *count
+            })
+        };
+        if !per_socket && satisfied(&[]) {
+            return Some(open);
+        }
+        open.sort_by_key(|socket| Reverse(self.free_on(*socket)));
+        let by_socket = wanted.iter().filter(|(wish, _)| wish.per_socket > 0);
+        let most = by_socket.map(|(wish, count)| count.div_ceil(wish.per_socket)).max();
+        let most = most.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));
+        let mut sockets: Vec<usize> = Vec::new();
+        for socket in open {
+            let enough = wanted
+                .iter()
+                .zip(candidates)
+                .all(|((wish, _), all)| wish.per_socket == 0 || of(socket, all) >= wish.per_socket);
+            let any = candidates.iter().any(|all| of(socket, all) > 0);
+            if enough && any {
+                sockets.push(socket);
+            }
+            let complete = !per_socket || sockets.len() == most;
+            if complete && !sockets.is_empty() && satisfied(&sockets) {
+                sockets.sort_unstable();
+                return Some(sockets);
+            }
+            if sockets.len() >= most {
+                return None;
+            }
+        }
+        None
+    }
+
+    /// How many there are that are no devices.
+    fn counted(&self, wish: &GresWish) -> u64 {
+        let parts = self.parts.iter().filter(|part| part.devices.is_empty());
+        let like = parts.filter(|part| wish.is_met_by(&part.name, part.kind.as_deref()));
+        like.map(|part| self.uncounted(part)).fold(0, u64::saturating_add)
+    }
+
+    fn uncounted(&self, part: &GresPart) -> u64 {
+        let used = self.uses.get(&part.key()).map_or(0, |used| used.count);
+        part.count.saturating_sub(used)
+    }
+
+    fn suffice(&self, sockets: &[usize], cpus: u32) -> bool {
+        let cores: usize = sockets.iter().map(|socket| self.free_on(*socket)).sum();
+        cores >= (self.map.cores_of(cpus) as usize).max(1)
+    }
+
+    /// Free cores: of these sockets, or those near first.
+    fn cores_for(
+        &self,
+        layout: &Layout,
+        cpus: u32,
+        near: Option<&[usize]>,
+        by_socket: bool,
+    ) -> BitSet {
+        let wish = layout.core_wish(self.rules, cpus);
+        let Some(near) = near else { return self.map.choose(&self.free, &wish) };
+        let per_socket = usize::from(self.map.per_socket);
+        let mut open = BitSet::new();
+        let own = self.free.iter().filter(|core| near.contains(&(core / per_socket)));
+        own.for_each(|core| _ = open.insert(core));
+        // Each socket that was asked for gives something.
+        let spread = if by_socket && near.len() > 1 { Spread::Full } else { wish.spread };
+        self.map.choose(&open, &CoreWish { spread, ..wish })
+    }
+
+    /// So many of one wish.
+    fn hold(
+        &self,
+        layout: &Layout,
+        (wish, count): (&GresWish, u64),
+        candidates: &[Candidate<'_>],
+        used: &[usize],
+        only: Option<&[usize]>,
+        cores: &BitSet,
+    ) -> Option<Vec<GresHeld>> {
+        let open: Vec<&Candidate<'_>> = candidates
+            .iter()
+            .filter(|one| only.is_none_or(|sockets| one.serves(sockets)))
+            .collect();
+        if is_shared_gres(&wish.name) && !open.is_empty() {
+            let rank = |one: &&&Candidate<'_>| (one.sockets.is_some(), !one.serves(used));
+            let one = open.iter().filter(|one| one.free >= count).min_by_key(rank)?;
+            let devices = vec![one.device.number];
+            return Some(vec![self.held(one.part, count, devices)]);
+        }
+        let mut picked = Picked::new(&open, used, usize::try_from(count).unwrap_or(usize::MAX));
+        if wish.per_socket > 0 {
+            picked.for_each_socket(usize::try_from(wish.per_socket).unwrap_or(usize::MAX));
+        } else if wish.per_node > 0 {
+            picked.for_each_socket(1);
+        } else if wish.per_task > 0 {
+            let tasks = |socket: usize| self.tasks_on(layout, cores, socket);
+            picked.for_tasks(wish.per_task, tasks);
+        } else {
+            picked.best_connected();
+        }
+        picked.fill();
+        let mut left = count.saturating_sub(picked.chosen.len() as u64);
+        let mut held: Vec<GresHeld> = Vec::new();
+        for (at, part) in self.parts.iter().enumerate() {
+            let own = picked.chosen.iter().filter(|one| one.part == at);
+            let mut devices: Vec<u32> = own.map(|one| one.device.number).collect();
+            devices.sort_unstable();
+            let is_like = wish.is_met_by(&part.name, part.kind.as_deref());
+            let counted = match is_like && part.devices.is_empty() {
+                true => self.uncounted(part).min(left),
+                false => 0,
+            };
+            left -= counted;
+            let count = counted + devices.len() as u64;
+            if count > 0 {
+                held.push(self.held(at, count, devices));
+            }
+        }
+        (left == 0).then_some(held)
+    }
+
+    fn held(&self, part: usize, count: u64, devices: Vec<u32>) -> GresHeld {
+        let (name, kind) = self.parts[part].key();
+        GresHeld { name, kind, count, devices }
+    }
+
+    /// Tasks that the job's cores on a socket are for.
+    fn tasks_on(&self, layout: &Layout, cores: &BitSet, socket: usize) -> u64 {
+        let per_socket = usize::from(self.map.per_socket);
+        let own = cores.iter().filter(|core| core / per_socket == socket).count() as u64;
+        own * u64::from(self.map.cpus_per_core) / u64::from(layout.cpus_per_task.max(1))
+    }
+}
+
+/// Devices that are being picked for one wish.
+struct Picked<'c> {
+    open: Vec<&'c Candidate<'c>>,
+    chosen: Vec<&'c Candidate<'c>>,
+    /// Sockets that the job has cores of.
+    used: &'c [usize],
+    count: usize,
+}
+
+impl<'c> Picked<'c> {
+    fn new(open: &[&'c Candidate<'c>], used: &'c [usize], count: usize) -> Self {
+        Self { open: open.to_vec(), chosen: Vec::new(), used, count }
+    }
+
+    fn pick(&mut self, at: usize) {
+        let one = self.open.remove(at);
+        self.chosen.push(one);
+    }
+
+    /// Picks up to so many that a rule allows, in order.
+    fn pick_some(&mut self, most: usize, allows: impl Fn(&Candidate<'_>) -> bool) {
+        for _ in 0..most {
+            let next = self.open.iter().position(|one| allows(one));
+            match next.filter(|_| self.chosen.len() < self.count) {
+                Some(at) => self.pick(at),
+                None => return,
+            }
+        }
+    }
+
+    /// So many for each of the job's sockets, and of those that are near to all.
+    fn for_each_socket(&mut self, each: usize) {
+        self.pick_some(each, |one| one.sockets.is_none());
+        for socket in self.used {
+            self.pick_some(each, |one| one.is_near(*socket));
+        }
+    }
+
+    /// Near to the tasks of each socket.
+    fn for_tasks(&mut self, each: u64, tasks: impl Fn(usize) -> u64) {
+        let mut goal = 0_u64;
+        for socket in self.used {
+            goal = goal.saturating_add(tasks(*socket).saturating_mul(each));
+            let goal = usize::try_from(goal).unwrap_or(usize::MAX);
+            let more = goal.saturating_sub(self.chosen.len());
+            self.pick_some(more, |one| one.serves(&[*socket]));
+        }
+    }
+
+    /// All near ones, without those that are connected worst.
+    fn best_connected(&mut self) {
+        let used = self.used;
+        let linked = self.open.iter().any(|one| !one.device.links.is_empty());
+        let wanted = self.count;
+        if linked && wanted > 1 {
+            self.count = usize::MAX;
+        }
+        self.pick_some(self.count, |one| one.sockets.is_none());
+        for socket in used {
+            self.pick_some(self.count, |one| one.is_near(*socket));
+        }
+        self.count = wanted;
+        if self.chosen.len() <= wanted {
+            return;
+        }
+        let link = |one: &Candidate<'_>, other: &Candidate<'_>| {
+            one.device.links.get(other.device.number as usize).copied().unwrap_or(0)
+        };
+        let to_later = |at: usize| {
+            let later = self.chosen[at + 1..].iter().map(|other| link(self.chosen[at], other));
+            later.max().unwrap_or(0)
+        };
+        let best = (0..self.chosen.len()).max_by_key(|at| (to_later(*at), Reverse(*at)));
+        let best = self.chosen[best.unwrap_or(0)];
+        while self.chosen.len() > wanted {
+            let others = self.chosen.iter().enumerate();
+            let others = others.filter(|(_, one)| one.device.number != best.device.number);
+            let worst = others.min_by_key(|(_, one)| link(best, one)).map(|(at, _)| at);
+            self.chosen.remove(worst.unwrap_or(0));
+        }
+    }
+
+    /// As many as are still missing: well connected with those that were picked, and near.
+    fn fill(&mut self) {
+        let score = |one: &Candidate<'_>| -> u32 {
+            let links = self.chosen.iter().filter(|other| other.device.number != one.device.number);
+            let at = one.device.number as usize;
+            links.map(|other| other.device.links.get(at).map_or(0, |link| u32::from(*link))).sum()
+        };
+        let scores: Vec<u32> = self.open.iter().map(|one| score(one)).collect();
+        let best = scores.iter().copied().max().unwrap_or(0);
+        let step = if best > LINK_STEPS { best.div_ceil(LINK_STEPS) } else { 1 };
+        let mut order: Vec<(u32, &Candidate<'_>)> =
+            scores.into_iter().map(|score| score / step).zip(self.open.drain(..)).collect();
+        let used = self.used;
+        order.sort_by_key(|(score, one)| {
+            let near = one.sockets.as_ref().and_then(|near| near.first().copied());
+            (!one.serves(used), Reverse(*score), near, one.device.number)
+        });
+        let missing = self.count.saturating_sub(self.chosen.len());
+        self.chosen.extend(order.into_iter().take(missing).map(|(_, one)| one));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(cores: std::ops::Range<usize>) -> BitSet {
+        let mut set = BitSet::new();
+        cores.for_each(|core| _ = set.insert(core));
+        set
+    }
+
+    /// Two sockets of two cores, each with two of four devices.
+    fn room(found: &str, conf: &str) -> NodeRoom {
+        let map = CoreMap { sockets: 2, per_socket: 2, cpus_per_core: 1 };
+        let parts = GresPart::of_node(Some(conf), Some(found));
+        let rules = CoreRules { unit: SelectUnit::Core, in_blocks: false };
+        NodeRoom::new(map, set(0..4), parts.into(), GresUses::new(), rules)
+    }
+
+    fn near() -> NodeRoom {
+        room("gpu:2(IDX;C=0-1),gpu:2(IDX;C=2-3)", "gpu:4")
+    }
+
+    fn wish(per_node: u64) -> Vec<Wanted> {
+        vec![(GresWish { name: "gpu".into(), per_node, ..GresWish::default() }, per_node)]
+    }
+
+    fn got(chosen: Option<Chosen>) -> (Vec<usize>, Vec<u32>) {
+        let chosen = chosen.expect("there is room");
+        let devices = chosen.gres.iter().flat_map(|held| held.devices.clone()).collect();
+        (chosen.cores.iter().collect(), devices)
+    }
+
+    fn layout() -> Layout {
+        Layout { cpus_per_task: 1, ..Layout::default() }
+    }
+
+    #[test]
+    fn devices_come_with_cores_that_are_near() {
+        let mut room = near();
+        let first = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        room.take(&first);
+        assert_eq!(got(Some(first)), (vec![0], vec![0]));
+        // The other socket has more cores that are free.
+        let second = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        assert_eq!(got(Some(second.clone())), (vec![2], vec![2]));
+        room.take(&second);
+        room.give_back(&second);
+        let two = room.choose(&layout(), Cores::Free(2), &wish(2));
+        assert_eq!(got(two), (vec![2, 3], vec![2, 3]));
+    }
+
+    #[test]
+    fn who_insists_waits_for_devices_near_free_cores() {
+        let mut room = near();
+        room.take(&Chosen { cores: set(0..2), gres: Vec::new() });
+        let three = room.choose(&layout(), Cores::Free(1), &wish(3));
+        assert_eq!(got(three), (vec![2], vec![0, 2, 3]));
+        let strict = Layout { enforce: true, ..layout() };
+        assert_eq!(room.choose(&strict, Cores::Free(1), &wish(3)), None);
+        assert_eq!(got(room.choose(&strict, Cores::Free(1), &wish(2))), (vec![2], vec![2, 3]));
+        let whatever = Layout { disable: true, ..layout() };
+        assert_eq!(got(room.choose(&whatever, Cores::Free(1), &wish(2))), (vec![2], vec![0, 1]));
+    }
+
+    #[test]
+    fn each_socket_gives_as_many() {
+        let each = |per_socket: u64, sockets: u32| {
+            let count = per_socket * u64::from(sockets);
+            let wish = GresWish { per_socket, ..wish(count)[0].0.clone() };
+            near().choose(&layout(), Cores::Free(sockets), &[(wish, count)])
+        };
+        assert_eq!(got(each(1, 2)), (vec![0, 2], vec![0, 2]));
+        assert_eq!(got(each(2, 1)), (vec![0], vec![0, 1]));
+        assert_eq!(each(3, 1), None);
+    }
+
+    #[test]
+    fn devices_that_are_connected_come_together() {
+        let links = ["-1,0,2,0", "0,-1,0,2", "2,0,-1,0", "0,2,0,-1"];
+        let text = links.map(|links| format!("gpu:1(IDX;L={})", links.replace(',', "+")));
+        let room = room(&text.join(","), "gpu:4");
+        assert_eq!(got(room.choose(&layout(), Cores::Free(1), &wish(2))).1, [0, 2]);
+        let total = GresWish { name: "gpu".into(), per_job: 2, ..GresWish::default() };
+        assert_eq!(got(room.choose(&layout(), Cores::Free(1), &[(total, 2)])).1, [0, 2]);
+    }
+
+    #[test]
+    fn a_device_is_shared_or_somebodys_own() {
+        let mut room = room("shard:2(IDX),shard:2(IDX),gpu:2(IDX)", "gpu:2,shard:4");
+        let shard = |per_node: u64| {
+            let wish = GresWish { name: "shard".into(), per_node, ..GresWish::default() };
+            vec![(wish, per_node)]
+        };
+        assert_eq!(room.choose(&layout(), Cores::Free(1), &shard(3)), None, "one device has two");
+        let one = room.choose(&layout(), Cores::Free(1), &shard(1)).unwrap();
+        room.take(&one);
+        let whole = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        assert_eq!(whole.gres[0].devices, [1]);
+        assert_eq!(room.choose(&layout(), Cores::Free(1), &wish(2)), None);
+        room.take(&whole);
+        let beside = room.choose(&layout(), Cores::Free(1), &shard(1)).unwrap();
+        assert_eq!((beside.gres[0].devices.as_slice(), beside.gres[0].count), (&[0][..], 1));
+        assert_eq!(room.choose(&layout(), Cores::Free(1), &shard(2)), None);
+    }
+}

@@ -1,0 +1,13 @@
+//! Consumable resources, and the rules for selecting and sharing them.
+
+pub(crate) mod constraint;
+pub(crate) mod cores;
+pub(crate) mod gres;
+pub(crate) mod gres_select;
+pub(crate) mod license;
+pub(crate) mod mcs;
+pub(crate) mod socket_limit;
+pub(crate) mod tenants;
+#[cfg(test)]
+mod tests;
+pub(crate) mod tres;

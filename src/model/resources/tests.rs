@@ -1,0 +1,87 @@
+//! CPUs that several jobs have: as many as the partition says, and never those of a job alone.
+
+use crate::test_support::{Kit, config, spec};
+use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Size, StartRefusal};
+
+/// One node of four CPUs, where two jobs may have each.
+fn forced() -> Kit {
+    let mut kit = Kit::new(1);
+    let mut config = config(1);
+    config.partitions[0].over_subscribe = OverSubscribe::Force(2);
+    kit.configure(config);
+    kit
+}
+
+fn starts(kit: &mut Kit, cpus: u32, shared: bool) -> Result<Vec<usize>, StartRefusal> {
+    let size = Size { cpus_min: cpus, memory: None, ..Size::default() };
+    let id = kit.try_submit(JobSpec { size, ..spec() }).unwrap();
+    let mut start = kit.start_of(id, &["n1"]);
+    let part = &mut start.placements[0];
+    (part.cpus, part.memory_mb, part.shared) = (cpus, 0, shared);
+    let Reply::Scheduled { refused, .. } = kit.schedule(vec![start]) else { panic!("no plan") };
+    if let Some((_, why)) = refused.first() {
+        return Err(*why);
+    }
+    let allocation = kit.job(id).allocation.as_ref().unwrap();
+    Ok(allocation.shares[0].cores.iter().collect())
+}
+
+#[test]
+fn two_jobs_have_each_cpu_and_the_emptiest_come_first() {
+    let mut kit = forced();
+    assert_eq!(starts(&mut kit, 1, false), Err(StartRefusal::Shape), "they all share there");
+    assert_eq!(starts(&mut kit, 3, true), Ok(vec![0, 1, 2]));
+    assert_eq!(starts(&mut kit, 2, true), Ok(vec![0, 3]));
+    assert_eq!(starts(&mut kit, 4, true), Err(StartRefusal::Resources));
+    assert_eq!(starts(&mut kit, 3, true), Ok(vec![1, 2, 3]));
+    assert_eq!(starts(&mut kit, 1, true), Err(StartRefusal::Resources));
+}
+
+#[test]
+fn what_is_left_to_a_job_depends_on_who_may_share() {
+    // Of eight CPUs two are a job's alone, and others share the rest.
+    let free = |shared: u32, rows: u16| NodeUse::free(8, 2 + shared, shared, rows);
+    assert_eq!((free(0, 1), free(0, 3)), (6, 6));
+    assert_eq!((free(6, 1), free(6, 2), free(6, 3)), (0, 6, 6));
+    assert_eq!((free(10, 2), free(12, 2), free(13, 3)), (2, 0, 5));
+}
+
+#[test]
+fn labels_are_given_by_user_account_or_group() {
+    use crate::{McsLabels, McsRules, McsSelect, Sharing};
+    let label = |rules: McsRules, asked: Option<&str>, sharing: Option<Sharing>| {
+        let mut kit = Kit::new(1);
+        let mut config = crate::test_support::config(1);
+        config.settings.mcs = rules;
+        kit.configure(config);
+        let requests =
+            crate::Requests { mcs_label: asked.map(str::to_owned), ..crate::Requests::default() };
+        let (user_name, account) = (Some("alice".into()), Some("science".into()));
+        let groups = vec![7, 8];
+        let spec =
+            JobSpec { requests: requests.into(), sharing, user_name, account, groups, ..spec() };
+        kit.try_submit(spec).map_err(|refusal| refusal.errno).map(|id| {
+            let spec = &kit.cluster.job(id).unwrap().spec;
+            (spec.requests.mcs_label.clone(), spec.sharing)
+        })
+    };
+    let rules = |labels: McsLabels| McsRules { labels, ..McsRules::default() };
+    let apart = Some(Sharing::Mcs);
+    let named = |name: &str| Some(name.to_owned());
+    assert_eq!(label(rules(McsLabels::User), None, apart), Ok((named("alice"), apart)));
+    assert_eq!(label(rules(McsLabels::User), Some("bob"), None), Err(Errno::InvalidMcsLabel));
+    assert_eq!(label(rules(McsLabels::None), Some("bob"), None), Ok((named("bob"), None)));
+    assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, None)));
+    let groups =
+        McsLabels::Group(vec![("staff".into(), 6), ("wheel".into(), 8), ("adm".into(), 7)]);
+    assert_eq!(label(rules(groups.clone()), None, apart), Ok((named("wheel"), apart)));
+    assert_eq!(label(rules(groups.clone()), Some("adm"), None), Ok((named("adm"), None)));
+    assert_eq!(label(rules(groups), Some("staff"), None), Err(Errno::InvalidMcsLabel));
+    let all = McsRules {
+        enforced: true,
+        select: McsSelect::Always,
+        labels: McsLabels::Account,
+        ..McsRules::default()
+    };
+    assert_eq!(label(all, None, None), Ok((named("science"), apart)));
+}

@@ -1,0 +1,135 @@
+//! Takes the steps that [`crate::membership::plan`] decides, while this member leads.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use flurm_base::knob::Knob;
+use flurm_rt::{AsyncRuntime, Env, WatchReceiver};
+use futures_util::future::join_all;
+use openraft::ServerState;
+
+use crate::config::Member;
+use crate::machine::StateMachine;
+use crate::membership::plan::{Steered, Step, View, described};
+use crate::membership::rejoin_guard::Gate;
+use crate::membership::removal;
+use crate::storage::stored::StoredVote;
+use crate::transport::handshake::Lane;
+use crate::transport::links::Links;
+use crate::transport::message::{Reply, Request, Survey};
+use crate::transport::server::Raft;
+
+/// Longest wait for a member's answer.
+static ANSWER_WAIT: Knob<Duration> = Knob::new(
+    "raft.steer.answer_wait",
+    Duration::from_secs(1),
+    Duration::from_millis(200),
+    Duration::from_secs(5),
+);
+/// Longest time in which a leader that left hands over.
+static SUCCESSION_WAIT: Knob<Duration> = Knob::new(
+    "raft.steer.succession_wait",
+    Duration::from_secs(5),
+    Duration::from_secs(1),
+    Duration::from_secs(15),
+);
+/// A member has caught up when it lacks no more entries than this.
+static BEHIND_MAX: Knob<u64> = Knob::new("raft.steer.behind_max", 1_000, 10, 10_000);
+/// A member that left is told so at most so often.
+static TOLD_MAX: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
+
+/// Brings members together with who is wanted.
+pub(crate) struct Steering<'a, E: Env, S: StateMachine> {
+    pub(crate) raft: &'a Raft<E, S>,
+    pub(crate) links: &'a Links<E>,
+    pub(crate) gate: &'a Gate,
+}
+
+impl<E: Env, S: StateMachine> Steering<'_, E, S> {
+    fn view(&self) -> View {
+        let metrics = self.raft.metrics();
+        let members = metrics.borrow_watched().membership_config.clone();
+        let mut view = View::new(self.links.own_id(), &members);
+        let peers = self.links.peers().into_iter().filter(|peer| self.links.reaches(*peer));
+        view.reached.extend(peers);
+        view
+    }
+
+    /// Whether the members may become these.
+    pub(crate) fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
+        self.view().may_become(&described(wanted))
+    }
+
+    /// Takes one step, and waits until it is committed.
+    pub(crate) async fn step(&self, wanted: &[Member]) -> Steered {
+        let wanted = described(wanted);
+        let mut view = self.view();
+        if view.next(&wanted) == Step::None {
+            return Steered::Settled;
+        }
+        view.caught_up.extend(self.caught_up(&view.reached).await);
+        let step = view.next(&wanted);
+        let words = view.words(&step);
+        if let Step::Dismiss(id) = &step {
+            self.dismiss(*id).await;
+        }
+        let Some(change) = step.change(view.own_id) else {
+            return if step == Step::None { Steered::Settled } else { Steered::Waits(words) };
+        };
+        // Who votes no longer learns so from the log, and is told that it left; a leader knows.
+        let leaves = step == Step::Leave;
+        match self.raft.change_membership(change, !leaves).await {
+            Ok(_) => {
+                flurm_base::sometimes!("the members of the cluster changed");
+                if leaves {
+                    self.leave().await;
+                }
+                Steered::Moved(words)
+            }
+            Err(error) => Steered::Waits(format!("{words}: {error}")),
+        }
+    }
+
+    /// Goes once openraft has handed the lead over.
+    async fn leave(&self) {
+        let mut metrics = self.raft.metrics();
+        let succeeded = async {
+            while metrics.borrow_and_update().state == ServerState::Leader {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let _in_time = E::Rt::timeout(SUCCESSION_WAIT.get(), succeeded).await;
+        removal::leave(self.raft, self.gate).await;
+    }
+
+    async fn caught_up(&self, reached: &BTreeSet<u64>) -> Vec<u64> {
+        let newest = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let asking = reached.iter().map(|id| async move {
+            let link = self.links.link(*id, Lane::Control)?;
+            match link.call(&Request::Survey, ANSWER_WAIT.get()).await {
+                Ok(Reply::Survey(survey)) => Some((*id, survey)),
+                Ok(_) | Err(_) => None,
+            }
+        });
+        let is_close = |survey: &Survey| {
+            !survey.joining
+                && survey.last.is_some_and(|last| newest <= last.saturating_add(BEHIND_MAX.get()))
+        };
+        let answers = join_all(asking).await.into_iter().flatten();
+        answers.filter(|(_, survey)| is_close(survey)).map(|(id, _)| id).collect()
+    }
+
+    /// Tells a member that it has left. One that cannot be told finds that nobody votes for it.
+    async fn dismiss(&self, id: u64) {
+        let vote: StoredVote = self.raft.metrics().borrow_watched().vote.into();
+        for _ in 0..TOLD_MAX.get() {
+            let Some(link) = self.links.link(id, Lane::Control) else { return };
+            match link.call(&Request::Dismiss(vote), ANSWER_WAIT.get()).await {
+                Ok(_) => return,
+                Err(error) => tracing::debug!(id, "a member was not told that it left: {error:?}"),
+            }
+        }
+    }
+}

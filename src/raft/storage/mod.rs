@@ -1,0 +1,13 @@
+//! The log and snapshots on disk.
+
+pub(crate) mod archive;
+pub(crate) mod disk;
+pub(crate) mod log;
+#[cfg(test)]
+pub(crate) mod memory_fs;
+pub mod observer;
+pub(crate) mod segment;
+pub(crate) mod snapshot;
+pub(crate) mod store;
+pub(crate) mod stored;
+pub(crate) mod watermark;

@@ -1,0 +1,135 @@
+//! The kept connections to every other member, which begin and end as members come and go.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flurm_rt::Env;
+
+use crate::config::{Config, Member};
+use crate::transport::handshake::{Handshake, Lane};
+use crate::transport::link::{Link, StopWatch, Target};
+use crate::transport::server::frame_bytes_max;
+use crate::types::StoredMembership;
+
+const LANES: [Lane; 3] = [Lane::Control, Lane::Log, Lane::Bulk];
+
+/// Starts one link.
+type Start<E> = Box<dyn Fn(u64, SocketAddr, Lane) -> Link<E> + Send + Sync>;
+
+/// The links to one member.
+struct Held<E: Env> {
+    addr: SocketAddr,
+    lanes: BTreeMap<Lane, Link<E>>,
+}
+
+struct Shared<E: Env> {
+    own_id: u64,
+    start: Start<E>,
+    held: Mutex<BTreeMap<u64, Held<E>>>,
+}
+
+/// The links to every other member. Clones are the same ones.
+pub(crate) struct Links<E: Env> {
+    shared: Arc<Shared<E>>,
+}
+
+impl<E: Env> Clone for Links<E> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared) }
+    }
+}
+
+impl<E: Env> Links<E> {
+    /// Links to the members of the configuration.
+    pub(crate) fn start<H: Handshake>(
+        env: &E,
+        config: &Arc<Config>,
+        hook: &Arc<H>,
+        stop: &StopWatch<E>,
+    ) -> Self {
+        let (env, config) = (env.clone(), Arc::clone(config));
+        let (hook, stop) = (Arc::clone(hook), stop.clone());
+        let own_id = config.id;
+        let members: Vec<Member> = config.members.clone();
+        let start: Start<E> = Box::new(move |peer, addr, lane| {
+            let target = Target {
+                cluster: config.cluster.clone(),
+                own_id,
+                peer,
+                addr,
+                lane,
+                frame_bytes_max: frame_bytes_max(&config),
+                waiting_max: config.limits.requests_max,
+            };
+            Link::start(env.clone(), target, Arc::clone(&hook), stop.clone())
+        });
+        let links = Self { shared: Arc::new(Shared { own_id, start, held: Mutex::default() }) };
+        for member in members {
+            links.reach(member.id, member.addr);
+        }
+        links
+    }
+
+    fn held(&self) -> MutexGuard<'_, BTreeMap<u64, Held<E>>> {
+        self.shared.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// This member.
+    pub(crate) fn own_id(&self) -> u64 {
+        self.shared.own_id
+    }
+
+    /// The link to a peer, `None` when it is not a peer.
+    pub(crate) fn link(&self, peer: u64, lane: Lane) -> Option<Link<E>> {
+        self.held().get(&peer).and_then(|held| held.lanes.get(&lane)).cloned()
+    }
+
+    /// The ids of all peers.
+    pub(crate) fn peers(&self) -> Vec<u64> {
+        self.held().keys().copied().collect()
+    }
+
+    /// Whether a peer is connected at the moment.
+    pub(crate) fn reaches(&self, peer: u64) -> bool {
+        self.link(peer, Lane::Control).is_some_and(|link| link.is_connected())
+    }
+
+    /// Keeps connections to a member at an address.
+    fn reach(&self, peer: u64, addr: SocketAddr) {
+        if peer == self.shared.own_id {
+            return;
+        }
+        let mut held = self.held();
+        if held.get(&peer).is_some_and(|held| held.addr == addr) {
+            return;
+        }
+        let start = |lane| (lane, (self.shared.start)(peer, addr, lane));
+        held.insert(peer, Held { addr, lanes: LANES.into_iter().map(start).collect() });
+    }
+
+    /// Keeps connections to a member that was heard of, unless it is known already.
+    pub(crate) fn meet(&self, peer: u64, addr: SocketAddr) {
+        if self.link(peer, Lane::Control).is_none() {
+            self.reach(peer, addr);
+        }
+    }
+
+    /// Follows a membership of the log: whoever is in it is reached where it says, and nobody else. The
+    /// first one only adds to the configuration, which may name newer addresses.
+    pub(crate) fn follow(&self, members: &StoredMembership, is_first: bool) {
+        let known: BTreeMap<u64, SocketAddr> =
+            members.nodes().filter_map(|(id, info)| Some((*id, info.addr.parse().ok()?))).collect();
+        if known.is_empty() {
+            return;
+        }
+        for (id, addr) in &known {
+            if is_first { self.meet(*id, *addr) } else { self.reach(*id, *addr) }
+        }
+        if is_first {
+            return;
+        }
+        // A link whose last holder lets go of it ends.
+        self.held().retain(|id, _| known.contains_key(id));
+    }
+}

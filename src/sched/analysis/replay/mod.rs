@@ -1,0 +1,251 @@
+//! What would have become of a recorded queue under another configuration.
+//!
+//! Recorded jobs arrive at their times and run as long as they did; the replicated state and the
+//! planner decide when and where, as they do in a controller. Nothing is approximated but the nodes:
+//! they start and clean up at once.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_model::{
+    Actor, Batch, BatchEnd, Cluster, Command, Config, Event, JobBase, JobSpec, Ledger, Node,
+    NodeFacts, NodeName, Reply, Share, ShareState,
+};
+
+use crate::{Snapshot, plan_within};
+
+/// A job of the past.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recorded {
+    /// When it could have started: submitted, and with nothing left to wait for but its turn.
+    pub arrived: Time,
+    /// When it did start; `None` where that is not known.
+    pub started: Option<Time>,
+    /// How long it ran.
+    pub ran: Span,
+    /// What it asked for. Arrays are recorded task by task.
+    pub spec: JobSpec,
+}
+
+/// What became of the recorded jobs, in their order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It started then, with so many CPUs.
+    Started(Time, u32),
+    /// The configuration refuses it, in these words.
+    Refused(String),
+    /// It never started.
+    Waits(String),
+}
+
+/// Planning passes are at least so far apart, as those of Slurm are.
+const PASS_EVERY: Span = Span::secs(1);
+/// Passes at one time: each that does not end the planning has other jobs make room.
+const PASSES_MAX: u32 = 64;
+/// Passes without any change before the rest is given up: nothing can start any more.
+const IDLE_MAX: u32 = 3;
+
+/// Runs recorded jobs through a configuration.
+///
+/// # Errors
+/// When the configuration itself is refused.
+pub fn replay(config: &Config, recorded: &[Recorded]) -> Result<Vec<Fate>, String> {
+    let mut order: Vec<usize> = (0..recorded.len()).collect();
+    order.sort_by_key(|at| (recorded[*at].arrived, *at));
+    let begin = order.first().map_or(Time(0), |at| recorded[*at].arrived);
+    let mut world = World::new(config, begin)?;
+    let mut fates: Vec<Option<Fate>> = vec![None; recorded.len()];
+    let mut arriving = order.into_iter().peekable();
+    let mut idle = 0;
+    while idle < IDLE_MAX {
+        let arrival = arriving.peek().map(|at| recorded[*at].arrived);
+        let end = world.running.first_key_value().map(|((at, _), _)| *at);
+        let begins = world.cluster.begin_next(world.now);
+        let limit = world.cluster.time_limit_next();
+        match arrival.into_iter().chain(end).chain(begins).chain(limit).min() {
+            Some(next) => (world.now, idle) = (next.max(world.now + PASS_EVERY), 0),
+            None if world.cluster.pending_count() == 0 => break,
+            // Limits of accounts may loosen as use fades.
+            None => (world.now, idle) = (world.now + Span::secs(3_600), idle + 1),
+        }
+        world.end_jobs();
+        while let Some(at) = arriving.next_if(|at| recorded[*at].arrived <= world.now) {
+            if let Err(text) = world.submit(at, &recorded[at]) {
+                fates[at] = Some(Fate::Refused(text));
+            }
+        }
+        for (at, start, cpus) in world.plan(recorded) {
+            fates[at] = Some(Fate::Started(start, cpus));
+        }
+    }
+    let waits = |at: usize| Fate::Waits(world.reason_of(at));
+    Ok(fates.into_iter().enumerate().map(|(at, fate)| fate.unwrap_or_else(|| waits(at))).collect())
+}
+
+/// The cluster as it would have been.
+pub(crate) struct World {
+    pub(crate) cluster: Cluster,
+    pub(crate) now: Time,
+    /// Which recorded job each is.
+    jobs: BTreeMap<JobId, usize>,
+    /// What runs, by its end.
+    pub(crate) running: BTreeMap<(Time, JobId), AttemptId>,
+}
+
+impl World {
+    pub(crate) fn new(config: &Config, begin: Time) -> Result<Self, String> {
+        let mut world = Self {
+            cluster: Cluster::default(),
+            now: begin,
+            jobs: BTreeMap::new(),
+            running: BTreeMap::new(),
+        };
+        let configure = Command::Configure { at: begin, config: Box::new(config.clone()) };
+        if let Reply::Refused(refusal) = world.cluster.apply(&configure).reply {
+            return Err(refusal.text);
+        }
+        let nodes: Vec<(NodeName, NodeFacts)> = world
+            .cluster
+            .nodes()
+            .map(|node| (node.conf.name.clone(), facts(node, begin)))
+            .collect();
+        for (node, facts) in nodes {
+            let facts = Box::new(facts);
+            world.cluster.apply(&Command::NodeRegistered {
+                at: begin,
+                node,
+                facts,
+                running: vec![],
+            });
+        }
+        Ok(world)
+    }
+
+    pub(crate) fn submit(&mut self, at: usize, job: &Recorded) -> Result<(), String> {
+        let mut spec = Box::new(job.spec.clone());
+        // What it waited for is over, and what it ran does not matter.
+        (spec.begin, spec.deadline, spec.array) = (None, None, None);
+        spec.requests.dependency = None;
+        spec.requests.reserve(None);
+        spec.batch =
+            Some(Arc::new(Batch { script: String::from("#!/bin/sh\n"), ..Batch::default() }));
+        let by = Actor { uid: spec.uid, privileged: true };
+        let submit = Command::Submit { at: self.now, key: None, by, spec };
+        match self.cluster.apply(&submit).reply {
+            Reply::Submitted { job, .. } => {
+                self.jobs.insert(job, at);
+                Ok(())
+            }
+            Reply::Refused(refusal) => Err(refusal.text),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
+    /// Plans until there is nothing more to do; tells which recorded jobs started.
+    pub(crate) fn plan(&mut self, recorded: &[Recorded]) -> Vec<(usize, Time, u32)> {
+        let mut told = Vec::new();
+        for _ in 0..PASSES_MAX {
+            let snapshot = Snapshot::of(&self.cluster, self.now);
+            let plan = plan_within(&snapshot, Some(Ledger::new(&self.cluster, self.now)));
+            if let Some(command) = plan.command(self.now) {
+                let events = self.cluster.apply(&command).events;
+                told.extend(events.into_iter().filter_map(|event| self.start(event, recorded)));
+            }
+            let Some(preempt) = plan.preempt_command(self.now) else { break };
+            self.cluster.apply(&preempt);
+            self.clean_up();
+        }
+        told
+    }
+
+    /// A job runs until it did end, or until its limit.
+    pub(crate) fn start(
+        &mut self,
+        event: Event,
+        recorded: &[Recorded],
+    ) -> Option<(usize, Time, u32)> {
+        let Event::JobStarted(job, attempt) = event else { return None };
+        let at = *self.jobs.get(&job)?;
+        let started = self.cluster.job(job)?;
+        let allocation = started.allocation.as_ref()?;
+        let limit = started.time_limit_end().unwrap_or(Time(i64::MAX));
+        let end = (self.now + recorded[at].ran.max(PASS_EVERY)).min(limit);
+        let (node, cpus) = (allocation.batch_host().clone(), allocation.cpus());
+        self.running.insert((end, job), attempt);
+        self.cluster.apply(&Command::LaunchConfirmed { at: self.now, job, attempt, node });
+        Some((at, self.now, cpus))
+    }
+
+    /// Ends what has run its time, with all that follows on its nodes.
+    pub(crate) fn end_jobs(&mut self) {
+        while let Some(entry) = self.running.first_entry() {
+            if entry.key().0 > self.now {
+                break;
+            }
+            let ((_, job), attempt) = entry.remove_entry();
+            let allocation = self.cluster.job(job).and_then(|job| job.allocation.as_ref());
+            let Some(allocation) = allocation else { continue };
+            let end = BatchEnd {
+                job,
+                attempt,
+                node: allocation.batch_host().clone(),
+                status: 0,
+                errno: 0,
+                out_of_memory: false,
+                node_restarted: false,
+            };
+            self.cluster.apply(&Command::BatchComplete { at: self.now, end });
+        }
+        let due: Vec<_> = self.cluster.time_limits_reached(self.now).collect();
+        for (job, attempt) in due {
+            self.cluster.apply(&Command::TimeLimitReached { at: self.now, job, attempt });
+        }
+        self.clean_up();
+        if self.cluster.purge_next().is_some_and(|at| at <= self.now) {
+            self.cluster.apply(&Command::Purge { at: self.now });
+        }
+    }
+
+    /// Nodes confirm at once that nothing is left of what ends.
+    fn clean_up(&mut self) {
+        let ending = |share: &&Share| matches!(share.state, ShareState::Ending { .. });
+        let mut gone = Vec::new();
+        for job in self.cluster.holding() {
+            let shares = job.allocation.iter().flat_map(|all| &all.shares).filter(ending);
+            gone.extend(shares.map(|share| (job.id, job.attempt, share.node.clone())));
+        }
+        for (job, attempt, node) in gone {
+            let done = Command::EpilogComplete { at: self.now, job, attempt, node, rc: 0 };
+            self.cluster.apply(&done);
+        }
+    }
+
+    fn reason_of(&self, at: usize) -> String {
+        let number = self.jobs.iter().find(|(_, job)| **job == at).map(|(number, _)| *number);
+        let job = number.and_then(|number| self.cluster.job(number));
+        let waits = job.filter(|job| job.base == JobBase::Pending);
+        waits.map_or_else(String::new, |job| job.reason.text().to_owned())
+    }
+}
+
+/// What a node would say of itself if it were just as configured.
+fn facts(node: &Node, begin: Time) -> NodeFacts {
+    let conf = &node.conf;
+    NodeFacts {
+        cpus: conf.cpus,
+        boards: conf.boards,
+        sockets: conf.sockets,
+        cores_per_socket: conf.cores_per_socket,
+        threads_per_core: conf.threads_per_core,
+        real_memory_mb: conf.real_memory_mb,
+        tmp_disk_mb: conf.tmp_disk_mb,
+        boot: Some(begin),
+        daemon_start: Some(begin),
+        gres: conf.gres.clone(),
+        ..NodeFacts::default()
+    }
+}

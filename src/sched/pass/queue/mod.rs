@@ -1,0 +1,89 @@
+//! The order in which waiting jobs are served.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::iter;
+
+use flurm_base::JobId;
+use flurm_model::{Hold, Ranks};
+
+use crate::{JobView, PartitionView, Snapshot};
+
+type Entry<'s> = (&'s JobView, &'s PartitionView);
+
+/// Jobs with each of their partitions: higher tier first, then higher priority, then older. Where
+/// qualities of service decide who makes room for whom, they outrank both.
+pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
+    let by_name: BTreeMap<&str, &PartitionView> =
+        snapshot.partitions.iter().map(|view| (view.conf.name.as_str(), view)).collect();
+    let mut entries: Vec<(u32, &JobView, &PartitionView)> =
+        Vec::with_capacity(snapshot.pending.len());
+    let views = snapshot.pending.iter().flat_map(|job| iter::once(job).chain(&job.elsewhere));
+    for job in views {
+        for (nth, name) in job.partitions.iter().enumerate() {
+            let Some(partition) = by_name.get(name.as_str()) else { continue };
+            let priority = job.priorities.get(nth).copied().unwrap_or(job.priority);
+            entries.push((priority, job, partition));
+        }
+    }
+    entries.sort_by_key(|(priority, job, partition)| {
+        let tier = Reverse(partition.conf.priority_tier);
+        (tier, Reverse(*priority), job.submit, job.id)
+    });
+    if flurm_base::planted::is("sched_serves_the_newest_first") {
+        entries.reverse();
+    }
+    let entries = entries.into_iter().map(|(_, job, partition)| (job, partition)).collect();
+    by_rank(entries, &snapshot.room.ranks)
+}
+
+/// The first jobs of the queue that wait for room, in their order.
+///
+/// A pass over these alone decides of them what a pass over the whole queue would: nobody is served for the
+/// sake of who comes later. It ends before the first heterogeneous job, whose components stand apart.
+pub fn first_in_line(snapshot: &Snapshot, most: usize) -> Vec<JobId> {
+    let mut first: Vec<JobId> = Vec::new();
+    for (job, _) in queue(snapshot) {
+        if first.len() >= most || job.het.is_some() {
+            break;
+        }
+        let waits = job.hold != Hold::None || job.depends.is_some();
+        if !waits && !first.contains(&job.id) {
+            first.push(job.id);
+        }
+    }
+    first
+}
+
+/// Puts every job before all that would have to make room for it, and changes the order no more than
+/// that. Otherwise a job that was requeued could take its room back, to lose it again, for ever.
+fn by_rank<'s>(entries: Vec<Entry<'s>>, ranks: &Ranks) -> Vec<Entry<'s>> {
+    let qos = |entry: &Entry<'s>| entry.0.spec.qos.as_deref().unwrap_or_default().to_owned();
+    let mut first: BTreeMap<String, usize> = BTreeMap::new();
+    if ranks.are_by_qos() {
+        for (at, entry) in entries.iter().enumerate() {
+            first.entry(qos(entry)).or_insert(at);
+        }
+    }
+    // The first place among those below, and how many stand below: more below come first.
+    let lift = |name: &String| {
+        let below = ranks.below(name)?;
+        let place = below.iter().filter_map(|other| first.get(other)).min()?;
+        Some((*place, below.len()))
+    };
+    let lifted: BTreeMap<&String, (usize, usize)> =
+        first.keys().filter_map(|name| Some((name, lift(name)?))).collect();
+    if lifted.is_empty() {
+        return entries;
+    }
+    let key = |(at, entry): (usize, &Entry<'s>)| {
+        let (place, height) = lifted.get(&qos(entry)).copied().unwrap_or((at, 0));
+        (place.min(at), Reverse(height), at)
+    };
+    let mut order: Vec<_> = entries.iter().enumerate().map(key).collect();
+    order.sort_unstable();
+    order.into_iter().map(|(_, _, at)| entries[at]).collect()
+}

@@ -1,0 +1,76 @@
+//! `MaxCPUsPerNode`: the most CPUs of a node that the jobs of a partition have together (slurm.conf(5)).
+//!
+//! A job that waits for nothing else keeps nobody back but those of its own partition that come after it:
+//! what it cannot have is for others.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_model::{Limit, NodeName};
+
+use crate::backfill::timeline::Placed;
+use crate::select::demand::Demand;
+use crate::{PartitionView, Snapshot};
+
+/// CPUs that the jobs of a partition have, by node.
+pub(crate) type Taken = BTreeMap<NodeName, u32>;
+
+/// What partitions with such a limit have, in one pass.
+#[derive(Default)]
+pub(crate) struct Quotas<'a> {
+    taken: BTreeMap<&'a str, Arc<Taken>>,
+    /// Partitions in which somebody waits for the limit.
+    spent: BTreeSet<&'a str>,
+}
+
+impl<'a> Quotas<'a> {
+    pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
+        let limited = snapshot.partitions.iter().filter(|one| is_limited(one));
+        let taken = limited.map(|one| (one.conf.name.as_str(), Arc::new(one.taken.clone())));
+        Self { taken: taken.collect(), spent: BTreeSet::new() }
+    }
+
+    /// The same demands beside what the partition's jobs have.
+    pub(crate) fn beside<'d>(
+        &self,
+        partition: &PartitionView,
+        demands: Cow<'d, [Demand]>,
+    ) -> Cow<'d, [Demand]> {
+        match self.taken.get(partition.conf.name.as_str()) {
+            Some(taken) if !taken.is_empty() => {
+                Cow::Owned(demands.iter().map(|demand| demand.beside(taken)).collect())
+            }
+            Some(_) | None => demands,
+        }
+    }
+
+    /// Whether the limit is all that a job which found no place may wait for.
+    pub(crate) fn may_be_why(&self, partition: &PartitionView) -> bool {
+        self.taken.get(partition.conf.name.as_str()).is_some_and(|taken| !taken.is_empty())
+    }
+
+    /// A job waits for the limit.
+    pub(crate) fn spend(&mut self, partition: &'a PartitionView) {
+        self.spent.insert(partition.conf.name.as_str());
+    }
+
+    /// Whether a job that comes first waits for it.
+    pub(crate) fn is_spent(&self, partition: &PartitionView) -> bool {
+        self.spent.contains(partition.conf.name.as_str())
+    }
+
+    /// Counts a job that starts.
+    pub(crate) fn start(&mut self, partition: &PartitionView, placed: &Placed) {
+        let Some(taken) = self.taken.get_mut(partition.conf.name.as_str()) else { return };
+        let taken = Arc::make_mut(taken);
+        for (_, part) in placed {
+            *taken.entry(part.node.clone()).or_default() += part.cpus;
+        }
+    }
+}
+
+/// Whether a partition has such a limit.
+pub(crate) fn is_limited(partition: &PartitionView) -> bool {
+    matches!(partition.conf.cpus_per_node_max, Limit::Max(_))
+}

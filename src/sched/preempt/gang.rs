@@ -1,0 +1,150 @@
+//! Whose turn it is on CPUs that several jobs have: gang scheduling (slurm.conf(5), `PreemptMode=GANG`), and
+//! the return of jobs that made room by standing aside.
+//!
+//! Jobs of higher partitions come first. Among equals, whoever has stood aside longest is next, once all that
+//! run on its cores have had their turn. Cores that are free meanwhile serve whoever fits there, but not
+//! before somebody who has waited for a whole turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::{AttemptId, BitSet, JobId, Time};
+use flurm_model::{Cluster, Command, Job, JobBase, Launch, NodeName, StopCause};
+
+use crate::preempt::suspended::tier;
+
+/// Who stops, and who goes on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Turns {
+    /// They have had their turn.
+    pub stop: BTreeMap<JobId, AttemptId>,
+    /// Their cores are free.
+    pub go: BTreeMap<JobId, AttemptId>,
+    /// When the next turn is over.
+    pub again_at: Option<Time>,
+}
+
+impl Turns {
+    /// The same as a command; `None` where everybody stays as he is.
+    pub fn command(&self, at: Time) -> Option<Command> {
+        if self.stop.is_empty() && self.go.is_empty() {
+            return None;
+        }
+        let list =
+            |jobs: &BTreeMap<JobId, AttemptId>| jobs.iter().map(|(id, at)| (*id, *at)).collect();
+        Some(Command::TakeTurns { at, stop: list(&self.stop), go: list(&self.go) })
+    }
+}
+
+/// Cores of nodes.
+#[derive(Default)]
+struct Cores<'c>(BTreeMap<&'c NodeName, BitSet>);
+
+impl<'c> Cores<'c> {
+    fn meets(&self, job: &Job) -> bool {
+        let shares = job.allocation.iter().flat_map(|all| &all.shares);
+        shares.into_iter().any(|share| {
+            self.0.get(&share.node).is_some_and(|taken| taken.intersects(&share.cores))
+        })
+    }
+
+    fn take(&mut self, job: &'c Job) {
+        for share in job.allocation.iter().flat_map(|all| &all.shares) {
+            self.0.entry(&share.node).or_default().union_with(&share.cores);
+        }
+    }
+}
+
+/// When somebody who runs on another's cores stops.
+enum Stops {
+    /// It was told to, or ends.
+    Soon,
+    /// When its turn is over.
+    At(Time),
+    /// Not for this one.
+    Never,
+}
+
+/// Whose turn it is. `awaited` are jobs for which room is being made: whoever stands aside for one of them
+/// stays where he is.
+pub fn turns(cluster: &Cluster, now: Time, awaited: &BTreeSet<JobId>) -> Turns {
+    let mut turns = Turns::default();
+    stop_surplus(cluster, &mut turns);
+    let mut line: Vec<&Job> = cluster.holding().filter(|job| job.stands_aside()).collect();
+    line.sort_by_key(|job| (std::cmp::Reverse(tier(cluster, job)), job.suspend, job.id));
+    let slice = cluster.settings().preemption.slice;
+    let mut taken = Cores::default();
+    for job in line {
+        let stays = match job.suspension.as_ref().map(|last| last.cause) {
+            Some(StopCause::Room(other)) => awaited.contains(&other),
+            Some(StopCause::Turn | StopCause::Asked) | None => false,
+        };
+        if stays || !job.is_told() || taken.meets(job) {
+            continue;
+        }
+        let others = cluster.in_the_way(job);
+        if others.is_empty() {
+            if !flurm_base::planted::is("sched_forgets_who_stands_aside") {
+                turns.go.insert(job.id, job.attempt);
+            }
+            taken.take(job);
+            continue;
+        }
+        let stops: Vec<Stops> = others.iter().map(|one| stops(cluster, one, job)).collect();
+        let never = stops.iter().any(|stops| matches!(stops, Stops::Never));
+        let due = stops.iter().filter_map(|stops| match stops {
+            Stops::At(at) => Some(*at),
+            Stops::Soon | Stops::Never => None,
+        });
+        let due = due.max().unwrap_or(now);
+        if never {
+            continue;
+        }
+        if due <= now {
+            let run = others.iter().zip(&stops).filter(|(_, stops)| matches!(stops, Stops::At(_)));
+            turns.stop.extend(run.map(|(one, _)| (one.id, one.attempt)));
+            taken.take(job);
+            continue;
+        }
+        turns.again_at = Some(turns.again_at.map_or(due, |at| at.min(due)));
+        if job.since_turn(now) >= slice {
+            taken.take(job);
+        }
+    }
+    turns
+}
+
+/// When a job stops that runs on the cores of one that stands aside.
+fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
+    if running.base != JobBase::Running {
+        return Stops::Soon;
+    }
+    let (own, other) = (tier(cluster, running), tier(cluster, waiting));
+    if !cluster.takes_turns(running) || !cluster.takes_turns(waiting) || own > other {
+        return Stops::Never;
+    }
+    let began = running.suspend.or(running.start).unwrap_or(Time(0));
+    match (own < other, running.launch) {
+        // What is still to be launched could not be stopped yet.
+        (_, Launch::Needed { since }) => Stops::At(since + cluster.settings().preemption.slice),
+        (true, _) => Stops::At(began),
+        (false, _) => Stops::At(began + cluster.settings().preemption.slice),
+    }
+}
+
+/// Jobs that run at once on the same cores, since the rules were others when they started: only the first
+/// of them keeps on.
+fn stop_surplus(cluster: &Cluster, turns: &mut Turns) {
+    if !cluster.settings().preemption.gang || flurm_base::planted::is("model_runs_all_at_once") {
+        return;
+    }
+    let runs = |job: &&Job| job.base == JobBase::Running && cluster.takes_turns(job);
+    let mut running: Vec<&Job> = cluster.holding().filter(runs).collect();
+    running.sort_by_key(|job| (std::cmp::Reverse(tier(cluster, job)), job.start, job.id));
+    let mut taken = Cores::default();
+    for job in running {
+        match taken.meets(job) {
+            true => _ = turns.stop.insert(job.id, job.attempt),
+            false => taken.take(job),
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Node selection for one job.
+
+pub(crate) mod demand;
+pub(crate) mod place;
+pub(crate) mod reservations;
+pub(crate) mod switches;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod totals;

@@ -1,0 +1,404 @@
+//! The same jobs through slurmctld and through FLURM: who is taken, who waits and why, and who gets what.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use flurm_tests::{Client, Cluster, Shape, eventually};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
+
+use crate::scheduling::gres::prepare;
+use crate::{ALICE, alice};
+
+/// Jobs that are submitted one by one to an idle cluster. `FLURM_WORKLOAD=SEED:COUNT` takes others, and
+/// `FLURM_WORKLOAD=FILE` those of which it has the options, a line each.
+const ALONE: (u64, usize) = (1, 150);
+/// What differs is played so often at most: a look may fall into the moment in which something changes.
+const PLAYS_MAX: usize = 3;
+/// A job that has no reason yet gets one within this time, or has none.
+const REASON_MAX: Duration = Duration::from_secs(2);
+
+/// Options of sbatch, in groups of which a job has at most one member.
+const GROUPS: &[&[&str]] = &[
+    &["-n2", "-n3", "-n5", "-n8", "-n12", "-n20", "-n33", "-n64", "-n65"],
+    &["-N1", "-N2", "-N3", "-N4", "-N5", "-N1-2", "-N2-4", "-N3-9"],
+    &["-c2", "-c3", "-c4", "-c7", "-c16", "-c17"],
+    &["--ntasks-per-node=1", "--ntasks-per-node=2", "--ntasks-per-node=5", "--ntasks-per-node=17"],
+    &["--ntasks-per-core=1"],
+    &["--mem=100", "--mem=3000", "--mem=4001", "--mem=0", "--mem-per-cpu=200", "--mem-per-cpu=900"],
+    &[
+        "--gres=gpu:1",
+        "--gres=gpu:3",
+        "--gres=gpu:5",
+        "--gres=gpu:tesla:2",
+        "--gres=gpu:kepler:1,craynet:2",
+        "--gres=craynet:1",
+        "--gpus=2",
+        "--gpus=6",
+        "--gpus=17",
+        "--gpus-per-node=2",
+        "--gpus-per-task=1",
+        "--gres=none",
+        "--gres=cow:1",
+    ],
+    &["-pshort", "-ptiny", "-pshared", "-pwhole", "-pclosed", "-prooted", "-pshort,main", "-pnone"],
+    &["-t5", "-t11", "-t1-0"],
+    &["-Cfast", "-Cslow", "-Cfast|slow", "-Cfast&wide", "-C[fast*1&slow*1]", "-Cpurple"],
+    &["-wn2", "-wn[1,3]", "-xn1", "-xn[1-3]", "-xn[1-4]", "-wn9"],
+    &["--exclusive", "--exclusive=user", "-s"],
+    &["--hint=nomultithread", "--hint=compute_bound", "--threads-per-core=1", "-B1", "-B2:3"],
+    &["-Lmatlab:2", "-Lmatlab:5", "-Lmaple"],
+    &["--begin=now+1hour", "-H", "--nice=5", "-dsingleton", "-dafterok:4000000"],
+    &["--contiguous", "--spread-job", "--use-min-nodes", "-mplane=2", "-mcyclic", "--mincpus=6"],
+];
+
+/// Queues, each planned as a whole; `FLURM_QUEUE=SEED:COUNT` takes others.
+const QUEUES: (u64, usize) = (1, 8);
+/// Jobs of each.
+const QUEUE_JOBS: usize = 30;
+/// Nothing has changed for so long when a queue is compared: Slurm plans ahead once a second here.
+const SETTLED: Duration = Duration::from_secs(4);
+/// Options of jobs in a queue: all of them can run.
+const QUEUED: &[&[&str]] = &[
+    &[
+        "-n2",
+        "-n5 -c2",
+        "-n12",
+        "-n33",
+        "-n20 -N2",
+        "-N3",
+        "-N1-2",
+        "-N2 --exclusive",
+        "-c8",
+        "-n12 -Cfast",
+        "-N2 -Cslow",
+        "-n4 -wn2",
+        "-n40",
+        "-N4",
+    ],
+    &["--mem=1000", "--mem=3000"],
+    &["--gres=gpu:1", "--gres=gpu:4", "--gpus-per-node=2"],
+    &["-t7", "-t31", "-t95", "-t400", "-t1000"],
+];
+
+fn shape() -> Shape {
+    Shape::small()
+        .nodes(4)
+        .cpus(16)
+        .line("SelectTypeParameters=CR_Core_Memory")
+        .line("GresTypes=gpu,craynet")
+        .line("Licenses=matlab:4")
+        .line("SchedulerParameters=bf_interval=1")
+        .node_words(
+            "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3",
+        )
+        .partition("PartitionName=short Nodes=n[1-2] MaxTime=10 DefaultTime=10")
+        .partition("PartitionName=tiny Nodes=n1 MaxNodes=1 MaxCPUsPerNode=4 MaxTime=60")
+        .partition("PartitionName=shared Nodes=n[3-4] OverSubscribe=FORCE:2")
+        .partition("PartitionName=whole Nodes=n[2-4] OverSubscribe=EXCLUSIVE")
+        .partition("PartitionName=closed Nodes=n[1-4] State=DOWN")
+        .partition("PartitionName=rooted Nodes=n[1-4] RootOnly=YES")
+}
+
+fn start(shape: &Shape) -> Cluster {
+    let cluster = Cluster::prepared(shape, |folder| {
+        prepare(folder);
+        let path = folder.join("gres.conf");
+        let text = std::fs::read_to_string(&path).unwrap().replace("n[1-2]", "n[1-4]");
+        std::fs::write(path, text).unwrap();
+    });
+    let root = cluster.client();
+    for (nodes, features) in [("n[1-2]", "fast"), ("n3", "slow,wide"), ("n4", "slow")] {
+        let words = [format!("NodeName={nodes}"), format!("Features={features}")];
+        root.run("scontrol", &["update", &words[0], &words[1]]).ok();
+    }
+    cluster
+}
+
+fn jobs() -> Vec<Vec<String>> {
+    let Ok(asked) = std::env::var("FLURM_WORKLOAD") else { return generated(ALONE.0, ALONE.1) };
+    if let Some((seed, count)) = asked.split_once(':') {
+        return generated(seed.parse().expect("a seed"), count.parse().expect("a count"));
+    }
+    let text = std::fs::read_to_string(&asked).expect("FLURM_WORKLOAD is SEED:COUNT or a file");
+    text.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect()
+}
+
+/// Pairs of options that Slurm does not treat as its manual says; see `docs/slurm-differences.md`.
+const NOT_COMPARED: &[[&str; 2]] = &[
+    ["-pshared", "--exclusive"],
+    ["-ptiny", "--exclusive"],
+    ["-ptiny", "--mincpus"],
+    ["-c", "--mincpus"],
+    ["-C[", "-w"],
+    ["-C[", "--gpus"],
+    ["--ntasks-per-node", "--gpus="],
+];
+
+fn is_compared(options: &[String]) -> bool {
+    let has = |start: &&str| options.iter().any(|option| option.starts_with(*start));
+    !NOT_COMPARED.iter().any(|pair| pair.iter().all(|start| has(&start)))
+}
+
+fn generated(seed: u64, count: usize) -> Vec<Vec<String>> {
+    drawn(GROUPS, seed, count)
+}
+
+fn drawn(groups: &[&[&str]], seed: u64, count: usize) -> Vec<Vec<String>> {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let mut below = |bound: usize| random.next_u32() as usize % bound;
+    let job = |_| -> Vec<String> {
+        let wanted = 1 + below(5);
+        let mut options = BTreeMap::new();
+        for _ in 0..wanted {
+            let group = below(groups.len());
+            options.insert(group, groups[group][below(groups[group].len())]);
+        }
+        options.into_values().flat_map(str::split_whitespace).map(str::to_owned).collect()
+    };
+    (0..count).map(job).filter(|options: &Vec<String>| is_compared(options)).collect()
+}
+
+/// What became of a job, as its user sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Fate {
+    Refused(String),
+    Waits(String),
+    Runs(Place),
+}
+
+/// What a job has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Place {
+    /// Its size, its nodes, and what it has of each beside CPUs and memory.
+    shape: String,
+    /// What it has of all nodes.
+    tres: String,
+    /// CPUs and memory of each node.
+    amounts: String,
+    /// CPUs of all nodes.
+    cpus: u32,
+}
+
+fn fate(client: &Client, options: &[String]) -> (Option<u32>, Fate) {
+    let options = options.iter().map(String::as_str).chain(["-o/dev/null"]);
+    let ran = client.try_sbatch(&options.collect::<Vec<_>>(), "exec sleep 600");
+    if ran.status != 0 {
+        let why = ran.err.trim().rsplit("failed: ").next().unwrap_or_default();
+        return (None, Fate::Refused(why.to_owned()));
+    }
+    let id = flurm_tests::client::submitted(&ran.out).expect("it was taken");
+    let begun = Instant::now();
+    loop {
+        let text = client.run("scontrol", &["-d", "show", "job", &id.to_string()]).ok();
+        let job = flurm_tests::Record::parse(&text);
+        let reason = job.get("Reason").to_owned();
+        if job.get("JobState") == "RUNNING" {
+            return (Some(id), Fate::Runs(places(&job, &text)));
+        }
+        if reason != "None" && begun.elapsed() > REASON_MAX / 2 || begun.elapsed() > REASON_MAX {
+            return (Some(id), Fate::Waits(reason));
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn places(job: &flurm_tests::Record, text: &str) -> Place {
+    let mut place = Place::default();
+    for key in ["NumNodes", "NumTasks", "CPUs/Task"] {
+        write!(place.shape, "{key}={} ", job.get(key)).unwrap();
+    }
+    job.get("TRES").clone_into(&mut place.tres);
+    for line in text.lines().filter(|line| line.contains(" CPU_IDs=")) {
+        let part = flurm_tests::Record::parse(line);
+        let (nodes, gres) = (part.get("Nodes"), part.find("GRES").unwrap_or_default());
+        let cpus = numbers(part.get("CPU_IDs")).len();
+        for node in numbers(nodes.trim_matches(['n', '[', ']'])) {
+            write!(place.shape, "n{node}:{} ", without_places(gres)).unwrap();
+            write!(place.amounts, "{cpus}/{} ", part.get("Mem")).unwrap();
+        }
+    }
+    place.cpus = job.get("NumCPUs").parse().unwrap();
+    place
+}
+
+/// The numbers that a list such as `0-3,8` means.
+fn numbers(list: &str) -> Vec<u32> {
+    let one = |range: &str| {
+        let (low, high) = range.split_once('-').unwrap_or((range, range));
+        low.parse::<u32>().unwrap()..=high.parse::<u32>().unwrap()
+    };
+    list.split(',').flat_map(one).collect()
+}
+
+/// Devices without their numbers.
+fn without_places(gres: &str) -> String {
+    let parts = gres.split('(').map(|part| part.split_once(')').map_or(part, |(_, rest)| rest));
+    parts.collect()
+}
+
+fn play(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Fate> {
+    let client = alice(cluster);
+    let root = cluster.client();
+    let one = |options: &Vec<String>| {
+        let (id, fate) = fate(&client, options);
+        if let Some(id) = id {
+            root.run("scancel", &[&id.to_string()]).ok();
+            eventually("the cluster is idle", || {
+                let left =
+                    root.run("squeue", &["-h", "-t", "all", "-o", "%T", "-j", &id.to_string()]);
+                let gone = left.out.trim() == "CANCELLED" || left.out.trim().is_empty();
+                if gone { Ok(()) } else { Err(left) }
+            });
+        }
+        fate
+    };
+    jobs.iter().map(one).collect()
+}
+
+/// Differences that `docs/slurm-differences.md` tells and justifies.
+fn is_known(own: &Fate, slurm: &Fate) -> bool {
+    match (own, slurm) {
+        (Fate::Refused(own), Fate::Waits(_)) => {
+            own == "Requested node configuration is not available"
+        }
+        // Where tasks are fewer than the CPUs of the cores that they have.
+        (Fate::Runs(own), Fate::Runs(slurm)) => {
+            own.shape == slurm.shape && (own.cpus < slurm.cpus || own.tres == slurm.tres)
+        }
+        _ => false,
+    }
+}
+
+/// Both play the same at once.
+fn side_by_side<T: Send>(play: impl Fn(&Cluster) -> Vec<T> + Sync) -> [Vec<T>; 2] {
+    thread::scope(|scope| {
+        let play = &play;
+        [shape(), shape().real()]
+            .map(|shape| scope.spawn(move || play(&start(&shape))))
+            .map(|played| played.join().unwrap())
+    })
+}
+
+#[test]
+fn jobs_fare_as_with_slurm() {
+    let mut jobs = jobs();
+    let mut differences = String::new();
+    for _ in 0..PLAYS_MAX {
+        differences.clear();
+        let [own, slurm] = side_by_side(|cluster| play(cluster, &jobs));
+        let mut left = Vec::new();
+        for ((options, own), slurm) in jobs.into_iter().zip(&own).zip(&slurm) {
+            if own != slurm && !is_known(own, slurm) {
+                let line = options.join(" ");
+                writeln!(differences, "{line}\n  flurm {own:?}\n  slurm {slurm:?}").unwrap();
+                left.push(options);
+            }
+        }
+        if left.is_empty() {
+            return;
+        }
+        jobs = left;
+    }
+    panic!("{differences}");
+}
+
+/// A job of a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Standing {
+    /// Nodes and CPUs of one that runs.
+    runs: Option<(u32, u32)>,
+    reason: String,
+}
+
+fn standing(root: &Client) -> Vec<Standing> {
+    let format = "%T %D %C %r";
+    let listed = root.run("squeue", &["-h", "-S", "i", "-t", "R,PD", "-o", format]).ok();
+    let one = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let number = |at: usize| words[at].parse::<u32>().unwrap();
+        let runs = (words[0] == "RUNNING").then(|| (number(1), number(2)));
+        Standing { runs, reason: words[3].to_owned() }
+    };
+    listed.lines().map(one).collect()
+}
+
+fn settled(root: &Client) -> Vec<Standing> {
+    let (mut seen, mut since) = (standing(root), Instant::now());
+    while since.elapsed() < SETTLED {
+        thread::sleep(Duration::from_millis(250));
+        let now = standing(root);
+        if now != seen {
+            (seen, since) = (now, Instant::now());
+        }
+    }
+    seen
+}
+
+/// Has a queue planned as a whole.
+fn queue(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Standing> {
+    let (client, root) = (alice(cluster), cluster.client());
+    root.run("scontrol", &["update", "PartitionName=main", "State=DOWN"]).ok();
+    for options in jobs {
+        let options = options.iter().map(String::as_str).chain(["-o/dev/null"]);
+        client.sbatch(&options.collect::<Vec<_>>(), "exec sleep 6000");
+    }
+    root.run("scontrol", &["update", "PartitionName=main", "State=UP"]).ok();
+    let seen = settled(&root);
+    root.run("scancel", &["-u", ALICE]).ok();
+    cluster.wait_idle();
+    seen
+}
+
+#[test]
+fn queues_fare_as_with_slurm() {
+    let (seed, count) = std::env::var("FLURM_QUEUE").map_or(QUEUES, |text| {
+        let (seed, count) = text.split_once(':').expect("FLURM_QUEUE is SEED:COUNT");
+        (seed.parse().expect("a seed"), count.parse().expect("a count"))
+    });
+    let seeds = (seed..).take(count);
+    let mut queues: Vec<_> = seeds.map(|seed| drawn(QUEUED, seed, QUEUE_JOBS)).collect();
+    let mut tables = String::new();
+    for _ in 0..PLAYS_MAX {
+        let [own, slurm] =
+            side_by_side(|cluster| queues.iter().map(|jobs| queue(cluster, jobs)).collect());
+        tables.clear();
+        let mut left = Vec::new();
+        for ((jobs, own), slurm) in queues.into_iter().zip(&own).zip(&slurm) {
+            if !is_alike(own, slurm, jobs.len()) {
+                tables += &table(own, slurm, &jobs);
+                left.push(jobs);
+            }
+        }
+        if left.is_empty() {
+            return;
+        }
+        queues = left;
+    }
+    panic!("{tables}");
+}
+
+fn table(own: &[Standing], slurm: &[Standing], jobs: &[Vec<String>]) -> String {
+    let rows = own.iter().zip(slurm).zip(jobs);
+    let row = |((own, slurm), options): ((&Standing, &Standing), &Vec<String>)| {
+        format!("{}\n  flurm {own:?}\n  slurm {slurm:?}\n", options.join(" "))
+    };
+    rows.map(row).collect::<String>() + "\n"
+}
+
+/// Up to the first job that waits for resources all is the same. Behind it jobs start that delay nobody: there
+/// FLURM looks at exact intervals, and makes at least as much of what is free.
+fn is_alike(own: &[Standing], slurm: &[Standing], count: usize) -> bool {
+    let first = slurm.iter().position(|job| job.reason == "Resources");
+    let used = |queue: &[Standing]| -> u32 {
+        queue.iter().filter_map(|job| job.runs).map(|(_, cpus)| cpus).sum()
+    };
+    // A queue is longer than what can run at once.
+    first.is_some_and(|first| {
+        (own.len(), slurm.len()) == (count, count)
+            && own[..=first] == slurm[..=first]
+            && used(own) >= used(slurm)
+    })
+}

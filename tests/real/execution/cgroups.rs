@@ -1,0 +1,183 @@
+//! What the kernel holds jobs and steps to: memory, cores, device files (cgroup.conf).
+
+use std::fs;
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Client, Cluster, Shape};
+
+use crate::execution::programs::program;
+use crate::{alice, each_release_on, ended, first_text};
+
+/// Takes 200 MB, and says so.
+const EATS: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n)'";
+/// Prints the CPUs that a process may run on.
+const CPUS: &str = "sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status";
+
+fn held(conf: &str, shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+    let conf = format!("CgroupPlugin=cgroup/v1\n{conf}\n");
+    let prepare = |folder: &std::path::Path| {
+        fs::write(folder.join("cgroup.conf"), &conf).expect("cgroup.conf");
+    };
+    each_release_on(Cluster::prepared(shape, prepare), |cluster, client| {
+        story(cluster, client);
+        cluster.wait_idle();
+    });
+}
+
+fn node() -> Shape {
+    Shape::small().nodes(1).line("TaskPlugin=task/cgroup")
+}
+
+#[test]
+fn memory_is_held_to_what_was_given() {
+    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
+        let id = client.sbatch(&["--mem=60"], &format!("{EATS}; echo went on"));
+        let job = ended(client, id);
+        let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
+        assert!(!text.contains("ate"), "{text}");
+        assert_eq!(job.get("JobState"), "OUT_OF_MEMORY", "{text}");
+        let words = if against_slurm() { "oom-kill event" } else { "oom_kill event" };
+        assert!(text.contains(words) && text.contains(&format!("StepId={id}.batch")), "{text}");
+
+        let ran = client.run("srun", &["--mem=60", "sh", "-c", EATS]);
+        assert_ne!(ran.status, 0);
+        assert!(ran.err.contains(words), "{}", ran.err);
+        assert!(ran.err.to_lowercase().contains("out of memory"), "{}", ran.err);
+        assert_eq!(client.run("srun", &["--mem=400", "sh", "-c", EATS]).ok(), "ate\n");
+    });
+}
+
+#[test]
+fn a_prolog_in_its_job_has_the_memory_of_that() {
+    if against_slurm() {
+        // 22.05 knows no such flag, nor do its clients: these are of 24.11.
+        return;
+    }
+    let shape = node().auth_slurm().line("PrologFlags=RunInJob").line("Prolog=FOLDER/prolog");
+    let cluster = Cluster::prepared(&shape, |folder| {
+        let conf = "CgroupPlugin=cgroup/v1\nConstrainRAMSpace=yes\n";
+        fs::write(folder.join("cgroup.conf"), conf).expect("cgroup.conf");
+        let said = folder.join("work/said").display().to_string();
+        program(&folder.join("prolog"), &format!("{{ {EATS} || echo held; }} > {said}"));
+    });
+    let client = alice(&cluster);
+    for (memory, expected) in [("--mem=60", "held\n"), ("--mem=400", "ate\n")] {
+        let id = client.sbatch(&[memory], "true");
+        assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
+        assert_eq!(first_text(&cluster.work().join("said")), expected);
+        cluster.wait_idle();
+    }
+}
+
+#[test]
+fn a_task_without_memory_ends_its_whole_step_on_demand() {
+    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
+        // Clients of 22.05 do not know the option.
+        if client.of_release() == flurm_tests::Release::V22_05 {
+            return;
+        }
+        let script = format!("{EATS}; sleep 3; echo went on");
+        for (options, goes_on) in
+            [(&["--mem=60"][..], true), (&["--mem=60", "--oom-kill-step"], false)]
+        {
+            let id = client.sbatch(options, &script);
+            ended(client, id);
+            let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
+            assert_eq!(text.contains("went on"), goes_on, "{options:?}: {text}");
+        }
+        let tasks = format!("if [ $SLURM_PROCID = 0 ]; then {EATS}; else sleep 600; fi");
+        let options = ["-n2", "--mem=60", "--oom-kill-step", "--wait=0", "sh", "-c", &tasks];
+        let ran = client.run("srun", &options);
+        assert_ne!(ran.status, 0, "{}", ran.err);
+    });
+}
+
+#[test]
+fn the_steps_of_a_job_share_its_memory() {
+    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
+        // Each would fit alone.
+        let script = format!(
+            "srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; sleep 5; print q(one)' &\n\
+             srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; sleep 5; print q(two)' &\n\
+             wait; {EATS}"
+        );
+        let id = client.sbatch(&["-n2", "--mem=300"], &script);
+        let job = ended(client, id);
+        let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
+        let both = text.contains("one") && text.contains("two");
+        assert!(!both, "two times 200 MB in 300 MB: {text}");
+        assert!(text.contains("ate"), "the script has the memory of its steps again: {text}");
+        assert_eq!(job.get("JobState"), "COMPLETED", "{text}");
+    });
+}
+
+#[test]
+fn cores_of_others_cannot_be_used() {
+    let shape = node().cpus(2).node_words("Sockets=1 CoresPerSocket=2");
+    let shape = shape.line("SelectTypeParameters=CR_Core_Memory");
+    held("ConstrainCores=yes", &shape, |cluster, client| {
+        let escape = format!("taskset -pc 0-1 $$ > /dev/null 2>&1; {CPUS}; sleep 2");
+        let jobs = [(); 2].map(|()| client.sbatch(&["-n1", "--mem=10"], &escape));
+        let mut cpus = jobs.map(|id| {
+            ended(client, id);
+            first_text(&cluster.work().join(format!("slurm-{id}.out")))
+        });
+        cpus.sort_unstable();
+        assert_eq!(cpus, ["0\n", "1\n"]);
+        assert_eq!(client.run("srun", &["-n1", "-c2", "--mem=10", "sh", "-c", CPUS]).ok(), "0-1\n");
+    });
+}
+
+#[test]
+fn devices_of_others_are_closed() {
+    let shape = node().line("GresTypes=gpu").node_words("Gres=gpu:2");
+    let conf = "CgroupPlugin=cgroup/v1\nConstrainDevices=yes\n";
+    let prepare = |folder: &std::path::Path| {
+        fs::write(folder.join("cgroup.conf"), conf).expect("cgroup.conf");
+        // Two devices that every machine has, and that nothing of a job needs.
+        fs::write(folder.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
+            .expect("gres.conf");
+    };
+    each_release_on(Cluster::prepared(&shape, prepare), |cluster, client| {
+        let reads = "for file in full zero null; do head -c1 /dev/$file > /dev/null 2>&1 \
+                     && printf \"$file \"; done; echo gpu $CUDA_VISIBLE_DEVICES";
+        let said = |options: &[&str]| {
+            client.run("srun", &[options, &["--mem=10", "sh", "-c", reads]].concat()).ok()
+        };
+        assert_eq!(said(&["--gres=gpu:2"]), "full zero null gpu 0,1\n");
+        assert_eq!(said(&["--gres=gpu:1"]), "full null gpu 0\n");
+        assert_eq!(said(&[]), "null gpu\n");
+        let first = client.sbatch(&["--gres=gpu:1", "--mem=10"], "sleep 300");
+        crate::reaches(client, first, "RUNNING");
+        // The second device, which is the only one that this job sees.
+        assert_eq!(said(&["--gres=gpu:1"]), "zero null gpu 0\n");
+        client.run("scancel", &[&first.to_string()]).ok();
+        ended(client, first);
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn clients_are_shown_what_is_held() {
+    held("ConstrainCores=yes\nAllowedRAMSpace=95.5\nMinRAMSpace=12", &node(), |_, client| {
+        let text = client.run("scontrol", &["show", "config"]).ok();
+        let (_, section) = text.split_once("Cgroup Support Configuration:").expect("is shown");
+        let section = section.split("\n\n").next().unwrap_or_default();
+        let own = |name: &str| {
+            let found = section.lines().filter_map(|line| line.split_once(" = "));
+            let mut found = found.filter(|(key, _)| key.trim() == name).map(|(_, value)| value);
+            found.next().unwrap_or_default().to_owned()
+        };
+        println!("{section}");
+        for (name, value) in [
+            ("ConstrainCores", "yes"),
+            ("ConstrainDevices", "no"),
+            ("AllowedRAMSpace", "95.5%"),
+            ("MaxRAMPercent", "100.0%"),
+            ("CgroupPlugin", "cgroup/v1"),
+        ] {
+            assert_eq!(own(name), value, "{name}");
+        }
+        assert!(["12 MB", "12MB"].contains(&own("MinRAMSpace").as_str()), "{section}");
+    });
+}

@@ -1,0 +1,13 @@
+//! Steps and tasks on nodes.
+
+pub(crate) mod binding;
+pub(crate) mod cgroups;
+pub(crate) mod contain;
+pub(crate) mod containers;
+pub(crate) mod energy;
+pub(crate) mod interactive;
+pub(crate) mod mpi;
+pub(crate) mod programs;
+pub(crate) mod step_tools;
+pub(crate) mod steps;
+pub(crate) mod tree;

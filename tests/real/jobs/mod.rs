@@ -1,0 +1,16 @@
+//! Submitting, changing and listing jobs.
+
+pub(crate) mod arrays;
+pub(crate) mod control;
+pub(crate) mod crontabs;
+pub(crate) mod defaults;
+pub(crate) mod dependencies;
+pub(crate) mod environment;
+pub(crate) mod het;
+pub(crate) mod mail;
+pub(crate) mod options;
+pub(crate) mod shapes;
+pub(crate) mod submission;
+pub(crate) mod suspend;
+pub(crate) mod times;
+pub(crate) mod truth;

@@ -1,0 +1,128 @@
+//! `PrologSlurmctld` and `EpilogSlurmctld`: when the controller runs them, with which environment, and what
+//! becomes of the job.
+
+use std::fs;
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Cluster, Shape, eventually};
+
+use crate::execution::programs::{WRITES, prepared, seen};
+use crate::{alice, each_release_on, ended, first_text, reaches};
+
+fn shape(shape: Shape) -> Shape {
+    shape.line("PrologSlurmctld=FOLDER/prolog").line("EpilogSlurmctld=FOLDER/epilog")
+}
+
+fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
+    let client = alice(cluster);
+    let options = ["-w", "n1", "-A", "acct", "--comment", "hello", "-o", "out.%j", "-Jname"];
+    let id = client.sbatch(&options, "exit 3");
+    ended(&client, id);
+    let id = client.sbatch(&["-a3-5:2%1", "-N2", "-n3"], "true");
+    ended(&client, id);
+    client.run("salloc", &["-w", "n2", "true"]).ok();
+    let names = ["prolog.1", "epilog.1", "prolog.3", "epilog.3", "prolog.4", "epilog.4"];
+    names.iter().map(|name| seen(cluster, name)).collect()
+}
+
+#[test]
+fn the_controllers_programs_find_slurms_environment() {
+    let programs = [("prolog", WRITES), ("epilog", WRITES)];
+    let ours = prepared(&shape(Shape::small()), &programs);
+    let real = prepared(&shape(Shape::small().real()), &programs);
+    for (ours, mut real) in around_jobs(&ours).into_iter().zip(around_jobs(&real)) {
+        // Slurm writes that a job has no account where it has none.
+        real.retain(|line| line != "SLURM_JOB_ACCOUNT=(null)");
+        assert_eq!(ours, real);
+    }
+}
+
+#[test]
+fn a_job_is_configuring_in_its_prolog_and_completing_in_its_epilog() {
+    let waits = "echo begun > WORK/$(basename $0); while [ ! -e WORK/go ]; do sleep 0.1; done";
+    let cluster = prepared(&shape(Shape::small()), &[("prolog", waits), ("epilog", waits)]);
+    each_release_on(cluster, |cluster, client| {
+        let go = cluster.work().join("go");
+        let id = client.sbatch(&["-w", "n1"], "echo ran > ran; sleep 1");
+        first_text(&cluster.work().join("prolog"));
+        reaches(client, id, "CONFIGURING");
+        assert!(!cluster.work().join("ran").exists());
+        fs::write(&go, "").unwrap();
+        first_text(&cluster.work().join("ran"));
+        fs::remove_file(&go).unwrap();
+        first_text(&cluster.work().join("epilog"));
+        reaches(client, id, "COMPLETING");
+        // Its node does not wait for the controller.
+        eventually("the node is idle", || {
+            let node = cluster.client().node("n1");
+            if node.get("State") == "IDLE" { Ok(()) } else { Err(node) }
+        });
+        reaches(client, id, "COMPLETING");
+        fs::write(&go, "").unwrap();
+        reaches(client, id, "COMPLETED");
+        for name in ["go", "prolog", "ran", "epilog"] {
+            fs::remove_file(cluster.work().join(name)).unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_failed_prolog_of_the_controller_requeues_a_job_and_ends_an_allocation() {
+    if against_slurm() {
+        return; // It lets a requeued job wait for two minutes.
+    }
+    let once = "[ -e WORK/failed ] && exit 0; echo $SLURM_JOB_ID > WORK/failed; exit 1";
+    let shape = Shape::small().line("PrologSlurmctld=FOLDER/prolog");
+    let cluster = prepared(&shape, &[("prolog", once)]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&[], "echo $SLURM_RESTART_COUNT > ran");
+    assert_eq!(first_text(&cluster.work().join("ran")), "1\n");
+    let record = ended(&client, id);
+    assert_eq!((record.get("JobState"), record.get("Restarts")), ("COMPLETED", "1"));
+    fs::remove_file(cluster.work().join("failed")).unwrap();
+    let ran = client.run("salloc", &["true"]);
+    assert_ne!(ran.status, 0, "{}", ran.err);
+    reaches(&client, id + 1, "CANCELLED");
+    fs::remove_file(cluster.work().join("failed")).unwrap();
+    let id = client.sbatch(&["--no-requeue"], "true");
+    reaches(&client, id, "CANCELLED");
+}
+
+#[test]
+fn a_job_that_is_cancelled_in_the_controllers_prolog_never_runs() {
+    let waits = "echo $$ > WORK/new; mv WORK/new WORK/prolog; exec sleep 1000";
+    let epilog = "echo epilog > WORK/epilog";
+    let cluster = prepared(&shape(Shape::small()), &[("prolog", waits), ("epilog", epilog)]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&[], "echo ran > ran");
+    let pid = first_text(&cluster.work().join("prolog"));
+    client.run("scancel", &[&id.to_string()]).ok();
+    reaches(&client, id, "CANCELLED");
+    first_text(&cluster.work().join("epilog"));
+    eventually("the prolog is killed", || {
+        let state = fs::read_to_string(format!("/proc/{}/cmdline", pid.trim()));
+        if state.is_ok_and(|line| line.contains("1000")) { Err("it runs") } else { Ok(()) }
+    });
+    assert!(!cluster.work().join("ran").exists());
+    cluster.wait_idle();
+}
+
+#[test]
+fn the_next_leader_runs_a_prolog_that_was_not_over() {
+    if against_slurm() {
+        return;
+    }
+    let body = "echo begun >> WORK/begun; [ -e WORK/go ] || sleep 1000";
+    let shape = Shape::replicated().line("PrologSlurmctld=FOLDER/prolog");
+    let cluster = prepared(&shape, &[("prolog", body)]);
+    let client = alice(&cluster);
+    let id = client.sbatch(&[], "echo ran > ran");
+    first_text(&cluster.work().join("begun"));
+    let leader = cluster.wait_leader();
+    fs::write(cluster.work().join("go"), "").unwrap();
+    cluster.kill(&leader);
+    assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
+    assert_eq!(fs::read_to_string(cluster.work().join("begun")).unwrap(), "begun\nbegun\n");
+    cluster.start_daemon(&leader);
+    cluster.wait_idle();
+}

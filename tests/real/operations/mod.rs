@@ -1,0 +1,13 @@
+//! Administration, site programs and daemon failures.
+
+pub(crate) mod administration;
+pub(crate) mod burst;
+pub(crate) mod controller_programs;
+pub(crate) mod diagnostics;
+pub(crate) mod dynamic;
+pub(crate) mod failover;
+pub(crate) mod job_submit;
+pub(crate) mod members;
+pub(crate) mod nodes;
+pub(crate) mod power;
+pub(crate) mod triggers;

@@ -1,0 +1,13 @@
+//! Job order and resource selection.
+
+pub(crate) mod accounts;
+pub(crate) mod backfill;
+pub(crate) mod constraints;
+pub(crate) mod explain;
+pub(crate) mod gres;
+pub(crate) mod licenses;
+pub(crate) mod preemption;
+pub(crate) mod priority;
+pub(crate) mod reservations;
+pub(crate) mod sharing;
+pub(crate) mod topology;

@@ -1,0 +1,294 @@
+//! Preemption: jobs that run make room for those of a higher partition, and what becomes of them.
+
+use std::fs;
+use std::path::PathBuf;
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Client, Cluster, Record, Shape, eventually};
+
+use crate::jobs::suspend::{grows, stands_still};
+use crate::{alice, each_release, each_release_on, ended, first_text, reaches};
+
+/// One node of four CPUs. `main` makes room for `urgent`; `safe` has the same rank and does not.
+fn shape(mode: &str) -> Shape {
+    Shape::small()
+        .nodes(1)
+        .line("PreemptType=preempt/partition_prio")
+        .line(format!("PreemptMode={mode}"))
+        .partition("PartitionName=urgent Nodes=ALL PriorityTier=9")
+        .partition("PartitionName=safe Nodes=ALL PreemptMode=OFF")
+        .partition("PartitionName=kind Nodes=ALL GraceTime=5")
+}
+
+fn cancel(client: &Client, ids: &[u32]) {
+    for id in ids {
+        client.run("scancel", &[&id.to_string()]).ok();
+    }
+}
+
+/// Seconds of a time of day that scontrol shows.
+fn seconds(record: &Record, key: &str) -> i64 {
+    let time = record.get(key).rsplit('T').next().unwrap_or_default();
+    let parts = time.split(':').map(|part| part.parse::<i64>().expect("a time"));
+    parts.fold(0, |sum, part| sum * 60 + part)
+}
+
+#[test]
+fn a_job_of_a_higher_partition_takes_the_room_of_others() {
+    each_release(&shape("CANCEL"), |cluster, client| {
+        let low = client.sbatch(&["-n4", "-t5"], "sleep 300");
+        let runs = reaches(client, low, "RUNNING");
+        assert_eq!(runs.get("PreemptTime"), "None");
+        assert_eq!(runs.get("PreemptEligibleTime"), runs.get("StartTime"));
+        let equal = client.sbatch(&["-n4", "-t5"], "exit 0");
+        let high = client.sbatch(&["-n3", "-t5", "-p", "urgent"], "sleep 3");
+        reaches(client, high, "RUNNING");
+        let gone = ended(client, low);
+        assert_eq!((gone.get("JobState"), gone.get("Reason")), ("PREEMPTED", "None"));
+        assert_eq!(gone.get("PreemptTime"), gone.get("EndTime"));
+        let short = client.run("squeue", &["-h", "-t", "all", "-o", "%t", "-j", &low.to_string()]);
+        assert_eq!(short.ok().trim(), "PR");
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+        assert_eq!(ended(client, equal).get("JobState"), "COMPLETED");
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn as_few_as_possible_go_and_none_in_vain() {
+    each_release(&shape("CANCEL"), |cluster, client| {
+        let safe = client.sbatch(&["-n2", "-t5", "-p", "safe"], "sleep 300");
+        let low = [(); 2].map(|()| client.sbatch(&["-n1", "-t5"], "sleep 300"));
+        for id in [safe, low[0], low[1]] {
+            reaches(client, id, "RUNNING");
+        }
+        let narrow = client.sbatch(&["-n1", "-t5", "-p", "urgent"], "sleep 300");
+        reaches(client, narrow, "RUNNING");
+        let wide = client.sbatch(&["-n3", "-t5", "-p", "urgent"], "exit 0");
+        eventually("the planner looked at it", || {
+            let reason = client.job(wide).get("Reason").to_owned();
+            if reason == "Resources" { Ok(()) } else { Err(reason) }
+        });
+        let mut states = low.map(|id| client.job(id).get("JobState").to_owned());
+        states.sort();
+        assert_eq!(states, ["PREEMPTED", "RUNNING"]);
+        assert_eq!(client.job(safe).get("JobState"), "RUNNING");
+        cancel(client, &[wide, narrow, safe, low[0], low[1]]);
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn a_job_that_may_run_twice_waits_again() {
+    each_release(&shape("REQUEUE"), |cluster, client| {
+        let body = "[ ${SLURM_RESTART_COUNT:-0} = 1 ] || sleep 300";
+        let again = client.sbatch(&["-n2", "-t5", "--requeue"], body);
+        let once = client.sbatch(&["-n2", "-t5", "--no-requeue"], "sleep 300");
+        for id in [again, once] {
+            reaches(client, id, "RUNNING");
+        }
+        let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+        assert_eq!(ended(client, once).get("JobState"), "PREEMPTED");
+        let waits = client.job(again);
+        assert_eq!(waits.get("Restarts"), "1");
+        // Slurm lets it wait two minutes.
+        cancel(client, &[again]);
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn a_job_gets_time_to_go() {
+    each_release(&shape("CANCEL"), |cluster, client| {
+        let told = cluster.work().join("told");
+        fs::remove_file(&told).unwrap_or_default();
+        let task = "trap 'echo step >> told' TERM; echo ready >> told; while :; do sleep 0.1; done";
+        let script = format!(
+            "trap 'echo script >> told' TERM\nsrun -n1 bash -c \"{task}\" &\nwhile :; do wait; done"
+        );
+        let low = client.sbatch(&["-n4", "-t5", "-p", "kind"], &script);
+        assert_eq!(first_text(&told), "ready\n");
+        let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
+        eventually("its step is warned, and its script is not", || {
+            let text = fs::read_to_string(&told).unwrap_or_default();
+            // A child that the shell is just making may tell of it too.
+            let warned = text.starts_with("ready\nstep\n") && !text.contains("script");
+            if warned { Ok(()) } else { Err(text) }
+        });
+        let warned = client.job(low);
+        assert_eq!(warned.get("JobState"), "RUNNING");
+        assert_eq!(seconds(&warned, "EndTime") - seconds(&warned, "PreemptTime"), 5);
+        let gone = ended(client, low);
+        assert_eq!(gone.get("JobState"), "PREEMPTED");
+        assert!(seconds(&gone, "EndTime") - seconds(&warned, "PreemptTime") >= 5, "{gone:?}");
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn a_job_runs_for_a_while_before_it_makes_room() {
+    let shape = shape("CANCEL").line("PreemptExemptTime=00:00:08");
+    each_release(&shape, |cluster, client| {
+        let low = client.sbatch(&["-n4", "-t5"], "sleep 300");
+        let runs = reaches(client, low, "RUNNING");
+        assert_eq!(seconds(&runs, "PreemptEligibleTime") - seconds(&runs, "StartTime"), 8);
+        let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
+        let gone = ended(client, low);
+        assert_eq!(gone.get("JobState"), "PREEMPTED");
+        assert!(seconds(&gone, "EndTime") - seconds(&gone, "StartTime") >= 8, "{gone:?}");
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+        cluster.wait_idle();
+    });
+}
+
+/// Adds to the file `ticks` until there is a file `go`.
+const TICKS: &str = "while [ ! -e go ]; do echo x >> ticks; sleep 0.1; done";
+
+/// The same where jobs stand aside. Slurm wants all partitions to share CPUs with one job then.
+fn aside() -> Shape {
+    Shape::small()
+        .nodes(1)
+        .line("PreemptType=preempt/partition_prio")
+        .line("PreemptMode=SUSPEND,GANG")
+        .partition("PartitionName=low Nodes=ALL OverSubscribe=FORCE:1")
+        .partition("PartitionName=urgent Nodes=ALL PriorityTier=9 OverSubscribe=FORCE:1")
+}
+
+fn ticks(cluster: &Cluster) -> PathBuf {
+    cluster.work().join("ticks")
+}
+
+fn clean(cluster: &Cluster) {
+    for name in ["go", "ticks"] {
+        fs::remove_file(cluster.work().join(name)).unwrap_or_default();
+    }
+}
+
+#[test]
+fn a_job_stands_aside_while_another_has_its_cpus() {
+    each_release(&aside(), |cluster, client| {
+        let low = client.sbatch(&["-n4", "-t5", "-p", "low", "--mem=100"], TICKS);
+        grows(&ticks(cluster));
+        let high = client.sbatch(&["-n3", "-t5", "-p", "urgent", "--mem=100"], "sleep 300");
+        reaches(client, high, "RUNNING");
+        let aside = reaches(client, low, "SUSPENDED");
+        assert_eq!((aside.get("PreemptTime"), aside.get("Restarts")), ("None", "0"));
+        assert_ne!(aside.get("Priority"), "0");
+        stands_still(&ticks(cluster));
+        let equal = client.sbatch(&["-n1", "-t5", "-p", "low", "--mem=100"], "exit 0");
+        // Memory is not given up: there is not enough of it for this one.
+        let large = client.sbatch(&["-n1", "-t5", "-p", "urgent", "--mem=3900"], "exit 0");
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        assert_eq!(client.job(equal).get("JobState"), "PENDING");
+        assert_eq!(client.job(large).get("JobState"), "PENDING");
+        cancel(client, &[high, large]);
+        reaches(client, low, "RUNNING");
+        grows(&ticks(cluster));
+        fs::write(cluster.work().join("go"), "").expect("write it");
+        assert_eq!(ended(client, low).get("JobState"), "COMPLETED");
+        assert_eq!(ended(client, equal).get("JobState"), "COMPLETED");
+        clean(cluster);
+        cluster.wait_idle();
+    });
+}
+
+#[test]
+fn who_stands_aside_is_known_to_the_next_leader() {
+    if against_slurm() {
+        return;
+    }
+    let cluster = Cluster::start(&aside().controllers(3));
+    let client = alice(&cluster);
+    let low = client.sbatch(&["-n4", "-t5", "-p", "low", "--mem=100"], TICKS);
+    grows(&ticks(&cluster));
+    let high = client.sbatch(&["-n4", "-t5", "-p", "urgent", "--mem=100"], "sleep 300");
+    reaches(&client, high, "RUNNING");
+    let leader = cluster.wait_leader();
+    cluster.kill(&leader);
+    cluster.wait_leader();
+    reaches(&client, low, "SUSPENDED");
+    stands_still(&ticks(&cluster));
+    cancel(&client, &[high]);
+    reaches(&client, low, "RUNNING");
+    grows(&ticks(&cluster));
+    cluster.start_daemon(&leader);
+    fs::write(cluster.work().join("go"), "").expect("write it");
+    assert_eq!(ended(&client, low).get("JobState"), "COMPLETED");
+    cluster.assert_healthy();
+}
+
+#[test]
+fn the_rules_are_shown() {
+    each_release(&shape("REQUEUE"), |cluster, client| {
+        let rules = client.run("scontrol", &["show", "config"]).ok();
+        let rule = |name: &str| {
+            let line = rules.lines().find(|line| line.starts_with(name)).unwrap_or_default();
+            line.split_once('=').map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
+        };
+        assert_eq!(
+            ["PreemptMode", "PreemptType", "PreemptExemptTime"].map(rule),
+            ["REQUEUE", "preempt/partition_prio", "00:00:00"]
+        );
+        let shown = |name: &str| {
+            let text = client.run("scontrol", &["show", "partition", name]).ok();
+            let record = Record::parse(&text);
+            (record.get("PreemptMode").to_owned(), record.get("GraceTime").to_owned())
+        };
+        assert_eq!(shown("main"), ("REQUEUE".into(), "0".into()));
+        assert_eq!(shown("safe"), ("OFF".into(), "0".into()));
+        assert_eq!(shown("kind"), ("REQUEUE".into(), "5".into()));
+        cluster.wait_idle();
+    });
+}
+
+/// Slurm knows qualities of service from its database only, which no test cluster has.
+#[test]
+fn a_job_of_a_better_service_takes_the_room_of_others() {
+    if against_slurm() {
+        return;
+    }
+    let qos = "QOS - normal\nQOS - urgent:Preempt=normal:Priority=10\n\
+               QOS - safe:PreemptMode=within,cancel\n\
+               QOS - modest:Preempt=safe:PreemptMode=priority,cancel\n\
+               Cluster - 'try':Fairshare=1:QOS='normal,urgent,safe,modest'\n\
+               Parent - 'root'\nUser - 'backup':DefaultAccount='root':Fairshare=1\n";
+    let shape = Shape::small()
+        .nodes(1)
+        .line("AccountingStorageEnforce=associations,qos")
+        .line("PreemptType=preempt/qos")
+        .line("PreemptMode=CANCEL");
+    let write = |folder: &std::path::Path| {
+        fs::write(folder.join("associations.conf"), qos).expect("write it");
+    };
+    each_release_on(Cluster::prepared(&shape, write), |cluster, client| {
+        let safe = client.sbatch(&["-n2", "-t5", "--qos=safe"], "sleep 300");
+        let low = client.sbatch(&["-n2", "-t5"], "sleep 300");
+        for id in [safe, low] {
+            reaches(client, id, "RUNNING");
+        }
+        let high = client.sbatch(&["-n2", "-t5", "--qos=urgent"], "exit 0");
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+        assert_eq!(ended(client, low).get("JobState"), "PREEMPTED");
+        assert_eq!(client.job(safe).get("JobState"), "RUNNING");
+        // Within one service, and where its rule says so, only a higher priority takes room.
+        let root = cluster.client().release(client.of_release());
+        for (qos, room) in [("--qos=safe", safe), ("--qos=modest", 0)] {
+            let room =
+                if room > 0 { room } else { client.sbatch(&["-n2", "--qos=safe"], "sleep 99") };
+            reaches(client, room, "RUNNING");
+            let taker = client.sbatch(&["-n4", "-t5", qos], "exit 0");
+            eventually("the planner looked at it", || {
+                let reason = client.job(taker).get("Reason").to_owned();
+                if reason == "Resources" { Ok(()) } else { Err(reason) }
+            });
+            assert_eq!(client.job(room).get("JobState"), "RUNNING");
+            let job = format!("JobId={taker}");
+            root.run("scontrol", &["update", &job, "Priority=4294901900"]).ok();
+            assert_eq!(ended(client, taker).get("JobState"), "COMPLETED");
+            assert_eq!(ended(client, room).get("JobState"), "PREEMPTED");
+        }
+        cluster.wait_idle();
+    });
+}

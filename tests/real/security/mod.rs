@@ -1,0 +1,8 @@
+//! Authentication and permissions.
+
+pub(crate) mod access;
+pub(crate) mod hostile;
+pub(crate) mod keys;
+pub(crate) mod ownership;
+pub(crate) mod rights;
+pub(crate) mod slurm_auth;

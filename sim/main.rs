@@ -1,4 +1,4 @@
-//! `flurm-sim`: runs, replays and checks simulations. See `docs/simulation.md`.
+//! `flurm-sim`: runs, replays and checks simulations. See `docs/development/simulation.md`.
 //!
 //! This executable replaces the C library's clocks, entropy and thread creation with tripwires: a
 //! simulation that reaches for one of them fails, anything else gets the real thing.

@@ -1,4 +1,4 @@
-//! Which tie sees which bug: the table of `docs/specs.md`, made of what is checked. The manifest says
+//! Which tie sees which bug: the table of `docs/development/specs.md`, made of what is checked. The manifest says
 //! with which bug a walk leaves a graph and a history is refused, `scenarios/negative` which steps the
 //! oracle refuses; `ci/tla` and `ci/test planted` fail where that is not so.
 
@@ -95,15 +95,16 @@ fn renewed(document: &str, table: &str) -> Option<String> {
 #[test]
 fn the_table_says_what_is_checked() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let path = here.join("../docs/specs.md");
+    let path = here.join("../docs/development/specs.md");
     let document = std::fs::read_to_string(&path).unwrap();
     let manifest = Manifest::read(here).unwrap();
     let table = table(&manifest, &here.join("../scenarios/negative")).unwrap();
-    let renewed = renewed(&document, &table).expect("docs/specs.md has a place for the table");
+    let renewed =
+        renewed(&document, &table).expect("docs/development/specs.md has a place for the table");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&path, &renewed).unwrap();
     }
-    let text = "docs/specs.md is old: UPDATE=1 cargo test -p flurm-tla ties";
+    let text = "docs/development/specs.md is old: UPDATE=1 cargo test -p flurm-tla ties";
     assert!(std::fs::read_to_string(&path).unwrap() == renewed, "{text}");
 }
 

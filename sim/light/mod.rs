@@ -2,7 +2,7 @@
 //!
 //! A full world runs openraft: messages, codecs, connections, segments on a disk. A light world
 //! keeps what these amount to. Members hold logs of entries, and a handful of steps, each atomic,
-//! say how logs, terms and beliefs change. `docs/simulation.md` lists the steps as rules; their
+//! say how logs, terms and beliefs change. `docs/development/simulation.md` lists the steps as rules; their
 //! names are the names of the functions in [`ensemble`].
 //!
 //! Nothing here decides by looking at the whole: a leader commits because a majority of members

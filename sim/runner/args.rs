@@ -36,7 +36,7 @@ flurm-sim from-log <folder>... [--until INDEX or TIME] [--json] [--quiet]
     replays the replicated log of a controller (its data folder) and shows commands, events and the
     state; compares the state with every snapshot on the way
 flurm-sim histories <scenario>... --out FILE [--seeds N] [--first S]
-    writes down what was seen of each job, a line each, for a model checker (see docs/specs.md); of a
+    writes down what was seen of each job, a line each, for a model checker (see docs/development/specs.md); of a
     negative scenario those of the first seed that is caught
 flurm-sim check-determinism <scenario>... [--seeds N] [--first S] [--jobs N]
     runs each seed in this process, beside and after others, and in a fresh one; compares all events

@@ -2,7 +2,7 @@
 (* What a change of leaders may do to clients, and to the world.
 
    The log is one sequence here, because what is committed is never anything else, on any controller:
-   Raft says why. Left are the rules of docs/light-worlds.md that are about leaders: who believes to
+   Raft says why. Left are the rules of docs/development/light-worlds.md that are about leaders: who believes to
    lead, who may commit, what becomes of a proposal without an answer, when a read may be answered,
    and what may be done to nodes on the strength of a state.
 

@@ -1,4 +1,4 @@
-//! `docs/configuration.md` is written from the tables: `UPDATE=1 cargo test -p flurm-conf` rewrites
+//! `docs/reference/configuration.md` is written from the tables: `UPDATE=1 cargo test -p flurm-conf` rewrites
 //! its generated part, and without that the test fails when it is out of date.
 
 use std::fmt::Write as _;
@@ -97,13 +97,14 @@ fn manual() -> String {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "this test compares a file with the tables")]
 fn the_manual_lists_every_key() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (written, generated) = text.split_at(text.find(START).expect("the generated part starts"));
     if std::env::var("UPDATE").is_ok_and(|update| update == "1") {
         std::fs::write(path, format!("{written}{}", manual())).unwrap();
         return;
     }
-    let outdated = "docs/configuration.md is out of date: run `UPDATE=1 cargo test -p flurm-conf`";
+    let outdated =
+        "docs/reference/configuration.md is out of date: run `UPDATE=1 cargo test -p flurm-conf`";
     assert!(generated == manual(), "{outdated}");
 }

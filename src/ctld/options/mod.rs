@@ -1,6 +1,6 @@
 //! Every option of sbatch, salloc and srun: what it does here, declared once.
 //!
-//! Submissions are refused by this table, `docs/options.md` is written from it, and tests judge that
+//! Submissions are refused by this table, `docs/reference/options.md` is written from it, and tests judge that
 //! it leaves out no option of a client's and no field of a submission.
 
 pub(crate) mod table;

@@ -1,4 +1,4 @@
-//! Judges the table of options, and writes `docs/options.md` from it: `UPDATE=1 cargo test -p
+//! Judges the table of options, and writes `docs/reference/options.md` from it: `UPDATE=1 cargo test -p
 //! flurm-ctld` rewrites its generated part.
 
 use std::collections::BTreeSet;
@@ -61,7 +61,7 @@ fn manual() -> String {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "this test compares a file with the table")]
 fn the_document_is_the_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/options.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (before, rest) = text.split_once(START).expect("the generated part begins");
     let (generated, after) = rest.split_once(END).expect("the generated part ends");
@@ -70,7 +70,7 @@ fn the_document_is_the_table() {
         return;
     }
     let outdated =
-        "docs/options.md is out of date: run `UPDATE=1 cargo test -p flurm-ctld options`";
+        "docs/reference/options.md is out of date: run `UPDATE=1 cargo test -p flurm-ctld options`";
     assert!(generated == manual(), "{outdated}");
 }
 

@@ -1,5 +1,5 @@
 //! Layouts are written down twice: for machines in `schema.lock`, where a released row must never
-//! change, and for people in `docs/wire.md`; `coverage` keeps a third. `UPDATE=1` rewrites them.
+//! change, and for people in `docs/reference/wire.md`; `coverage` keeps a third. `UPDATE=1` rewrites them.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
 
@@ -14,7 +14,7 @@ use flurm_wire::hash::{HashKind, hash_block};
 use flurm_wire::{DbdMessage, FieldInfo, Message, Registered, Registry, Release, names};
 
 const LOCK: &str = "schema.lock";
-const DOCUMENT: &str = "../../docs/wire.md";
+const DOCUMENT: &str = "../../docs/reference/wire.md";
 
 #[expect(clippy::disallowed_methods, reason = "a test reads and, when told to, writes its data")]
 fn compare(file: &str, fresh: &str) -> Result<(), String> {

@@ -1,5 +1,5 @@
 //! Scripts of `tests/alike`, played against slurmctld and against FLURM: what the clients print is compared
-//! word by word, but for times and what `docs/slurm-differences.md` justifies.
+//! word by word, but for times and what `docs/reference/slurm-differences.md` justifies.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -56,7 +56,7 @@ fn play(cluster: &Cluster, script: &str, release: Release) -> Vec<Said> {
             varying.extend(keys);
             continue;
         }
-        // What later releases do otherwise, and why FLURM does not, stands in docs/slurm-differences.md.
+        // What later releases do otherwise, and why FLURM does not, stands in docs/reference/slurm-differences.md.
         let line = match line.strip_prefix("22.05: ") {
             Some(_) if release != Release::V22_05 => continue,
             Some(rest) => rest,

@@ -126,7 +126,7 @@ fn jobs() -> Vec<Vec<String>> {
     text.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect()
 }
 
-/// Pairs of options that Slurm does not treat as its manual says; see `docs/slurm-differences.md`.
+/// Pairs of options that Slurm does not treat as its manual says; see `docs/reference/slurm-differences.md`.
 const NOT_COMPARED: &[[&str; 2]] = &[
     ["-pshared", "--exclusive"],
     ["-ptiny", "--exclusive"],
@@ -258,7 +258,7 @@ fn play(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Fate> {
     jobs.iter().map(one).collect()
 }
 
-/// Differences that `docs/slurm-differences.md` tells and justifies.
+/// Differences that `docs/reference/slurm-differences.md` tells and justifies.
 fn is_known(own: &Fate, slurm: &Fate) -> bool {
     match (own, slurm) {
         (Fate::Refused(own), Fate::Waits(_)) => {

@@ -11,7 +11,7 @@ use flurm_tests::{Cluster, Release, Shape};
 use crate::alice;
 
 fn table() -> String {
-    fs::read_to_string(repository().join("docs/options.md")).expect("the table")
+    fs::read_to_string(repository().join("docs/reference/options.md")).expect("the table")
 }
 
 /// The texts of all sources in a folder.
@@ -37,7 +37,10 @@ fn every_test_that_the_table_names_exists() {
             }
             _ => continue,
         };
-        assert!(place.contains(&format!("fn {name}()")), "docs/options.md names no test: {name}");
+        assert!(
+            place.contains(&format!("fn {name}()")),
+            "docs/reference/options.md names no test: {name}"
+        );
         named += 1;
     }
     assert!(named > 20, "only {named} tests were found in the table");
@@ -62,7 +65,10 @@ fn the_table_leaves_out_no_option_of_any_client() {
             let help = cluster.client().release(release).run(program, &["--help"]).ok();
             for option in options_of(&help) {
                 let shown = table.contains(&format!("`--{option}`"));
-                assert!(shown, "docs/options.md has no --{option} of {program} {release:?}");
+                assert!(
+                    shown,
+                    "docs/reference/options.md has no --{option} of {program} {release:?}"
+                );
                 seen += 1;
             }
         }
@@ -124,7 +130,7 @@ fn the_table_leaves_out_no_variable_of_any_client() {
             };
             for name in found.lines().filter(own) {
                 let shown = table.contains(&format!("`{name}`"));
-                assert!(shown, "docs/options.md has no {name} of {program} {release:?}");
+                assert!(shown, "docs/reference/options.md has no {name} of {program} {release:?}");
                 seen.insert(name.to_owned());
             }
         }

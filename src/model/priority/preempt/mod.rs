@@ -3,7 +3,7 @@
 //! The planner chooses victims, the cluster checks the choice once more: every victim must still run,
 //! be of lower rank than the job that waits, and have had its exempt time. All of a choice is done or
 //! nothing. A victim with a grace time is warned and ends when that is over; what it holds is free as
-//! for every end only once its nodes have confirmed. docs/preemption.md states the protocol.
+//! for every end only once its nodes have confirmed. docs/guide/preemption.md states the protocol.
 
 #[cfg(test)]
 mod tests;

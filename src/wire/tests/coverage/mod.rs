@@ -10,7 +10,7 @@ use std::path::Path;
 
 use flurm_wire::{DbdMessage, Message, Packed, Registry, Release, frame, names, persist};
 
-pub(crate) const DOCUMENT: &str = "../../docs/wire-coverage.md";
+pub(crate) const DOCUMENT: &str = "../../docs/reference/wire-coverage.md";
 
 /// Numbers that belong to nobody whom FLURM talks to, and why.
 const OUT_OF_SCOPE: &[(u16, u16, &str)] = &[

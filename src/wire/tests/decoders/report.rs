@@ -10,7 +10,7 @@ use flurm_wire::{DbdMessage, Gen, Message, Registry, Release, names};
 use crate::cases::{Answer, Case};
 
 const REASONS: &str = include_str!("unjudged.txt");
-const DOCUMENT: &str = "../../docs/wire-judged.md";
+const DOCUMENT: &str = "../../docs/reference/wire-client-checks.md";
 /// Releases whose clients there are.
 const PACKAGED: [Release; 3] = [Release::V22_05, Release::V24_11, Release::V26_05];
 

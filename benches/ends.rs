@@ -8,8 +8,9 @@ use std::time::Instant;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Actor, Batch, BatchEnd, Cluster, Command, Config, JobBase, JobSpec, Limit, Memory, NodeConf,
-    NodeFacts, NodeName, PartitionConf, PartitionName, Reply, Settings, Share, ShareState, Size,
+    Actor, Batch, BatchEnd, Cluster, Command, Config, JobBase, JobSpec, Limit, Memory,
+    NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, PartitionConf,
+    PartitionName, Reply, Settings, Size,
 };
 use flurm_sched::{Snapshot, first_in_line, plan};
 
@@ -122,7 +123,7 @@ fn end(cluster: &mut Cluster, at: Time, id: JobId) {
     };
     cluster.apply(&Command::BatchComplete { at, end: ending });
     let job = cluster.job(id).expect("it is kept for a while");
-    let ends = |share: &&Share| matches!(share.state, ShareState::Ending { .. });
+    let ends = |share: &&NodeAllocation| matches!(share.state, NodeAllocationState::Ending { .. });
     let shares = job.allocation.iter().flat_map(|all| &all.shares).filter(ends);
     let nodes: Vec<NodeName> = shares.map(|share| share.node.clone()).collect();
     for node in nodes {

@@ -13,7 +13,7 @@ use flurm_model::{
     Hold, JobSpec, Limit, Memory, NodeName, PartitionConf, PartitionName, Reason, Select,
     SelectUnit, Size,
 };
-use flurm_sched::{JobView, Leave, Licenses, NodeView, PartitionView, Plan, Snapshot};
+use flurm_sched::{ExpectedRelease, JobView, Licenses, NodeView, PartitionView, Plan, Snapshot};
 
 const NOW: Time = Time::from_secs(1_000_000);
 /// CPUs of each node.
@@ -119,7 +119,7 @@ fn snapshot(nodes: usize, jobs: u32) -> Snapshot {
             view.memory_used_mb += memory_mb;
             view.jobs += 1;
             let ends = NOW + Span::secs(60 * (1 + dice.roll(1_440)));
-            leaves.push(Leave {
+            leaves.push(ExpectedRelease {
                 job: flurm_base::JobId(0),
                 at: ends,
                 node: at,
@@ -151,7 +151,7 @@ fn snapshot(nodes: usize, jobs: u32) -> Snapshot {
         reservations: Vec::new(),
         parts: flurm_model::ReservedParts::default(),
         room: flurm_sched::Room::default(),
-        near: flurm_sched::Nearness::default(),
+        near: flurm_sched::TopologyPolicy::default(),
         pending: (1..=jobs).map(|number| job(number, &mut dice)).collect(),
     }
 }

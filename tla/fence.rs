@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
-use flurm_ctld::Silence;
+use flurm_ctld::NodeLiveness;
 use flurm_model::{
     Actor, Command, JobSpec, Memory, Node, NodeBase, NodeChanges, NodeName, NodeStateChange, Reply,
     ReturnToService, Size,
@@ -61,7 +61,7 @@ struct Leader {
     term: i64,
     began: Span,
     now: Span,
-    silence: Silence,
+    silence: NodeLiveness,
 }
 
 /// The world.
@@ -124,7 +124,7 @@ impl Fence {
         let machines = names.map(|name| (name, Machine { boot: 1, run: 1, on: true })).collect();
         let reg = bounds.failing.iter().map(|name| (NodeName::from(name.as_str()), None));
         let (began, now) = (Span(0), Span(0));
-        let silence = Silence::new(1, now);
+        let silence = NodeLiveness::new(1, now);
         let leader = Leader { on: true, term: 1, began, now, silence };
         let reg = reg.collect();
         Ok(Self { bounds, site, leader, machines, reg })
@@ -165,7 +165,7 @@ impl Fence {
         let attempt = self.site.attempt(msg.job, msg.attempt);
         let job = self.site.cluster.job(msg.job).filter(|job| job.attempt == attempt);
         let share = job.and_then(|job| job.allocation.as_ref()?.share(&msg.node));
-        share.is_some_and(flurm_model::Share::is_open)
+        share.is_some_and(flurm_model::NodeAllocation::is_open)
     }
 
     /// Time passes, leaders come and go, and judge.
@@ -174,7 +174,7 @@ impl Fence {
             let mut next = self.clone();
             let (term, now) = (self.leader.term + 1, self.leader.now);
             let number = u64::try_from(term).unwrap_or(0);
-            let silence = Silence::new(number, now);
+            let silence = NodeLiveness::new(number, now);
             next.leader = Leader { on: true, term, began: now, now, silence };
             steps.push(("NewLeader", next));
             return;

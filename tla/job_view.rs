@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Hold, Job, JobBase, Launch, NodeName, ShareState};
+use flurm_model::{Hold, Job, JobBase, Launch, NodeAllocationState, NodeName};
 use tla_eval::Value;
 
 /// Attempts by the order in which a job got them: the specifications count from 1.
@@ -80,11 +80,11 @@ pub struct JobView<N = NodeName> {
     batch: bool,
 }
 
-const fn phase_of(state: ShareState) -> SharePhase {
+const fn phase_of(state: NodeAllocationState) -> SharePhase {
     match state {
-        ShareState::Held => SharePhase::Held,
-        ShareState::Ending { .. } => SharePhase::Ending,
-        ShareState::Freed => SharePhase::Freed,
+        NodeAllocationState::Held => SharePhase::Held,
+        NodeAllocationState::Ending { .. } => SharePhase::Ending,
+        NodeAllocationState::Freed => SharePhase::Freed,
     }
 }
 
@@ -114,9 +114,10 @@ impl JobView {
     /// Whether a job still looks like this.
     pub fn is_of(&self, job: &Job) -> bool {
         let shares = || job.allocation.iter().flat_map(|all| all.all());
-        let same = |(share, (node, phase)): (&flurm_model::Share, &(NodeName, SharePhase))| {
-            phase_of(share.state) == *phase && share.node == *node
-        };
+        let same =
+            |(share, (node, phase)): (&flurm_model::NodeAllocation, &(NodeName, SharePhase))| {
+                phase_of(share.state) == *phase && share.node == *node
+            };
         self.base == job.base
             && self.launch == launch_of(job.launch)
             && self.held == (job.hold != Hold::None)

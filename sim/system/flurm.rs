@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use flurm_base::Rng;
 use flurm_ctld::Identity;
-use flurm_host::{Bell, Dial, controller, node, stepd};
+use flurm_host::{LogControl, Notify, controller, node, stepd};
 use flurm_raft::Replicated;
 
 use crate::cluster::{CONTROLLER, Cluster, NODE};
@@ -189,8 +189,8 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
             let env = SimEnv::new(place);
             Box::pin(async move {
                 let own = Identity { uid: SLURM.0, gid: SLURM.1 }.into();
-                let (conf, lua, bell) = (CONF.into(), "flurmlua".into(), Bell::default());
-                let dial = Dial::default();
+                let (conf, lua, bell) = (CONF.into(), "flurmlua".into(), Notify::default());
+                let dial = LogControl::default();
                 let options = controller::Options { conf, host: None, own, bell, dial, lua };
                 let never = std::future::pending();
                 let ended = match agreement {
@@ -215,8 +215,8 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                     node_name: None,
                     stepd: PathBuf::from("/usr/sbin/flurmstepd"),
                     own: Identity { uid: 0, gid: 0 }.into(),
-                    bell: Bell::default(),
-                    dial: Dial::default(),
+                    bell: Notify::default(),
+                    dial: LogControl::default(),
                 };
                 told("flurmd", node::run(env, options, std::future::pending()).await);
             })

@@ -18,7 +18,7 @@ pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
 use crate::cluster::{self, Cluster, MUNGED};
 use crate::scenario::{Agreement, Scenario, System};
-use crate::workload::{ClientApi, Seat, WorkloadSpec};
+use crate::workload::{ClientApi, ClientContext, WorkloadSpec};
 use crate::world::env::{Place, SimEnv};
 use crate::world::process::{self, ProcKey};
 use crate::world::{self, MachineId, TaskFuture, munged};
@@ -142,7 +142,7 @@ fn sit_down<C: ClientApi + 'static>(
         let lane = env.hostname();
         let api = Box::new(make(env, client, uid));
         let own = rng.child_at("client", nth);
-        let seat = Seat { client, nth, of, lane, api, rng: own, shared: rng.clone() };
+        let seat = ClientContext { client, nth, of, lane, api, rng: own, shared: rng.clone() };
         spec.workload().start(seat)
     })
 }

@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client};
+use super::{ClientContext, Heard, Workload, one_client};
 use crate::cluster::current;
 use crate::scenario::{CountRange, SpanRange};
 use crate::system;
@@ -43,7 +43,7 @@ fn present() -> Option<(Vec<u64>, Vec<u64>, Option<u64>)> {
 }
 
 /// Another configuration: one more, one less, or one in the place of another.
-fn other(seat: &mut Seat) -> Option<(Vec<u64>, Vec<u64>)> {
+fn other(seat: &mut ClientContext) -> Option<(Vec<u64>, Vec<u64>)> {
     let (members, all, leader) = present()?;
     let mut next = members.clone();
     let spare: Vec<u64> = all.into_iter().filter(|id| !members.contains(id)).collect();
@@ -61,7 +61,7 @@ fn other(seat: &mut Seat) -> Option<(Vec<u64>, Vec<u64>)> {
 }
 
 impl ChangeControllers {
-    async fn change(seat: &mut Seat) {
+    async fn change(seat: &mut ClientContext) {
         // Controllers that are new join a cluster that lives; they do not found one.
         let Heard::Answer(_) = seat.api.list().await else { return };
         let Some((before, next)) = other(seat) else { return };
@@ -88,7 +88,7 @@ impl Workload for ChangeControllers {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for _ in 0..seat.share(what.changes) {

@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client};
+use super::{ClientContext, Heard, Workload, one_client};
 use crate::scenario::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Order, SeenNode};
@@ -36,7 +36,7 @@ pub(super) struct MendNodes {
 const REFUSED: &str = "requeued held";
 
 /// Tries jobs again that nodes refused to start.
-async fn release(seat: &mut Seat) {
+async fn release(seat: &mut ClientContext) {
     let Heard::Answer(jobs) = seat.api.list().await else { return };
     for job in jobs.into_iter().filter(|job| job.reason.contains(REFUSED)) {
         // Where that is lost, the next round does it.
@@ -61,7 +61,7 @@ impl Workload for MendNodes {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let (pause, releases) = (self.pause, self.releases);
         Box::pin(async move {
             loop {

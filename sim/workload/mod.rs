@@ -64,7 +64,7 @@ pub trait Workload: Debug + Send + Sync {
     }
 
     /// What one client does, until it is done or for ever.
-    fn start(&self, seat: Seat) -> TaskFuture;
+    fn start(&self, seat: ClientContext) -> TaskFuture;
 
     /// Judges what its clients saw, once everything is over.
     fn check(&self, _history: &History) -> Result<(), String> {
@@ -73,7 +73,7 @@ pub trait Workload: Debug + Send + Sync {
 }
 
 /// Where a client of a workload sits.
-pub struct Seat {
+pub struct ClientContext {
     /// Its number in the whole world.
     pub client: u32,
     /// Its number among the workload's clients, from 0.
@@ -90,7 +90,7 @@ pub struct Seat {
     pub shared: Rng,
 }
 
-impl Seat {
+impl ClientContext {
     /// This client's part of a number of things that all clients do together.
     pub fn share(&mut self, all: CountRange) -> u64 {
         let all = all.draw(&mut self.shared);
@@ -187,3 +187,7 @@ fn pause() -> SpanRange {
 fn percent(rng: &mut Rng, percent: u8) -> bool {
     percent > 0 && rng.below(100) < u64::from(percent)
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ClientContext as Seat;

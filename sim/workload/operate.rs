@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client};
+use super::{ClientContext, Heard, Workload, one_client};
 use crate::scenario::{CountRange, SpanRange};
 use crate::system::{CONF, KEY};
 use crate::world::history::{Answer, Order, SeenJob, SeenNode};
@@ -90,7 +90,7 @@ enum Undo {
 }
 
 struct Operator {
-    seat: Seat,
+    seat: ClientContext,
     later: Vec<Undo>,
     made: u32,
 }
@@ -262,7 +262,7 @@ impl Workload for Operate {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let orders = seat.share(what.orders);

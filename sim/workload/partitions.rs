@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Heard, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Order};
 use crate::world::script::Plan;
@@ -33,7 +33,7 @@ pub(super) struct PartitionsComeAndGo {
 }
 
 impl PartitionsComeAndGo {
-    async fn use_one(&self, seat: &mut Seat, name: &str) {
+    async fn use_one(&self, seat: &mut ClientContext, name: &str) {
         let mut jobs = Vec::new();
         for number in 0..self.jobs.draw(&mut seat.rng) {
             seat.pause(self.pause).await;
@@ -55,7 +55,7 @@ impl PartitionsComeAndGo {
     }
 }
 
-async fn all_over(seat: &mut Seat, jobs: &[u32]) -> bool {
+async fn all_over(seat: &mut ClientContext, jobs: &[u32]) -> bool {
     let Heard::Answer(listing) = seat.api.list().await else { return false };
     let over = |state: u32| state & STATE_BASE >= OVER_FROM && state & COMPLETING == 0;
     let mine = listing.iter().filter(|job| jobs.contains(&job.job));
@@ -71,7 +71,7 @@ impl Workload for PartitionsComeAndGo {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for number in 0..seat.share(what.partitions) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client, pause};
+use super::{ClientContext, Heard, Workload, one_client, pause};
 use crate::scenario::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
@@ -30,7 +30,7 @@ impl Workload for ReadNodes {
         false
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let pause = self.pause;
         Box::pin(async move {
             loop {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client, pause};
+use super::{ClientContext, Heard, Workload, one_client, pause};
 use crate::scenario::SpanRange;
 use crate::world::history::Effect;
 use crate::world::{self, TaskFuture};
@@ -38,7 +38,7 @@ impl Workload for ReadQueue {
         false
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let pause = self.pause;
         Box::pin(async move {
             let mut times = 1;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, StepSeen, StepWanted, Wanted, Workload, one_client, pause, percent};
+use super::{
+    ClientContext, Heard, StepSeen, StepWanted, Wanted, Workload, one_client, pause, percent,
+};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History};
 use crate::world::script::Plan;
@@ -85,7 +87,7 @@ pub(super) struct RunSteps {
 }
 
 impl RunSteps {
-    fn step(&self, seat: &mut Seat, of: &Wanted, job: u32, nth: u64) -> StepWanted {
+    fn step(&self, seat: &mut ClientContext, of: &Wanted, job: u32, nth: u64) -> StepWanted {
         let rng = &mut seat.rng;
         let overlong = percent(rng, self.overlong_percent);
         let fails = percent(rng, self.failing_percent);
@@ -110,7 +112,7 @@ impl RunSteps {
     }
 
     /// Runs a step beside its rivals; whether a task of any ended well.
-    async fn run(&self, seat: &mut Seat, key: &str, step: StepWanted) -> bool {
+    async fn run(&self, seat: &mut ClientContext, key: &str, step: StepWanted) -> bool {
         let rival = StepWanted { nodes: 1, tasks: 1, cancels_after: None, ..step.clone() };
         let rivals = self.rivals.map_or(0, |rivals| rivals.draw(&mut seat.rng));
         let mut steps = vec![rival; rivals as usize];
@@ -127,7 +129,7 @@ impl RunSteps {
         went_well
     }
 
-    async fn allocation(&self, seat: &mut Seat, number: u64) {
+    async fn allocation(&self, seat: &mut ClientContext, number: u64) {
         let nodes = self.nodes.draw(&mut seat.rng).max(1) as u32;
         let tasks = self.tasks.draw(&mut seat.rng).max(1) as u32;
         let key = format!("c{}-{number}", seat.client);
@@ -195,7 +197,7 @@ fn wrong(step: &StepWanted, seen: &StepSeen) -> Option<String> {
     Some(format!("task {short} after {wrote} bytes instead of {}", step.plan.output))
 }
 
-impl Seat {
+impl ClientContext {
     /// Waits until an allocation has its nodes; false when it will have none.
     async fn granted(&mut self, job: u32) -> bool {
         for _ in 0..TRIES {
@@ -226,7 +228,7 @@ impl Workload for RunSteps {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for number in 0..seat.share(what.allocations) {

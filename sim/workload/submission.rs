@@ -1,6 +1,6 @@
 //! One submission, or one cancellation, by a client that does not give up.
 
-use super::{Heard, Prepared, Seat, Wanted};
+use super::{ClientContext, Heard, Prepared, Wanted};
 use crate::world;
 use crate::world::history::{Answer, Effect, Order};
 
@@ -11,7 +11,7 @@ const REQUEST_TRIES: u32 = 30;
 /// Wait before a request is sent again.
 const AGAIN: std::ops::RangeInclusive<u64> = world::SECOND / 10..=3 * world::SECOND;
 
-impl Seat {
+impl ClientContext {
     /// Prepares a submission; tries until this machine can.
     pub(super) async fn prepare(&mut self, wanted: &Wanted) -> Prepared {
         let asked = Effect::Wanted {

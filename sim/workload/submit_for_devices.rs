@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
@@ -43,7 +43,7 @@ pub(super) struct SubmitForDevices {
 }
 
 impl SubmitForDevices {
-    async fn submit(&self, seat: &mut Seat, nth: u64) {
+    async fn submit(&self, seat: &mut ClientContext, nth: u64) {
         seat.pause(self.pause).await;
         let count = seat.rng.range(1..=self.devices);
         let last = self.names.len().saturating_sub(1) as u64;
@@ -65,7 +65,7 @@ impl Workload for SubmitForDevices {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for nth in 0..seat.share(what.jobs) {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
@@ -38,7 +38,7 @@ pub(super) struct SubmitLicensed {
 }
 
 impl SubmitLicensed {
-    async fn submit(&self, seat: &mut Seat, nth: u64) {
+    async fn submit(&self, seat: &mut ClientContext, nth: u64) {
         seat.pause(self.pause).await;
         let count = seat.rng.range(1..=self.licenses);
         let key = format!("c{}-licensed{nth}", seat.client);
@@ -58,7 +58,7 @@ impl Workload for SubmitLicensed {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let (who, text) = (String::new(), LICENSES_IN_ALL.to_owned());

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History, Order};
@@ -37,7 +37,7 @@ pub(super) struct SubmitPlaced {
 }
 
 impl SubmitPlaced {
-    async fn submit(&self, seat: &mut Seat, nth: u64) -> Option<u32> {
+    async fn submit(&self, seat: &mut ClientContext, nth: u64) -> Option<u32> {
         let node = format!("n{}", self.names_node.draw(&mut seat.rng));
         let nodes = self.nodes.draw(&mut seat.rng) as u32;
         let place = if nodes > 1 { String::new() } else { format!("{ON}{node}") };
@@ -60,7 +60,7 @@ impl Workload for SubmitPlaced {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let mut jobs = Vec::new();

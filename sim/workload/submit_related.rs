@@ -4,7 +4,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
@@ -63,7 +63,7 @@ pub(super) struct SubmitRelated {
 }
 
 impl SubmitRelated {
-    fn job(&self, seat: &mut Seat, key: String, fails: bool) -> Wanted {
+    fn job(&self, seat: &mut ClientContext, key: String, fails: bool) -> Wanted {
         let plan = Plan {
             run: self.run.draw(&mut seat.rng),
             exit: u8::from(fails),
@@ -74,13 +74,13 @@ impl SubmitRelated {
         Wanted { key, plan, ..Wanted::default() }
     }
 
-    async fn submit(&self, seat: &mut Seat, wanted: &Wanted) -> Answer {
+    async fn submit(&self, seat: &mut ClientContext, wanted: &Wanted) -> Answer {
         seat.pause(self.pause).await;
         let prepared = seat.prepare(wanted).await;
         seat.insist(&wanted.key, &prepared, 0).await
     }
 
-    async fn array(&self, seat: &mut Seat, round: u64) {
+    async fn array(&self, seat: &mut ClientContext, round: u64) {
         let tasks = self.tasks.draw(&mut seat.rng).max(1);
         let at_once = self.at_once.draw(&mut seat.rng).max(1);
         let key = format!("c{}-array{round}", seat.client);
@@ -91,7 +91,7 @@ impl SubmitRelated {
         let _judged_from_the_history = self.submit(seat, &wanted).await;
     }
 
-    async fn picky(&self, seat: &mut Seat, round: u64) {
+    async fn picky(&self, seat: &mut ClientContext, round: u64) {
         let even = seat.rng.range(0..=1);
         let key = format!("c{}-picky{round}", seat.client);
         note(seat, &key, ON_AN_EVEN_NODE, even);
@@ -100,7 +100,7 @@ impl SubmitRelated {
         let _judged_from_the_history = self.submit(seat, &wanted).await;
     }
 
-    async fn pair(&self, seat: &mut Seat, round: u64) {
+    async fn pair(&self, seat: &mut ClientContext, round: u64) {
         let fails = percent(&mut seat.rng, self.failing_percent);
         let first = self.job(seat, format!("c{}-first{round}", seat.client), fails);
         let Answer::Accepted(job) = self.submit(seat, &first).await else { return };
@@ -112,7 +112,7 @@ impl SubmitRelated {
     }
 }
 
-fn note(seat: &Seat, key: &str, what: &str, value: u64) {
+fn note(seat: &ClientContext, key: &str, what: &str, value: u64) {
     seat.tell(Effect::Observed { who: key.to_owned(), what: what.to_owned(), value });
 }
 
@@ -121,7 +121,7 @@ impl Workload for SubmitRelated {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for round in 0..seat.share(what.rounds) {

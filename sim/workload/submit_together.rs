@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
@@ -56,7 +56,7 @@ pub(super) struct SubmitTogether {
 }
 
 impl SubmitTogether {
-    async fn submit(&self, seat: &mut Seat, nth: u64) {
+    async fn submit(&self, seat: &mut ClientContext, nth: u64) {
         seat.pause(self.pause).await;
         let key = format!("c{}-het{nth}", seat.client);
         let more = self.more.draw(&mut seat.rng).max(1);
@@ -84,7 +84,7 @@ impl Workload for SubmitTogether {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for nth in 0..seat.share(what.jobs) {

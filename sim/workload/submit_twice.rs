@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Heard, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
@@ -28,7 +28,7 @@ impl Workload for SubmitTwice {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for number in 0..seat.share(what.jobs) {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
@@ -46,7 +46,7 @@ pub(super) struct SubmitUrgent {
 }
 
 impl SubmitUrgent {
-    async fn submit(&self, seat: &mut Seat, nth: u64) {
+    async fn submit(&self, seat: &mut ClientContext, nth: u64) {
         seat.pause(self.pause).await;
         let key = format!("c{}-urgent{nth}", seat.client);
         seat.tell(Effect::Observed { who: key.clone(), what: URGENT.to_owned(), value: 1 });
@@ -68,7 +68,7 @@ impl Workload for SubmitUrgent {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let (who, text) = (String::new(), GRACE.to_owned());

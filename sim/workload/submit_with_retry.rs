@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Answer;
@@ -77,7 +77,7 @@ pub(super) struct SubmitWithRetry {
 }
 
 impl SubmitWithRetry {
-    fn job(&self, seat: &mut Seat, number: u64) -> Wanted {
+    fn job(&self, seat: &mut ClientContext, number: u64) -> Wanted {
         let rng = &mut seat.rng;
         let key = format!("c{}-{number}", seat.client);
         let fails = percent(rng, self.failing_percent);
@@ -106,7 +106,7 @@ impl Workload for SubmitWithRetry {
         self.clients
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let mut cancels = Vec::new();
@@ -141,7 +141,7 @@ impl Workload for SubmitWithRetry {
     }
 }
 
-impl Seat {
+impl ClientContext {
     async fn release(&mut self, job: u32) {
         // Whatever comes of it: an answer that did not come is judged as one that may have.
         let _judged_from_the_history = self.order(crate::world::history::Order::Release(job)).await;

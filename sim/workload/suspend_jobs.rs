@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Heard, Seat, Workload, one_client, pause};
+use super::{ClientContext, Heard, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Order, SeenJob};
 use crate::world::{Nanos, SECOND, TaskFuture};
@@ -34,20 +34,20 @@ pub(super) struct SuspendJobs {
     rest: SpanRange,
 }
 
-async fn jobs_in(seat: &mut Seat, state: u32) -> Option<Vec<SeenJob>> {
+async fn jobs_in(seat: &mut ClientContext, state: u32) -> Option<Vec<SeenJob>> {
     let Heard::Answer(jobs) = seat.api.list().await else { return None };
     Some(jobs.into_iter().filter(|job| job.state == state).collect())
 }
 
 /// Lets a job go on, until there is an answer.
-async fn go_on(seat: &mut Seat, job: u32) {
+async fn go_on(seat: &mut ClientContext, job: u32) {
     while seat.order(Order::ResumeJob(job)).await == Answer::None {
         seat.api.nap(SECOND).await;
     }
 }
 
 impl SuspendJobs {
-    async fn round(&self, seat: &mut Seat) {
+    async fn round(&self, seat: &mut ClientContext) {
         let running = jobs_in(seat, RUNNING).await.unwrap_or_default();
         let Some(job) = seat.rng.pick(&running).map(|job| job.job) else { return };
         match seat.order(Order::SuspendJob(job)).await {
@@ -63,7 +63,7 @@ impl SuspendJobs {
     }
 
     /// Leaves no job suspended, not even by an order that came late.
-    async fn tidy_up(&self, seat: &mut Seat) {
+    async fn tidy_up(&self, seat: &mut ClientContext) {
         loop {
             seat.api.nap(LATE_ORDER_MAX).await;
             let Some(left) = jobs_in(seat, SUSPENDED).await else { continue };
@@ -86,7 +86,7 @@ impl Workload for SuspendJobs {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             for _ in 0..seat.share(what.rounds) {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Seat, Wanted, Workload, one_client, pause};
+use super::{ClientContext, Wanted, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History, Order};
 use crate::world::script::Plan;
@@ -37,7 +37,7 @@ pub(super) struct UseReservations {
 }
 
 impl UseReservations {
-    async fn fill(&self, seat: &mut Seat, name: &str) -> Vec<u32> {
+    async fn fill(&self, seat: &mut ClientContext, name: &str) -> Vec<u32> {
         let mut jobs = Vec::new();
         for number in 0..self.jobs.draw(&mut seat.rng) {
             seat.pause(self.pause).await;
@@ -60,7 +60,7 @@ impl Workload for UseReservations {
         true
     }
 
-    fn start(&self, mut seat: Seat) -> TaskFuture {
+    fn start(&self, mut seat: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             seat.pause(SpanRange::secs(3, 8)).await;

@@ -26,7 +26,7 @@ impl Bounds {
 
 /// What a part of a job, its script or a step, is held to on a node, and the job as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holds {
+pub struct CgroupLimits {
     /// The whole job.
     pub job: Bounds,
     /// The part.

@@ -23,7 +23,7 @@ mod time;
 mod zone;
 
 pub use bitset::BitSet;
-pub use bounds::{Bounds, Holds};
+pub use bounds::{Bounds, CgroupLimits};
 pub use digest::{fnv1a, kangaroo_twelve, sha3_256};
 pub use hostlist::Hostlist;
 pub use ids::{AttemptId, JobId, NotAKey, RequestKey};
@@ -31,3 +31,7 @@ pub use rng::Rng;
 pub use shared::Shared;
 pub use time::{Span, Time};
 pub use zone::Zone;
+
+// Released names.
+#[doc(hidden)]
+pub use self::CgroupLimits as Holds;

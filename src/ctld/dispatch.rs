@@ -14,9 +14,9 @@ use flurm_wire::records::{
 };
 use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, NO_VAL, StepId, UnixTime};
 
-use crate::Outlook;
+use crate::StartEstimates;
 use crate::access::identity::{Identity, Level};
-use crate::access::visibility::Sight;
+use crate::access::visibility::Visibility;
 use crate::access::{self, Applicant};
 use crate::admin::partition_update;
 use crate::job::association_update;
@@ -27,7 +27,7 @@ use crate::job::update;
 use crate::node::reports::{batch_complete, epilog_complete, register, tres_records};
 use crate::node::update as node_update;
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Job state bits in a requeue's flags: hold afterwards, hold as special, only unless it succeeded
 /// (scontrol sends the running state's number for that).
@@ -66,7 +66,7 @@ pub struct Request<'a> {
     /// The scheduler has a log of its own (`SlurmSchedLogFile`).
     pub has_scheduler_log: bool,
     /// What the planner expects of waiting jobs.
-    pub outlook: &'a Outlook,
+    pub outlook: &'a StartEstimates,
 }
 
 /// The groups whose names decide about a request: those of a job's owner, where a partition asks for
@@ -107,15 +107,15 @@ fn lists_partitions(message: &Message) -> bool {
 
 /// How to answer.
 #[derive(Debug)]
-pub enum Answer {
+pub enum Decision {
     /// Nothing changes: this is the reply.
     Reply(Message),
     /// Propose the command, then answer with [`committed`].
-    Propose(Box<Command>, Then),
+    Propose(Box<Command>, ReplyKind),
     /// Propose the commands one after the other; the reply is made by [`crate::committed_many`].
     ProposeMany(Vec<Box<Command>>, Gather),
     /// Ask the planner when this job would start.
-    WillRun(crate::job::will_run::Trial),
+    WillRun(crate::job::will_run::WillRunQuery),
     /// Not a request that the replicated state answers.
     Elsewhere,
 }
@@ -138,7 +138,7 @@ pub enum Gather {
 
 /// How a committed command's reply becomes a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Then {
+pub enum ReplyKind {
     /// A submission's answer.
     Submitted,
     /// A return code.
@@ -184,33 +184,33 @@ pub enum Then {
 }
 
 /// Answers a request from the state, or says what to propose.
-pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Answer {
+pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
     match decide(request, cluster, now) {
         Ok(answer) => answer,
-        Err(refused) => Answer::Reply(refused.message()),
+        Err(refused) => Decision::Reply(refused.message()),
     }
 }
 
 /// The reply once a command is committed and applied.
-pub fn committed(then: &Then, reply: &Reply) -> Message {
+pub fn committed(then: &ReplyKind, reply: &Reply) -> Message {
     match (then, reply) {
-        (Then::Crontab, reply) => crate::job::cron::committed(reply),
+        (ReplyKind::Crontab, reply) => crate::job::cron::committed(reply),
         (_, Reply::Refused(refusal)) => Refused::from(refusal.clone()).message(),
-        (Then::Submitted, Reply::Submitted { job, attempt, .. }) => {
+        (ReplyKind::Submitted, Reply::Submitted { job, attempt, .. }) => {
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
             let response =
                 SubmitResponse { step_id: step, error_code: 0, job_submit_user_msg: None };
             Message::ResponseSubmitBatchJob(response)
         }
-        (Then::Registered { node, wants_tres: true }, _) => {
+        (ReplyKind::Registered { node, wants_tres: true }, _) => {
             Message::ResponseNodeRegistration(NodeRegistrationAnswer {
                 tres_list: Some(tres_records()),
                 node_name: Some(node.to_string()),
             })
         }
-        (Then::Again, _) => code(AGAIN),
-        (Then::But(number), _) => code(*number),
-        (Then::Reserved(name), _) => crate::admin::reservation::created(name),
+        (ReplyKind::Again, _) => code(AGAIN),
+        (ReplyKind::But(number), _) => code(*number),
+        (ReplyKind::Reserved(name), _) => crate::admin::reservation::created(name),
         (_, Reply::Tasks { .. }) => target::told(then, reply).expect("it tells of tasks"),
         (_, _) => code(WireErrno::SLURM_SUCCESS.0),
     }
@@ -229,11 +229,11 @@ pub fn audit(event: &Event) -> Option<String> {
     }
 }
 
-fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Answer, Refused> {
+fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let outlook = request.outlook;
-    let tables = || Tables::new(cluster, now).read_by(request.release).expecting(outlook);
+    let tables = || ViewContext::new(cluster, now).read_by(request.release).expecting(outlook);
     let asker = request.identity;
-    let sight = Sight::of(request, cluster);
+    let sight = Visibility::of(request, cluster);
     match request.message {
         Message::RequestSubmitBatchJob(desc) => submit(request, desc, cluster, now),
         Message::RequestUpdateJob(desc) => update_job(request, desc, cluster, now),
@@ -313,8 +313,8 @@ fn decide_of_operators(
     request: &Request<'_>,
     cluster: &Cluster,
     now: Time,
-) -> Result<Option<Answer>, Refused> {
-    let tables = || Tables::new(cluster, now).read_by(request.release);
+) -> Result<Option<Decision>, Refused> {
+    let tables = || ViewContext::new(cluster, now).read_by(request.release);
     let asker = request.identity;
     let answer = match request.message {
         Message::RequestSubmitBatchHetJob(list) => {
@@ -327,25 +327,25 @@ fn decide_of_operators(
             crate::job::will_run::decide(request, desc, cluster, now)?
         }
         Message::RequestPriorityFactors(ask) => {
-            let sight = Sight::of(request, cluster);
-            Answer::Reply(tables().priorities(ask, sight))
+            let sight = Visibility::of(request, cluster);
+            Decision::Reply(tables().priorities(ask, sight))
         }
         Message::RequestShareInfo(ask) => {
-            let sight = Sight::of(request, cluster);
-            Answer::Reply(tables().shares(ask, sight))
+            let sight = Visibility::of(request, cluster);
+            Decision::Reply(tables().shares(ask, sight))
         }
         Message::RequestAssocMgrInfo(ask) => {
-            let sight = Sight::of(request, cluster);
-            Answer::Reply(tables().associations(ask, sight))
+            let sight = Visibility::of(request, cluster);
+            Decision::Reply(tables().associations(ask, sight))
         }
-        Message::RequestBurstBufferInfo => Answer::Reply(tables().burst_buffers(asker)),
+        Message::RequestBurstBufferInfo => Decision::Reply(tables().burst_buffers(asker)),
         Message::RequestCrontab(ask) => crate::job::cron::shown(asker, ask, cluster)?,
         Message::RequestUpdateCrontab(ask) => crate::job::cron::set(request, ask, cluster, now)?,
         Message::RequestTriggerSet(ask) => crate::admin::trigger::set(asker, ask, cluster, now)?,
         Message::RequestTriggerClear(ask) => {
             crate::admin::trigger::clear(asker, ask, cluster, now)?
         }
-        Message::RequestTriggerGet(_) => Answer::Reply(crate::admin::trigger::shown(&tables())),
+        Message::RequestTriggerGet(_) => Decision::Reply(crate::admin::trigger::shown(&tables())),
         Message::RequestCreateNode(ask) => crate::node::dynamic::create(asker, ask, cluster, now)?,
         Message::RequestDeleteNode(ask) => crate::node::dynamic::delete(asker, ask, cluster, now)?,
         Message::RequestRebootNodes(ask) => {
@@ -353,7 +353,7 @@ fn decide_of_operators(
         }
         Message::RequestTopJob(ask) => crate::job::top::answer(asker, ask, cluster, now)?,
         Message::RequestSuspend(ask) => crate::job::suspend::answer(asker, ask, cluster, now)?,
-        Message::RequestReservationInfo(_) => Answer::Reply(tables().reservations()),
+        Message::RequestReservationInfo(_) => Decision::Reply(tables().reservations()),
         Message::RequestCreateReservation(change) => {
             crate::admin::reservation::answer(request, change, true, cluster, now)?
         }
@@ -363,11 +363,11 @@ fn decide_of_operators(
         Message::RequestDeleteReservation(ask) => {
             crate::admin::reservation::delete(request, ask, cluster, now)?
         }
-        Message::RequestTopoInfo(_) => Answer::Reply(tables().switches()),
+        Message::RequestTopoInfo(_) => Decision::Reply(tables().switches()),
         Message::RequestLicenseInfo(ask) => {
             let updated = cluster.updated();
             unless_unchanged(ask.last_update, updated.jobs.max(updated.config))?;
-            Answer::Reply(tables().licenses())
+            Decision::Reply(tables().licenses())
         }
         _ => return Ok(None),
     };
@@ -375,13 +375,13 @@ fn decide_of_operators(
 }
 
 /// Listings of what no cluster here has any of, so far.
-fn nothing_of(message: &Message) -> Answer {
+fn nothing_of(message: &Message) -> Decision {
     match message {
-        Message::RequestFedInfo => Answer::Reply(Message::ResponseFedInfo(Box::default())),
+        Message::RequestFedInfo => Decision::Reply(Message::ResponseFedInfo(Box::default())),
         Message::RequestFrontEndInfo(_) => {
-            Answer::Reply(Message::ResponseFrontEndInfo(FrontEndInfoMsg::default()))
+            Decision::Reply(Message::ResponseFrontEndInfo(FrontEndInfoMsg::default()))
         }
-        _ => Answer::Elsewhere,
+        _ => Decision::Elsewhere,
     }
 }
 
@@ -493,7 +493,7 @@ fn submit(
     desc: &JobDesc,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let asker = request.identity;
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
@@ -501,7 +501,7 @@ fn submit(
     check_access(request, &spec, cluster)?;
     let by = asker.actor(settings);
     let command = Command::Submit { at: now, key: request.key, by, spec };
-    Ok(Answer::Propose(Box::new(command), Then::Submitted))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
 }
 
 fn update_job(
@@ -509,7 +509,7 @@ fn update_job(
     desc: &JobDesc,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let asker = request.identity;
     let (found, job) = own_target(asker, cluster, &update::target_of(desc, cluster)?)?;
     let settings = cluster.settings();
@@ -518,7 +518,7 @@ fn update_job(
         // Data that could not be brought out are given up, as by `scancel --hurry`.
         let (by, flags) = (asker.actor(settings), kill_flags::HURRY);
         let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
-        return Ok(Answer::Propose(Box::new(command), Then::Code));
+        return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
     }
     let mut changes = Box::new(update::changes(desc, asker.level(settings))?);
     let account = changes.account.as_deref().filter(|_| !asker.owns(job, settings));
@@ -536,10 +536,10 @@ fn update_job(
     let act = TaskAct::Update(changes);
     let (command, then) = found.command(now, asker.actor(settings), act);
     let then = match then {
-        Then::Code if fades => Then::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
+        ReplyKind::Code if fades => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
         then => then,
     };
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
 fn requeue_job(
@@ -547,7 +547,7 @@ fn requeue_job(
     requeue: &Requeue,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
@@ -561,17 +561,21 @@ fn requeue_job(
     };
     let act = TaskAct::Requeue(flags);
     let (command, then) = found.command(now, asker.actor(cluster.settings()), act);
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
-fn jobs(tables: &Tables<'_>, show_flags: u16, wanted: impl Fn(&Job) -> bool) -> Answer {
+fn jobs(tables: &ViewContext<'_>, show_flags: u16, wanted: impl Fn(&Job) -> bool) -> Decision {
     let jobs = tables.cluster.jobs().filter(|job| wanted(job));
     let jobs = jobs.map(|job| shown(tables, job, show_flags));
     listed(tables, jobs.collect())
 }
 
 /// What is asked for by one number.
-fn single(tables: &Tables<'_>, ask: &JobQuery, sight: Sight<'_>) -> Result<Answer, Refused> {
+fn single(
+    tables: &ViewContext<'_>,
+    ask: &JobQuery,
+    sight: Visibility<'_>,
+) -> Result<Decision, Refused> {
     let id = ask.job.0.job_id;
     let (_, job) = Target::number(id).find(tables.cluster)?;
     if !sight.job(job) {
@@ -584,7 +588,7 @@ fn single(tables: &Tables<'_>, ask: &JobQuery, sight: Sight<'_>) -> Result<Answe
 }
 
 /// A job, in detail where that is asked for.
-fn shown(tables: &Tables<'_>, job: &Job, show_flags: u16) -> JobInfo {
+fn shown(tables: &ViewContext<'_>, job: &Job, show_flags: u16) -> JobInfo {
     let mut info = tables.job(job);
     info.show_flags = show_flags;
     if show_flags & SHOW_DETAIL != 0 {
@@ -594,7 +598,7 @@ fn shown(tables: &Tables<'_>, job: &Job, show_flags: u16) -> JobInfo {
 }
 
 /// A job, or everything of an array.
-fn records(tables: &Tables<'_>, id: JobId, show_flags: u16) -> Answer {
+fn records(tables: &ViewContext<'_>, id: JobId, show_flags: u16) -> Decision {
     let array = tables.cluster.array(id);
     let ids = match (array, tables.cluster.job(id)) {
         (Some(array), _) => array.records.iter().copied().collect(),
@@ -606,17 +610,17 @@ fn records(tables: &Tables<'_>, id: JobId, show_flags: u16) -> Answer {
     listed(tables, jobs.collect())
 }
 
-fn listed(tables: &Tables<'_>, jobs: Vec<JobInfo>) -> Answer {
+fn listed(tables: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
     let last_update = UnixTime(tables.now.secs());
     let last_backfill = tables.last_backfill();
-    Answer::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
+    Decision::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
 }
 
 fn job_states(
     cluster: &Cluster,
     wanted: &[flurm_wire::messages::SelectedJob],
-    sight: Sight<'_>,
-) -> Answer {
+    sight: Visibility<'_>,
+) -> Decision {
     let asked = |ask: &flurm_wire::messages::SelectedJob, job: &Job| {
         let Some(array) = &job.array else { return ask.job_id == job.id.0 };
         let task = ask.array_task_id;
@@ -626,39 +630,43 @@ fn job_states(
     let named = |job: &Job| wanted.is_empty() || wanted.iter().any(|ask| asked(ask, job));
     let listed = |job: &&Job| named(job) && sight.job(job);
     let jobs = cluster.jobs().filter(listed).map(crate::view::array::state).collect();
-    Answer::Reply(Message::ResponseJobState(JobStateResponse { jobs }))
+    Decision::Reply(Message::ResponseJobState(JobStateResponse { jobs }))
 }
 
-fn script(asker: Identity, id: u32, cluster: &Cluster) -> Result<Answer, Refused> {
+fn script(asker: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
     let job = own(asker, cluster, JobId(id))?;
     let batch = job.spec.batch.as_ref().ok_or_else(|| {
         let text = format!("job {id} has no batch script");
         Refused::because(WireErrno::ESLURM_JOB_SCRIPT_MISSING.0, text)
     })?;
     let script = Some(batch.script.clone());
-    Ok(Answer::Reply(Message::ResponseBatchScript(BatchScript { script })))
+    Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
 }
 
 /// Nodes; what is used of their generic resources only in detail (`pack_node`).
 fn nodes<'a>(
-    tables: &Tables<'_>,
+    tables: &ViewContext<'_>,
     listed: impl Iterator<Item = &'a Node>,
     show_flags: u16,
-) -> Answer {
+) -> Decision {
     let view = |node: &Node| match show_flags & SHOW_DETAIL {
         0 => NodeInfo { gres_drain: None, gres_used: None, ..tables.node(node) },
         _ => tables.node(node),
     };
     let nodes = listed.map(view).collect();
     let last_update = UnixTime(tables.now.secs());
-    Answer::Reply(Message::ResponseNodeInfo(NodeInfoMsg { last_update, hidden_nodes: None, nodes }))
+    Decision::Reply(Message::ResponseNodeInfo(NodeInfoMsg {
+        last_update,
+        hidden_nodes: None,
+        nodes,
+    }))
 }
 
 /// Partitions; hidden ones only on demand (`-a`) or for operators.
-fn partitions(tables: &Tables<'_>, sight: Sight<'_>, show_flags: u16) -> Answer {
+fn partitions(tables: &ViewContext<'_>, sight: Visibility<'_>, show_flags: u16) -> Decision {
     let listed = tables.cluster.partitions();
     let listed = listed.filter(|partition| sight.lists_partition(partition, show_flags));
     let partitions = listed.map(|partition| tables.partition(partition)).collect();
     let last_update = UnixTime(tables.now.secs());
-    Answer::Reply(Message::ResponsePartitionInfo(PartitionInfoMsg { last_update, partitions }))
+    Decision::Reply(Message::ResponsePartitionInfo(PartitionInfoMsg { last_update, partitions }))
 }

@@ -23,7 +23,7 @@ pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
 pub use config::cluster_config;
 pub use dispatch::{
-    Answer, Gather, Request, Then, answer, audit, committed, groups_to_name, is_for_groups,
+    Decision, Gather, ReplyKind, Request, answer, audit, committed, groups_to_name, is_for_groups,
 };
 pub use job::allocate::not_now;
 pub use job::association_update::changes_association;
@@ -32,7 +32,7 @@ pub use job::kill::committed_many;
 pub use job::step_response::attempt_of;
 pub use job::submit::{Submitter, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
-pub use job::will_run::Trial;
+pub use job::will_run::WillRunQuery;
 pub use launch::prepare::{CLIENT_ENTRY, UnsignedPrepare};
 pub use launch::{RUN_ENTRY, TERM_ENTRY, UnsignedLaunch, run_of, term_of, terminate_orphan};
 pub use node::gres::{
@@ -42,18 +42,27 @@ pub use node::gres::{
 pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
 pub use node::power::{ResumedFor, is_for_run};
 pub use node::topology::{address_of, has_switches, topology};
-pub use node_liveness::Silence;
+pub use node_liveness::NodeLiveness;
 pub use plugins::burst_buffer::{BurstCall, BurstWork, burst_pools, burst_refused, burst_rules};
 pub use plugins::job_submit::{
-    Asker, FromScript, ScriptCall, ScriptTable, ScriptWord, SiteRule, ToScript, is_judged,
-    judged_descs, obey_script, say, script_call, script_table,
+    FromScript, ScriptCall, ScriptResult, ScriptTable, SiteRule, SubmitContext, ToScript,
+    is_judged, judged_descs, obey_script, say, script_call, script_table,
 };
-pub use plugins::mail::Envelope;
-pub use plugins::script_fields::{FieldKind, Fields, Word, settable};
+pub use plugins::mail::MailProgCall;
+pub use plugins::script_fields::{FieldKind, Fields, LuaValue, settable};
 pub use refused::Refused;
 pub use view::build_info::{BuildFacts, build_info, version};
-pub use view::context::Tables;
-pub use view::diagnostics::{Diagnostics, PlannerPass};
-pub use view::estimates::{Expected, Outlook};
+pub use view::context::ViewContext;
+pub use view::diagnostics::{Diagnostics, SchedulerPass};
+pub use view::estimates::{Expected, StartEstimates};
 pub use view::explain;
 pub use view::node::power_use;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    Decision as Answer, LuaValue as Word, MailProgCall as Envelope, NodeLiveness as Silence,
+    ReplyKind as Then, SchedulerPass as PlannerPass, ScriptResult as ScriptWord,
+    StartEstimates as Outlook, SubmitContext as Asker, ViewContext as Tables,
+    WillRunQuery as Trial,
+};

@@ -10,13 +10,13 @@ use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName};
 
 /// When each node was last heard of, in one leader's monotonic time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Silence {
+pub struct NodeLiveness {
     term: u64,
     began: Span,
     heard: BTreeMap<NodeName, Span>,
 }
 
-impl Silence {
+impl NodeLiveness {
     /// A leader of `term` begins to listen.
     pub fn new(term: u64, now: Span) -> Self {
         let others = flurm_base::planted::is("ctld_counts_the_time_of_others");

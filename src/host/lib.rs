@@ -27,8 +27,12 @@ pub use auth::munge;
 pub use auth::settings::{Own, Role};
 pub use auth::slurm_token;
 pub use controller::replica::Replica;
-pub use log_control::{Dial, Loudness};
+pub use log_control::{LogControl, LogLevels};
 pub use net::client as inquiry;
-pub use notify::Bell;
+pub use notify::Notify;
 pub use setup::Setup;
 pub use stepd::mpi::pmix_server;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{LogControl as Dial, LogLevels as Loudness, Notify as Bell};

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use flurm_conf::Conf;
 use flurm_model::Tuning;
 
-use crate::notify::Bell;
+use crate::notify::Notify;
 
 /// Slurm's level "info".
 const INFO: u8 = 3;
 
 /// What a log is to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Loudness {
+pub struct LogLevels {
     /// By Slurm's numbers: 0 quiet to 9 debug5.
     pub level: u8,
     /// An administrator has set it: what the daemon's command line adds does not count.
@@ -23,7 +23,7 @@ pub struct Loudness {
     pub scheduler: bool,
 }
 
-impl Loudness {
+impl LogLevels {
     /// What slurm.conf says, `key` being the daemon's own level, and what was set by hand since.
     pub fn of(conf: &Conf, key: &str, tuning: &Tuning) -> Self {
         let configured = conf.number(key).and_then(|level| u8::try_from(level).ok());
@@ -39,13 +39,13 @@ impl Loudness {
 
 /// Turned by a component, watched by the owner of its log. Clones are the same dial.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Dial {
+pub struct LogControl {
     shown: Shown,
-    bell: Bell,
+    bell: Notify,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Shown(Arc<Mutex<Option<Loudness>>>);
+struct Shown(Arc<Mutex<Option<LogLevels>>>);
 
 /// Dials are equal if they are the same, which their bells say.
 impl PartialEq for Shown {
@@ -56,9 +56,9 @@ impl PartialEq for Shown {
 
 impl Eq for Shown {}
 
-impl Dial {
+impl LogControl {
     /// Sets what the log is to hold. Nobody wakes where that is nothing new.
-    pub fn turn(&self, to: Loudness) {
+    pub fn turn(&self, to: LogLevels) {
         let before = self.shown.0.lock().unwrap_or_else(PoisonError::into_inner).replace(to);
         if before != Some(to) {
             self.bell.ring();
@@ -66,7 +66,7 @@ impl Dial {
     }
 
     /// Waits until it was turned since the last time, and says to what. One task watches at a time.
-    pub async fn turned(&self) -> Loudness {
+    pub async fn turned(&self) -> LogLevels {
         loop {
             self.bell.heard().await;
             let shown = *self.shown.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 
 /// Asks a component to read its files again. Clones are the same bell.
 #[derive(Clone, Debug, Default)]
-pub struct Bell {
+pub struct Notify {
     state: Arc<Mutex<State>>,
 }
 
@@ -18,7 +18,7 @@ struct State {
     listener: Option<Waker>,
 }
 
-impl Bell {
+impl Notify {
     /// Rings. Never waits.
     pub fn ring(&self) {
         let listener = {
@@ -50,13 +50,13 @@ impl Bell {
 }
 
 /// A bell is equal to itself alone.
-impl PartialEq for Bell {
+impl PartialEq for Notify {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.state, &other.state)
     }
 }
 
-impl Eq for Bell {}
+impl Eq for Notify {}
 
 #[cfg(test)]
 mod tests {
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn rings_are_heard_once_whether_before_or_after_listening() {
-        let bell = Bell::default();
+        let bell = Notify::default();
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(woken.clone());
         let mut context = Context::from_waker(&waker);

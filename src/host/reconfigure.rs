@@ -26,7 +26,7 @@ use crate::controller::members::Occasion;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::session;
 use crate::net::rpc::Rpc;
-use crate::notify::Bell;
+use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::task::detach;
 
@@ -103,7 +103,7 @@ async fn report<E: Env>(setup: &Setup<E>) -> bool {
 }
 
 /// Serves a controller's bell for ever.
-pub(crate) async fn obey<E: Env>(controller: Controller<E>, bell: Bell) {
+pub(crate) async fn obey<E: Env>(controller: Controller<E>, bell: Notify) {
     loop {
         bell.heard().await;
         if let Err(text) = ask_leader(&controller).await {
@@ -163,7 +163,7 @@ pub(crate) async fn obey_on_node<E: Env>(daemon: crate::node::NodeDaemon<E>) {
 }
 
 /// Serves a step daemon's bell for ever.
-pub(crate) async fn obey_in_step<E: Env>(setup: Setup<E>, bell: Bell) {
+pub(crate) async fn obey_in_step<E: Env>(setup: Setup<E>, bell: Notify) {
     loop {
         bell.heard().await;
         if let Err(text) = setup.reread_keys().await {

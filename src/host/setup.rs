@@ -22,7 +22,7 @@ use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
 };
-use crate::controller::identity::Seat;
+use crate::controller::identity::RaftIdentity;
 use crate::net::addresses::{Places, resolve};
 use crate::net::rpc::{Controllers, Rpc};
 
@@ -410,7 +410,7 @@ impl<E: Env> Setup<E> {
     /// with `CommunicationParameters=NoCtldInAddrAny` on its own address only.
     pub(crate) async fn controller_listen_addrs(
         &self,
-        seat: &Seat,
+        seat: &RaftIdentity,
     ) -> Result<Vec<SocketAddr>, String> {
         let (conf, flurm) = (self.conf(), self.flurm());
         let mut addrs = Vec::new();
@@ -442,7 +442,7 @@ impl<E: Env> Setup<E> {
     }
 
     /// How a controller takes part in Raft.
-    pub(crate) fn raft_config(&self, seat: &Seat) -> RaftConfig {
+    pub(crate) fn raft_config(&self, seat: &RaftIdentity) -> RaftConfig {
         let read = self.files();
         let flurm = &read.flurm;
         let mut members = read.places.members.clone();

@@ -28,7 +28,7 @@ mod test_support;
 pub use amounts::{Limit, Memory};
 pub use assoc::association::{Accounting, enforce};
 pub use assoc::in_use::{InUse, QosInUse};
-pub use assoc::limits::Ledger;
+pub use assoc::limits::LimitUsage;
 pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
 pub use cluster::orders::Order;
@@ -57,28 +57,29 @@ pub use job::spec::{
 };
 pub use job::suspend::{StopCause, Suspension};
 pub use job::{
-    Allocation, EndCause, Hold, Job, JobBase, JobFlags, Launch, Share, ShareState, SignalRequest,
+    Allocation, EndCause, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation,
+    NodeAllocationState, SignalRequest,
 };
 pub use names::{NodeName, PartitionName};
 pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_states};
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};
-pub use priority::fairshare::{Standing, standings};
-pub use priority::multifactor::{Factors, Multifactor, Weigher, priority_flags};
+pub use priority::fairshare::{FairShare, standings};
+pub use priority::multifactor::{Factors, Multifactor, PriorityCalculator, priority_flags};
 pub use priority::preempt::{
-    MakingRoom, PreemptMode, PreemptType, Preemption, mode_bits as preempt_bits,
+    PreemptGrace, PreemptMode, PreemptType, Preemption, mode_bits as preempt_bits,
 };
 pub use priority::ranks::{Rank, Ranks};
 pub use reason::Reason;
 pub use refusal::{Errno, Refusal};
-pub use reservation::availability::{Fence, Fences, ReservedParts, close_too};
+pub use reservation::availability::{Fences, NodeAvailability, ReservedParts, close_too};
 pub use reservation::lifecycle::{KeptLicenses, licenses_kept_from};
 pub use reservation::{NodeBounds, Reservation, bounds as node_bounds, reservation_flags};
 pub use resources::constraint::{Constraint, Features};
 pub use resources::cores::CoreMap;
 pub use resources::gres::{
-    GresDevice, GresFault, GresFound, GresHeld, GresPart, GresTake, GresUse, GresUses, GresWish,
-    found_counts, held_of, is_shared_gres, list_found,
+    GresDevice, GresFault, GresFound, GresGrant, GresHeld, GresPart, GresRequest, GresUse,
+    GresUses, found_counts, held_of, is_shared_gres, list_found,
 };
 pub use resources::gres_select::{Chosen, Cores, Layout, NodeRoom};
 pub use resources::license::{License, choose as choose_licenses};
@@ -87,11 +88,21 @@ pub use resources::tenants::Tenants;
 pub use resources::tres::Amounts;
 pub use services::burst_buffer::{Burst, BurstAct, BurstPool, BurstStage};
 pub use services::cron::{CRON_JOB, Cron, Crontab};
-pub use services::mail::{Letter, mail_types};
+pub use services::mail::{MailEvent, mail_types};
 pub use services::programs::{JobProgram, ProgramRules, ProgramsDue};
 pub use services::trigger::{
-    OWN_GROUP, Told, Trigger, TriggerAct, TriggerRun, Watched, trigger_events,
+    OWN_GROUP, Trigger, TriggerAct, TriggerArgument, TriggerRun, Watched, trigger_events,
 };
 pub use step::{
-    AllocClient, AskedTres, INTERACTIVE_STEP, JobSteps, News, Step, StepPart, StepSpec, step_flags,
+    AllocClient, AllocationNotice, AskedTres, INTERACTIVE_STEP, JobSteps, Step, StepPart, StepSpec,
+    step_flags,
+};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    AllocationNotice as News, FairShare as Standing, GresGrant as GresTake,
+    GresRequest as GresWish, LimitUsage as Ledger, MailEvent as Letter, NodeAllocation as Share,
+    NodeAllocationState as ShareState, NodeAvailability as Fence, PreemptGrace as MakingRoom,
+    PriorityCalculator as Weigher, TriggerArgument as Told,
 };

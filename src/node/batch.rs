@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use flurm_base::{AttemptId, BitSet, Holds, JobId, Span, Time};
+use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId, Span, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::pattern::{self, Names};
@@ -98,7 +98,7 @@ pub struct BatchOrder {
     /// Memory that it has here, MB; 0 where that is not handed out.
     pub memory_mb: u64,
     /// What it and its job are held to by the kernel.
-    pub holds: Holds,
+    pub holds: CgroupLimits,
     /// Where this node is among the switches.
     pub address: NodeAddress,
     /// `--container`: the folder of an OCI bundle.
@@ -436,7 +436,7 @@ mod tests {
             end_time: None,
             cpus: BitSet::new(),
             memory_mb: 0,
-            holds: Holds::default(),
+            holds: CgroupLimits::default(),
             address: crate::batch::NodeAddress { names: "n1".into(), pattern: "node".into() },
             container: None,
             ends_together: false,

@@ -38,7 +38,7 @@ fn space(node: u32) -> Space {
         binding: Binding::default(),
         cpus: Vec::new(),
         memory_mb: 0,
-        holds: flurm_base::Holds::default(),
+        holds: flurm_base::CgroupLimits::default(),
         address: crate::batch::NodeAddress { names: "n1".into(), pattern: "node".into() },
         windows: None,
         devices: Vec::new(),

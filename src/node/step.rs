@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use flurm_base::{AttemptId, BitSet, Holds, JobId};
+use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId};
 use flurm_wire::INTERACTIVE_STEP;
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +112,7 @@ pub struct StepOrder {
     /// Memory that it has here, MB; 0 where that is not handed out.
     pub memory_mb: u64,
     /// What it and its job are held to by the kernel.
-    pub holds: Holds,
+    pub holds: CgroupLimits,
     /// `--task-prolog`.
     pub task_prolog: Option<String>,
     /// `--task-epilog`.
@@ -122,7 +122,7 @@ pub struct StepOrder {
     /// `--mpi`.
     pub mpi: Mpi,
     /// Where windows are shown, told to the step that holds what is started outside of steps.
-    pub windows: Option<Windows>,
+    pub windows: Option<X11Forwarding>,
     /// Where this node is among the switches.
     pub address: NodeAddress,
     /// The GPUs of each task here; none where all see the same.
@@ -137,7 +137,7 @@ pub struct StepOrder {
 
 /// The X11 display of a job's client, to which connections are passed on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Windows {
+pub struct X11Forwarding {
     /// The client's host.
     pub host: String,
     /// Where the client listens.
@@ -441,6 +441,10 @@ pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
     lines.unwrap_or(pending.len() / longest * longest)
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::X11Forwarding as Windows;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -477,7 +481,7 @@ mod tests {
             binding: Binding::default(),
             cpus: Vec::new(),
             memory_mb: 0,
-            holds: Holds::default(),
+            holds: CgroupLimits::default(),
             address: crate::batch::NodeAddress { names: "n2".into(), pattern: "node".into() },
             windows: None,
             task_prolog: None,

@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use flurm_rt::{Child, Nursery, Spawn};
+use flurm_rt::{Child, ForkServer, Spawn};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags,
@@ -96,7 +96,7 @@ impl Nurseries {
 }
 
 /// Starts a nursery and waits until it is ready.
-async fn begin(processes: &Processes, like: Spawn, nursery: &Nursery) -> io::Result<Running> {
+async fn begin(processes: &Processes, like: Spawn, nursery: &ForkServer) -> io::Result<Running> {
     let argv = nursery.argv.iter().cloned().chain([" ".repeat(ROOM)]).collect();
     let spawn = Spawn {
         argv,

@@ -20,8 +20,8 @@ pub use openraft_rt::{
 };
 pub use pmix::{PmixEvent, PmixJob, PmixServer};
 pub use process::{
-    Child, Container, ExitStatus, Handed, Ident, Limit, Nursery, Output, Proc, Spawn, SpawnError,
-    SpawnStage, Standard, Terminal, Usage, User, Window,
+    Child, Container, ExitStatus, ForkServer, Handed, Ident, Limit, Output, Proc, Spawn,
+    SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
 };
 
 use flurm_base::{Span, Time};
@@ -66,3 +66,7 @@ pub trait Clock: Send + Sync + 'static {
     /// Wall time at which this machine booted (whole seconds are enough).
     fn boot(&self) -> Time;
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ForkServer as Nursery;

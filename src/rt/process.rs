@@ -90,7 +90,7 @@ impl Eq for Handed {}
 /// A process that makes itself ready for starts of its program, and becomes each of them as a copy: what all
 /// of them read and load, only it does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Nursery {
+pub struct ForkServer {
     /// Its arguments, `argv[0]` first.
     pub argv: Vec<String>,
     /// Counts what it has read: one of another edition is replaced.
@@ -143,7 +143,7 @@ pub struct Spawn {
     pub detached: bool,
     /// What it may be a copy of, where the runtime can do that. Only for a detached process that differs from
     /// others of its program by [`Spawn::argv`] and [`Spawn::handed`] alone.
-    pub nursery: Option<Nursery>,
+    pub nursery: Option<ForkServer>,
 }
 
 impl Spawn {

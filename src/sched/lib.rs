@@ -13,7 +13,7 @@ mod snapshot;
 #[cfg(test)]
 mod test_support;
 
-pub use analysis::explain::{Findings, Obstacle, WayOut, findings};
+pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
 pub use analysis::feasible::{could_run, feasible};
 pub use analysis::forecast::{Asked, Forecast, forecast};
 pub use analysis::metrics::{Measures, Served, measure};
@@ -21,6 +21,12 @@ pub use analysis::replay::{Fate, Recorded, replay};
 pub use pass::license::Licenses;
 pub use pass::plan::{Explanation, Plan, Planned, REASONS_MAX, STARTS_MAX, plan, plan_within};
 pub use pass::queue::first_in_line;
-pub use preempt::gang::{Turns, turns};
+pub use preempt::gang::{TimeSlices, turns};
 pub use preempt::victims::{Part, Preempt, Room, Victim};
-pub use snapshot::{JobView, Leave, Nearness, NodeView, PartitionView, Snapshot};
+pub use snapshot::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    ExpectedRelease as Leave, Suggestion as WayOut, TimeSlices as Turns, TopologyPolicy as Nearness,
+};

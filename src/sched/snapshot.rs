@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, BitSet, JobId, Span, Time};
 use flurm_model::{
-    Cluster, CoreMap, Cores, Fences, GresPart, GresTake, GresWish, Hold, Job, JobSpec, Layout,
-    Limit, Node, NodeName, NodeRoom, PartitionConf, PartitionName, Reason, ReservedParts, Select,
-    Share, ShareState, Tenants, Weigher,
+    Cluster, CoreMap, Cores, Fences, GresGrant, GresPart, GresRequest, Hold, Job, JobSpec, Layout,
+    Limit, Node, NodeAllocation, NodeAllocationState, NodeName, NodeRoom, PartitionConf,
+    PartitionName, PriorityCalculator, Reason, ReservedParts, Select, Tenants,
 };
 
 use crate::select::demand::Demand;
@@ -93,7 +93,7 @@ impl NodeView {
         self.take(part);
         let Some(mut room) = room else { return };
         let layout = Layout::of(spec);
-        let wishes = GresWish::of(&spec.requests, &spec.size).unwrap_or_default();
+        let wishes = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
         let wanted = NodeRoom::wanted(&wishes, &part.gres, part.whole_node);
         let none = BitSet::new();
         // Which cores are shared is decided when a job starts.
@@ -134,7 +134,7 @@ impl NodeView {
     }
 
     /// Takes generic resources.
-    pub(crate) fn take_gres(&mut self, taken: &[GresTake]) {
+    pub(crate) fn take_gres(&mut self, taken: &[GresGrant]) {
         if taken.is_empty() {
             return;
         }
@@ -145,7 +145,7 @@ impl NodeView {
     }
 
     /// Gives them back.
-    pub(crate) fn give_back_gres(&mut self, taken: &[GresTake]) {
+    pub(crate) fn give_back_gres(&mut self, taken: &[GresGrant]) {
         if taken.is_empty() {
             return;
         }
@@ -155,12 +155,12 @@ impl NodeView {
     }
 
     /// What is taken, in the order of the parts.
-    pub(crate) fn gres_counts(&self, taken: &[GresTake]) -> Vec<u64> {
+    pub(crate) fn gres_counts(&self, taken: &[GresGrant]) -> Vec<u64> {
         if taken.is_empty() {
             return Vec::new();
         }
         let of = |part: &GresPart| {
-            let same = |take: &&GresTake| take.name == part.name && take.kind == part.kind;
+            let same = |take: &&GresGrant| take.name == part.name && take.kind == part.kind;
             taken.iter().find(same).map_or(0, |take| take.count)
         };
         self.gres_parts().iter().map(of).collect()
@@ -237,7 +237,7 @@ impl JobView {
 
 /// A part of a node that a running job gives back at its limit, if not earlier.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leave {
+pub struct ExpectedRelease {
     /// The job.
     pub job: JobId,
     /// When. Later than `Snapshot::now`.
@@ -268,7 +268,7 @@ pub struct Snapshot {
     /// Minutes that jobs may run over their limit, where their partition does not say.
     pub over_time_limit: Limit,
     /// When running jobs leave at the latest. Jobs without a limit are not among them.
-    pub leaves: Vec<Leave>,
+    pub leaves: Vec<ExpectedRelease>,
     /// Nodes, in the configuration's order.
     pub nodes: Vec<NodeView>,
     /// Partitions, in the configuration's order.
@@ -284,12 +284,12 @@ pub struct Snapshot {
     /// Who may have to make room for others.
     pub room: crate::Room,
     /// Whether jobs get nodes that are near each other.
-    pub near: Nearness,
+    pub near: TopologyPolicy,
 }
 
 /// Whether jobs get nodes that are near each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Nearness {
+pub struct TopologyPolicy {
     /// Nodes are connected by switches.
     pub connected: bool,
     /// Only jobs that ask for few switches go by them.
@@ -300,7 +300,7 @@ pub struct Nearness {
     pub block_size: u32,
 }
 
-impl Nearness {
+impl TopologyPolicy {
     /// Until when a job waits for no more than so many switches (`--switches`), given when it came.
     pub(crate) fn wait_of(&self, spec: &JobSpec, submit: Time) -> Option<(u32, Time)> {
         let (count, seconds) = spec.requests.switches.filter(|_| self.connected)?;
@@ -371,7 +371,7 @@ impl Snapshot {
         nodes: &[&Node],
         running: Vec<&Job>,
     ) -> Self {
-        let weigher = Weigher::new(cluster, now);
+        let weigher = PriorityCalculator::new(cluster, now);
         let mut pending: Vec<JobView> =
             jobs.map(|job| job_view(cluster, &weigher, job, now)).collect();
         if weigher.rules().is_some() {
@@ -451,7 +451,7 @@ impl Snapshot {
             reservations: Vec::new(),
             parts: ReservedParts::default(),
             room: crate::Room::default(),
-            near: Nearness {
+            near: TopologyPolicy {
                 connected: !topology.is_flat(),
                 optional: topology.optional,
                 wait_max: Span::secs(u64::from(topology.wait_max_s)),
@@ -515,7 +515,7 @@ fn gres_used(cluster: &Cluster, name: &NodeName) -> Vec<u64> {
 const ENDING: Span = Span::secs(60);
 
 /// When these jobs leave these nodes.
-fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<Leave> {
+fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
     let mut leaves = Vec::new();
@@ -525,7 +525,7 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<L
         for share in allocation.all().filter(|share| share.is_open()) {
             let at = leaves_at(cluster, job, share, now);
             let (Some(at), Some(node)) = (at, positions.get(&share.node)) else { continue };
-            leaves.push(Leave {
+            leaves.push(ExpectedRelease {
                 job: job.id,
                 at,
                 node: *node,
@@ -548,18 +548,23 @@ fn time_left(job: &Job) -> Option<Span> {
 }
 
 /// When a job leaves a node at the latest.
-pub(crate) fn leaves_at(cluster: &Cluster, job: &Job, share: &Share, now: Time) -> Option<Time> {
+pub(crate) fn leaves_at(
+    cluster: &Cluster,
+    job: &Job,
+    share: &NodeAllocation,
+    now: Time,
+) -> Option<Time> {
     let ends = match share.state {
-        ShareState::Ending { .. } => now,
+        NodeAllocationState::Ending { .. } => now,
         // It goes on some time: this is the earliest.
-        ShareState::Held if job.stands_aside() => now + time_left(job)?,
-        ShareState::Held | ShareState::Freed => cluster.ends_by(job)?,
+        NodeAllocationState::Held if job.stands_aside() => now + time_left(job)?,
+        NodeAllocationState::Held | NodeAllocationState::Freed => cluster.ends_by(job)?,
     };
     Some(if ends <= now { now + ENDING } else { ends })
 }
 
 /// What a share has, in the order of its node's parts.
-pub(crate) fn gres_counts(cluster: &Cluster, share: &Share) -> Vec<u64> {
+pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64> {
     if share.gres.is_empty() {
         return Vec::new();
     }
@@ -571,7 +576,7 @@ pub(crate) fn gres_counts(cluster: &Cluster, share: &Share) -> Vec<u64> {
     cluster.gres_of(&share.node).iter().map(of).collect()
 }
 
-fn job_view(cluster: &Cluster, weigher: &Weigher<'_>, job: &Job, now: Time) -> JobView {
+fn job_view(cluster: &Cluster, weigher: &PriorityCalculator<'_>, job: &Job, now: Time) -> JobView {
     let each = || job.partitions.iter().map(|partition| weigher.priority_in(job, partition));
     let differ = job.partitions.len() > 1 && weigher.rules().is_some();
     JobView {

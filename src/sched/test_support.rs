@@ -53,7 +53,7 @@ pub(crate) fn cluster(cpus: &[u32]) -> Snapshot {
         reservations: Vec::new(),
         parts: flurm_model::ReservedParts::default(),
         room: crate::Room::default(),
-        near: crate::Nearness::default(),
+        near: crate::TopologyPolicy::default(),
     };
     add_partition(&mut snapshot, "main", 0..cpus.len(), |_| {});
     snapshot

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use flurm_base::{Span, Time};
 use flurm_ctld::explain::{OBSTACLE, SHOW_FINDINGS, WAY_OUT, duration};
-use flurm_host::inquiry::{self, Asker};
+use flurm_host::inquiry::{self, Caller};
 use flurm_rt::Clock;
 use flurm_rt_tokio::{SystemClock, Tokio, local_time};
 use flurm_wire::messages::{JobQuery, ReturnCode};
@@ -56,9 +56,9 @@ fn refusal(errno: Errno) -> String {
     }
 }
 
-fn asker() -> Asker {
+fn asker() -> Caller {
     let named = std::env::var_os("SLURM_SACK_SOCKET").map(PathBuf::from);
-    Asker {
+    Caller {
         own: startup::own(),
         jwt: std::env::var("SLURM_JWT").ok().filter(|token| !token.is_empty()),
         sockets: named.into_iter().chain(SOCKETS.map(PathBuf::from)).collect(),

@@ -11,7 +11,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use flurm_host::Loudness;
+use flurm_host::LogLevels;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
@@ -158,7 +158,7 @@ impl Log {
     }
 
     /// Holds from now on what the daemon says.
-    pub fn obey(&self, loudness: Loudness) {
+    pub fn obey(&self, loudness: LogLevels) {
         let raised = if loudness.by_hand { 0 } else { self.raised };
         let main = Verbosity(loudness.level).raised(raised).targets();
         let main = main.with_targets(debug_flags::sources(loudness.flags));

@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_host::{Bell, Dial};
+use flurm_host::{LogControl, Notify};
 use flurm_rt::Ident;
 use flurm_rt_tokio::{Readiness, Tokio, Users, become_user, detach, silence};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -79,9 +79,9 @@ pub struct Daemon {
     /// Whether nobody counts on its answers within milliseconds, so that it may do small work with files at once.
     pub files_in_place: bool,
     /// Rung by SIGHUP: the component reads its files again. `None` where it never does.
-    pub bell: Option<Bell>,
+    pub bell: Option<Notify>,
     /// Turned by the component when the log is to hold more or less.
-    pub dial: Dial,
+    pub dial: LogControl,
 }
 
 impl Daemon {
@@ -245,7 +245,7 @@ impl Signals {
     }
 
     /// Serves signals until one asks to stop.
-    async fn until_stop(&mut self, log: &Log, bell: Option<&Bell>, dial: &Dial) {
+    async fn until_stop(&mut self, log: &Log, bell: Option<&Notify>, dial: &LogControl) {
         loop {
             tokio::select! {
                 _ = self.interrupt.recv() => break,
@@ -266,7 +266,7 @@ impl Signals {
 }
 
 /// Has the component read its files again.
-fn on_hangup(bell: Option<&Bell>) {
+fn on_hangup(bell: Option<&Notify>) {
     tracing::info!("Reconfigure signal (SIGHUP) received");
     match bell {
         Some(bell) => bell.ring(),

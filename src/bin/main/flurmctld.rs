@@ -8,7 +8,7 @@ use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, startup};
 use flurm_conf::Conf;
-use flurm_host::{Bell, Dial, controller};
+use flurm_host::{LogControl, Notify, controller};
 
 const PROGRAM: &str = "flurmctld";
 /// Stands for `--host`, which has no letter.
@@ -94,8 +94,8 @@ fn prepare(given: &Given) -> Result<(Daemon, PathBuf, Option<String>), String> {
         nice: given.value('n').map(str::to_owned),
         small: false,
         files_in_place: false,
-        bell: Some(Bell::default()),
-        dial: Dial::default(),
+        bell: Some(Notify::default()),
+        dial: LogControl::default(),
     };
     Ok((daemon, path, given.value(HOST).map(str::to_owned)))
 }

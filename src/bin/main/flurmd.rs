@@ -8,7 +8,7 @@ use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup};
 use flurm_conf::{Conf, NodeConf, Paths};
-use flurm_host::{Bell, Dial, node};
+use flurm_host::{LogControl, Notify, node};
 use flurm_rt::Env;
 
 const PROGRAM: &str = "flurmd";
@@ -129,8 +129,8 @@ fn prepare(given: &Given) -> Result<(Daemon, Prepared), String> {
         nice: given.value('n').map(str::to_owned),
         small: false,
         files_in_place: true,
-        bell: Some(Bell::default()),
-        dial: Dial::default(),
+        bell: Some(Notify::default()),
+        dial: LogControl::default(),
     };
     let stepd = match given.value('d') {
         Some(path) => std::path::absolute(path),

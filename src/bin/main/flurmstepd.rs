@@ -11,7 +11,7 @@ use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup};
 use flurm_conf::Paths;
-use flurm_host::{Dial, Setup, pmix_server, stepd};
+use flurm_host::{LogControl, Setup, pmix_server, stepd};
 use flurm_rt::Env;
 use flurm_rt_tokio::{OpenPmix, Tokio, TokioRuntime};
 
@@ -193,6 +193,6 @@ fn prepare(given: &Given) -> Result<Daemon, String> {
         files_in_place: true,
         // The node daemon tells it through its socket.
         bell: None,
-        dial: Dial::default(),
+        dial: LogControl::default(),
     })
 }

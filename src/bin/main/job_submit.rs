@@ -13,7 +13,8 @@ use std::time::SystemTime;
 
 use flurm_base::codec;
 use flurm_ctld::{
-    FieldKind, Fields, FromScript, ScriptCall, ScriptTable, ScriptWord, ToScript, Word, settable,
+    FieldKind, Fields, FromScript, LuaValue, ScriptCall, ScriptResult, ScriptTable, ToScript,
+    settable,
 };
 use flurm_wire::Errno;
 use mlua::{Function, Lua, Table, Value};
@@ -87,7 +88,7 @@ pub(crate) fn serve(file: &Path, prelude: &'static str) -> io::Result<()> {
             Ok(script) => script.judge(*call),
             Err(text) => {
                 eprintln!("lua: error: {text}");
-                ScriptWord { errno: Errno::SLURM_ERROR.0, said: Some(text), ..Default::default() }
+                ScriptResult { errno: Errno::SLURM_ERROR.0, said: Some(text), ..Default::default() }
             }
         };
         pipes.borrow_mut().say(&FromScript::Done(word))?;
@@ -146,7 +147,7 @@ struct Now {
     desc: Fields,
     environment: BTreeMap<String, String>,
     qos: BTreeMap<String, u32>,
-    word: ScriptWord,
+    word: ScriptResult,
 }
 
 /// A loaded script.
@@ -211,7 +212,7 @@ impl Script {
     }
 
     /// Calls the script's function. As with Slurm, one that breaks off lets the job pass as it is then.
-    fn judge(&self, call: ScriptCall) -> ScriptWord {
+    fn judge(&self, call: ScriptCall) -> ScriptResult {
         let name = if call.job.is_some() { FUNCTIONS[1] } else { FUNCTIONS[0] };
         match self.call(name, call) {
             Ok(code) => {
@@ -242,7 +243,7 @@ impl Script {
         let pairs = call.environment.iter().filter_map(|entry| entry.split_once('='));
         let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         *self.now.borrow_mut() =
-            Now { desc: call.desc, environment, qos: call.qos, word: ScriptWord::default() };
+            Now { desc: call.desc, environment, qos: call.qos, word: ScriptResult::default() };
         let function: Function = lua.globals().get(name)?;
         let desc = description(lua, &self.now)?;
         let returned: Value = match &call.job {
@@ -271,13 +272,13 @@ fn told(number: f64) -> Value {
     }
 }
 
-fn value(lua: &Lua, word: &Word) -> mlua::Result<Value> {
+fn value(lua: &Lua, word: &LuaValue) -> mlua::Result<Value> {
     Ok(match word {
-        Word::Nothing => Value::Nil,
-        Word::Truth(truth) => Value::Boolean(*truth),
-        Word::Number(number) => told(*number),
-        Word::Text(text) => Value::String(lua.create_string(text)?),
-        Word::List(first, texts) => {
+        LuaValue::Nothing => Value::Nil,
+        LuaValue::Truth(truth) => Value::Boolean(*truth),
+        LuaValue::Number(number) => told(*number),
+        LuaValue::Text(text) => Value::String(lua.create_string(text)?),
+        LuaValue::List(first, texts) => {
             let list = lua.create_table()?;
             for (at, text) in (i64::from(*first)..).zip(texts) {
                 list.set(at, text.as_str())?;
@@ -313,9 +314,11 @@ fn description(lua: &Lua, now: &Rc<RefCell<Now>>) -> mlua::Result<Table> {
             return Ok(());
         };
         let word = match (kind, &given) {
-            (FieldKind::Number, given) => number(given).map(Word::Number),
-            (FieldKind::Text, Value::String(text)) => Some(Word::Text(text.to_string_lossy())),
-            (FieldKind::Text, given) => number(given).map(|number| Word::Text(number.to_string())),
+            (FieldKind::Number, given) => number(given).map(LuaValue::Number),
+            (FieldKind::Text, Value::String(text)) => Some(LuaValue::Text(text.to_string_lossy())),
+            (FieldKind::Text, given) => {
+                number(given).map(|number| LuaValue::Text(number.to_string()))
+            }
         };
         let Some(word) = word else {
             let wanted = if kind == FieldKind::Text { "text" } else { "a number" };
@@ -323,7 +326,8 @@ fn description(lua: &Lua, now: &Rc<RefCell<Now>>) -> mlua::Result<Table> {
             return Err(mlua::Error::runtime(text));
         };
         let mut now = writes.borrow_mut();
-        let shown = if word == Word::Text(String::new()) { Word::Nothing } else { word.clone() };
+        let shown =
+            if word == LuaValue::Text(String::new()) { LuaValue::Nothing } else { word.clone() };
         now.desc.insert(name.clone(), shown);
         now.word.changed.insert(name, word);
         Ok(())

@@ -18,7 +18,7 @@ const SHOW_ALL: u16 = 1;
 
 /// What one asker may see of a cluster.
 #[derive(Clone, Copy)]
-pub(crate) struct Sight<'a> {
+pub(crate) struct Visibility<'a> {
     cluster: &'a Cluster,
     asker: Identity,
     /// The asker's name and groups, where they matter and are known.
@@ -28,7 +28,7 @@ pub(crate) struct Sight<'a> {
     private_data: u16,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> Visibility<'a> {
     /// What the sender of a request may see.
     pub(crate) fn of(request: &'a Request<'_>, cluster: &'a Cluster) -> Self {
         let asker = request.identity;
@@ -104,7 +104,7 @@ mod tests {
     use flurm_wire::messages::{JobInfoRequest, JobStateRequest, JobUserInfoRequest};
 
     use super::*;
-    use crate::{Answer, Request, answer};
+    use crate::{Decision, Request, answer};
 
     const SLURM_UID: u32 = 64_030;
     const ALICE: u32 = 1000;
@@ -150,10 +150,10 @@ mod tests {
             private_data,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: &crate::Outlook::default(),
+            outlook: &crate::StartEstimates::default(),
         };
         match answer(&request, cluster, Time::from_secs(2)) {
-            Answer::Reply(reply) => reply,
+            Decision::Reply(reply) => reply,
             other => panic!("{other:?}"),
         }
     }

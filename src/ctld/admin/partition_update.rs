@@ -9,7 +9,7 @@ use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Then};
+use crate::dispatch::{Decision, ReplyKind};
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::refused::Refused;
 
@@ -30,7 +30,7 @@ pub(crate) fn answer(
     create: bool,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if !asker.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
@@ -49,7 +49,7 @@ pub(crate) fn answer(
     let by = asker.actor(cluster.settings());
     let partition = Box::new(conf);
     let command = Command::UpdatePartition { at: now, by, create, partition };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// Translates a deletion.
@@ -58,7 +58,7 @@ pub(crate) fn delete(
     delete: &DeletePartition,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if !asker.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
@@ -67,7 +67,7 @@ pub(crate) fn delete(
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;
     let by = asker.actor(cluster.settings());
     let command = Command::DeletePartition { at: now, by, partition };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// The highest way of preemption that a partition may have of its own (slurm.h).

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use flurm_base::license::LicenseList;
 use flurm_base::{Span, Time};
 use flurm_model::{
-    Chosen, Cluster, Command, CoreMap, Errno, GresTake, JobSpec, NodeConf, NodeName, PartitionName,
-    Reservation, reservation_flags as flags,
+    Chosen, Cluster, Command, CoreMap, Errno, GresGrant, JobSpec, NodeConf, NodeName,
+    PartitionName, Reservation, reservation_flags as flags,
 };
 use flurm_wire::records::{
     ReservationInfo, ReservationInfoMsg, ReservationName, ReservedCores, UpdateReservation,
 };
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL64, Release, UnixTime};
 
-use crate::dispatch::{Answer, Request, Then};
+use crate::dispatch::{Decision, ReplyKind, Request};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Slurm takes times that lie so little in the past.
 const LATE_MAX: Span = Span::secs(600);
@@ -82,7 +82,7 @@ pub(crate) fn answer(
     create: bool,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let (asker, settings) = (request.identity, cluster.settings());
     if !asker.is_operator(settings) {
         return Err(Errno::UserIdMissing.into());
@@ -107,11 +107,11 @@ pub(crate) fn answer(
     if wanted.name.is_empty() {
         wanted.name = fresh_name(&wanted, cluster);
     }
-    let (by, then) = (asker.actor(settings), Then::Reserved(wanted.name.clone()));
-    let then = if create { then } else { Then::Code };
+    let (by, then) = (asker.actor(settings), ReplyKind::Reserved(wanted.name.clone()));
+    let then = if create { then } else { ReplyKind::Code };
     let reservation = Box::new(wanted);
     let command = Command::PutReservation { at: now, by, create, reservation };
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
 /// Translates a deletion.
@@ -120,7 +120,7 @@ pub(crate) fn delete(
     ask: &ReservationName,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let (asker, settings) = (request.identity, cluster.settings());
     let known = ask.name.as_deref().and_then(|name| cluster.reservation(name));
     let own = known.filter(|one| one.has(flags::USER_DELETE)).is_some_and(|one| {
@@ -133,7 +133,7 @@ pub(crate) fn delete(
     }
     let name = ask.name.as_deref().unwrap_or("").to_owned();
     let command = Command::DeleteReservation { at: now, by: asker.actor(settings), name };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// The answer to a creation that was done.
@@ -329,7 +329,7 @@ fn put_tres(part: &str, wanted: &mut Reservation) -> Result<(), Refused> {
                 Some((name, kind)) => (name, Some(kind.to_owned())),
                 None => (name, None),
             };
-            let take = GresTake { name: name.to_owned(), kind, count: u64::from(count) };
+            let take = GresGrant { name: name.to_owned(), kind, count: u64::from(count) };
             wanted.gres_wanted.push(take);
             wanted.parts = Vec::new();
         }
@@ -461,7 +461,7 @@ fn purge_after(one: &Reservation) -> u32 {
     if one.has(flags::PURGE_COMP) { u32::try_from(seconds).unwrap_or(u32::MAX) } else { 0 }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// All reservations.
     pub(crate) fn reservations(&self) -> Message {
         let reservations = self.cluster.reservations().map(|one| self.reservation(one)).collect();

@@ -2,16 +2,16 @@
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    Cluster, Command, Errno, Told, Trigger, TriggerAct, Watched, trigger_events as on,
+    Cluster, Command, Errno, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
 };
 use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Then};
+use crate::dispatch::{Decision, ReplyKind};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).
 const PERMANENT: u16 = 1;
@@ -63,7 +63,7 @@ pub(crate) fn set(
     ask: &Triggers,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
     if !settings.user_triggers && !asker.is_slurm_user(settings) {
@@ -85,7 +85,7 @@ pub(crate) fn set(
         program: sent.program.clone().unwrap_or_default(),
     };
     let act = Box::new(TriggerAct::Set(trigger));
-    Ok(Answer::Propose(Box::new(Command::OfTriggers { at: now, act }), Then::Code))
+    Ok(Decision::Propose(Box::new(Command::OfTriggers { at: now, act }), ReplyKind::Code))
 }
 
 fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
@@ -123,7 +123,7 @@ pub(crate) fn clear(
     ask: &Triggers,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let [sent] = &ask.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
     let job = if sent.res_type == OF_JOB { Some(job_of(sent)?) } else { None };
     let id = Some(sent.trig_id).filter(|id| *id != 0);
@@ -133,11 +133,11 @@ pub(crate) fn clear(
     }
     let by = asker.actor(cluster.settings());
     let act = Box::new(TriggerAct::Clear { by, id, job, uid });
-    Ok(Answer::Propose(Box::new(Command::OfTriggers { at: now, act }), Then::Code))
+    Ok(Decision::Propose(Box::new(Command::OfTriggers { at: now, act }), ReplyKind::Code))
 }
 
 /// All triggers: strigger itself leaves out what was not asked for.
-pub(crate) fn shown(tables: &Tables<'_>) -> Message {
+pub(crate) fn shown(tables: &ViewContext<'_>) -> Message {
     let show = |(id, trigger): (u32, &Trigger)| {
         let (res_type, res_id) = match &trigger.of {
             Watched::Job(job) => (OF_JOB, job.to_string()),
@@ -164,16 +164,16 @@ pub(crate) fn shown(tables: &Tables<'_>) -> Message {
     Message::ResponseTriggerGet(Triggers { triggers })
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What a trigger that has fired runs.
     pub fn trigger_call(&self, run: u32) -> Option<TriggerCall> {
         let due = self.cluster.trigger_run(run)?;
         let mut words = due.trigger.program.split_whitespace().map(str::to_owned);
         let program = words.next()?;
         let told = match &due.told {
-            Told::Job(job) => job.to_string(),
-            Told::Nodes(names) => self.host_list(names),
-            Told::Word(word) => word.clone(),
+            TriggerArgument::Job(job) => job.to_string(),
+            TriggerArgument::Nodes(names) => self.host_list(names),
+            TriggerArgument::Word(word) => word.clone(),
         };
         let name = program.rsplit('/').next().unwrap_or(&program).to_owned();
         let told = Some(told).filter(|told| !told.is_empty());

@@ -8,7 +8,7 @@ use flurm_conf::words;
 use flurm_model::{Cluster, Command, Tune};
 use flurm_wire::{Errno, Message, Release};
 
-use crate::dispatch::{Answer, Request, Then};
+use crate::dispatch::{Decision, ReplyKind, Request};
 use crate::refused::Refused;
 
 /// What Slurm answers to whoever may not.
@@ -75,7 +75,7 @@ pub(crate) fn decide(
     request: &Request<'_>,
     cluster: &Cluster,
     now: Time,
-) -> Result<Option<Answer>, Refused> {
+) -> Result<Option<Decision>, Refused> {
     let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
     let Some(tune) = tune_of(request.message, release) else { return Ok(None) };
     if !request.identity.is_administrator(cluster.settings()) {
@@ -84,7 +84,7 @@ pub(crate) fn decide(
     if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
         return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
     }
-    Ok(Some(Answer::Propose(Box::new(Command::Tune { at: now, tune }), Then::Code)))
+    Ok(Some(Decision::Propose(Box::new(Command::Tune { at: now, tune }), ReplyKind::Code)))
 }
 
 #[cfg(test)]

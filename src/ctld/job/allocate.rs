@@ -9,10 +9,10 @@ use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Request, Then, check_access, own, submitter_of};
+use crate::dispatch::{Decision, ReplyKind, Request, check_access, own, submitter_of};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
-use crate::view::context::{Tables, memory, unix};
+use crate::view::context::{ViewContext, memory, unix};
 
 /// Bits of the answer whether a job is ready (slurm.h, `READY_*`): nodes, job, prolog.
 const READY: u32 = 1 | 2 | 4;
@@ -27,7 +27,7 @@ pub(crate) fn allocate(
     desc: &JobDesc,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let asker = request.identity;
     let settings = cluster.settings();
     let spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
@@ -36,7 +36,7 @@ pub(crate) fn allocate(
     let immediate = spec.immediate;
     let client = Box::new(client_of(request, desc));
     let command = Command::Allocate { at: now, key: request.key, by, spec, client };
-    Ok(Answer::Propose(Box::new(command), Then::Allocated { immediate }))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Allocated { immediate }))
 }
 
 /// Where the client of an allocation listens.
@@ -51,7 +51,11 @@ pub(crate) fn client_of(request: &Request<'_>, desc: &JobDesc) -> AllocClient {
 }
 
 /// The job whose allocation is asked about; only its owner and operators are told.
-pub(crate) fn info(asker: Identity, step: StepId, tables: &Tables<'_>) -> Result<Message, Refused> {
+pub(crate) fn info(
+    asker: Identity,
+    step: StepId,
+    tables: &ViewContext<'_>,
+) -> Result<Message, Refused> {
     let job = own(asker, tables.cluster, flurm_base::JobId(step.job_id))?;
     match job.base {
         JobBase::Running | JobBase::Suspended => {}
@@ -92,16 +96,16 @@ pub(crate) fn complete(
     end: &CompleteJobAllocation,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let job = own(asker, cluster, flurm_base::JobId(end.job.0.job_id))?.id;
     let by = asker.actor(cluster.settings());
     // Older clients say NO_VAL for a job whose steps they do not know.
     let status = if end.job_rc == NO_VAL { 0 } else { end.job_rc };
     let command = Command::AllocationOver { at: now, job, by, status };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What the client of an allocation is told: its nodes, or that it has none yet.
     pub fn allocation(&self, job: &Job) -> Allocation {
         let spec = &job.spec;

@@ -7,7 +7,7 @@ use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Request, Then, check_access, submitter_of};
+use crate::dispatch::{Decision, ReplyKind, Request, check_access, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
 
@@ -28,14 +28,14 @@ pub(crate) fn shown(
     asker: Identity,
     ask: &CrontabRequest,
     cluster: &Cluster,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     check_enabled(cluster)?;
     if asker.uid != ask.uid && !asker.is_operator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
     let crontab = cluster.crontab(ask.uid).ok_or_else(|| Refused::from(Errno::JobScriptMissing))?;
     let disabled = crontab.disabled.iter().map(|lines| numbers(*lines)).collect::<Vec<_>>();
-    Ok(Answer::Reply(Message::ResponseCrontab(CrontabResponse {
+    Ok(Decision::Reply(Message::ResponseCrontab(CrontabResponse {
         crontab: Some(crontab.text.clone()),
         disabled_lines: (!disabled.is_empty()).then(|| disabled.join(",")),
     })))
@@ -47,13 +47,13 @@ pub(crate) fn set(
     ask: &CrontabUpdate,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     check_enabled(cluster)?;
     let asker = request.identity;
     let settings = cluster.settings();
     let own = asker.uid == ask.uid && asker.gid == ask.gid;
     if !own && !asker.is_slurm_user(settings) {
-        return Ok(Answer::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
+        return Ok(Decision::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
     }
     let mut specs = Vec::with_capacity(ask.jobs.len());
     for desc in &ask.jobs {
@@ -61,13 +61,13 @@ pub(crate) fn set(
             Ok(spec) => specs.push(spec),
             Err(why) => {
                 let lines = desc.crontab_entry.as_ref().map(|at| (at.line_start, at.line_end));
-                return Ok(Answer::Reply(refused(lines.unwrap_or_default(), &why)));
+                return Ok(Decision::Reply(refused(lines.unwrap_or_default(), &why)));
             }
         }
     }
     let (by, uid, text) = (asker.actor(settings), ask.uid, ask.crontab.clone());
     let command = Command::SetCrontab { at: now, by, uid, text, specs };
-    Ok(Answer::Propose(Box::new(command), Then::Crontab))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Crontab))
 }
 
 /// The job of one line.

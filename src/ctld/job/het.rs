@@ -9,11 +9,11 @@ use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Request, Then, check_access, own, submitter_of};
+use crate::dispatch::{Decision, ReplyKind, Request, check_access, own, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// SLURM_ERROR, which Slurm gives for a list of no components.
 const NO_COMPONENTS: u32 = u32::MAX;
@@ -25,7 +25,7 @@ pub(crate) fn submit(
     waits: bool,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let Some(first) = list.components.first() else { return Err(Refused::plain(NO_COMPONENTS)) };
     let mut specs = Vec::with_capacity(list.components.len());
     for (offset, desc) in list.components.iter().enumerate() {
@@ -59,13 +59,13 @@ pub(crate) fn submit(
     let (client, then) = match waits {
         true => {
             let client = Box::new(client_of(request, first));
-            (Some(client), Then::HetAllocated { immediate })
+            (Some(client), ReplyKind::HetAllocated { immediate })
         }
-        false => (None, Then::Submitted),
+        false => (None, ReplyKind::Submitted),
     };
     let by = request.identity.actor(cluster.settings());
     let command = Command::SubmitHet { at: now, key: request.key, by, specs, client };
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
 fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
@@ -114,7 +114,7 @@ pub(crate) fn put(job: &Job, info: &mut JobInfo) {
 pub(crate) fn components(
     asker: Identity,
     step: StepId,
-    tables: &Tables<'_>,
+    tables: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
     let job = own(asker, tables.cluster, JobId(step.job_id))?;
     if job.is_led() {
@@ -124,7 +124,7 @@ pub(crate) fn components(
     Ok(Message::ResponseHetJobAllocation(tables.allocations(job)))
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What the client of a job with components is told: one entry for each.
     pub fn allocations(&self, leader: &Job) -> AllocationList {
         let ids = self.cluster.components(leader);

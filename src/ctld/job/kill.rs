@@ -6,7 +6,7 @@ use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, S
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Gather, Then, code, own, own_target};
+use crate::dispatch::{Decision, Gather, ReplyKind, code, own, own_target};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 
@@ -18,7 +18,7 @@ pub(crate) fn kill_job(
     kill: &JobStepKill,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let named = kill.sjob_id.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
@@ -28,7 +28,7 @@ pub(crate) fn kill_job(
     check_signal(kill.signal)?;
     let act = TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let (command, then) = found.command(now, asker.actor(cluster.settings()), act);
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
 /// Cancels or signals a step.
@@ -37,7 +37,7 @@ pub(crate) fn cancel_step(
     kill: &JobStepKill,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let job = own(asker, cluster, JobId(kill.step_id.job_id))?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
         Some(commands) => commands,
@@ -45,10 +45,10 @@ pub(crate) fn cancel_step(
     };
     if commands.len() > 1 {
         let commands = commands.into_iter().map(Box::new).collect();
-        return Ok(Answer::ProposeMany(commands, Gather::FirstRefusal));
+        return Ok(Decision::ProposeMany(commands, Gather::FirstRefusal));
     }
     let command = commands.pop().expect("a step is signalled by one command at least");
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 fn kill_command(
@@ -77,7 +77,7 @@ pub(crate) fn kill_jobs(
     kill: &KillJobs,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     check_signal(kill.signal)?;
     let settings = cluster.settings();
     let by = asker.actor(settings);
@@ -114,7 +114,7 @@ pub(crate) fn kill_jobs(
         ids.push(job.id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    Ok(Answer::ProposeMany(commands, Gather::Killed(ids)))
+    Ok(Decision::ProposeMany(commands, Gather::Killed(ids)))
 }
 
 /// Whether a job passes the filters of `scancel --ctld`.

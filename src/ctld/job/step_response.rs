@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use flurm_base::Span;
-use flurm_model::{Allocation, Job, Memory, Share, Step};
+use flurm_model::{Allocation, Job, Memory, NodeAllocation, Step};
 use flurm_wire::records::{
     Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
 };
 use flurm_wire::{NO_VAL, Release, StepId, UnixTime};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Before the attempt in a credential's list of aliases. Credentials before 24.11 have no other
 /// place for it, and stock daemons ask that list for nodes' names only.
@@ -30,7 +30,7 @@ pub fn attempt_of(body: &CredentialBody) -> u64 {
     marked.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// Where a step's tasks run.
     pub(crate) fn layout(&self, step: &Step) -> StepLayout {
         let nodes = step.parts.iter().map(|part| &part.node);
@@ -55,8 +55,8 @@ impl Tables<'_> {
     pub fn step_credential(&self, job: &Job, step: &Step, release: Release) -> CredentialBody {
         let shares = job.allocation.as_deref().map_or(&[][..], |all: &Allocation| &all.shares);
         let nodes = self.host_list(shares.iter().map(|share| &share.node));
-        let own = |share: &&Share| step.parts.iter().any(|part| part.node == share.node);
-        let cores = |share: &Share| {
+        let own = |share: &&NodeAllocation| step.parts.iter().any(|part| part.node == share.node);
+        let cores = |share: &NodeAllocation| {
             let part = step.parts.iter().find(|part| part.node == share.node);
             part.map(|part| &part.cores)
         };

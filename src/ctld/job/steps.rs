@@ -11,13 +11,13 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno as WireErrno};
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::access::visibility::Sight;
-use crate::dispatch::{Answer, Request, Then, own, own_target};
+use crate::access::visibility::Visibility;
+use crate::dispatch::{Decision, ReplyKind, Request, own, own_target};
 use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::view::context::{Tables, given, seconds, tres, unix};
+use crate::view::context::{ViewContext, given, seconds, tres, unix};
 
 /// SLURM_DIST_ARBITRARY.
 const DIST_ARBITRARY: u32 = 3;
@@ -41,22 +41,24 @@ pub(crate) fn decide(
     request: &Request<'_>,
     cluster: &Cluster,
     now: Time,
-) -> Result<Option<Answer>, Refused> {
+) -> Result<Option<Decision>, Refused> {
     let asker = request.identity;
-    let tables = || Tables::new(cluster, now).read_by(request.release);
+    let tables = || ViewContext::new(cluster, now).read_by(request.release);
     let answer = match request.message {
         Message::RequestResourceAllocation(desc) => {
             allocate::allocate(request, desc, cluster, now)?
         }
         Message::RequestJobAllocationInfo(ask) => {
-            Answer::Reply(allocate::info(asker, ask.job.0, &tables())?)
+            Decision::Reply(allocate::info(asker, ask.job.0, &tables())?)
         }
         Message::RequestHetJobAllocInfo(ask) => {
-            Answer::Reply(crate::job::het::components(asker, ask.job.0, &tables())?)
+            Decision::Reply(crate::job::het::components(asker, ask.job.0, &tables())?)
         }
-        Message::RequestJobReady(ask) => Answer::Reply(allocate::ready(cluster, ask.job.0.job_id)?),
+        Message::RequestJobReady(ask) => {
+            Decision::Reply(allocate::ready(cluster, ask.job.0.job_id)?)
+        }
         Message::RequestJobEndTime(ask) => {
-            Answer::Reply(allocate::end_time(cluster, ask.job.0.job_id)?)
+            Decision::Reply(allocate::end_time(cluster, ask.job.0.job_id)?)
         }
         Message::RequestCompleteJobAllocation(end) => allocate::complete(asker, end, cluster, now)?,
         Message::RequestJobStepCreate(ask) => create(request, ask, cluster, now)?,
@@ -64,7 +66,7 @@ pub(crate) fn decide(
         Message::RequestUpdateJobStep(change) => update(asker, change, cluster, now)?,
         Message::RequestStepLayout(step) => layout(asker, *step, &tables())?,
         Message::RequestJobStepInfo(ask) => {
-            let sight = Sight::of(request, cluster);
+            let sight = Visibility::of(request, cluster);
             listing(ask.step_id, &tables(), sight)?
         }
         _ => return Ok(None),
@@ -77,7 +79,7 @@ fn create(
     ask: &StepCreate,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let job = own(request.identity, cluster, JobId(ask.step_id.job_id))?;
     // Even an operator may not start anything in a job of somebody else.
     if request.identity.uid != job.spec.uid {
@@ -92,7 +94,7 @@ fn create(
     }
     let spec = Box::new(spec(ask, request.release)?);
     let command = Command::CreateStep { at: now, job: job.id, key: request.key, spec };
-    Ok(Answer::Propose(Box::new(command), Then::StepCreated { release: request.release }))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release: request.release }))
 }
 
 fn refuse_what_is_not_done(ask: &StepCreate) -> Result<(), Refused> {
@@ -186,7 +188,7 @@ fn complete(
     end: &StepComplete,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let step = end.step_id;
     let job = own(asker, cluster, JobId(step.job_id))?;
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
@@ -198,7 +200,7 @@ fn complete(
         range: (end.range_first, end.range_last),
         status: end.step_rc,
     };
-    Ok(Answer::Propose(Box::new(command), Then::Report))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// `scontrol update StepId=`.
@@ -207,7 +209,7 @@ fn update(
     change: &UpdateStep,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let target = Target::number(change.step_id.job_id);
     let job = own_target(asker, cluster, &target)?.1.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
@@ -219,17 +221,17 @@ fn update(
     };
     let step = number(change.step_id.step_id);
     let command = Command::UpdateStep { at: now, job, step, time_limit };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-fn layout(asker: Identity, step: StepId, tables: &Tables<'_>) -> Result<Answer, Refused> {
+fn layout(asker: Identity, step: StepId, tables: &ViewContext<'_>) -> Result<Decision, Refused> {
     let job = own(asker, tables.cluster, JobId(step.job_id))?;
     let mut steps =
         tables.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
     let found = steps.find(|found| step.means(found.number));
     let found = found.ok_or_else(|| Refused::from(Errno::InvalidJobId))?;
     let layout = Some(tables.layout(found));
-    Ok(Answer::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
+    Ok(Decision::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
 }
 
 /// Signals a step, all its components; `None` where the whole job or its script is meant.
@@ -260,7 +262,11 @@ pub(crate) fn signal(
     Ok(Some(steps.into_iter().map(command).collect()))
 }
 
-fn listing(wanted: StepId, tables: &Tables<'_>, sight: Sight<'_>) -> Result<Answer, Refused> {
+fn listing(
+    wanted: StepId,
+    tables: &ViewContext<'_>,
+    sight: Visibility<'_>,
+) -> Result<Decision, Refused> {
     let mut jobs = tables.cluster.jobs().peekable();
     let any = jobs.peek().is_some();
     // scontrol asks for all with a zero.
@@ -288,7 +294,7 @@ fn listing(wanted: StepId, tables: &Tables<'_>, sight: Sight<'_>) -> Result<Answ
     }
     let last_update = UnixTime(tables.now.secs());
     let listed = StepInfoMsg { last_update, steps, ..Default::default() };
-    Ok(Answer::Reply(Message::ResponseJobStepInfo(listed)))
+    Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
 }
 
 /// Slurm's number of a running step.
@@ -309,7 +315,7 @@ fn asked(asked: &AskedTres) -> StepInfo {
     }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     fn step(&self, job: &Job, step: &Step) -> StepInfo {
         let spec = &step.spec;
         let nodes = step.parts.iter().map(|part| &part.node);

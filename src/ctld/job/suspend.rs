@@ -8,7 +8,7 @@ use flurm_model::{Cluster, Errno, TaskAct};
 use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 
-use crate::Answer;
+use crate::Decision;
 use crate::access::identity::Identity;
 use crate::job::target::Target;
 use crate::refused::Refused;
@@ -24,7 +24,7 @@ pub(crate) fn answer(
     ask: &Suspend,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     let named = ask.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
@@ -41,7 +41,7 @@ pub(crate) fn answer(
         _ => return Err(Errno::NotSupported.into()),
     };
     let (command, then) = found.command(now, asker.actor(settings), TaskAct::Suspend { resume });
-    Ok(Answer::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), then))
 }
 
 /// What a node is told: stop everything of an attempt, or let it go on.

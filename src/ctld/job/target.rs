@@ -7,7 +7,7 @@ use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutco
 use flurm_wire::messages::{JobArrayError, JobArrayErrors, ReturnCode};
 use flurm_wire::{Errno as WireErrno, Message};
 
-use crate::Then;
+use crate::ReplyKind;
 use crate::refused::Refused;
 
 /// The jobs that a text names.
@@ -81,40 +81,40 @@ impl Target {
 
 impl Found {
     /// The command that does it, and how its reply is told.
-    pub(crate) fn command(self, at: Time, by: Actor, act: TaskAct) -> (Command, Then) {
+    pub(crate) fn command(self, at: Time, by: Actor, act: TaskAct) -> (Command, ReplyKind) {
         match (self, act) {
             (Self::Tasks(array, tasks), act) => {
                 let then = match act {
-                    TaskAct::Kill { .. } if tasks.is_none() => Then::ArrayKilled,
-                    TaskAct::Kill { .. } => Then::TasksKilled,
+                    TaskAct::Kill { .. } if tasks.is_none() => ReplyKind::ArrayKilled,
+                    TaskAct::Kill { .. } => ReplyKind::TasksKilled,
                     TaskAct::Update(_) | TaskAct::Requeue(_) | TaskAct::Suspend { .. } => {
-                        Then::Tasks
+                        ReplyKind::Tasks
                     }
                 };
                 (Command::OfTasks { at, by, array, tasks, act }, then)
             }
             (Self::Het(leader), act)
             | (Self::First(leader), act @ (TaskAct::Kill { .. } | TaskAct::Requeue(_))) => {
-                (Command::OfHet { at, by, leader, act }, Then::Code)
+                (Command::OfHet { at, by, leader, act }, ReplyKind::Code)
             }
             (Self::Job(job) | Self::First(job), TaskAct::Update(changes)) => {
-                (Command::Update { at, job, by, changes }, Then::Code)
+                (Command::Update { at, job, by, changes }, ReplyKind::Code)
             }
             (Self::Job(job), TaskAct::Requeue(flags)) => {
-                (Command::Requeue { at, job, by, flags }, Then::Code)
+                (Command::Requeue { at, job, by, flags }, ReplyKind::Code)
             }
             (Self::Job(job), TaskAct::Kill { signal, flags }) => {
-                (Command::Kill { at, job, by, signal, flags }, Then::Code)
+                (Command::Kill { at, job, by, signal, flags }, ReplyKind::Code)
             }
             (Self::Job(job) | Self::First(job), TaskAct::Suspend { resume }) => {
-                (Command::Suspend { at, job, by, resume }, Then::Code)
+                (Command::Suspend { at, job, by, resume }, ReplyKind::Code)
             }
         }
     }
 }
 
 /// The answer about tasks of an array, as `then` asks; `None` for another kind of reply.
-pub(crate) fn told(then: &Then, reply: &Reply) -> Option<Message> {
+pub(crate) fn told(then: &ReplyKind, reply: &Reply) -> Option<Message> {
     let Reply::Tasks { array, outcomes } = reply else { return None };
     let number = |outcome: &TaskOutcome| {
         outcome
@@ -125,9 +125,9 @@ pub(crate) fn told(then: &Then, reply: &Reply) -> Option<Message> {
     let done = WireErrno::ESLURM_ALREADY_DONE.0;
     let numbers = outcomes.iter().map(number);
     let return_code = match then {
-        Then::ArrayKilled if numbers.clone().all(|number| number == done) => done,
-        Then::ArrayKilled => numbers.filter(|number| *number != done).max().unwrap_or(0),
-        Then::TasksKilled => numbers.max().unwrap_or(0),
+        ReplyKind::ArrayKilled if numbers.clone().all(|number| number == done) => done,
+        ReplyKind::ArrayKilled => numbers.filter(|number| *number != done).max().unwrap_or(0),
+        ReplyKind::TasksKilled => numbers.max().unwrap_or(0),
         _ => {
             let outcomes = gathered(*array, outcomes);
             return Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes }));

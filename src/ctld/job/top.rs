@@ -7,7 +7,7 @@ use flurm_wire::messages::TopJob;
 use crate::access::identity::Identity;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::{Answer, Then};
+use crate::{Decision, ReplyKind};
 
 /// Jobs that one request may name.
 const JOBS_MAX: usize = 1_000;
@@ -18,7 +18,7 @@ pub(crate) fn answer(
     ask: &TopJob,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     if !asker.is_operator(settings) && !settings.user_top {
         return Err(Errno::AccessDenied.into());
@@ -38,7 +38,7 @@ pub(crate) fn answer(
         return Err(Errno::InvalidJobId.into());
     }
     let command = Command::Top { at: now, by: asker.actor(settings), jobs };
-    Ok(Answer::Propose(Box::new(command), Then::Code))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// The record that is moved: of an array, the one of the task that is named, or of those that wait.

@@ -5,15 +5,15 @@ use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
-use crate::Answer;
+use crate::Decision;
 use crate::dispatch::{Request, check_access, own, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// The job whose start is asked for.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Trial {
+pub enum WillRunQuery {
     /// One that waits.
     Waiting(JobId),
     /// One that is not submitted, settled as it would be.
@@ -26,13 +26,13 @@ pub(crate) fn decide(
     desc: &JobDesc,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if let Some(number) = desc.job_number() {
         let job = own(request.identity, cluster, JobId(number))?;
         if job.base != JobBase::Pending {
             return Err(Errno::Disabled.into());
         }
-        return Ok(Answer::WillRun(Trial::Waiting(job.id)));
+        return Ok(Decision::WillRun(WillRunQuery::Waiting(job.id)));
     }
     let submitter = submitter_of(request, desc, cluster);
     let has_script = desc.script.as_ref().is_some_and(|script| !script.is_empty());
@@ -42,10 +42,10 @@ pub(crate) fn decide(
     };
     check_access(request, &spec, cluster)?;
     let spec = cluster.would_accept(now, &spec)?;
-    Ok(Answer::WillRun(Trial::New(Box::new(spec))))
+    Ok(Decision::WillRun(WillRunQuery::New(Box::new(spec))))
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// When and where the job would start. One that does not exist goes by the number that the next
     /// one gets.
     pub fn will_run(

@@ -3,9 +3,9 @@
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{Job, JobProgram};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The environment of `PrologSlurmctld` or `EpilogSlurmctld`; `None` where it is not to be run.
     pub fn program_environment(
         &self,

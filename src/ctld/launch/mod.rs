@@ -9,14 +9,14 @@ pub(crate) mod option_env;
 pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Job, JobBase, JobFlags, Limit, NodeName, OpenMode, Share};
+use flurm_model::{Job, JobBase, JobFlags, Limit, NodeAllocation, NodeName, OpenMode};
 use flurm_wire::records::{
     BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs,
 };
 use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::launch::prepare::CLIENT_ENTRY;
-use crate::view::context::{Tables, unix};
+use crate::view::context::{ViewContext, unix};
 
 /// The entry of the SPANK environment that carries the leader's term.
 pub const TERM_ENTRY: &str = "FLURM_TERM=";
@@ -45,7 +45,7 @@ pub struct UnsignedLaunch {
     pub credential: CredentialBody,
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The order to start a job's batch step; `None` when the job has no script or no nodes.
     pub fn launch(&self, job: &Job, term: u64) -> Option<UnsignedLaunch> {
         let batch = job.spec.batch.as_ref()?;
@@ -125,7 +125,12 @@ impl Tables<'_> {
         environment
     }
 
-    pub(crate) fn credential(&self, job: &Job, shares: &[Share], nodes: String) -> CredentialBody {
+    pub(crate) fn credential(
+        &self,
+        job: &Job,
+        shares: &[NodeAllocation],
+        nodes: String,
+    ) -> CredentialBody {
         let spec = &job.spec;
         let cores = self.job_cores(shares);
         let count = u32::try_from(shares.len()).unwrap_or(u32::MAX);

@@ -4,7 +4,7 @@
 use flurm_model::{Job, OpenMode};
 use flurm_wire::{NO_VAL, Release};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Frequencies and governors by name (slurm.h, `CPU_FREQ_*`).
 const FREQUENCIES: [(u32, &str); 10] = [
@@ -27,7 +27,7 @@ const PROFILES: [(u32, &str); 4] = [(2, "Energy"), (8, "Lustre"), (16, "Network"
 /// `--profile=None`.
 const NO_PROFILE: u32 = 1;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// Tells a job of the options it was submitted with.
     pub(crate) fn tell_options(&self, job: &Job, environment: &mut Vec<String>) {
         let (spec, requests) = (&job.spec, &job.spec.requests);

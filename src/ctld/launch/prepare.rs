@@ -8,10 +8,10 @@ use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Then};
+use crate::dispatch::{Decision, ReplyKind};
 use crate::launch::{RUN_ENTRY, TERM_ENTRY};
 use crate::refused::Refused;
-use crate::view::context::{Tables, unix};
+use crate::view::context::{ViewContext, unix};
 
 /// The entry of the SPANK environment that carries the protocol number of the client's release.
 pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
@@ -25,7 +25,7 @@ pub struct UnsignedPrepare {
     pub credential: CredentialBody,
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The order to make a node ready; `None` when the job has no nodes any more.
     pub fn prepare(&self, job: &Job, node: &NodeName, term: u64) -> Option<UnsignedPrepare> {
         let allocation = job.allocation.as_ref()?;
@@ -94,7 +94,7 @@ pub(crate) fn complete(
     end: &PrologComplete,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if !asker.is_slurm_user(cluster.settings()) {
         return Err(flurm_model::Errno::UserIdMissing.into());
     }
@@ -105,7 +105,7 @@ pub(crate) fn complete(
     let node = NodeName::from(end.node_name.as_deref().unwrap_or(""));
     let errno = end.prolog_rc;
     let command = Command::NodePrepared { at: now, job: job.id, attempt, node, errno };
-    Ok(Answer::Propose(Box::new(command), Then::Report))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// Refuses `--x11` where there is nobody to show windows to, or the site does not want it.

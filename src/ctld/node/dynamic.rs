@@ -6,7 +6,7 @@ use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Gather, Then};
+use crate::dispatch::{Decision, Gather, ReplyKind};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
 
@@ -40,7 +40,7 @@ pub(crate) fn create(
     ask: &UpdateNode,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if !asker.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
@@ -51,7 +51,7 @@ pub(crate) fn create(
         let text = "Only State=FUTURE and State=CLOUD allowed for nodes created by scontrol";
         return Err(Refused::because(Errno::InvalidNodeState.number(), text));
     }
-    Ok(Answer::Propose(Box::new(Command::CreateNodes { at: now, nodes }), Then::Code))
+    Ok(Decision::Propose(Box::new(Command::CreateNodes { at: now, nodes }), ReplyKind::Code))
 }
 
 pub(crate) fn delete(
@@ -59,7 +59,7 @@ pub(crate) fn delete(
     ask: &UpdateNode,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     if !asker.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
@@ -68,7 +68,7 @@ pub(crate) fn delete(
         return Err(Errno::InvalidNodeName.into());
     }
     let command = |node| Box::new(Command::DeleteNode { at: now, node });
-    Ok(Answer::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
+    Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
 }
 
 /// The node of a daemon that brings its own line, if nobody knows it yet.

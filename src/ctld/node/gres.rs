@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_model::{
-    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresWish, Job, NodeConf, NodeName,
-    Share, Size, Step, StepSpec, is_shared_gres,
+    Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresRequest, Job, NodeAllocation,
+    NodeConf, NodeName, Size, Step, StepSpec, is_shared_gres,
 };
 use flurm_wire::records::{
     GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresStepNodes, GresStepState,
@@ -62,8 +62,8 @@ pub(crate) fn wishes(
     requests: &flurm_model::Requests,
     size: &Size,
     types: &[String],
-) -> Result<Vec<GresWish>, Refused> {
-    let wishes = GresWish::of(requests, size).map_err(refused)?;
+) -> Result<Vec<GresRequest>, Refused> {
+    let wishes = GresRequest::of(requests, size).map_err(refused)?;
     match wishes.iter().find(|wish| !types.contains(&wish.name)) {
         None => Ok(wishes),
         Some(wish) => {
@@ -79,9 +79,9 @@ fn refused(fault: flurm_model::GresFault) -> Refused {
 
 /// What a step asks for. A number for each socket was one of its job: a step has all that this has on a
 /// node (`_step_get_gres_needed`).
-pub(crate) fn of_step(ask: &StepCreate) -> Result<Vec<GresWish>, Refused> {
+pub(crate) fn of_step(ask: &StepCreate) -> Result<Vec<GresRequest>, Refused> {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let read = GresWish::read(
+    let read = GresRequest::read(
         &text(&ask.tres_per_step),
         &text(&ask.tres_per_node),
         &text(&ask.tres_per_socket),
@@ -109,7 +109,7 @@ pub(crate) fn by_tasks(ask: &StepCreate, spec: &mut StepSpec) -> Result<(), Refu
             return Err(Refused::because(Errno::ESLURM_INVALID_GRES.0, text));
         }
         let (name, per_job) = ("gpu".to_owned(), u64::from(spec.tasks / each));
-        spec.gres.push(GresWish { name, per_job, ..GresWish::default() });
+        spec.gres.push(GresRequest { name, per_job, ..GresRequest::default() });
         return Ok(());
     };
     let tasks = u32::try_from(gpus).unwrap_or(u32::MAX).saturating_mul(each);
@@ -122,7 +122,7 @@ pub(crate) fn by_tasks(ask: &StepCreate, spec: &mut StepSpec) -> Result<(), Refu
 
 /// As many tasks as the numbers of devices mean: `--gpus` and `--gpus-per-task` together where none were
 /// asked for, or so many for each (`--ntasks-per-gpu`).
-pub(crate) fn sized(mut size: Size, wishes: &[GresWish]) -> Size {
+pub(crate) fn sized(mut size: Size, wishes: &[GresRequest]) -> Size {
     let both = wishes.iter().filter(|wish| wish.per_task > 0 && wish.per_job > 0);
     let both = both.map(|wish| wish.per_job.div_ceil(wish.per_task)).max();
     let each = wishes.iter().filter(|wish| wish.tasks_each > 0).map(|wish| {
@@ -212,8 +212,12 @@ fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
 }
 
 /// What of each node's parts a job could have had: those that it asked for, and what it has.
-fn parts_shown<'c>(cluster: &'c Cluster, job: &Job, share: &'c Share) -> Vec<&'c GresPart> {
-    let wishes = GresWish::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
+fn parts_shown<'c>(
+    cluster: &'c Cluster,
+    job: &Job,
+    share: &'c NodeAllocation,
+) -> Vec<&'c GresPart> {
+    let wishes = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
     let shown = |part: &&GresPart| {
         let asked = wishes.iter().any(|wish| wish.is_met_by(&part.name, part.kind.as_deref()));
         asked || held(share, part).is_some()
@@ -221,7 +225,7 @@ fn parts_shown<'c>(cluster: &'c Cluster, job: &Job, share: &'c Share) -> Vec<&'c
     cluster.gres_of(&share.node).iter().filter(shown).collect()
 }
 
-fn held<'s>(share: &'s Share, part: &GresPart) -> Option<&'s GresHeld> {
+fn held<'s>(share: &'s NodeAllocation, part: &GresPart) -> Option<&'s GresHeld> {
     share.gres.iter().find(|held| held.name == part.name && held.kind == part.kind)
 }
 
@@ -295,7 +299,7 @@ fn by_node(
 const DEVICES_MAX: u32 = 1 << 16;
 
 /// What a job has, for its credential: one entry for each name and type.
-pub(crate) fn job_states(cluster: &Cluster, shares: &[Share]) -> Vec<GresJobState> {
+pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<GresJobState> {
     let nodes: Vec<(&NodeName, &[GresHeld])> =
         shares.iter().map(|share| (&share.node, &share.gres[..])).collect();
     let state = |key: Key| {
@@ -326,11 +330,15 @@ pub(crate) fn job_states(cluster: &Cluster, shares: &[Share]) -> Vec<GresJobStat
 }
 
 /// What a step has, for its credential; nodes are the job's.
-pub(crate) fn step_states(cluster: &Cluster, shares: &[Share], step: &Step) -> Vec<GresStepState> {
+pub(crate) fn step_states(
+    cluster: &Cluster,
+    shares: &[NodeAllocation],
+    step: &Step,
+) -> Vec<GresStepState> {
     let none: &[GresHeld] = &[];
     let parts: BTreeMap<&NodeName, &[GresHeld]> =
         step.parts.iter().map(|part| (&part.node, &part.gres[..])).collect();
-    let of = |share: &'_ Share| parts.get(&share.node).copied().unwrap_or(none);
+    let of = |share: &'_ NodeAllocation| parts.get(&share.node).copied().unwrap_or(none);
     let nodes: Vec<(&NodeName, &[GresHeld])> =
         shares.iter().map(|share| (&share.node, of(share))).collect();
     let state = |key: Key| {
@@ -389,12 +397,12 @@ mod tests {
 
     #[test]
     fn totals_and_tasks_give_the_number_of_tasks() {
-        let wish = GresWish { per_job: 5, per_task: 2, ..GresWish::default() };
+        let wish = GresRequest { per_job: 5, per_task: 2, ..GresRequest::default() };
         let size = sized(Size::default(), std::slice::from_ref(&wish));
         assert_eq!((size.tasks, size.cpus_min), (Some(3), 3));
         let own = Size { tasks: Some(9), ..Size::default() };
         assert_eq!(sized(own, std::slice::from_ref(&wish)).tasks, Some(9));
-        let each = GresWish { per_node: 2, tasks_each: 3, ..GresWish::default() };
+        let each = GresRequest { per_node: 2, tasks_each: 3, ..GresRequest::default() };
         let two = Size { nodes_min: 2, tasks: Some(1), ..Size::default() };
         assert_eq!(sized(two, &[each]).tasks, Some(12));
     }

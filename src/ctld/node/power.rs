@@ -10,10 +10,10 @@ use flurm_wire::messages::{RcMsg, RebootNodes};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Gather, code};
+use crate::dispatch::{Decision, Gather, code};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Do not wait for an idle moment: take no new jobs (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
 const FLAG_ASAP: u16 = 1;
@@ -29,7 +29,7 @@ pub(crate) fn reboot(
     release: u16,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     if !asker.is_administrator(settings) {
         return Err(Refused::plain(EACCES));
@@ -65,7 +65,7 @@ pub(crate) fn reboot(
     };
     let commands = names.iter().map(command).collect();
     let tells = release >= Release::V24_11.version();
-    Ok(Answer::ProposeMany(commands, Gather::Rebooted { names, tells }))
+    Ok(Decision::ProposeMany(commands, Gather::Rebooted { names, tells }))
 }
 
 /// Nodes that cannot reboot now are left out, and told to newer clients.
@@ -169,7 +169,7 @@ pub struct ResumedFor {
     pub reservation: Option<String>,
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What a node is sent that restarts: with the start of the run that is meant.
     pub fn reboot_order(&self, node: &NodeName) -> Option<RebootNodes> {
         let node = self.cluster.node(node)?;

@@ -8,7 +8,7 @@ use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Then};
+use crate::dispatch::{Decision, ReplyKind};
 use crate::refused::Refused;
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
@@ -28,11 +28,11 @@ pub(crate) fn register(
     peer: &str,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     from_node(asker, cluster)?;
     // Its daemon registers again once the node is there.
     if let Some(command) = crate::node::dynamic::of_daemon(registration, peer, cluster, now)? {
-        return Ok(Answer::Propose(Box::new(command), Then::Again));
+        return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
     }
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
@@ -53,7 +53,7 @@ pub(crate) fn register(
         running: running.collect(),
     };
     let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
-    Ok(Answer::Propose(Box::new(command), Then::Registered { node, wants_tres }))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
 }
 
 /// Whether a node has only been made ready for an attempt whose script belongs there. To list that
@@ -93,7 +93,7 @@ pub(crate) fn batch_complete(
     end: &CompleteBatchScript,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     from_node(asker, cluster)?;
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
@@ -106,7 +106,7 @@ pub(crate) fn batch_complete(
         out_of_memory: false,
         node_restarted: lost,
     };
-    Ok(Answer::Propose(Box::new(Command::BatchComplete { at: now, end }), Then::Report))
+    Ok(Decision::Propose(Box::new(Command::BatchComplete { at: now, end }), ReplyKind::Report))
 }
 
 pub(crate) fn epilog_complete(
@@ -114,7 +114,7 @@ pub(crate) fn epilog_complete(
     end: &EpilogComplete,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     from_node(asker, cluster)?;
     let step = end.job.0;
     let command = Command::EpilogComplete {
@@ -124,7 +124,7 @@ pub(crate) fn epilog_complete(
         node: NodeName::from(end.node_name.as_deref().unwrap_or("")),
         rc: end.return_code,
     };
-    Ok(Answer::Propose(Box::new(command), Then::Report))
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// The kinds of trackable resources, numbered as Slurm numbers them.

@@ -6,7 +6,7 @@ use flurm_model::{NodeName, Switch, Topology};
 use flurm_wire::Message;
 use flurm_wire::messages::{self, TOPOLOGY_BLOCK, TOPOLOGY_FLAT, TOPOLOGY_TREE, TopologyResponse};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// How long a job waits for fewer switches at most, unless `max_switch_wait` says.
 const WAIT_MAX_S: u64 = 300;
@@ -35,7 +35,7 @@ pub fn topology(conf: &Conf, tree: &TopologyConf) -> Topology {
     }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// All switches.
     pub(crate) fn switches(&self) -> Message {
         let topology = &self.cluster.settings().topology;
@@ -65,7 +65,7 @@ impl Tables<'_> {
     }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     fn block(&self, block: &Switch, at: u16) -> messages::Block {
         let topology = &self.cluster.settings().topology;
         let leaves = |at: u16| topology.blocks_below(at);

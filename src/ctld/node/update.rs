@@ -6,7 +6,7 @@ use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Answer, Gather};
+use crate::dispatch::{Decision, Gather};
 use crate::job::submit::{nodes, number};
 use crate::refused::Refused;
 
@@ -36,7 +36,7 @@ pub(crate) fn answer(
     change: &UpdateNode,
     cluster: &Cluster,
     now: Time,
-) -> Result<Answer, Refused> {
+) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     if !asker.is_administrator(settings) {
         return Err(Errno::UserIdMissing.into());
@@ -54,7 +54,7 @@ pub(crate) fn answer(
     let command = |node| {
         Box::new(Command::UpdateNode { at: now, node, by, changes: Box::new(changes.clone()) })
     };
-    Ok(Answer::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
+    Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
 }
 
 fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {

@@ -14,7 +14,7 @@ use flurm_wire::{Message, NO_VAL, UnixTime};
 use crate::access::identity::Identity;
 use crate::job::submit::text;
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// What burst_buffer.conf says. The pools are those that the site's functions name.
 pub fn burst_rules(conf: &BurstConf) -> BurstRules {
@@ -149,7 +149,7 @@ pub(crate) fn shown(job: &Job) -> Option<&'static str> {
     job.burst.as_ref().map(|burst| state(burst.stage).0)
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What a stage of a job's burst buffer has to do; `script` and `paths` are files.
     pub fn burst_work(&self, id: JobId, turn: u32, script: &str, paths: &str) -> Option<BurstWork> {
         let job = self.cluster.job(id)?;

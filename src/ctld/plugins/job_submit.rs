@@ -14,9 +14,9 @@ use crate::access;
 use crate::access::identity::Identity;
 use crate::job::submit::owner_uid;
 use crate::job::update;
-use crate::plugins::script_fields::{Fields, Word, name_also, put_memory, read, set};
+use crate::plugins::script_fields::{Fields, LuaValue, name_also, put_memory, read, set};
 use crate::refused::Refused;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Names that scripts have for fields of a partition, beside those on the wire.
 const PARTITION_NAMES: [(&str, &str); 4] = [
@@ -61,7 +61,7 @@ pub struct ScriptCall {
 
 /// What the script says.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct ScriptWord {
+pub struct ScriptResult {
     /// 0, or why not.
     pub errno: u32,
     /// What the user is to read.
@@ -96,7 +96,7 @@ pub enum FromScript {
     /// A table is needed.
     Wants(ScriptTable),
     /// The answer.
-    Done(ScriptWord),
+    Done(ScriptResult),
 }
 
 /// One of `JobSubmitPlugins`.
@@ -135,8 +135,8 @@ impl SiteRule {
     pub fn apply(
         self,
         desc: &mut JobDesc,
-        asker: &Asker<'_>,
-        tables: &Tables<'_>,
+        asker: &SubmitContext<'_>,
+        tables: &ViewContext<'_>,
     ) -> Result<(), Refused> {
         let is_new = !asker.changes;
         match self {
@@ -157,7 +157,12 @@ impl SiteRule {
     }
 
     /// The partition, or partitions, of a job that names none.
-    fn partition(self, desc: &JobDesc, asker: &Asker<'_>, tables: &Tables<'_>) -> Option<String> {
+    fn partition(
+        self,
+        desc: &JobDesc,
+        asker: &SubmitContext<'_>,
+        tables: &ViewContext<'_>,
+    ) -> Option<String> {
         let takes_jobs = |state| matches!(state, PartitionState::Up | PartitionState::Down);
         let open = tables.cluster.partitions().filter(|one| takes_jobs(one.conf.state));
         if self == Self::AllPartitions {
@@ -175,7 +180,7 @@ impl SiteRule {
 
 /// Who asks for what.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct SubmitContext<'a> {
     /// From the credential.
     pub identity: Identity,
     /// Login name of the job's owner, where known.
@@ -186,12 +191,12 @@ pub struct Asker<'a> {
     pub changes: bool,
 }
 
-impl Asker<'_> {
+impl SubmitContext<'_> {
     fn may_use(
         &self,
         desc: &JobDesc,
         conf: &flurm_model::PartitionConf,
-        tables: &Tables<'_>,
+        tables: &ViewContext<'_>,
     ) -> bool {
         let owner = owner_uid(desc, self.identity.uid);
         access::lets_in(tables.cluster, conf, self.identity, owner, self.groups).is_ok()
@@ -232,8 +237,8 @@ pub fn judged_descs(message: &mut Message) -> Vec<&mut JobDesc> {
 pub fn script_call(
     desc: &JobDesc,
     offset: Option<u32>,
-    asker: &Asker<'_>,
-    tables: &Tables<'_>,
+    asker: &SubmitContext<'_>,
+    tables: &ViewContext<'_>,
 ) -> Option<ScriptCall> {
     let cluster = tables.cluster;
     let job = match asker.changes {
@@ -247,17 +252,17 @@ pub fn script_call(
     let environment = desc.environment.iter().map(|entry| entry.to_string()).collect();
     fields.remove("environment");
     put_memory(&mut fields, desc.pn_min_memory);
-    let mut put = |name: &str, word: Word| fields.insert(name.to_owned(), word);
+    let mut put = |name: &str, word: LuaValue| fields.insert(name.to_owned(), word);
     let uid = job.map_or_else(|| owner_uid(desc, asker.identity.uid), |job| job.spec.uid);
     let user_name = asker.user_name.or(job.and_then(|job| job.spec.user_name.as_deref()));
-    put("user_id", Word::Number(uid.into()));
+    put("user_id", LuaValue::Number(uid.into()));
     put("user_name", text(user_name));
-    put("argc", Word::Number(desc.argv.len() as f64));
-    put("spank_job_env_size", Word::Number(desc.spank_job_env.len() as f64));
+    put("argc", LuaValue::Number(desc.argv.len() as f64));
+    put("spank_job_env_size", LuaValue::Number(desc.spank_job_env.len() as f64));
     for name in ["het_job_offset", "pack_job_offset"] {
-        put(name, Word::Number(offset.unwrap_or(NO_VAL).into()));
+        put(name, LuaValue::Number(offset.unwrap_or(NO_VAL).into()));
     }
-    put("cron_job", Word::Truth(desc.crontab_entry.is_some()));
+    put("cron_job", LuaValue::Truth(desc.crontab_entry.is_some()));
     let own = association(desc, uid, tables);
     put("default_account", text(tables.cluster.default_account(uid)));
     put("default_qos", text(own.and_then(|own| own.qos_default.as_deref())));
@@ -277,12 +282,12 @@ pub fn script_call(
     })
 }
 
-fn text(text: Option<&str>) -> Word {
-    text.map_or(Word::Nothing, |text| Word::Text(text.to_owned()))
+fn text(text: Option<&str>) -> LuaValue {
+    text.map_or(LuaValue::Nothing, |text| LuaValue::Text(text.to_owned()))
 }
 
 /// The association that a job would have.
-fn association<'a>(desc: &JobDesc, uid: u32, tables: &Tables<'a>) -> Option<&'a Association> {
+fn association<'a>(desc: &JobDesc, uid: u32, tables: &ViewContext<'a>) -> Option<&'a Association> {
     let cluster = tables.cluster;
     let named = desc.partition.as_deref().and_then(|list| list.split(',').next());
     let partition = match named {
@@ -301,32 +306,32 @@ fn partition_fields(info: &flurm_wire::records::PartitionInfo) -> Fields {
         memory.iter().zip([info.def_mem_per_cpu, info.max_mem_per_cpu])
     {
         let of_cpu = value & crate::job::submit::MEM_PER_CPU != 0;
-        let value = Word::Number((value & !crate::job::submit::MEM_PER_CPU) as f64);
+        let value = LuaValue::Number((value & !crate::job::submit::MEM_PER_CPU) as f64);
         let (has, lacks) = if of_cpu { (per_cpu, per_node) } else { (per_node, per_cpu) };
         fields.insert((*has).to_owned(), value);
-        fields.insert((*lacks).to_owned(), Word::Nothing);
+        fields.insert((*lacks).to_owned(), LuaValue::Nothing);
     }
     name_also(&mut fields, &PARTITION_NAMES);
-    fields.insert("flag_default".to_owned(), Word::Number(f64::from(info.flags & 1)));
+    fields.insert("flag_default".to_owned(), LuaValue::Number(f64::from(info.flags & 1)));
     fields
 }
 
 /// A job as scripts see it (`slurm_lua_job_record_field`).
-fn job_fields(job: &Job, tables: &Tables<'_>) -> Fields {
+fn job_fields(job: &Job, tables: &ViewContext<'_>) -> Fields {
     let info = tables.job(job);
     let mut fields = read(&info);
     put_memory(&mut fields, info.pn_min_memory);
     name_also(&mut fields, &JOB_NAMES);
     let batch = job.spec.batch.as_deref();
     let argv = batch.map(|batch| batch.argv.clone()).unwrap_or_default();
-    fields.insert("job_id".to_owned(), Word::Number(job.id.0.into()));
-    fields.insert("argv".to_owned(), Word::List(1, argv));
+    fields.insert("job_id".to_owned(), LuaValue::Number(job.id.0.into()));
+    fields.insert("argv".to_owned(), LuaValue::List(1, argv));
     fields.insert("script".to_owned(), text(batch.map(|batch| batch.script.as_str())));
     fields
 }
 
 /// The table that a script asked for.
-pub fn script_table(table: ScriptTable, tables: &Tables<'_>) -> BTreeMap<String, Fields> {
+pub fn script_table(table: ScriptTable, tables: &ViewContext<'_>) -> BTreeMap<String, Fields> {
     match table {
         ScriptTable::Jobs => {
             let one = |job: &Job| (job.id.to_string(), job_fields(job, tables));
@@ -339,7 +344,7 @@ pub fn script_table(table: ScriptTable, tables: &Tables<'_>) -> BTreeMap<String,
             let one = |info: &flurm_wire::records::ReservationInfo| {
                 let mut fields = read(info);
                 let length = info.end_time.0 - info.start_time.0;
-                fields.insert("duration".to_owned(), Word::Number(length as f64));
+                fields.insert("duration".to_owned(), LuaValue::Number(length as f64));
                 (info.name.clone().unwrap_or_default(), fields)
             };
             list.reservations.iter().map(one).collect()
@@ -351,7 +356,7 @@ pub fn script_table(table: ScriptTable, tables: &Tables<'_>) -> BTreeMap<String,
 ///
 /// # Errors
 /// It said no.
-pub fn obey_script(desc: &mut JobDesc, word: &ScriptWord) -> Result<(), Refused> {
+pub fn obey_script(desc: &mut JobDesc, word: &ScriptResult) -> Result<(), Refused> {
     for (name, value) in &word.changed {
         set(desc, name, value);
     }

@@ -1,13 +1,13 @@
 //! Mail about jobs: who gets it, and what `MailProg` is given (`agent.c`, `mail_job_info`).
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Job, JobBase, Letter, mail_types};
+use flurm_model::{Job, JobBase, MailEvent, mail_types};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// What one run of `MailProg` is given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Envelope {
+pub struct MailProgCall {
     /// The address.
     pub to: String,
     /// The whole message, as its subject.
@@ -16,7 +16,7 @@ pub struct Envelope {
     pub environment: Vec<String>,
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// Who gets a job's mail: whom `--mail-user` names, or else its user.
     pub(crate) fn mail_user(&self, job: &Job) -> String {
         let named = job.spec.mail.user.as_ref().filter(|name| !name.is_empty());
@@ -31,17 +31,21 @@ impl Tables<'_> {
     }
 
     /// A letter that is still to be sent.
-    pub fn envelope(&self, job: JobId, kind: u16, written: Time) -> Option<Envelope> {
+    pub fn envelope(&self, job: JobId, kind: u16, written: Time) -> Option<MailProgCall> {
         let job = self.cluster.job(job)?;
         let letter = job.letters.first()?;
         if (letter.kind, letter.at) != (kind, written) {
             return None;
         }
         let to = self.mail_user(job);
-        Some(Envelope { to, subject: subject(job, letter), environment: self.told(job, letter) })
+        Some(MailProgCall {
+            to,
+            subject: subject(job, letter),
+            environment: self.told(job, letter),
+        })
     }
 
-    fn told(&self, job: &Job, letter: &Letter) -> Vec<String> {
+    fn told(&self, job: &Job, letter: &MailEvent) -> Vec<String> {
         let ended = letter.kind & (mail_types::END | mail_types::FAIL) != 0;
         let status = ended.then_some(letter.exit_status);
         let took = if letter.kind == mail_types::BEGIN { "QUEUED" } else { "RUN" };
@@ -90,7 +94,7 @@ fn state(base: JobBase) -> &'static str {
     }
 }
 
-fn subject(job: &Job, letter: &Letter) -> String {
+fn subject(job: &Job, letter: &MailEvent) -> String {
     let (id, name, word) = (job.id, &job.spec.name, word(letter.kind));
     let ended = letter.kind & (mail_types::END | mail_types::FAIL) != 0;
     let state = state(letter.base);

@@ -11,7 +11,7 @@ use crate::job::submit::{MEM_PER_CPU, NICE_OFFSET};
 
 /// A value of a script. Slurm hands out every number as a floating-point one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Word {
+pub enum LuaValue {
     /// `nil`.
     Nothing,
     /// A truth value.
@@ -25,7 +25,7 @@ pub enum Word {
 }
 
 /// Values by name.
-pub type Fields = BTreeMap<String, Word>;
+pub type Fields = BTreeMap<String, LuaValue>;
 
 /// What kind of value a field takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +38,14 @@ pub enum FieldKind {
 
 /// A field of a description that can be set.
 trait Slot {
-    fn put(&mut self, word: &Word);
+    fn put(&mut self, word: &LuaValue);
 }
 
 impl Slot for Option<Text> {
-    fn put(&mut self, word: &Word) {
+    fn put(&mut self, word: &LuaValue) {
         let text = match word {
-            Word::Text(text) => text.clone(),
-            Word::Number(number) => number.to_string(),
+            LuaValue::Text(text) => text.clone(),
+            LuaValue::Number(number) => number.to_string(),
             _ => String::new(),
         };
         *self = (!text.is_empty()).then(|| Text::from(text.as_str()));
@@ -55,8 +55,8 @@ impl Slot for Option<Text> {
 macro_rules! number_slots {
     ($($number:ty)*) => {
         $(impl Slot for $number {
-            fn put(&mut self, word: &Word) {
-                if let Word::Number(number) = word {
+            fn put(&mut self, word: &LuaValue) {
+                if let LuaValue::Number(number) = word {
                     // What does not fit becomes the nearest that does.
                     *self = *number as $number;
                 }
@@ -68,8 +68,8 @@ macro_rules! number_slots {
 number_slots!(u16 u32 u64);
 
 impl Slot for UnixTime {
-    fn put(&mut self, word: &Word) {
-        if let Word::Number(number) = word {
+    fn put(&mut self, word: &LuaValue) {
+        if let LuaValue::Number(number) = word {
             self.0 = *number as i64;
         }
     }
@@ -90,7 +90,7 @@ macro_rules! settable {
         }
 
         /// Sets a field; one that cannot be set stays.
-        pub(crate) fn set(desc: &mut JobDesc, name: &str, word: &Word) {
+        pub(crate) fn set(desc: &mut JobDesc, name: &str, word: &LuaValue) {
             match own_name(name) {
                 $(stringify!($text) => desc.$text.put(word),)*
                 $(stringify!($number) => desc.$number.put(word),)*
@@ -158,7 +158,7 @@ pub(crate) fn read(record: &impl Wire) -> Fields {
 /// Gives fields a name more each; one that is not there is nil under both.
 pub(crate) fn name_also(fields: &mut Fields, names: &[(&str, &str)]) {
     for (other, own) in names {
-        let word = fields.get(*own).cloned().unwrap_or(Word::Nothing);
+        let word = fields.get(*own).cloned().unwrap_or(LuaValue::Nothing);
         fields.insert((*other).to_owned(), word);
     }
 }
@@ -169,7 +169,7 @@ pub(crate) fn put_memory(fields: &mut Fields, memory: u64) {
         return;
     }
     let name = if memory & MEM_PER_CPU == 0 { "min_mem_per_node" } else { "min_mem_per_cpu" };
-    fields.insert(name.to_owned(), Word::Number((memory & !MEM_PER_CPU) as f64));
+    fields.insert(name.to_owned(), LuaValue::Number((memory & !MEM_PER_CPU) as f64));
 }
 
 /// Gathers the fields of the outermost record.
@@ -182,12 +182,12 @@ struct Reading {
 }
 
 impl Reading {
-    fn put(&mut self, word: Word) {
+    fn put(&mut self, word: LuaValue) {
         if self.records != 1 {
             return;
         }
         match (&mut self.list, word) {
-            (Some(list), Word::Text(text)) => list.push(text),
+            (Some(list), LuaValue::Text(text)) => list.push(text),
             (Some(_), _) => {}
             (None, word) => {
                 if let Some(name) = self.name.take() {
@@ -222,36 +222,36 @@ impl Visitor for Reading {
     fn list_end(&mut self) {
         if self.records == 1 {
             let texts = self.list.take().filter(|texts| !texts.is_empty());
-            self.put(texts.map_or(Word::Nothing, |texts| Word::List(0, texts)));
+            self.put(texts.map_or(LuaValue::Nothing, |texts| LuaValue::List(0, texts)));
         }
     }
 
     fn unsigned(&mut self, value: u64) {
-        self.put(Word::Number(value as f64));
+        self.put(LuaValue::Number(value as f64));
     }
 
     fn signed(&mut self, value: i64) {
-        self.put(Word::Number(value as f64));
+        self.put(LuaValue::Number(value as f64));
     }
 
     fn fraction(&mut self, value: f64) {
-        self.put(Word::Number(value));
+        self.put(LuaValue::Number(value));
     }
 
     fn boolean(&mut self, value: bool) {
-        self.put(Word::Truth(value));
+        self.put(LuaValue::Truth(value));
     }
 
     fn text(&mut self, value: &str) {
-        self.put(Word::Text(value.to_owned()));
+        self.put(LuaValue::Text(value.to_owned()));
     }
 
     fn bytes(&mut self, _value: &[u8]) {
-        self.put(Word::Nothing);
+        self.put(LuaValue::Nothing);
     }
 
     fn null(&mut self) {
-        self.put(Word::Nothing);
+        self.put(LuaValue::Nothing);
     }
 }
 
@@ -259,33 +259,33 @@ impl Visitor for Reading {
 mod tests {
     use super::*;
 
-    fn number(value: u32) -> Word {
-        Word::Number(f64::from(value))
+    fn number(value: u32) -> LuaValue {
+        LuaValue::Number(f64::from(value))
     }
 
     #[test]
     fn what_is_set_is_read_again_under_every_name() {
         let mut desc = JobDesc::default();
-        set(&mut desc, "account", &Word::Text("physics".into()));
-        set(&mut desc, "gres", &Word::Text("gpu:2,gres/disk:1".into()));
+        set(&mut desc, "account", &LuaValue::Text("physics".into()));
+        set(&mut desc, "gres", &LuaValue::Text("gpu:2,gres/disk:1".into()));
         set(&mut desc, "oversubscribe", &number(1));
         set(&mut desc, "min_mem_per_cpu", &number(100));
         set(&mut desc, "begin_time", &number(7));
         let mut fields = read(&desc);
         put_memory(&mut fields, desc.pn_min_memory);
         let expected = [
-            ("account", Word::Text("physics".into())),
-            ("tres_per_node", Word::Text("gres/gpu:2,gres/disk:1".into())),
-            ("gres", Word::Text("gres/gpu:2,gres/disk:1".into())),
+            ("account", LuaValue::Text("physics".into())),
+            ("tres_per_node", LuaValue::Text("gres/gpu:2,gres/disk:1".into())),
+            ("gres", LuaValue::Text("gres/gpu:2,gres/disk:1".into())),
             ("shared", number(1)),
             ("min_mem_per_cpu", number(100)),
             ("begin_time", number(7)),
-            ("comment", Word::Nothing),
+            ("comment", LuaValue::Nothing),
         ];
         for (name, word) in expected {
             assert_eq!(fields.get(name), Some(&word), "{name}");
         }
-        set(&mut desc, "account", &Word::Text(String::new()));
+        set(&mut desc, "account", &LuaValue::Text(String::new()));
         assert_eq!(desc.account, None, "empty text takes away");
         set(&mut desc, "user_id", &number(0));
         assert_eq!(desc.user_id, JobDesc::default().user_id, "nobody becomes another user");
@@ -294,9 +294,9 @@ mod tests {
     #[test]
     fn numbers_that_do_not_fit_become_the_nearest() {
         let mut desc = JobDesc::default();
-        set(&mut desc, "cpus_per_task", &Word::Number(1e9));
-        set(&mut desc, "min_nodes", &Word::Number(-3.0));
-        set(&mut desc, "min_cpus", &Word::Number(f64::NAN));
+        set(&mut desc, "cpus_per_task", &LuaValue::Number(1e9));
+        set(&mut desc, "min_nodes", &LuaValue::Number(-3.0));
+        set(&mut desc, "min_cpus", &LuaValue::Number(f64::NAN));
         assert_eq!((desc.cpus_per_task, desc.min_nodes, desc.min_cpus), (u16::MAX, 0, 0));
     }
 }

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 
 use flurm_conf::associations::{AdminLevel, Association, Limits, Qos, Tres, USE_PARENT};
-use flurm_model::{InUse, Multifactor, QosInUse, Standing, Usage, preempt_bits, standings};
+use flurm_model::{FairShare, InUse, Multifactor, QosInUse, Usage, preempt_bits, standings};
 use flurm_wire::dbd::{
     self, AssocMgrInfo, AssociationUsage, AssociationWithUsage, QosUsage, QosWithUsage, UsedLimits,
 };
 use flurm_wire::messages::AssocMgrInfoRequest;
 use flurm_wire::{List, LongDouble, Message, NO_VAL};
 
-use crate::access::visibility::Sight;
-use crate::view::context::Tables;
+use crate::access::visibility::Visibility;
+use crate::view::context::ViewContext;
 use crate::view::priority::TRACKED;
 
 /// What is asked for (slurm.h, `ASSOC_MGR_INFO_FLAG_*`).
@@ -126,9 +126,9 @@ pub(crate) fn is_among(wanted: &List<String>, name: &str) -> bool {
     wanted.is_none_or(|names| names.iter().any(|one| one.eq_ignore_ascii_case(name)))
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// What is asked for and may be seen (`assoc_mgr_info_get_pack_msg`).
-    pub(crate) fn associations(&self, ask: &AssocMgrInfoRequest, sight: Sight<'_>) -> Message {
+    pub(crate) fn associations(&self, ask: &AssocMgrInfoRequest, sight: Visibility<'_>) -> Message {
         let (list, services) = (self.cluster.associations(), self.cluster.qos_all());
         let (held, qos_held) = self.cluster.in_use(self.now);
         let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
@@ -165,7 +165,7 @@ impl Tables<'_> {
         (at, place): (usize, usize),
         level_shares: u32,
         names: &Names,
-        (row, held): (&Standing, &InUse),
+        (row, held): (&FairShare, &InUse),
     ) -> AssociationWithUsage {
         let one = &self.cluster.associations()[at];
         let limits = &one.limits;
@@ -266,7 +266,7 @@ impl Tables<'_> {
         sums
     }
 
-    fn users(&self, ask: &AssocMgrInfoRequest, sight: Sight<'_>) -> Vec<dbd::User> {
+    fn users(&self, ask: &AssocMgrInfoRequest, sight: Visibility<'_>) -> Vec<dbd::User> {
         let accounting = &self.cluster.settings().accounting;
         let named = |one: &Association| some(&one.user);
         let names = accounting.associations.list.iter().filter_map(named);

@@ -4,29 +4,29 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Time, hostlist};
-use flurm_model::{Cluster, Memory, NodeName, PartitionName, Weigher};
+use flurm_model::{Cluster, Memory, NodeName, PartitionName, PriorityCalculator};
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
-use crate::Outlook;
+use crate::StartEstimates;
 
 /// The cluster, with the positions of its nodes.
-pub struct Tables<'a> {
+pub struct ViewContext<'a> {
     /// The replicated state.
     pub cluster: &'a Cluster,
     /// `MaxTime` and such are counted from here.
     pub now: Time,
     positions: OnceCell<BTreeMap<&'a str, u32>>,
     /// What is planned ahead, where that is known.
-    pub(crate) outlook: Option<&'a Outlook>,
+    pub(crate) outlook: Option<&'a StartEstimates>,
     /// The release of the peer that reads them.
     pub(crate) release: Release,
     /// Nodes on which a start is planned.
     planned: OnceCell<BTreeSet<&'a str>>,
-    weigher: OnceCell<Weigher<'a>>,
+    weigher: OnceCell<PriorityCalculator<'a>>,
     largest: RefCell<BTreeMap<&'a str, u32>>,
 }
 
-impl<'a> Tables<'a> {
+impl<'a> ViewContext<'a> {
     /// What several records of a listing need is made when the first one needs it.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl<'a> Tables<'a> {
     }
 
     /// The same with what is planned ahead.
-    pub(crate) fn expecting(mut self, outlook: &'a Outlook) -> Self {
+    pub(crate) fn expecting(mut self, outlook: &'a StartEstimates) -> Self {
         self.outlook = Some(outlook);
         self
     }
@@ -63,8 +63,8 @@ impl<'a> Tables<'a> {
     }
 
     /// What tells jobs' priorities.
-    pub(crate) fn weigher(&self) -> &Weigher<'a> {
-        self.weigher.get_or_init(|| Weigher::new(self.cluster, self.now))
+    pub(crate) fn weigher(&self) -> &PriorityCalculator<'a> {
+        self.weigher.get_or_init(|| PriorityCalculator::new(self.cluster, self.now))
     }
 
     /// CPUs of a partition's largest node, at least one; `None` if there is no such partition.

@@ -2,11 +2,11 @@
 //! `scontrol -d show job` have them.
 
 use flurm_base::BitSet;
-use flurm_model::{CoreMap, Job, JobSteps, Share, Sharing};
+use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, Sharing};
 use flurm_wire::records::{CoreRuns, JobInfo, JobResources, Runs};
 use flurm_wire::{Bits, NO_VAL16};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 use crate::view::node::narrow;
 
 /// A job takes parts of nodes (job_resources.h, `NODE_CR_ONE_ROW`).
@@ -45,10 +45,10 @@ impl JobCores {
     }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// How the cores of a job's nodes are arranged.
-    pub(crate) fn job_cores(&self, shares: &[Share]) -> JobCores {
-        let map = |share: &Share| {
+    pub(crate) fn job_cores(&self, shares: &[NodeAllocation]) -> JobCores {
+        let map = |share: &NodeAllocation| {
             let node = self.cluster.node(&share.node);
             node.map_or(CoreMap::of(&flurm_model::NodeConf::default()), |n| CoreMap::of(&n.conf))
         };
@@ -57,7 +57,7 @@ impl Tables<'_> {
 
     /// CPUs of each node that a job is told of: those of its cores that it uses (`--threads-per-core`; source:
     /// `build_job_resources_cpu_array`).
-    pub(crate) fn cpu_runs(&self, job: &Job, shares: &[Share]) -> Runs<u16> {
+    pub(crate) fn cpu_runs(&self, job: &Job, shares: &[NodeAllocation]) -> Runs<u16> {
         let threads = job.spec.size.threads_used();
         Runs::of(shares.iter().map(|share| {
             let node = self.cluster.node(&share.node);

@@ -22,7 +22,7 @@ const BACKFILL_EXIT_STARTS: usize = 1;
 
 /// One pass of the planner.
 #[derive(Clone, Copy, Debug)]
-pub struct PlannerPass {
+pub struct SchedulerPass {
     /// When it ended.
     pub at: Time,
     /// How long it took.
@@ -63,7 +63,7 @@ pub struct Diagnostics {
     longest: Span,
     queues: u64,
     cut: u32,
-    last: Option<PlannerPass>,
+    last: Option<SchedulerPass>,
     /// Since the start or the last reset by hand.
     backfilled: u32,
     backfilled_today: u32,
@@ -138,7 +138,7 @@ impl Diagnostics {
     }
 
     /// The planner has looked at the queue.
-    pub fn pass(&mut self, pass: PlannerPass) {
+    pub fn pass(&mut self, pass: SchedulerPass) {
         self.roll(pass.at);
         self.passes.add(pass.took);
         self.longest = self.longest.max(pass.took);
@@ -188,7 +188,7 @@ impl Diagnostics {
 
     /// There is one planner: its passes are those of Slurm's main scheduler and, where it looks ahead, of its
     /// backfill scheduler.
-    fn put_passes(&self, last: PlannerPass, stats: &mut Stats) {
+    fn put_passes(&self, last: SchedulerPass, stats: &mut Stats) {
         let micros_of = |span: Span| u32::try_from(span.0).unwrap_or(u32::MAX);
         let depth = u32::try_from(self.queues).unwrap_or(u32::MAX);
         stats.schedule_cycle_max = micros_of(self.longest);
@@ -241,8 +241,8 @@ fn small(count: usize) -> u32 {
 mod tests {
     use super::*;
 
-    fn pass(at: Time, backfilled: usize) -> PlannerPass {
-        PlannerPass {
+    fn pass(at: Time, backfilled: usize) -> SchedulerPass {
+        SchedulerPass {
             at,
             took: Span::millis(3),
             queue: 7,

@@ -17,7 +17,7 @@ pub struct Expected {
 /// What the leader's planner last planned ahead. It is not part of the replicated state: a new
 /// leader plans anew.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct StartEstimates {
     /// When that was.
     pub made: Option<Time>,
     /// The jobs for which a start is planned.

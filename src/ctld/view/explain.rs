@@ -2,10 +2,10 @@
 
 use flurm_base::Span;
 use flurm_model::{Job, JobBase, Limit, PartitionConf, Reason};
-use flurm_sched::{Findings, Obstacle, WayOut};
+use flurm_sched::{Findings, Obstacle, Suggestion};
 use flurm_wire::records::JobInfo;
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// Among the flags of a request for one job: say all about why it waits. It is FLURM's own; Slurm's
 /// programs use the lower bits only (slurm.h, `SHOW_*`).
@@ -16,7 +16,7 @@ pub const OBSTACLE: &str = "- ";
 /// Begins a line that says with what it would start.
 pub const WAY_OUT: &str = "+ ";
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// One job, described by everything that keeps it back instead of by Slurm's one reason.
     pub(crate) fn explained(&self, job: &Job) -> JobInfo {
         let mut info = self.job(job);
@@ -114,21 +114,21 @@ fn node_limit_of(conf: &PartitionConf) -> String {
 }
 
 /// A way out, as options of sbatch where there are some.
-fn way_out(job: &Job, way: &WayOut) -> String {
+fn way_out(job: &Job, way: &Suggestion) -> String {
     match way {
-        WayOut::TimeLimit(minutes) => {
+        Suggestion::TimeLimit(minutes) => {
             format!("--time={} or less", duration(Span::secs(u64::from(*minutes) * 60)))
         }
-        WayOut::Tasks(tasks) => {
+        Suggestion::Tasks(tasks) => {
             let fewer = *tasks < job.spec.size.nodes_min;
             let nodes = if fewer { format!(" --nodes={tasks}") } else { String::new() };
             let or_less = if *tasks > 1 { " or less" } else { "" };
             format!("--ntasks={tasks}{nodes}{or_less}")
         }
-        WayOut::Partition(name) => format!("--partition={name}"),
-        WayOut::AnyFeatures => String::from("without --constraint"),
-        WayOut::AnyNodes => String::from("without --nodelist and --exclude"),
-        WayOut::SharedNodes => String::from("without --exclusive"),
+        Suggestion::Partition(name) => format!("--partition={name}"),
+        Suggestion::AnyFeatures => String::from("without --constraint"),
+        Suggestion::AnyNodes => String::from("without --nodelist and --exclude"),
+        Suggestion::SharedNodes => String::from("without --exclusive"),
     }
 }
 

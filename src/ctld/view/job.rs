@@ -7,7 +7,7 @@ use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
 use crate::Expected;
 use crate::job::submit::NICE_OFFSET;
-use crate::view::context::{Tables, given, limit, memory, seconds, tres, unix};
+use crate::view::context::{ViewContext, given, limit, memory, seconds, tres, unix};
 
 /// Slurm shows an unlimited job's end one year after its start.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
@@ -51,7 +51,7 @@ fn asked(requests: &Requests) -> JobInfo {
     }
 }
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// One job.
     pub fn job(&self, job: &Job) -> JobInfo {
         let mut info = self.identity(job);

@@ -3,9 +3,9 @@
 use flurm_wire::records::{LicenseInfo, LicenseInfoMsg};
 use flurm_wire::{Message, UnixTime};
 
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// All of them.
     pub(crate) fn licenses(&self) -> Message {
         let active = || self.cluster.reservations().filter(|one| one.is_active(self.now));

@@ -7,14 +7,14 @@ use flurm_model::{CoreMap, JobSpec, Node, NodeConf, NodeFacts, NodeUse, PowerUse
 use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
 use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
-use crate::view::context::{Tables, limit, tres, unix};
+use crate::view::context::{ViewContext, limit, tres, unix};
 
 /// Among the flags of a node's state (slurm.h, `NODE_STATE_PLANNED`).
 const PLANNED: u32 = 1 << 21;
 /// Its base state where nothing is left to plan with (`NODE_STATE_ALLOCATED`).
 const ALLOCATED: u32 = 3;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The state of a node, with what is planned for it.
     fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;

@@ -4,7 +4,7 @@ use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
 
-use crate::view::context::{Tables, limit, memory, tres};
+use crate::view::context::{ViewContext, limit, memory, tres};
 
 // Bits of a partition's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: u32 = 1;
@@ -20,7 +20,7 @@ pub(crate) const JOB_DEF_MEM_PER_GPU: u16 = 2;
 /// `max_share` of a partition that shares by force (slurm.h, `SHARED_FORCE`).
 const SHARED_FORCE: u16 = 0x8000;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// One partition.
     pub fn partition(&self, partition: &Partition) -> PartitionInfo {
         let conf = &partition.conf;

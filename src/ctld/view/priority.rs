@@ -4,18 +4,22 @@ use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, prior
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
 use flurm_wire::{List, Message, StepId};
 
-use crate::access::visibility::Sight;
+use crate::access::visibility::Visibility;
 use crate::job::submit::NICE_OFFSET;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 
 /// The resources that Slurm always tracks, in its order.
 pub(crate) const TRACKED: [&str; 8] =
     ["cpu", "mem", "energy", "node", "billing", "fs/disk", "vmem", "pages"];
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The priorities of jobs that wait and could start, each in all of its partitions
     /// (`priority_p_get_priority_factors_list`). Under `priority/basic` there are none to tell of.
-    pub(crate) fn priorities(&self, ask: &PriorityFactorsRequest, sight: Sight<'_>) -> Message {
+    pub(crate) fn priorities(
+        &self,
+        ask: &PriorityFactorsRequest,
+        sight: Visibility<'_>,
+    ) -> Message {
         let mut jobs = Vec::new();
         if let Some(rules) = self.weigher().rules() {
             let shown = self.cluster.jobs().filter(|job| self.has_priority(job, rules));

@@ -1,20 +1,20 @@
 //! Associations' shares and use, as sshare shows them.
 
-use flurm_model::{Multifactor, Standing, Usage, standings};
+use flurm_model::{FairShare, Multifactor, Usage, standings};
 use flurm_wire::messages::{AssociationShares, SharesRequest, SharesResponse};
 use flurm_wire::{List, LongDouble, Message, NO_VAL};
 
-use crate::access::visibility::Sight;
+use crate::access::visibility::Visibility;
 use crate::view::assoc::is_among;
-use crate::view::context::Tables;
+use crate::view::context::ViewContext;
 use crate::view::priority::TRACKED;
 
 /// No limit, in lists of limits (slurm.h, `INFINITE64`).
 const UNLIMITED: u64 = u64::MAX;
 
-impl Tables<'_> {
+impl ViewContext<'_> {
     /// The associations that are asked for and may be seen (`assoc_mgr_get_shares`).
-    pub(crate) fn shares(&self, ask: &SharesRequest, sight: Sight<'_>) -> Message {
+    pub(crate) fn shares(&self, ask: &SharesRequest, sight: Visibility<'_>) -> Message {
         let fallback = Multifactor::default();
         let rules = self.weigher().rules().unwrap_or(&fallback);
         let rows = standings(self.cluster, rules, self.now);
@@ -58,7 +58,7 @@ impl Tables<'_> {
         order
     }
 
-    fn shares_of(&self, at: usize, row: &Standing, to_come: &Usage) -> AssociationShares {
+    fn shares_of(&self, at: usize, row: &FairShare, to_come: &Usage) -> AssociationShares {
         let one = &self.cluster.associations()[at];
         let is_user = !one.user.is_empty();
         let each = |count: &dyn Fn(&str) -> u64| TRACKED.iter().map(|name| count(name)).collect();

@@ -28,14 +28,14 @@ static LOOK_PAUSE: Knob<Duration> = Knob::new(
 
 /// A controller's place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct RaftIdentity {
     /// Its place in the list of `SlurmctldHost`, unless that names it no more.
     pub(crate) position: Option<usize>,
     /// How the others know it.
     pub(crate) member: Member,
 }
 
-impl Seat {
+impl RaftIdentity {
     /// The place of the controller with a name, or of that on this machine.
     pub(crate) async fn find<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<Self, String> {
         let unnamed = match setup.controller_position(name) {

@@ -15,22 +15,22 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::{Outlook, Tables};
+use flurm_ctld::{StartEstimates, ViewContext};
 use flurm_model::{Command, Reply};
 use flurm_raft::{Consensus, OrderedLog, ProposeError, Replicated, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Select2};
 
 use crate::auth::sack;
 use crate::auth::settings::{Own, Role};
-use crate::controller::identity::Seat;
+use crate::controller::identity::RaftIdentity;
 use crate::controller::leader::node_ping::Health;
 use crate::controller::peers::PeerProof;
 use crate::controller::replica::Replica;
 use crate::controller::rpc::allocations::{Answers, Waiters};
 use crate::controller::rpc::job_submit::Script;
 use crate::controller::rpc::session;
-use crate::log_control::{Dial, Loudness};
-use crate::notify::Bell;
+use crate::log_control::{LogControl, LogLevels};
+use crate::notify::Notify;
 use crate::reconfigure;
 use crate::setup::Setup;
 use crate::task::detach;
@@ -55,9 +55,9 @@ pub struct Options {
     /// Who this daemon runs as.
     pub own: Own,
     /// Rung when the daemon is to read its files again.
-    pub bell: Bell,
+    pub bell: Notify,
     /// Says how much to log.
-    pub dial: Dial,
+    pub dial: LogControl,
     /// The program that calls functions of the site's Lua files.
     pub lua: PathBuf,
 }
@@ -79,14 +79,14 @@ struct Inner<E: Env> {
     lua: PathBuf,
     script: Script<E>,
     /// What this replica planned ahead while it leads.
-    outlook: Mutex<Arc<Outlook>>,
+    outlook: Mutex<Arc<StartEstimates>>,
     /// Somebody puts a configuration into the log.
     configuring: AtomicBool,
     association_updates: futures_util::lock::Mutex<()>,
-    dial: Dial,
+    dial: LogControl,
     /// This controller was told to end: `ending` rings once the answer is on its way.
     to_end: AtomicBool,
-    ending: Bell,
+    ending: Notify,
 }
 
 impl<E: Env> Clone for Controller<E> {
@@ -108,13 +108,13 @@ impl<E: Env> WeakController<E> {
 }
 
 /// The right to put a configuration into the log: what is read of the cluster for one holds until it is there.
-pub(crate) struct Turn<E: Env> {
+pub(crate) struct ConfigLock<E: Env> {
     controller: Controller<E>,
     /// It was free, and not taken from somebody who has it for too long.
     is_own: bool,
 }
 
-impl<E: Env> Turn<E> {
+impl<E: Env> ConfigLock<E> {
     /// Waits until nobody else has it, but no longer than a leader may be without duties.
     pub(crate) async fn take(controller: &Controller<E>) -> Self {
         let is_free = || !controller.inner.configuring.swap(true, Ordering::AcqRel);
@@ -130,7 +130,7 @@ impl<E: Env> Turn<E> {
     }
 }
 
-impl<E: Env> Drop for Turn<E> {
+impl<E: Env> Drop for ConfigLock<E> {
     fn drop(&mut self) {
         if self.is_own {
             self.controller.inner.configuring.store(false, Ordering::Release);
@@ -140,7 +140,7 @@ impl<E: Env> Drop for Turn<E> {
 
 /// Why a command was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotTaken {
+pub enum ProposeFailure {
     /// This replica does not lead: nothing was proposed.
     NotLeader,
     /// It may or may not be committed one day.
@@ -168,7 +168,7 @@ pub async fn run_over<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
-    let seat = Seat::find(&setup, options.host.as_deref()).await?;
+    let seat = RaftIdentity::find(&setup, options.host.as_deref()).await?;
     let config = setup.raft_config(&seat);
     let folder = config.folder.clone();
     let created = env.fs().create_folder(&config.folder, 0o700).await;
@@ -194,7 +194,7 @@ pub async fn run_over<E: Env>(
             association_updates: futures_util::lock::Mutex::new(()),
             dial: options.dial,
             to_end: AtomicBool::new(false),
-            ending: Bell::default(),
+            ending: Notify::default(),
         }),
     };
     let now = controller.env().clock().wall();
@@ -280,12 +280,12 @@ impl<E: Env> Controller<E> {
     }
 
     /// What this replica planned ahead; nothing unless it leads.
-    pub(crate) fn outlook(&self) -> Arc<Outlook> {
+    pub(crate) fn outlook(&self) -> Arc<StartEstimates> {
         self.inner.outlook.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Keeps what was planned ahead, for views.
-    pub(crate) fn expect(&self, outlook: Outlook) {
+    pub(crate) fn expect(&self, outlook: StartEstimates) {
         let mut kept = self.inner.outlook.lock().unwrap_or_else(PoisonError::into_inner);
         *kept = Arc::new(outlook);
     }
@@ -316,7 +316,7 @@ impl<E: Env> Controller<E> {
     pub(crate) fn turn_dial(&self) {
         let tuning = *self.replica().cluster().tuning();
         let conf = self.setup().conf();
-        self.inner.dial.turn(Loudness::of(&conf, "SlurmctldDebug", &tuning));
+        self.inner.dial.turn(LogLevels::of(&conf, "SlurmctldDebug", &tuning));
     }
 
     /// Ends this controller as soon as the answer that is being made was sent.
@@ -343,9 +343,9 @@ impl<E: Env> Controller<E> {
     }
 
     /// Looks at the state as tables for views.
-    pub fn with_tables<T>(&self, look: impl FnOnce(&Tables<'_>) -> T) -> T {
+    pub fn with_tables<T>(&self, look: impl FnOnce(&ViewContext<'_>) -> T) -> T {
         let replica = self.replica();
-        let tables = Tables::new(replica.cluster(), self.env().clock().wall());
+        let tables = ViewContext::new(replica.cluster(), self.env().clock().wall());
         look(&tables)
     }
 
@@ -356,19 +356,19 @@ impl<E: Env> Controller<E> {
     }
 
     /// Proposes a command and waits for what it did.
-    pub async fn propose(&self, command: &Command) -> Result<Reply, NotTaken> {
+    pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeFailure> {
         match self.inner.raft.propose(command.encode()).await {
             Ok(reply) => {
                 let reply = Replica::reply(&reply.bytes);
                 Ok(reply.expect("a reply was encoded by this same program"))
             }
-            Err(ProposeError::NotLeader { .. }) => Err(NotTaken::NotLeader),
-            Err(ProposeError::Busy) => Err(NotTaken::Busy),
+            Err(ProposeError::NotLeader { .. }) => Err(ProposeFailure::NotLeader),
+            Err(ProposeError::Busy) => Err(ProposeFailure::Busy),
             Err(ProposeError::TooLarge { bytes, max }) => {
                 tracing::warn!("a command of {bytes} bytes is over the log's limit of {max}");
-                Err(NotTaken::TooLarge)
+                Err(ProposeFailure::TooLarge)
             }
-            Err(ProposeError::Unknown | ProposeError::Stopped) => Err(NotTaken::Unknown),
+            Err(ProposeError::Unknown | ProposeError::Stopped) => Err(ProposeFailure::Unknown),
         }
     }
 
@@ -392,3 +392,7 @@ impl<E: Env> Controller<E> {
         self.setup().hold_time()
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ProposeFailure as NotTaken;

@@ -28,7 +28,7 @@ const RELEASE: Release = Release::NEWEST;
 
 /// What a command knows of who runs it.
 #[derive(Clone, Debug)]
-pub struct Asker {
+pub struct Caller {
     /// Who it runs as.
     pub own: Own,
     /// A token of auth/jwt (`SLURM_JWT`), which goes before everything else.
@@ -44,7 +44,7 @@ pub struct Asker {
 pub async fn ask<E: Env>(
     env: E,
     conf_path: &Path,
-    asker: &Asker,
+    asker: &Caller,
     message: &Message,
 ) -> Result<Message, String> {
     let conf = read_conf(&env, conf_path).await?;
@@ -76,7 +76,7 @@ pub async fn ask<E: Env>(
 
 async fn sign<E: Env>(
     env: &E,
-    asker: &Asker,
+    asker: &Caller,
     settings: AuthSettings,
     msg_type: u16,
     body: &[u8],
@@ -122,3 +122,7 @@ async fn token_at<E: Env>(env: &E, path: &Path, request: &[u8]) -> std::io::Resu
         .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))?;
     token.ok_or_else(|| std::io::ErrorKind::InvalidData.into())
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::Caller as Asker;

@@ -34,7 +34,7 @@ use crate::auth::keyring::KeyFiles;
 use crate::auth::sack;
 use crate::auth::settings::{Kind, Own, Role};
 use crate::conf_files::read_topology;
-use crate::log_control::{Dial, Loudness};
+use crate::log_control::{LogControl, LogLevels};
 use crate::node::job::attempts;
 use crate::node::job::bcast::Copies;
 use crate::node::register::Registrar;
@@ -42,7 +42,7 @@ use crate::node::resources::binding;
 use crate::node::resources::cgroup::{self, Rules};
 use crate::node::resources::energy::{self, Gauge};
 use crate::node::resources::gres::{self, NodeGres};
-use crate::notify::Bell;
+use crate::notify::Notify;
 use crate::reconfigure;
 use crate::setup::Setup;
 use crate::spool::slots::Slots;
@@ -61,9 +61,9 @@ pub struct Options {
     /// Who this daemon runs as.
     pub own: Own,
     /// Rung when the daemon is to read its files again.
-    pub bell: Bell,
+    pub bell: Notify,
     /// Says how much to log.
-    pub dial: Dial,
+    pub dial: LogControl,
     /// `-b`: the machine counts as booted when the daemon starts. For tests.
     pub boots: bool,
     /// `-Z`: the line by which controllers make this node if they do not know it.
@@ -109,12 +109,12 @@ struct Inner<E: Env> {
     /// How often the files were read again.
     edition: AtomicU64,
     registrar: Registrar,
-    bell: Bell,
-    dial: Dial,
+    bell: Notify,
+    dial: LogControl,
     /// What administrators have set by hand since the configuration was read.
     tuning: Mutex<Tuning>,
     /// Rung when the daemon is to end.
-    ending: Bell,
+    ending: Notify,
     boots: bool,
     dynamic: Option<String>,
     /// One prolog of an attempt at a time.
@@ -175,7 +175,7 @@ pub async fn run<E: Env>(
             bell: options.bell,
             dial: options.dial,
             tuning: Mutex::default(),
-            ending: Bell::default(),
+            ending: Notify::default(),
             boots: options.boots,
             dynamic: options.dynamic,
             prologs: Mutex::new(BTreeMap::new()),
@@ -377,7 +377,7 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Asks this daemon to read its files again.
-    pub(crate) fn bell(&self) -> &Bell {
+    pub(crate) fn bell(&self) -> &Notify {
         &self.inner.bell
     }
 
@@ -388,14 +388,14 @@ impl<E: Env> NodeDaemon<E> {
             *tuning = tuning.with(tune);
             *tuning
         };
-        self.inner.dial.turn(Loudness::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
     /// Has the log hold what the configuration says, which was read again.
     pub(crate) fn untune(&self) {
         let tuning = Tuning::default();
         *self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner) = tuning;
-        self.inner.dial.turn(Loudness::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
     /// Ends this daemon. Steps live on.

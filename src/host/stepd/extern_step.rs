@@ -8,7 +8,7 @@ use flurm_node::step::{StepEnd, StepOrder};
 use flurm_rt::{Container, Env, Fs, Proc, Spawn};
 
 use crate::node::resources::cgroup;
-use crate::notify::Bell;
+use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptFolder, RECORD_MAX, container_name, step_container};
@@ -24,7 +24,7 @@ pub(crate) async fn run<E: Env>(
     setup: &Setup<E>,
     folder: &AttemptFolder,
     order: &StepOrder,
-    bell: Bell,
+    bell: Notify,
 ) -> Result<(), String> {
     let env = setup.env();
     let end = match env.fs().read(&folder.end(), RECORD_MAX).await {
@@ -39,7 +39,7 @@ async fn run_and_record<E: Env>(
     setup: &Setup<E>,
     folder: &AttemptFolder,
     order: &StepOrder,
-    bell: Bell,
+    bell: Notify,
 ) -> Result<StepEnd, String> {
     let env = setup.env();
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);

@@ -33,7 +33,7 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno};
 
 use crate::auth::settings::{Own, Role};
 use crate::node::resources::cgroup;
-use crate::notify::Bell;
+use crate::notify::Notify;
 use crate::reconfigure;
 use crate::setup::Setup;
 use crate::spool::report::report_end;
@@ -89,7 +89,7 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
     let folder = AttemptFolder::at(folder, spool);
     let record = env.fs().read(&folder.launch(), RECORD_MAX).await;
     let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
-    let bell = Bell::default();
+    let bell = Notify::default();
     let step = match StepOrder::is_in(&record) {
         true => Some(StepOrder::decode(&record)?),
         false => None,

@@ -19,7 +19,7 @@ use flurm_wire::io_channel::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::net::frame_io::FRAME_MAX;
-use crate::notify::Bell;
+use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::AttemptFolder;
 use crate::stepd::io::hub::{Hub, Source};
@@ -54,7 +54,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(60);
 /// Whom requests are for; a batch script has neither clients nor PMI.
 pub(crate) struct Asked<E: Env> {
     /// Rung when keys are to be read again.
-    pub bell: Bell,
+    pub bell: Notify,
     /// Takes clients, and what is sent to the tasks.
     pub links: Option<Links<E>>,
     /// Hears who ends the tasks.

@@ -8,7 +8,7 @@ use flurm_conf::associations::{AdminLevel, Associations, parse};
 use crate::assoc::usage::{Rates, Usage};
 use crate::test_support::{ALICE, Kit, config, spec};
 use crate::{
-    Accounting, Actor, Amounts, Command, Errno, JobSpec, Multifactor, Standing, enforce,
+    Accounting, Actor, Amounts, Command, Errno, FairShare, JobSpec, Multifactor, enforce,
     priority_flags, standings,
 };
 
@@ -45,7 +45,7 @@ fn rules() -> Multifactor {
     Multifactor { age_max: Span::secs(1_000), ..Multifactor::default() }
 }
 
-fn of(kit: &Kit, account: &str, user: &str) -> Standing {
+fn of(kit: &Kit, account: &str, user: &str) -> FairShare {
     let rules = kit.cluster.settings().priority.clone().expect("there are rules");
     let rows = standings(&kit.cluster, &rules, kit.now);
     let list = kit.cluster.associations().iter();

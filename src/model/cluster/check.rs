@@ -6,7 +6,8 @@ use flurm_base::BitSet;
 
 use crate::cluster::index::Index;
 use crate::{
-    Allocation, Cluster, Hold, Job, JobBase, JobFlags, Launch, NodeName, Share, ShareState,
+    Allocation, Cluster, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation, NodeAllocationState,
+    NodeName,
 };
 
 impl Cluster {
@@ -37,7 +38,7 @@ impl Cluster {
         let capacity = capacity.max(node.conf.usable_cpus()).max(node.overhang.0);
         let undisturbed = self.jobs_on(name).filter(|job| job.suspension.is_none());
         let shares = undisturbed.filter_map(|job| job.allocation.as_ref()?.share(name));
-        let shares: Vec<&Share> = shares.filter(|share| share.is_open()).collect();
+        let shares: Vec<&NodeAllocation> = shares.filter(|share| share.is_open()).collect();
         let alone = shares.iter().filter(|share| !share.is_shared());
         let cpus: u32 = alone.map(|share| share.cpus).sum();
         ensure(cpus <= capacity, || format!("node {name}: {cpus} of {capacity} CPUs"))?;
@@ -91,7 +92,7 @@ impl Cluster {
         ensure(stopped || job.base != JobBase::Suspended, || String::from("suspended by nobody"))?;
         if runs && !job.flags.has(JobFlags::CONFIGURING) {
             let held = job.allocation.iter().flat_map(|all| &all.shares);
-            let held = held.filter(|share| share.state == ShareState::Held);
+            let held = held.filter(|share| share.state == NodeAllocationState::Held);
             let mut nodes = held.filter_map(|share| self.nodes.get(&share.node));
             let spoiled = flurm_base::planted::is("model_powers_down_busy_nodes");
             ensure(spoiled || !nodes.any(crate::Node::is_away), || {
@@ -124,9 +125,10 @@ fn check_shares(job: &Job, runs: bool) -> Result<(), String> {
     names.sort();
     names.dedup();
     ensure(names.len() == allocation.all().count(), || String::from("a node twice"))?;
-    let keeps = allocation.left.iter().any(|share| share.state == ShareState::Held);
+    let keeps = allocation.left.iter().any(|share| share.state == NodeAllocationState::Held);
     ensure(!keeps, || String::from("a node that was left is held"))?;
-    let held = allocation.shares.iter().filter(|share| share.state == ShareState::Held).count();
+    let held =
+        allocation.shares.iter().filter(|share| share.state == NodeAllocationState::Held).count();
     ensure(runs == (held > 0), || String::from("only what runs keeps its shares"))
 }
 

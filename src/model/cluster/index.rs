@@ -9,8 +9,8 @@ use flurm_base::{JobId, RequestKey, Span, Time};
 use crate::job::dependency::dependents::Dependents;
 use crate::resources::cores::CoreUse;
 use crate::{
-    ArrayUse, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node, NodeName,
-    NodeUse, Partition, PartitionName, Settings, Share, ShareState,
+    ArrayUse, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit, Node,
+    NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
 };
 
 /// How many jobs of one user wait and run.
@@ -161,7 +161,7 @@ impl Index {
     }
 
     /// Takes a share's generic resources in or out.
-    fn count_gres(&mut self, share: &Share, add: bool) {
+    fn count_gres(&mut self, share: &NodeAllocation, add: bool) {
         if share.gres.is_empty() {
             return;
         }
@@ -257,7 +257,9 @@ impl Index {
         if allocation.is_open() {
             put(&mut self.holding, id, add);
         }
-        let ending = |share: &crate::Share| matches!(share.state, ShareState::Ending { .. });
+        let ending = |share: &crate::NodeAllocation| {
+            matches!(share.state, NodeAllocationState::Ending { .. })
+        };
         if allocation.all().any(ending) {
             put(&mut self.ending, id, add);
         }
@@ -285,7 +287,7 @@ impl Index {
             let used = self.node_use.entry(share.node.clone()).or_default();
             // What somebody suspended keeps its memory and nothing else. Who stands aside has a claim to
             // its cores, which others may have meanwhile: they count once.
-            if !job.gives_cpus_away() || share.state != ShareState::Held {
+            if !job.gives_cpus_away() || share.state != NodeAllocationState::Held {
                 let claims = job.stands_aside() && !share.is_shared();
                 step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
                 step(&mut used.shared, if share.is_shared() { share.cpus } else { 0 }, add);
@@ -295,7 +297,7 @@ impl Index {
                 }
                 step(&mut used.jobs, 1, add);
                 step(&mut used.whole_node_jobs, u32::from(share.whole_node), add);
-                step(&mut used.ending, u32::from(share.state != ShareState::Held), add);
+                step(&mut used.ending, u32::from(share.state != NodeAllocationState::Held), add);
                 let users = self.tenants.entry(share.node.clone()).or_default();
                 let (jobs, closed) = users.entry(job.spec.tenant()).or_default();
                 step(jobs, 1, add);
@@ -324,7 +326,11 @@ impl Index {
 }
 
 /// Takes the cores of a share in or out. How many are taken on its node then.
-fn count_cores(nodes: &mut BTreeMap<NodeName, CoreUse>, share: &crate::Share, add: bool) -> u32 {
+fn count_cores(
+    nodes: &mut BTreeMap<NodeName, CoreUse>,
+    share: &crate::NodeAllocation,
+    add: bool,
+) -> u32 {
     let cores = nodes.entry(share.node.clone()).or_default();
     cores.count(&share.cores, add);
     let count = u32::try_from(cores.taken.len()).unwrap_or(u32::MAX);

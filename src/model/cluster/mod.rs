@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::index::Index;
 use crate::codec::{self, CodecError, KIND_COMMAND, KIND_SNAPSHOT};
 use crate::{
-    Command, EndCause, Job, JobBase, JobSteps, Launch, Node, NodeBase, NodeFlags, NodeName,
-    NodeUse, Order, Partition, PartitionName, Settings, ShareState, Tenants,
+    Command, EndCause, Job, JobBase, JobSteps, Launch, Node, NodeAllocationState, NodeBase,
+    NodeFlags, NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
 };
 
 /// When each table last changed: lets a client that has seen it be told "no change".
@@ -431,15 +431,15 @@ impl Cluster {
         }
         // A job that goes on without a failed node has no cause of its own yet.
         let cause = job.end_cause.unwrap_or(EndCause::Killed);
-        let order = |share: &crate::Share| match share.state {
-            ShareState::Ending { since } => Some(Order::Terminate {
+        let order = |share: &crate::NodeAllocation| match share.state {
+            NodeAllocationState::Ending { since } => Some(Order::Terminate {
                 job: id,
                 attempt: job.attempt,
                 node: share.node.clone(),
                 cause,
                 since,
             }),
-            ShareState::Held | ShareState::Freed => None,
+            NodeAllocationState::Held | NodeAllocationState::Freed => None,
         };
         allocation.all().filter_map(order).collect()
     }
@@ -447,7 +447,8 @@ impl Cluster {
     fn signal_orders(&self, id: JobId) -> Vec<Order> {
         let Some(job) = self.jobs.get(&id) else { return Vec::new() };
         let Some(allocation) = &job.allocation else { return Vec::new() };
-        let held = allocation.shares.iter().filter(|share| share.state == ShareState::Held);
+        let held =
+            allocation.shares.iter().filter(|share| share.state == NodeAllocationState::Held);
         let nodes: Vec<NodeName> = held.map(|share| share.node.clone()).collect();
         let order = |request: &crate::SignalRequest| Order::Signal {
             job: id,

@@ -5,7 +5,7 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::{EndCause, JobProgram, News, NodeName, PowerProgram};
+use crate::{AllocationNotice, EndCause, JobProgram, NodeName, PowerProgram};
 
 /// Something a node must be told until it confirms.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ pub enum Order {
         /// The attempt.
         attempt: AttemptId,
         /// What.
-        news: News,
+        news: AllocationNotice,
     },
     /// Hand a letter to `MailProg`; confirmed with `Command::MailSent`.
     Mail {

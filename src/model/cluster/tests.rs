@@ -9,10 +9,11 @@ use crate::test_support::{
     ALICE, Kit, NODE_CPUS, NODE_MEMORY_MB, ROOT, config, facts, name, names_job, spec,
 };
 use crate::{
-    Actor, AllocClient, Applied, BatchEnd, Cluster, Command, DownCause, Event, GresTake, Job,
-    JobChanges, JobSpec, Limit, Memory, News, NodeChanges, NodeFacts, NodeName, NodeStateChange,
-    OverSubscribe, PartitionName, Placement, PowerStep, PreemptMode, PreemptType, Preemption,
-    PriorityChange, Reason, Reply, RequeueFlags, ShareState, Size, Start, StepSpec,
+    Actor, AllocClient, AllocationNotice, Applied, BatchEnd, Cluster, Command, DownCause, Event,
+    GresGrant, Job, JobChanges, JobSpec, Limit, Memory, NodeAllocationState, NodeChanges,
+    NodeFacts, NodeName, NodeStateChange, OverSubscribe, PartitionName, Placement, PowerStep,
+    PreemptMode, PreemptType, Preemption, PriorityChange, Reason, Reply, RequeueFlags, Size, Start,
+    StepSpec,
 };
 
 const NODES: u32 = 3;
@@ -114,8 +115,8 @@ impl Step {
     }
 
     /// Generic resources of a placement: mostly none, sometimes of both types, sometimes too many.
-    fn takes(self) -> Vec<GresTake> {
-        let take = |kind: &str, count: u64| GresTake {
+    fn takes(self) -> Vec<GresGrant> {
+        let take = |kind: &str, count: u64| GresGrant {
             name: String::from("gpu"),
             kind: Some(kind.into()),
             count,
@@ -291,7 +292,8 @@ impl Step {
                 _ => Command::StepTimeLimitReached { at, job, attempt, step },
             },
             32 => {
-                let news = if self.x > 100 { News::Allocated } else { News::Over };
+                let news =
+                    if self.x > 100 { AllocationNotice::Allocated } else { AllocationNotice::Over };
                 Command::NewsTold { at, job, attempt, news }
             }
             _ => Command::AllocationOver { at, job, by: self.by(), status: u32::from(self.x) },
@@ -480,7 +482,7 @@ impl Witness {
         let Some(allocation) = &before.allocation else { return };
         for share in &allocation.shares {
             let there = after.allocation.as_ref().and_then(|all| all.share(&share.node));
-            let gone = there.is_none_or(|share| share.state == ShareState::Freed);
+            let gone = there.is_none_or(|share| share.state == NodeAllocationState::Freed);
             if gone || before.attempt != after.attempt {
                 let key = (before.id, before.attempt, share.node.clone());
                 assert!(self.confirmed.contains(&key), "{key:?} was freed without confirmation");

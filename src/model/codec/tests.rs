@@ -10,10 +10,10 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time, hex};
 
 use crate::test_support::{ALICE, Kit, ROOT, config, facts, name, spec};
 use crate::{
-    AllocClient, ArrayRequest, BatchEnd, Cluster, CodecError, Command, DownCause, FORMAT_VERSION,
-    JobChanges, JobSpec, Limit, News, NodeChanges, NodeStateChange, PartitionName, Placement,
-    PowerProgram, PowerStep, PriorityChange, Reason, Reply, RequeueFlags, Start, StepSpec, TaskAct,
-    TaskSet,
+    AllocClient, AllocationNotice, ArrayRequest, BatchEnd, Cluster, CodecError, Command, DownCause,
+    FORMAT_VERSION, JobChanges, JobSpec, Limit, NodeChanges, NodeStateChange, PartitionName,
+    Placement, PowerProgram, PowerStep, PriorityChange, Reason, Reply, RequeueFlags, Start,
+    StepSpec, TaskAct, TaskSet,
 };
 
 /// What each version wrote, oldest first; the last one is written today.
@@ -164,7 +164,7 @@ fn arrays(at: Time) -> Vec<(&'static str, Command)> {
 fn steps(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
     let (key, step) = (Some(RequestKey([9; 16])), 2);
     let client = Box::new(client());
-    let told = Command::NewsTold { at, job, attempt, news: News::Over };
+    let told = Command::NewsTold { at, job, attempt, news: AllocationNotice::Over };
     let range = (0, 1);
     vec![
         ("allocate", Command::Allocate { at, key, by: ALICE, spec: Box::new(spec()), client }),

@@ -9,8 +9,8 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllocClient, Config, JobChanges, JobSpec, Limit, News, NodeChanges, NodeFacts, NodeName,
-    PartitionConf, PartitionName, PowerProgram, PowerStep, Reason, StepSpec, TaskSet,
+    AllocClient, AllocationNotice, Config, JobChanges, JobSpec, Limit, NodeChanges, NodeFacts,
+    NodeName, PartitionConf, PartitionName, PowerProgram, PowerStep, Reason, StepSpec, TaskSet,
 };
 
 /// Who asks. Whether they may is decided before a command is proposed; who they are decides what
@@ -54,7 +54,7 @@ pub struct Placement {
     pub whole_node: bool,
     /// Generic resources.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
-    pub gres: Vec<crate::GresTake>,
+    pub gres: Vec<crate::GresGrant>,
     /// Other jobs may have the same CPUs.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub shared: bool,
@@ -356,7 +356,7 @@ pub enum Command {
         /// The attempt.
         attempt: AttemptId,
         /// What.
-        news: News,
+        news: AllocationNotice,
     },
     /// A step is asked for.
     CreateStep {

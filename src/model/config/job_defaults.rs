@@ -1,7 +1,7 @@
 //! What jobs with GPUs get that do not say (slurm.conf(5), `DefCpuPerGPU`, `DefMemPerGPU`; scontrol(1),
 //! `JobDefaults` of a partition).
 
-use crate::{Cluster, GresWish, JobSpec, PartitionConf};
+use crate::{Cluster, GresRequest, JobSpec, PartitionConf};
 
 /// Slurm's name of the resource that these defaults are about.
 const GPU: &str = "gpu";
@@ -56,7 +56,7 @@ impl Cluster {
         if cpus.is_none() && memory_mb.is_none() {
             return;
         }
-        let wishes = GresWish::of(&spec.requests, &spec.size).unwrap_or_default();
+        let wishes = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
         if !wishes.iter().any(|wish| wish.name == GPU) {
             return;
         }

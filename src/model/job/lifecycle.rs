@@ -9,8 +9,8 @@ use flurm_base::{AttemptId, JobId, Time};
 use crate::cluster::apply::{Events, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::{
-    BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeFlags, NodeName,
-    Reason, Reply, ShareState,
+    BatchEnd, Cluster, EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState,
+    NodeFlags, NodeName, Reason, Reply,
 };
 
 /// Slurm's errors that a node gives when a request came too late, not when it is broken:
@@ -78,7 +78,7 @@ impl Cluster {
             end_shares(job, nodes, at, |_| true);
             // Nothing was launched while its nodes were booting.
             if waited && let Some(allocation) = &mut job.allocation {
-                allocation.all_mut().for_each(|share| share.state = ShareState::Freed);
+                allocation.all_mut().for_each(|share| share.state = NodeAllocationState::Freed);
             }
         });
         self.doubt_words(at, id, &open, events);
@@ -413,10 +413,10 @@ impl Cluster {
         let share = job.allocation.as_ref().and_then(|all| all.share(node));
         let Some(state) = share.map(|share| share.state) else { return Reply::Stale };
         match state {
-            ShareState::Freed => return Reply::Stale,
+            NodeAllocationState::Freed => return Reply::Stale,
             // The node has nothing of an attempt that should run there: it was lost.
-            ShareState::Held => self.fail_on_node(at, id, node, events),
-            ShareState::Ending { .. } => {}
+            NodeAllocationState::Held => self.fail_on_node(at, id, node, events),
+            NodeAllocationState::Ending { .. } => {}
         }
         if rc != 0 {
             self.drain(at, node, "Epilog error", events);
@@ -430,7 +430,7 @@ impl Cluster {
         let freed = self.change_job(at, id, |job, _| {
             let shares = job.allocation.iter_mut().flat_map(|all| all.all_mut());
             let mut open = shares.filter(|share| share.node == *node && share.is_open());
-            open.next().map(|share| share.state = ShareState::Freed).is_some()
+            open.next().map(|share| share.state = NodeAllocationState::Freed).is_some()
         });
         if !freed {
             return;
@@ -537,12 +537,12 @@ pub(crate) fn end_shares(
 ) {
     let Some(allocation) = &mut job.allocation else { return };
     for share in allocation.all_mut().filter(|share| which(&share.node)) {
-        if share.state == ShareState::Held {
-            share.state = ShareState::Ending { since: at };
+        if share.state == NodeAllocationState::Held {
+            share.state = NodeAllocationState::Ending { since: at };
         }
         let answered = nodes.get(&share.node).is_some_and(crate::Node::is_answered_for);
         if answered || flurm_base::planted::is("model_frees_before_confirmation") {
-            share.state = ShareState::Freed;
+            share.state = NodeAllocationState::Freed;
         }
     }
 }

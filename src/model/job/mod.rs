@@ -21,7 +21,8 @@ use flurm_base::{AttemptId, BitSet, JobId, Span, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Dependencies, JobArray, JobSpec, Limit, MakingRoom, NodeName, PartitionName, Reason, Suspension,
+    Dependencies, JobArray, JobSpec, Limit, NodeName, PartitionName, PreemptGrace, Reason,
+    Suspension,
 };
 
 /// A job's base state. Slurm's numbers in `number`.
@@ -106,7 +107,7 @@ impl JobFlags {
 
 /// Where a job's part of a node stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ShareState {
+pub enum NodeAllocationState {
     /// The job may run there.
     Held,
     /// The node is asked to end whatever runs there, since this time.
@@ -120,7 +121,7 @@ pub enum ShareState {
 
 /// A job's part of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Share {
+pub struct NodeAllocation {
     /// The node.
     pub node: NodeName,
     /// CPUs taken, after rounding to whole cores or nodes.
@@ -132,7 +133,7 @@ pub struct Share {
     /// Whether other jobs are kept off the node.
     pub whole_node: bool,
     /// Where it stands.
-    pub state: ShareState,
+    pub state: NodeAllocationState,
     /// Whether jobs of other users are kept off the node.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub user_only: bool,
@@ -147,10 +148,10 @@ pub struct Share {
     pub rows: u16,
 }
 
-impl Share {
+impl NodeAllocation {
     /// Whether the share still takes resources.
     pub fn is_open(&self) -> bool {
-        self.state != ShareState::Freed
+        self.state != NodeAllocationState::Freed
     }
 
     /// Whether other jobs may have the same CPUs.
@@ -163,10 +164,10 @@ impl Share {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allocation {
     /// One share for each node, in the nodes' order; the first is the batch host. Never empty.
-    pub shares: Vec<Share>,
+    pub shares: Vec<NodeAllocation>,
     /// Shares of nodes that the attempt goes on without: being ended, or free again.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub left: Vec<Share>,
+    pub left: Vec<NodeAllocation>,
     /// The node that runs the batch script, where it is not the first (`--batch`).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub batch_on: Option<NodeName>,
@@ -180,11 +181,11 @@ impl Allocation {
     }
 
     /// All shares, those of nodes that the attempt goes on without last.
-    pub fn all(&self) -> impl Iterator<Item = &Share> + Clone {
+    pub fn all(&self) -> impl Iterator<Item = &NodeAllocation> + Clone {
         self.shares.iter().chain(&self.left)
     }
 
-    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Share> {
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut NodeAllocation> {
         self.shares.iter_mut().chain(&mut self.left)
     }
 
@@ -192,11 +193,11 @@ impl Allocation {
     pub(crate) fn leave(&mut self, goes: impl Fn(&NodeName) -> bool) {
         let (left, shares) = self.shares.drain(..).partition(|share| goes(&share.node));
         self.shares = shares;
-        self.left.extend::<Vec<Share>>(left);
+        self.left.extend::<Vec<NodeAllocation>>(left);
     }
 
     /// The share on `node`.
-    pub fn share(&self, node: &str) -> Option<&Share> {
+    pub fn share(&self, node: &str) -> Option<&NodeAllocation> {
         self.all().find(|share| share.node.as_str() == node)
     }
 
@@ -207,7 +208,7 @@ impl Allocation {
 
     /// Whether any share still takes resources.
     pub fn is_open(&self) -> bool {
-        self.all().any(Share::is_open)
+        self.all().any(NodeAllocation::is_open)
     }
 }
 
@@ -350,13 +351,13 @@ pub struct Job {
     pub licenses: Vec<(String, u32)>,
     /// That the current attempt was told to make room.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub making_room: Option<MakingRoom>,
+    pub making_room: Option<PreemptGrace>,
     /// Its place among the components of a heterogeneous job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub het: Option<Box<crate::Het>>,
     /// Mail that is to be sent.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub letters: Vec<crate::Letter>,
+    pub letters: Vec<crate::MailEvent>,
     /// Marks of the time limit that the current attempt has told of.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub marks_told: u16,

@@ -8,10 +8,10 @@ use crate::cluster::apply::Events;
 use crate::priority::gang::Aside;
 use crate::resources::cores::CoreWish;
 use crate::{
-    Allocation, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fence, Fences, GresPart,
-    GresWish, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node,
-    NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement,
-    Reason, Reply, Share, ShareState, Sharing, Start, StartRefusal,
+    Allocation, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences, GresPart, GresRequest,
+    Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
+    NodeAllocationState, NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse,
+    PartitionConf, PartitionName, Placement, Reason, Reply, Sharing, Start, StartRefusal,
 };
 
 /// What is around a job on a node that it is to get.
@@ -19,7 +19,7 @@ struct Around<'c> {
     /// Who stands aside for it.
     aside: Aside<'c>,
     /// What reservations leave to it of a node on which they have parts.
-    fence: Option<&'c Fence>,
+    fence: Option<&'c NodeAvailability>,
 }
 
 impl Around<'_> {
@@ -249,9 +249,9 @@ impl Cluster {
 
     /// The node that has the features which the batch script asks for, if it is not the first
     /// (`pick_batch_host`).
-    fn batch_host_for(&self, job: &Job, shares: &[Share]) -> Option<NodeName> {
+    fn batch_host_for(&self, job: &Job, shares: &[NodeAllocation]) -> Option<NodeName> {
         let wanted = job.spec.requests.batch_features.as_deref()?;
-        let has = |share: &&Share| {
+        let has = |share: &&NodeAllocation| {
             let features = self.nodes[&share.node].features_active();
             let all =
                 |part: &str| part.split('&').all(|name| features.iter().any(|has| has == name));
@@ -269,7 +269,7 @@ impl Cluster {
         }
         let used = self.gres_use(&part.node);
         let parts = self.gres_of(&part.node);
-        let fits = |take: &crate::GresTake| {
+        let fits = |take: &crate::GresGrant| {
             let has = parts.iter().find(|has| has.name == take.name && has.kind == take.kind);
             let in_use = used.and_then(|used| used.get(&(take.name.clone(), take.kind.clone())));
             let in_use = in_use.map_or(0, |used| used.count);
@@ -341,7 +341,7 @@ impl Cluster {
         let taken = self.cores_taken_but(&part.node, &around.aside);
         let mut room = self.room_with(&part.node, parts, Some(&taken));
         around.fence.iter().for_each(|fence| fence.close(&mut room));
-        let wishes = GresWish::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
+        let wishes = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
         let wanted = NodeRoom::wanted(&wishes, &part.gres, part.whole_node);
         let layout = Layout::of(&job.spec);
         if part.whole_node || part.shared {
@@ -357,18 +357,18 @@ impl Cluster {
         part: &Placement,
         conf: &PartitionConf,
         fences: &Fences,
-    ) -> Share {
+    ) -> NodeAllocation {
         let rows = conf.rows(&job.spec);
         // Checked with all that a start is checked for.
         let around = self.around(&part.node, job, &conf.name, fences);
         let chosen = self.choose(job, part, &around).unwrap_or_default();
-        Share {
+        NodeAllocation {
             node: part.node.clone(),
             cpus: part.cpus,
             memory_mb: part.memory_mb,
             tasks: part.tasks,
             whole_node: part.whole_node,
-            state: ShareState::Held,
+            state: NodeAllocationState::Held,
             user_only: keeps_others_off(job, conf),
             gres: chosen.gres,
             cores: chosen.cores,
@@ -384,7 +384,7 @@ impl Cluster {
         let bounds = self.bounds_of(at, start, &job.spec).unwrap_or_default();
         let fences = self.fences_of(&bounds, &start.partition);
         let shares = start.placements.iter().map(|part| self.share_of(job, part, conf, &fences));
-        let shares: Vec<Share> = shares.collect();
+        let shares: Vec<NodeAllocation> = shares.collect();
         let batch_on = self.batch_host_for(job, &shares);
         let licenses = self.licenses_for(at, job).expect("a start was validated");
         let boots = |part: &Placement| self.nodes[&part.node].boots_for_jobs();
@@ -444,10 +444,10 @@ impl Cluster {
 
 /// Whether the parts hold the generic resources that the job asked for.
 fn has_gres(spec: &crate::JobSpec, parts: &[Placement]) -> bool {
-    let Ok(wishes) = GresWish::of(&spec.requests, &spec.size) else { return false };
+    let Ok(wishes) = GresRequest::of(&spec.requests, &spec.size) else { return false };
     wishes.iter().all(|wish| {
         let on = |part: &Placement| {
-            let like = |take: &&crate::GresTake| wish.is_met_by(&take.name, take.kind.as_deref());
+            let like = |take: &&crate::GresGrant| wish.is_met_by(&take.name, take.kind.as_deref());
             part.gres.iter().filter(like).map(|take| take.count).fold(0, u64::saturating_add)
         };
         let total = parts.iter().map(on).fold(0, u64::saturating_add);

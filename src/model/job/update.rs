@@ -10,7 +10,7 @@ use crate::cluster::apply::{Events, Outcome, PRIORITY_MAX};
 use crate::job::lifecycle::hold_for;
 use crate::job::submit::check_shape;
 use crate::{
-    Actor, Cluster, Errno, Event, GresWish, Hold, Job, JobBase, JobChanges, JobFlags, JobSpec,
+    Actor, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase, JobChanges, JobFlags, JobSpec,
     Limit, PriorityChange, Reason, Refusal, Reply, Requests, TresChanges,
 };
 
@@ -143,8 +143,9 @@ impl Cluster {
     /// Whether a job asks for generic resources that there are.
     fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
-        let wishes = GresWish::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?;
-        let known = |wish: &&GresWish| self.settings.gres_types.contains(&wish.name);
+        let wishes =
+            GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?;
+        let known = |wish: &&GresRequest| self.settings.gres_types.contains(&wish.name);
         match wishes.iter().find(|wish| !known(wish)) {
             None => Ok(()),
             Some(wish) => Err(refuse(format!("{} is not among GresTypes", wish.name))),
@@ -185,7 +186,7 @@ impl Cluster {
                 if job.hold != Hold::None {
                     return Err(Refusal::from(Errno::JobHeld));
                 }
-                let present = crate::Weigher::new(self, at).priority(job);
+                let present = crate::PriorityCalculator::new(self, at).priority(job);
                 let lowers = priority <= present && priority > 0;
                 if by.privileged || lowers {
                     return Ok(());

@@ -5,9 +5,9 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 use crate::cluster::apply::{Events, Outcome};
 use crate::node::resume::resume_at;
 use crate::{
-    Actor, Cluster, DownCause, Errno, Event, Launch, Node, NodeBase, NodeChanges, NodeConf,
-    NodeFacts, NodeFlags, NodeName, NodeStateChange, PowerUse, Refusal, Reply, ReturnToService,
-    ShareState,
+    Actor, Cluster, DownCause, Errno, Event, Launch, Node, NodeAllocationState, NodeBase,
+    NodeChanges, NodeConf, NodeFacts, NodeFlags, NodeName, NodeStateChange, PowerUse, Refusal,
+    Reply, ReturnToService,
 };
 
 /// A registration that was written before a launch was confirmed may arrive this much later and
@@ -127,7 +127,7 @@ impl Cluster {
     fn wants(&self, id: JobId, attempt: AttemptId, node: &NodeName) -> bool {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         let share = job.and_then(|job| job.allocation.as_ref()).and_then(|all| all.share(node));
-        share.is_some_and(crate::Share::is_open)
+        share.is_some_and(crate::NodeAllocation::is_open)
     }
 
     /// Attempts that should run on a node and are not there, and attempts whose launch it has.
@@ -144,7 +144,7 @@ impl Cluster {
         for id in ids {
             let job = &self.jobs[&id];
             let share = job.allocation.as_ref().and_then(|all| all.share(name));
-            let held = share.is_some_and(|share| share.state == ShareState::Held);
+            let held = share.is_some_and(|share| share.state == NodeAllocationState::Held);
             if !held {
                 continue;
             }
@@ -317,7 +317,7 @@ impl Cluster {
         }
         let ending = |job: &&crate::Job| {
             let share = job.allocation.as_ref().and_then(|all| all.share(name));
-            share.is_some_and(|share| share.state != ShareState::Held)
+            share.is_some_and(|share| share.state != NodeAllocationState::Held)
         };
         let ids: Vec<JobId> = self.jobs_on(name).filter(ending).map(|job| job.id).collect();
         for id in ids {

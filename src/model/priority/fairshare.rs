@@ -11,7 +11,7 @@ use crate::{Cluster, Multifactor, priority_flags};
 
 /// An association among the others.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Standing {
+pub struct FairShare {
     /// Shares as a part of the whole: of its level in the fair tree.
     pub shares_norm: f64,
     /// Use.
@@ -27,7 +27,7 @@ pub struct Standing {
 }
 
 /// All associations among each other at a time, in their list's order.
-pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<Standing> {
+pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<FairShare> {
     let list = cluster.associations();
     let usage = cluster.usage_at(now);
     let mut tree = Tree::new(cluster, list, &usage);
@@ -62,7 +62,7 @@ struct Tree<'a> {
     /// Those that have this one for `fair_above`.
     children: Vec<Vec<usize>>,
     level_shares: Vec<u64>,
-    rows: Vec<Standing>,
+    rows: Vec<FairShare>,
 }
 
 struct Ranks {
@@ -91,12 +91,12 @@ impl<'a> Tree<'a> {
             level.iter().for_each(|at| level_shares[*at] = sum);
         }
         let all = usage.first().map_or(0.0, |usage| usage.raw_s());
-        let row = |usage: &Usage| Standing {
+        let row = |usage: &Usage| FairShare {
             usage: usage.clone(),
             usage_norm: if all > 0.0 { (usage.raw_s() / all).min(1.0) } else { 0.0 },
-            ..Standing::default()
+            ..FairShare::default()
         };
-        let mut rows: Vec<Standing> = usage.iter().map(row).collect();
+        let mut rows: Vec<FairShare> = usage.iter().map(row).collect();
         if let Some(top) = rows.first_mut() {
             top.usage_norm = 0.0;
         }

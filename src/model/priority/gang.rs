@@ -12,12 +12,12 @@ use flurm_base::{AttemptId, BitSet, JobId, Span, Time};
 
 use crate::cluster::apply::Events;
 use crate::{
-    Cluster, Event, Job, JobBase, Launch, NodeName, NodeUse, PartitionName, PreemptMode, Reply,
-    Share, ShareState, StopCause, Suspension, Tenants,
+    Cluster, Event, Job, JobBase, Launch, NodeAllocation, NodeAllocationState, NodeName, NodeUse,
+    PartitionName, PreemptMode, Reply, StopCause, Suspension, Tenants,
 };
 
 /// Jobs that stand aside for another on one node, with their shares of it.
-pub(crate) type Aside<'c> = Vec<(&'c Job, &'c Share)>;
+pub(crate) type Aside<'c> = Vec<(&'c Job, &'c NodeAllocation)>;
 
 impl Job {
     /// Whether the cluster stopped it, and lets it go on by itself.
@@ -47,14 +47,14 @@ impl Job {
     }
 
     /// Whether it runs on a node, or may do so until the node has confirmed that it does not.
-    fn may_run_on(&self, share: &Share) -> bool {
+    fn may_run_on(&self, share: &NodeAllocation) -> bool {
         let untold = |last: &Suspension| last.untold.contains(&share.node);
         match (self.base, share.state) {
-            (_, ShareState::Freed) => false,
-            (JobBase::Suspended, ShareState::Held) => {
+            (_, NodeAllocationState::Freed) => false,
+            (JobBase::Suspended, NodeAllocationState::Held) => {
                 self.suspension.as_deref().is_some_and(untold)
             }
-            (_, ShareState::Held | ShareState::Ending { .. }) => true,
+            (_, NodeAllocationState::Held | NodeAllocationState::Ending { .. }) => true,
         }
     }
 }
@@ -66,7 +66,7 @@ impl Cluster {
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         self.settings.preemption.gang
             && job.het.is_none()
-            && shares.into_iter().any(Share::is_shared)
+            && shares.into_iter().any(NodeAllocation::is_shared)
     }
 
     /// Jobs that run on cores of this one, or may do so until their nodes have confirmed their end or
@@ -75,7 +75,7 @@ impl Cluster {
         self.meeting(job, |other, theirs| other.may_run_on(theirs))
     }
 
-    fn meeting(&self, job: &Job, counts: impl Fn(&Job, &Share) -> bool) -> Vec<&Job> {
+    fn meeting(&self, job: &Job, counts: impl Fn(&Job, &NodeAllocation) -> bool) -> Vec<&Job> {
         let held = job.allocation.iter().flat_map(|all| &all.shares).filter(|own| own.is_open());
         let mut found: BTreeSet<JobId> = BTreeSet::new();
         let turns = self.takes_turns(job);
@@ -101,7 +101,7 @@ impl Cluster {
         }
         let ranks = self.ranks();
         let rank = self.rank(&ranks, job, &job.partition);
-        let counts = |other: &Job, theirs: &Share| {
+        let counts = |other: &Job, theirs: &NodeAllocation| {
             let makes_way = other.stands_aside()
                 && ranks.yields(&self.rank(&ranks, other, &other.partition), &rank)
                 && self.preempt_mode(other) == Some(PreemptMode::Suspend);
@@ -186,11 +186,11 @@ impl Cluster {
         &'c self,
         node: &'c NodeName,
         aside: &Aside<'c>,
-    ) -> impl Iterator<Item = (&'c Job, &'c Share)> {
+    ) -> impl Iterator<Item = (&'c Job, &'c NodeAllocation)> {
         let ids: BTreeSet<JobId> = aside.iter().map(|(job, _)| job.id).collect();
         let share = |job: &'c Job| {
             let share = job.allocation.as_ref()?.share(node).filter(|share| share.is_open())?;
-            let has = !job.gives_cpus_away() || share.state != ShareState::Held;
+            let has = !job.gives_cpus_away() || share.state != NodeAllocationState::Held;
             has.then_some((job, share))
         };
         self.jobs_on(node).filter(move |job| !ids.contains(&job.id)).filter_map(share)

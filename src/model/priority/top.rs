@@ -30,7 +30,7 @@ impl Cluster {
             mine && job.base == JobBase::Pending && job.priority > 1 && !jobs.contains(&job.id)
         };
         let mut others: Vec<&Job> = self.jobs.values().filter(beside).collect();
-        let weigher = crate::Weigher::new(self, at);
+        let weigher = crate::PriorityCalculator::new(self, at);
         let named = jobs.iter().map(|id| &self.jobs[id]).chain(others.iter().copied());
         let before: BTreeMap<JobId, u32> =
             named.map(|job| (job.id, weigher.priority(job))).collect();

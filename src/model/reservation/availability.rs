@@ -33,18 +33,18 @@ impl ReservedParts {
 }
 
 /// What reservations leave to a job of each node on which they have parts.
-pub type Fences = BTreeMap<NodeName, Fence>;
+pub type Fences = BTreeMap<NodeName, NodeAvailability>;
 
 /// What reservations leave to a job of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fence {
+pub struct NodeAvailability {
     /// What others have and do not use.
     kept: Chosen,
     /// The part of its own reservation, if it has one.
     own: Option<Chosen>,
 }
 
-impl Fence {
+impl NodeAvailability {
     /// Around cores that the job may not have.
     pub(crate) fn around(cores: flurm_base::BitSet) -> Self {
         Self { kept: Chosen { cores, gres: Vec::new() }, own: None }

@@ -39,7 +39,7 @@ impl Cluster {
         };
         one.begun = begun;
         let program = self.settings.reservation_programs[usize::from(!begun)].clone();
-        self.run_for_slurm_user(program, crate::Told::Word(name.to_owned()));
+        self.run_for_slurm_user(program, crate::TriggerArgument::Word(name.to_owned()));
     }
 
     /// Whether a reservation that ends when it is idle has just become so, or is no longer.

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Events, Outcome};
 use crate::{
-    Chosen, Cluster, Errno, Event, GresTake, Hold, Job, JobBase, JobFlags, JobSpec, Limit,
+    Chosen, Cluster, Errno, Event, GresGrant, Hold, Job, JobBase, JobFlags, JobSpec, Limit,
     NodeName, PartitionName, Reason, Refusal, Reply,
 };
 
@@ -146,7 +146,7 @@ pub struct Reservation {
     pub cores_wanted: Vec<u32>,
     /// `TRES=gres/…`: generic resources that it wants over all its nodes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub gres_wanted: Vec<GresTake>,
+    pub gres_wanted: Vec<GresGrant>,
     /// What it has of its nodes, in their order; nothing where it has them as a whole.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub parts: Vec<(NodeName, Chosen)>,

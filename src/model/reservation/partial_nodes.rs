@@ -6,8 +6,8 @@ use flurm_base::BitSet;
 use crate::reservation_flags as flags;
 use crate::resources::gres_select::Cores;
 use crate::{
-    Chosen, Cluster, Errno, GresUses, GresWish, Layout, NodeName, NodeRoom, Refusal, Reservation,
-    SelectUnit,
+    Chosen, Cluster, Errno, GresRequest, GresUses, Layout, NodeName, NodeRoom, Refusal,
+    Reservation, SelectUnit,
 };
 
 /// What is still to be found.
@@ -16,7 +16,7 @@ struct Needs {
     cores: u32,
     /// No others than the first cores of a node.
     first: bool,
-    gres: Vec<(GresWish, u64)>,
+    gres: Vec<(GresRequest, u64)>,
 }
 
 impl Needs {
@@ -30,7 +30,7 @@ impl Needs {
         let gres = wanted.gres_wanted.iter().map(|take| {
             let count = take.count.saturating_mul(u64::from(each));
             let (name, kind) = (take.name.clone(), take.kind.clone());
-            (GresWish { name, kind, per_job: count, ..GresWish::default() }, count)
+            (GresRequest { name, kind, per_job: count, ..GresRequest::default() }, count)
         });
         let first = wanted.has(flags::FIRST_CORES);
         Self { cores: cores.saturating_mul(each), first, gres: gres.collect() }
@@ -66,7 +66,7 @@ impl Needs {
         if cores > room.free_cores() || !enough {
             return None;
         }
-        let wanted: Vec<(GresWish, u64)> =
+        let wanted: Vec<(GresRequest, u64)> =
             self.gres.iter().filter(|(_, count)| *count > 0).cloned().collect();
         let cpus = Cores::Free(cores.saturating_mul(room.cpus_per_core()));
         let chosen = room.choose(&Layout::default(), cpus, &wanted)?;

@@ -72,7 +72,7 @@ pub struct GresFound {
 
 /// So many of a node's part.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct GresTake {
+pub struct GresGrant {
     /// The part's name.
     pub name: String,
     /// The part's type.
@@ -133,7 +133,7 @@ pub type GresUses = BTreeMap<(String, Option<String>), GresUse>;
 
 /// What a job or step asks of one name and type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct GresWish {
+pub struct GresRequest {
     /// The name.
     pub name: String,
     /// The type; `None` takes any.
@@ -307,7 +307,7 @@ pub fn found_counts(text: &str) -> BTreeMap<String, u64> {
 const PASSED_OVER: [&str; 2] = ["none", "cpu"];
 
 /// Which of a wish's counts a text is about.
-type Field = fn(&mut GresWish) -> &mut u64;
+type Field = fn(&mut GresRequest) -> &mut u64;
 
 type Item = (String, Option<String>, u64);
 
@@ -343,7 +343,7 @@ fn item_of(text: &str) -> Result<Item, GresFault> {
     Ok((name.to_owned(), kind.map(str::to_owned), count))
 }
 
-impl GresWish {
+impl GresRequest {
     /// What a job asks for; nothing where it asks for no generic resource.
     pub fn of(requests: &Requests, size: &Size) -> Result<Vec<Self>, GresFault> {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
@@ -444,7 +444,7 @@ impl GresWish {
         parts: &[GresPart],
         free: impl Fn(usize) -> u64,
         count: u64,
-    ) -> Option<Vec<GresTake>> {
+    ) -> Option<Vec<GresGrant>> {
         let mut left = count;
         let mut taken = Vec::new();
         let fitting = parts.iter().enumerate();
@@ -452,7 +452,7 @@ impl GresWish {
             let count = free(at).min(left);
             if count > 0 {
                 let (name, kind) = part.key();
-                taken.push(GresTake { name, kind, count });
+                taken.push(GresGrant { name, kind, count });
                 left -= count;
             }
         }
@@ -461,7 +461,7 @@ impl GresWish {
 }
 
 /// `--gpus-per-socket` is a number for each node once the sockets are known.
-fn by_sockets(wishes: &mut [GresWish], size: &Size) -> Result<(), GresFault> {
+fn by_sockets(wishes: &mut [GresRequest], size: &Size) -> Result<(), GresFault> {
     for wish in wishes.iter_mut().filter(|wish| wish.per_socket > 0) {
         let Some(sockets) = size.sockets_per_node.filter(|sockets| *sockets > 0) else {
             let text = "so many for each socket needs --sockets-per-node";
@@ -478,7 +478,7 @@ fn by_sockets(wishes: &mut [GresWish], size: &Size) -> Result<(), GresFault> {
 }
 
 /// `--ntasks-per-gpu`: so many tasks for each GPU that is asked for, or as many GPUs as the tasks need.
-fn by_tasks(wishes: &mut Vec<GresWish>, size: &Size) -> Result<(), GresFault> {
+fn by_tasks(wishes: &mut Vec<GresRequest>, size: &Size) -> Result<(), GresFault> {
     let Some(each) = size.tasks_per_tres.filter(|each| *each > 0).map(u32::from) else {
         return Ok(());
     };
@@ -496,12 +496,12 @@ fn by_tasks(wishes: &mut Vec<GresWish>, size: &Size) -> Result<(), GresFault> {
         return Err(GresFault(format!("{tasks} tasks are no multiple of {each} for each GPU")));
     }
     let (name, per_job) = (SHARING.to_owned(), u64::from(tasks / each));
-    wishes.push(GresWish { name, per_job, tasks_each: each, ..GresWish::default() });
+    wishes.push(GresRequest { name, per_job, tasks_each: each, ..GresRequest::default() });
     Ok(())
 }
 
 /// What is shared comes from one device, and not beside devices of one's own.
-fn check_shared(wishes: &[GresWish], size: &Size) -> Result<(), GresFault> {
+fn check_shared(wishes: &[GresRequest], size: &Size) -> Result<(), GresFault> {
     let Some(shared) = wishes.iter().find(|wish| is_shared_gres(&wish.name)) else { return Ok(()) };
     if wishes.iter().any(|wish| wish.name == SHARING) {
         let text = format!("{} of a GPU and a whole {SHARING} cannot be had together", shared.name);
@@ -517,7 +517,7 @@ fn check_shared(wishes: &[GresWish], size: &Size) -> Result<(), GresFault> {
 }
 
 /// How many of a name and type are among what is held.
-pub fn held_of(held: &[GresHeld], wish: &GresWish) -> u64 {
+pub fn held_of(held: &[GresHeld], wish: &GresRequest) -> u64 {
     let like = held.iter().filter(|held| wish.is_met_by(&held.name, held.kind.as_deref()));
     like.map(|held| held.count).fold(0, u64::saturating_add)
 }
@@ -526,15 +526,19 @@ pub fn held_of(held: &[GresHeld], wish: &GresWish) -> u64 {
 mod tests {
     use super::*;
 
-    fn wishes(per_job: &str, per_node: &str, per_task: &str) -> Result<Vec<GresWish>, GresFault> {
-        GresWish::read(per_job, per_node, "", per_task, "", "")
+    fn wishes(
+        per_job: &str,
+        per_node: &str,
+        per_task: &str,
+    ) -> Result<Vec<GresRequest>, GresFault> {
+        GresRequest::read(per_job, per_node, "", per_task, "", "")
     }
 
     #[test]
     fn lists_are_read_as_both_generations_of_clients_write_them() {
         for text in ["gres:gpu:tesla:2,gres:craynet:3", "gres/gpu:tesla:2,gres/craynet:3"] {
             let read = wishes("", text, "").unwrap();
-            let short = |wish: &GresWish| (wish.name.clone(), wish.kind.clone(), wish.per_node);
+            let short = |wish: &GresRequest| (wish.name.clone(), wish.kind.clone(), wish.per_node);
             let found: Vec<_> = read.iter().map(short).collect();
             assert_eq!(
                 found,
@@ -561,7 +565,7 @@ mod tests {
     fn what_goes_with_each_is_found() {
         let texts = ["gres:gpu:2", "", "", "gres:gpu:1", "gres:gpu:2", "gres:gpu:100"];
         let [job, node, socket, task, cpus, memory] = texts;
-        let read = GresWish::read(job, node, socket, task, cpus, memory);
+        let read = GresRequest::read(job, node, socket, task, cpus, memory);
         let wish = &read.unwrap()[0];
         assert_eq!((wish.per_job, wish.per_task), (2, 1));
         assert_eq!((wish.cpus_each, wish.memory_each_mb), (2, 100));
@@ -612,7 +616,7 @@ mod tests {
                 tres_per_node: Some(per_node.into()),
                 ..Requests::default()
             };
-            GresWish::of(&requests, &size)
+            GresRequest::of(&requests, &size)
         };
         let sockets = Size { sockets_per_node: Some(2), ..Size::default() };
         assert_eq!(of("gres:gpu:2", "", sockets.clone()).unwrap()[0].on_node(1), 4);

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::resources::cores::{CoreWish, Spread};
 use crate::{
-    CoreMap, GresDevice, GresHeld, GresPart, GresTake, GresUses, GresWish, JobSpec, SelectUnit,
+    CoreMap, GresDevice, GresGrant, GresHeld, GresPart, GresRequest, GresUses, JobSpec, SelectUnit,
     is_shared_gres,
 };
 
@@ -58,7 +58,7 @@ impl Layout {
     }
 
     /// Whether a job with these wishes can have only some of what is free.
-    pub fn is_strict(&self, wishes: &[GresWish]) -> bool {
+    pub fn is_strict(&self, wishes: &[GresRequest]) -> bool {
         let by_socket = wishes.iter().any(|wish| wish.per_socket > 0);
         let shares = wishes.iter().any(|wish| is_shared_gres(&wish.name));
         !wishes.is_empty() && (self.enforce || by_socket || shares)
@@ -132,7 +132,7 @@ impl Candidate<'_> {
 }
 
 /// So many of something.
-type Wanted = (GresWish, u64);
+type Wanted = (GresRequest, u64);
 
 impl NodeRoom {
     pub(crate) fn new(
@@ -195,7 +195,7 @@ impl NodeRoom {
     }
 
     /// How many are free of what a wish names.
-    pub(crate) fn free_like(&self, wish: &GresWish) -> u64 {
+    pub(crate) fn free_like(&self, wish: &GresRequest) -> u64 {
         let devices = self.candidates(&Layout::default(), wish);
         let free = devices.iter().map(|one| one.free).fold(0, u64::saturating_add);
         free.saturating_add(self.counted(wish))
@@ -223,14 +223,14 @@ impl NodeRoom {
     }
 
     /// Whether it depends on more than numbers if a job can have something.
-    pub fn is_particular(&self, layout: &Layout, wishes: &[GresWish]) -> bool {
+    pub fn is_particular(&self, layout: &Layout, wishes: &[GresRequest]) -> bool {
         let shares = self.parts.iter().any(|part| is_shared_gres(&part.name));
         !wishes.is_empty() && (shares || layout.is_strict(wishes))
     }
 
     /// What a placement is in terms of what the job asked for.
-    pub fn wanted(wishes: &[GresWish], takes: &[GresTake], whole: bool) -> Vec<Wanted> {
-        let of = |wish: &GresWish| {
+    pub fn wanted(wishes: &[GresRequest], takes: &[GresGrant], whole: bool) -> Vec<Wanted> {
+        let of = |wish: &GresRequest| {
             let like = takes.iter().filter(|take| wish.is_met_by(&take.name, take.kind.as_deref()));
             like.map(|take| take.count).fold(0, u64::saturating_add)
         };
@@ -243,7 +243,8 @@ impl NodeRoom {
             let like = |(wish, _): &Wanted| wish.is_met_by(&take.name, take.kind.as_deref());
             if !wanted.iter().any(like) {
                 let (name, kind) = (take.name.clone(), take.kind.clone());
-                let wish = GresWish { name, kind, per_node: take.count, ..GresWish::default() };
+                let wish =
+                    GresRequest { name, kind, per_node: take.count, ..GresRequest::default() };
                 wanted.push((wish, take.count));
             }
         }
@@ -279,7 +280,7 @@ impl NodeRoom {
     }
 
     /// Devices that are free and like a wish.
-    fn candidates(&self, layout: &Layout, wish: &GresWish) -> Vec<Candidate<'_>> {
+    fn candidates(&self, layout: &Layout, wish: &GresRequest) -> Vec<Candidate<'_>> {
         let mut all = Vec::new();
         let parts = self.parts.iter().enumerate();
         for (at, part) in parts.filter(|(_, p)| wish.is_met_by(&p.name, p.kind.as_deref())) {
@@ -390,7 +391,7 @@ impl NodeRoom {
     }
 
     /// How many there are that are no devices.
-    fn counted(&self, wish: &GresWish) -> u64 {
+    fn counted(&self, wish: &GresRequest) -> u64 {
         let parts = self.parts.iter().filter(|part| part.devices.is_empty());
         let like = parts.filter(|part| wish.is_met_by(&part.name, part.kind.as_deref()));
         like.map(|part| self.uncounted(part)).fold(0, u64::saturating_add)
@@ -429,7 +430,7 @@ impl NodeRoom {
     fn hold(
         &self,
         layout: &Layout,
-        (wish, count): (&GresWish, u64),
+        (wish, count): (&GresRequest, u64),
         candidates: &[Candidate<'_>],
         used: &[usize],
         only: Option<&[usize]>,
@@ -617,7 +618,7 @@ mod tests {
     }
 
     fn wish(per_node: u64) -> Vec<Wanted> {
-        vec![(GresWish { name: "gpu".into(), per_node, ..GresWish::default() }, per_node)]
+        vec![(GresRequest { name: "gpu".into(), per_node, ..GresRequest::default() }, per_node)]
     }
 
     fn got(chosen: Option<Chosen>) -> (Vec<usize>, Vec<u32>) {
@@ -662,7 +663,7 @@ mod tests {
     fn each_socket_gives_as_many() {
         let each = |per_socket: u64, sockets: u32| {
             let count = per_socket * u64::from(sockets);
-            let wish = GresWish { per_socket, ..wish(count)[0].0.clone() };
+            let wish = GresRequest { per_socket, ..wish(count)[0].0.clone() };
             near().choose(&layout(), Cores::Free(sockets), &[(wish, count)])
         };
         assert_eq!(got(each(1, 2)), (vec![0, 2], vec![0, 2]));
@@ -676,7 +677,7 @@ mod tests {
         let text = links.map(|links| format!("gpu:1(IDX;L={})", links.replace(',', "+")));
         let room = room(&text.join(","), "gpu:4");
         assert_eq!(got(room.choose(&layout(), Cores::Free(1), &wish(2))).1, [0, 2]);
-        let total = GresWish { name: "gpu".into(), per_job: 2, ..GresWish::default() };
+        let total = GresRequest { name: "gpu".into(), per_job: 2, ..GresRequest::default() };
         assert_eq!(got(room.choose(&layout(), Cores::Free(1), &[(total, 2)])).1, [0, 2]);
     }
 
@@ -684,7 +685,7 @@ mod tests {
     fn a_device_is_shared_or_somebodys_own() {
         let mut room = room("shard:2(IDX),shard:2(IDX),gpu:2(IDX)", "gpu:2,shard:4");
         let shard = |per_node: u64| {
-            let wish = GresWish { name: "shard".into(), per_node, ..GresWish::default() };
+            let wish = GresRequest { name: "shard".into(), per_node, ..GresRequest::default() };
             vec![(wish, per_node)]
         };
         assert_eq!(room.choose(&layout(), Cores::Free(1), &shard(3)), None, "one device has two");

@@ -5,7 +5,7 @@
 
 use flurm_base::BitSet;
 
-use crate::{Cluster, CoreMap, Fence, Fences, Limit, Node, NodeName, PartitionName};
+use crate::{Cluster, CoreMap, Fences, Limit, Node, NodeAvailability, NodeName, PartitionName};
 
 impl Cluster {
     /// What the limit of a partition leaves to its next job, of nodes where it leaves less than is free.
@@ -37,7 +37,7 @@ impl Cluster {
             let mut free = node.conf.cores_beside(0);
             free.subtract(&taken);
             let over = over_limit(CoreMap::of(&node.conf), cpus, &free, &own);
-            (!over.is_empty()).then(|| (node.conf.name.clone(), Fence::around(over)))
+            (!over.is_empty()).then(|| (node.conf.name.clone(), NodeAvailability::around(over)))
         });
         closed.collect()
     }

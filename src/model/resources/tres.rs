@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use flurm_base::license::LicenseList;
 
 use crate::{
-    Cluster, GresWish, Job, JobSpec, Memory, Node, NodeName, PartitionName, Placement,
+    Cluster, GresRequest, Job, JobSpec, Memory, Node, NodeName, PartitionName, Placement,
     priority_flags,
 };
 
@@ -40,7 +40,7 @@ impl Amounts {
         };
         let mut all = Self { cpus, memory_mb, nodes, ..Self::default() };
         let tasks = u64::from(spec.size.tasks.unwrap_or(1));
-        for wish in GresWish::of(&spec.requests, &spec.size).unwrap_or_default() {
+        for wish in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
             let on_nodes = wish.per_node.max(wish.per_socket).saturating_mul(nodes);
             let count = wish.per_job.max(on_nodes).max(wish.per_task.saturating_mul(tasks));
             all.add_gres(&wish.name, wish.kind.as_deref(), count);

@@ -46,7 +46,7 @@ const TIME_MARKS: [(u16, u64); 4] = [
 
 /// Something to tell by mail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Letter {
+pub struct MailEvent {
     /// One of [`mail_types`].
     pub kind: u16,
     /// When it was written.
@@ -114,7 +114,7 @@ impl Cluster {
             (_, None, _) => Span(0),
         };
         let (base, exit_status) = (job.base, job.exit_status);
-        let letter = Letter { kind, at, took, base, exit_status, of_array };
+        let letter = MailEvent { kind, at, took, base, exit_status, of_array };
         self.change_job(at, id, |job, _| job.letters.push(letter));
     }
 

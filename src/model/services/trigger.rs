@@ -110,7 +110,7 @@ pub struct Trigger {
 
 /// What a program is told.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Told {
+pub enum TriggerArgument {
     /// A job's number.
     Job(JobId),
     /// Names of nodes.
@@ -127,7 +127,7 @@ pub struct TriggerRun {
     /// Its trigger.
     pub trigger: Trigger,
     /// What it is told.
-    pub told: Told,
+    pub told: TriggerArgument,
 }
 
 /// What is done to triggers.
@@ -160,7 +160,7 @@ pub enum TriggerAct {
 struct Standing {
     trigger: Trigger,
     /// It has met its event and runs then.
-    fires: Option<(Time, Told)>,
+    fires: Option<(Time, TriggerArgument)>,
     /// When it fired last.
     fired: Option<Time>,
 }
@@ -493,7 +493,12 @@ impl Cluster {
     }
 
     /// When a trigger that has met its event runs its program, and what that is told.
-    fn met(&self, standing: &Standing, gathered: bool, at: Time) -> Option<(Time, Told)> {
+    fn met(
+        &self,
+        standing: &Standing,
+        gathered: bool,
+        at: Time,
+    ) -> Option<(Time, TriggerArgument)> {
         let trigger = &standing.trigger;
         let after = shifted(at, trigger.offset_s);
         let news = |name: &NodeName| self.triggers.news.get(name).copied().unwrap_or(0);
@@ -501,7 +506,7 @@ impl Cluster {
         let concerns = |name: &NodeName| gathered && news(name) & trigger.events != 0;
         match &trigger.of {
             Watched::Job(id) => {
-                let told = Told::Job(*id);
+                let told = TriggerArgument::Job(*id);
                 let job = self.jobs.get(id);
                 if trigger.events & on::FINI != 0 && job.is_none_or(Job::is_finished) {
                     return Some((after, told));
@@ -519,25 +524,27 @@ impl Cluster {
                 let changed: Vec<NodeName> =
                     changed.filter(|name| concerns(name)).cloned().collect();
                 if !changed.is_empty() {
-                    return Some((after, Told::Nodes(changed)));
+                    return Some((after, TriggerArgument::Nodes(changed)));
                 }
                 if trigger.events & on::IDLE != 0 {
                     let idle = self.idle_nodes(standing, names).filter(|(since, _)| *since <= at);
                     let idle: Vec<NodeName> = idle.map(|(_, name)| name.clone()).collect();
                     if !idle.is_empty() {
-                        return Some((at, Told::Nodes(idle)));
+                        return Some((at, TriggerArgument::Nodes(idle)));
                     }
                 }
-                (other != 0).then(|| (after, Told::Word("reconfig".into())))
+                (other != 0).then(|| (after, TriggerArgument::Word("reconfig".into())))
             }
-            Watched::BurstBuffers => (other != 0).then(|| (at, Told::Word(String::new()))),
+            Watched::BurstBuffers => {
+                (other != 0).then(|| (at, TriggerArgument::Word(String::new())))
+            }
             Watched::Controllers | Watched::Slurmdbd | Watched::Database => {
-                (other != 0).then(|| (after, Told::Word(word(other).into())))
+                (other != 0).then(|| (after, TriggerArgument::Word(word(other).into())))
             }
         }
     }
 
-    fn fire(&mut self, at: Time, id: u32, told: Told, over: bool) {
+    fn fire(&mut self, at: Time, id: u32, told: TriggerArgument, over: bool) {
         let all = &mut self.triggers;
         let standing = all.standing.get_mut(&id).expect("callers fire triggers that they found");
         let trigger = standing.trigger.clone();
@@ -551,7 +558,7 @@ impl Cluster {
     }
 
     /// A program of the site's own is due; without one nothing is.
-    pub(crate) fn run_for_slurm_user(&mut self, program: String, told: Told) {
+    pub(crate) fn run_for_slurm_user(&mut self, program: String, told: TriggerArgument) {
         if program.is_empty() || self.triggers.runs.len() >= RUNS_MAX {
             return;
         }
@@ -604,7 +611,7 @@ mod tests {
     }
 
     /// Lets the leader do what is due, as long as something is, and gives what programs are told.
-    fn told(kit: &mut Kit) -> Vec<Told> {
+    fn told(kit: &mut Kit) -> Vec<TriggerArgument> {
         for _ in 0..10 {
             if kit.cluster.trigger_next().is_none_or(|next| kit.now < next) {
                 break;
@@ -634,13 +641,13 @@ mod tests {
         kit.operator("n3", NodeStateChange::Down);
         assert_eq!(told(&mut kit), []);
         kit.passes(5);
-        assert_eq!(told(&mut kit), [Told::Nodes(vec![name("n1"), name("n3")])]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1"), name("n3")])]);
         // A program that sets its trigger anew hears of what happened meanwhile.
         kit.falls_silent("n2");
         kit.passes(1);
         assert_eq!(acts(&mut kit, TriggerAct::Set(down)), Reply::Done);
         kit.passes(5);
-        assert_eq!(told(&mut kit), [Told::Nodes(vec![name("n2")])]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n2")])]);
         kit.passes(5);
         assert_eq!(told(&mut kit), []);
         assert_eq!(kit.cluster.trigger_next(), None);
@@ -659,12 +666,12 @@ mod tests {
         kit.ends(job, "n1", 0);
         kit.epilog(job, "n1");
         kit.passes(6);
-        assert_eq!(told(&mut kit), [Told::Nodes(vec![name("n1")])]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
         kit.operator("n1", NodeStateChange::Resume);
         kit.passes(6);
         assert_eq!(told(&mut kit), [], "a minute later");
         kit.passes(60);
-        assert_eq!(told(&mut kit), [Told::Nodes(vec![name("n1")])]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
     }
 
     #[test]
@@ -681,10 +688,10 @@ mod tests {
         kit.passes(49 * 60);
         assert_eq!(told(&mut kit), []);
         kit.passes(60);
-        assert_eq!(told(&mut kit), [Told::Job(job)], "ten minutes before its limit");
+        assert_eq!(told(&mut kit), [TriggerArgument::Job(job)], "ten minutes before its limit");
         kit.ends(job, "n1", 0);
         kit.epilog(job, "n1");
-        assert_eq!(told(&mut kit), [Told::Job(job)]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Job(job)]);
         assert_eq!(kit.cluster.triggers().count(), 0);
         let late = acts(&mut kit, TriggerAct::Set(on_event(Watched::Job(job), on::FINI, 0)));
         assert_eq!(late, Reply::Refused(Refusal::from(Errno::AlreadyDone)));
@@ -702,10 +709,10 @@ mod tests {
         assert!(!kit.cluster.triggers_miss_leader(0));
         acts(&mut kit, TriggerAct::Leads(2));
         kit.passes(6);
-        let word = Told::Word("backup_slurmctld_assumed_control".into());
+        let word = TriggerArgument::Word("backup_slurmctld_assumed_control".into());
         assert_eq!(told(&mut kit), [word]);
         kit.passes(600);
-        assert_eq!(told(&mut kit), [Told::Nodes(vec![name("n1")])]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
         kit.passes(600);
         assert_eq!(told(&mut kit), [], "once for each time it is idle");
     }
@@ -733,7 +740,7 @@ mod tests {
         let events = on::BACKUP_FAILED | on::BACKUP_WORKS | on::PRIMARY_FAILED | on::PRIMARY_WORKS;
         let trigger = on_event(Watched::Controllers, events, 0);
         acts(&mut kit, TriggerAct::Set(Trigger { permanent: true, ..trigger }));
-        let word = |word: &str| [Told::Word(word.into())];
+        let word = |word: &str| [TriggerArgument::Word(word.into())];
         assert_eq!(hears(&mut kit, &[6]), [], "what was so before is no news");
         assert_eq!(hears(&mut kit, &[5]), word("backup_slurmctld_failure"));
         assert_eq!(hears(&mut kit, &[]), word("backup_slurmctld_resumed_operation"));
@@ -754,7 +761,7 @@ mod tests {
         acts(&mut kit, TriggerAct::Set(on_event(Watched::BurstBuffers, on::BURST_BUFFER, 0)));
         kit.cluster.note_burst_failure(kit.now);
         kit.passes(6);
-        assert_eq!(told(&mut kit), [Told::Word(String::new())]);
+        assert_eq!(told(&mut kit), [TriggerArgument::Word(String::new())]);
         assert_eq!(kit.cluster.triggers().count(), 1);
     }
 

@@ -1,7 +1,9 @@
 //! Cores of steps: their own part of what the job has on a node.
 
 use crate::resources::cores::Spread;
-use crate::{CoreMap, Errno, JobSteps, NodeName, Refusal, Share, StepPart, StepSpec, step_flags};
+use crate::{
+    CoreMap, Errno, JobSteps, NodeAllocation, NodeName, Refusal, StepPart, StepSpec, step_flags,
+};
 
 /// Gives the parts of a step their cores; `shares` are the parts' own, in their order. Steps do not
 /// share a core, but for those that overlap or have more tasks than CPUs (source:
@@ -9,7 +11,7 @@ use crate::{CoreMap, Errno, JobSteps, NodeName, Refusal, Share, StepPart, StepSp
 pub(crate) fn give(
     spec: &StepSpec,
     steps: &JobSteps,
-    shares: &[&Share],
+    shares: &[&NodeAllocation],
     parts: &mut [StepPart],
     map: impl Fn(&NodeName) -> CoreMap,
 ) -> Result<(), Refusal> {

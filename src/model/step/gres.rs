@@ -1,31 +1,31 @@
 //! Generic resources of steps: their own part of what the job has, or all of it.
 
 use crate::{
-    Errno, GresHeld, GresUses, GresWish, JobSteps, Refusal, Share, StepPart, StepSpec, held_of,
-    is_shared_gres, step_flags,
+    Errno, GresHeld, GresRequest, GresUses, JobSteps, NodeAllocation, Refusal, StepPart, StepSpec,
+    held_of, is_shared_gres, step_flags,
 };
 
 /// Whether a node of the job has what each node of the step needs: now, and once no other step runs.
-pub(crate) fn on_node(spec: &StepSpec, steps: &JobSteps, share: &Share) -> (bool, bool) {
+pub(crate) fn on_node(spec: &StepSpec, steps: &JobSteps, share: &NodeAllocation) -> (bool, bool) {
     if spec.gres.is_empty() {
         return (true, true);
     }
     let used = taken(spec, steps, share);
-    let least = |wish: &GresWish| wish.on_node(1).max(u64::from(wish.per_job > 0));
+    let least = |wish: &GresRequest| wish.on_node(1).max(u64::from(wish.per_job > 0));
     let now = spec.gres.iter().all(|wish| free(share, &used, wish) >= least(wish));
     let ever = spec.gres.iter().all(|wish| held_of(&share.gres, wish) >= least(wish));
     (now, ever)
 }
 
 /// What other steps have of a node, as far as it keeps this one from having it.
-fn taken(spec: &StepSpec, steps: &JobSteps, share: &Share) -> GresUses {
+fn taken(spec: &StepSpec, steps: &JobSteps, share: &NodeAllocation) -> GresUses {
     match spec.has(step_flags::OVERLAP) {
         true => GresUses::new(),
         false => steps.gres_on(&share.node),
     }
 }
 
-fn free(share: &Share, used: &GresUses, wish: &GresWish) -> u64 {
+fn free(share: &NodeAllocation, used: &GresUses, wish: &GresRequest) -> u64 {
     let like = used.iter().filter(|((name, kind), _)| wish.is_met_by(name, kind.as_deref()));
     let used = like.map(|(_, used)| used.count).fold(0, u64::saturating_add);
     held_of(&share.gres, wish).saturating_sub(used)
@@ -35,7 +35,7 @@ fn free(share: &Share, used: &GresUses, wish: &GresWish) -> u64 {
 pub(crate) fn give(
     spec: &StepSpec,
     steps: &JobSteps,
-    shares: &[&Share],
+    shares: &[&NodeAllocation],
     parts: &mut [StepPart],
 ) -> Result<(), Refusal> {
     if spec.gres.is_empty() {
@@ -53,9 +53,9 @@ pub(crate) fn give(
 fn give_one(
     spec: &StepSpec,
     steps: &JobSteps,
-    shares: &[&Share],
+    shares: &[&NodeAllocation],
     parts: &mut [StepPart],
-    wish: &GresWish,
+    wish: &GresRequest,
 ) -> Result<(), Refusal> {
     let mut left = wish.per_job;
     let count = parts.len();
@@ -86,7 +86,7 @@ fn give_one(
 }
 
 /// So many of what the job has on a node, lowest device numbers first.
-fn hold(share: &Share, used: &GresUses, wish: &GresWish, count: u64) -> Vec<GresHeld> {
+fn hold(share: &NodeAllocation, used: &GresUses, wish: &GresRequest, count: u64) -> Vec<GresHeld> {
     let mut left = count;
     let mut held = Vec::new();
     let like = share.gres.iter().filter(|of| wish.is_met_by(&of.name, of.kind.as_deref()));
@@ -115,18 +115,18 @@ mod tests {
     use flurm_base::{BitSet, Span, Time};
 
     use super::*;
-    use crate::{NodeName, ShareState, Step};
+    use crate::{NodeAllocationState, NodeName, Step};
 
-    fn share(node: &str, devices: &[u32]) -> Share {
+    fn share(node: &str, devices: &[u32]) -> NodeAllocation {
         let count = devices.len() as u64;
         let held = GresHeld { name: "gpu".into(), kind: None, count, devices: devices.into() };
-        Share {
+        NodeAllocation {
             node: NodeName::from(node),
             cpus: 4,
             memory_mb: 0,
             tasks: 1,
             whole_node: false,
-            state: ShareState::Held,
+            state: NodeAllocationState::Held,
             user_only: false,
             gres: vec![held],
             cores: BitSet::new(),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     fn wanting(per_job: u64, per_node: u64) -> StepSpec {
-        let wish = GresWish { name: "gpu".into(), per_job, per_node, ..GresWish::default() };
+        let wish = GresRequest { name: "gpu".into(), per_job, per_node, ..GresRequest::default() };
         StepSpec { gres: vec![wish], ..StepSpec::default() }
     }
 
@@ -186,7 +186,7 @@ mod tests {
         let mut parts = [part("n1")];
         give(&wanting(0, 0), &JobSteps::default(), &[&n1], &mut parts).unwrap();
         assert_eq!(parts[0].gres, n1.gres);
-        let other = GresWish { name: "shard".into(), per_node: 0, ..GresWish::default() };
+        let other = GresRequest { name: "shard".into(), per_node: 0, ..GresRequest::default() };
         let spec = StepSpec { gres: vec![other], ..StepSpec::default() };
         let mut parts = [part("n1")];
         give(&spec, &JobSteps::default(), &[&n1], &mut parts).unwrap();

@@ -13,9 +13,9 @@ use crate::signals::SIGKILL;
 use crate::step::INTERACTIVE_STEP;
 use crate::step::placement::{place, sized};
 use crate::{
-    Actor, AllocClient, Cluster, CoreMap, EndCause, Errno, Event, Job, JobBase, JobSpec, JobSteps,
-    Limit, News, NodeConf, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step, StepPart,
-    StepSpec,
+    Actor, AllocClient, AllocationNotice, Cluster, CoreMap, EndCause, Errno, Event, Job, JobBase,
+    JobSpec, JobSteps, Limit, NodeConf, NodeName, Order, Reason, Refusal, Reply, SignalRequest,
+    Step, StepPart, StepSpec,
 };
 
 /// Steps that a job may ever have (`MaxStepCount`'s default).
@@ -125,7 +125,7 @@ impl Cluster {
             steps.attempt = attempt;
             let waits = steps.client.as_ref().is_some_and(|client| client.allocation_port != 0);
             if waits && submit < at {
-                steps.news.push(News::Allocated);
+                steps.news.push(AllocationNotice::Allocated);
             }
         });
     }
@@ -143,7 +143,7 @@ impl Cluster {
             }
             steps.news.clear();
             if steps.client.as_ref().is_some_and(|client| client.message_port != 0) {
-                steps.news.push(News::Over);
+                steps.news.push(AllocationNotice::Over);
             }
         });
     }
@@ -167,7 +167,7 @@ impl Cluster {
         at: Time,
         id: JobId,
         attempt: AttemptId,
-        news: News,
+        news: AllocationNotice,
     ) -> Reply {
         let known = self.steps.get(&id).filter(|steps| steps.attempt == attempt);
         if known.is_none_or(|steps| steps.news.first() != Some(&news)) {
@@ -360,7 +360,7 @@ impl Cluster {
         let attempt = steps.attempt;
         let allocation = self.jobs[&id].allocation.as_ref();
         let held = |node: &NodeName| {
-            allocation.and_then(|all| all.share(node)).is_some_and(crate::Share::is_open)
+            allocation.and_then(|all| all.share(node)).is_some_and(crate::NodeAllocation::is_open)
         };
         let lost_of = |step: &Step| {
             let parts = (0u32..).zip(&step.parts);
@@ -521,7 +521,7 @@ fn number_of(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<
 /// An interactive step has one task on the job's first node and counts for nothing.
 fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
-    let mut held = shares.filter(|share| share.state == crate::ShareState::Held);
+    let mut held = shares.filter(|share| share.state == crate::NodeAllocationState::Held);
     let first = held.next().ok_or_else(|| Refusal::from(Errno::NodeNotAvail))?;
     let part = StepPart {
         node: first.node.clone(),

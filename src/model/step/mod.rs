@@ -55,7 +55,7 @@ pub struct AllocClient {
 
 /// What the client of an allocation is to hear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum News {
+pub enum AllocationNotice {
     /// The job has its nodes.
     Allocated,
     /// The job is over.
@@ -111,7 +111,7 @@ pub struct StepSpec {
     pub client_release: u16,
     /// Generic resources; without any it shares all that its job has.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
-    pub gres: Vec<crate::GresWish>,
+    pub gres: Vec<crate::GresRequest>,
     /// `--network`, as it was written.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub network: Option<String>,
@@ -252,7 +252,7 @@ pub struct JobSteps {
     /// The client of an allocation.
     pub client: Option<AllocClient>,
     /// What the client is still to hear, in order.
-    pub news: Vec<News>,
+    pub news: Vec<AllocationNotice>,
     /// The next step's number.
     pub next: u32,
     /// Steps that run, or whose nodes still clean up.

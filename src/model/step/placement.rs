@@ -10,7 +10,8 @@ use flurm_base::BitSet;
 
 use crate::step::step_flags;
 use crate::{
-    CoreMap, Errno, Job, JobSteps, Memory, NodeName, Refusal, Share, ShareState, StepPart, StepSpec,
+    CoreMap, Errno, Job, JobSteps, Memory, NodeAllocation, NodeAllocationState, NodeName, Refusal,
+    StepPart, StepSpec,
 };
 
 /// Part of a distribution that says how tasks spread over nodes (slurm.h, `SLURM_DIST_NODEMASK`).
@@ -27,7 +28,7 @@ const TASKS_PER_NODE_MAX: u32 = 512;
 
 /// A node of the job as the step finds it.
 struct Candidate<'a> {
-    share: &'a Share,
+    share: &'a NodeAllocation,
     /// CPUs the step could have now.
     usable: u32,
     /// CPUs it could have if no other step ran.
@@ -46,10 +47,10 @@ pub(crate) fn sized<'s>(
     if spec.tasks != 0 || spec.cpus == 0 {
         return Ok(Cow::Borrowed(spec));
     }
-    let is_open = |share: &&Share| {
+    let is_open = |share: &&NodeAllocation| {
         let named = spec.nodes_required.is_empty() || spec.nodes_required.contains(&share.node);
         let free = spec.has(step_flags::OVERLAP) || !steps.is_busy(&share.node);
-        let stays = share.state == ShareState::Held && is_up(&share.node);
+        let stays = share.state == NodeAllocationState::Held && is_up(&share.node);
         named && free && stays && !spec.nodes_excluded.contains(&share.node)
     };
     let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
@@ -78,7 +79,8 @@ pub(crate) fn place(
     cores: impl Fn(&NodeName) -> CoreMap,
 ) -> Result<(Vec<StepPart>, u16), Refusal> {
     let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
-    let held: Vec<&Share> = shares.iter().filter(|share| share.state == ShareState::Held).collect();
+    let held: Vec<&NodeAllocation> =
+        shares.iter().filter(|share| share.state == NodeAllocationState::Held).collect();
     if spec.tasks == 0 {
         return Err(Errno::BadTaskCount.into());
     }
@@ -96,14 +98,14 @@ pub(crate) fn place(
     let tasks = spread(spec, &picked, cpus_per_task)?;
     let parts = picked.iter().zip(tasks).map(|(at, tasks)| part(spec, at, tasks, cpus_per_task));
     let mut parts: Vec<StepPart> = parts.collect();
-    let picked: Vec<&Share> = picked.iter().map(|at| at.share).collect();
+    let picked: Vec<&NodeAllocation> = picked.iter().map(|at| at.share).collect();
     crate::step::gres::give(spec, steps, &picked, &mut parts)?;
     crate::step::cores::give(spec, steps, &picked, &mut parts, cores)?;
     Ok((parts, u16::try_from(cpus_per_task).unwrap_or(u16::MAX)))
 }
 
 /// What srun multiplied; 0 where tasks share CPUs.
-fn cpus_per_task(spec: &StepSpec, held: &[&Share]) -> u32 {
+fn cpus_per_task(spec: &StepSpec, held: &[&NodeAllocation]) -> u32 {
     let cpus = if spec.has(step_flags::OVERCOMMIT) { 0 } else { spec.cpus };
     if cpus == 0 || !cpus.is_multiple_of(spec.tasks) {
         return 0;
@@ -116,7 +118,7 @@ fn cpus_per_task(spec: &StepSpec, held: &[&Share]) -> u32 {
     if room < spec.tasks { 0 } else { each }
 }
 
-fn candidate<'a>(share: &'a Share, steps: &JobSteps, spec: &StepSpec) -> Candidate<'a> {
+fn candidate<'a>(share: &'a NodeAllocation, steps: &JobSteps, spec: &StepSpec) -> Candidate<'a> {
     let (used_cpus, used_mb) = steps.used_on(&share.node);
     let overlaps = spec.has(step_flags::OVERLAP);
     let (mut usable, mut total) = (share.cpus, share.cpus);
@@ -146,7 +148,7 @@ fn candidate<'a>(share: &'a Share, steps: &JobSteps, spec: &StepSpec) -> Candida
 
 fn pick<'c, 'a>(
     spec: &StepSpec,
-    held: &[&Share],
+    held: &[&NodeAllocation],
     candidates: &'c [Candidate<'a>],
     cpus_per_task: u32,
 ) -> Result<Vec<&'c Candidate<'a>>, Refusal> {
@@ -215,7 +217,7 @@ fn impossible(spec: &StepSpec) -> Refusal {
 /// The nodes that were named.
 fn required<'c, 'a>(
     spec: &StepSpec,
-    held: &[&Share],
+    held: &[&NodeAllocation],
     open: &[&'c Candidate<'a>],
     most: u32,
 ) -> Result<Vec<&'c Candidate<'a>>, Refusal> {

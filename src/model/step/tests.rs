@@ -4,7 +4,8 @@ use flurm_base::{JobId, RequestKey, Span, steps};
 
 use crate::test_support::{ALICE, Kit, ROOT, name, spec};
 use crate::{
-    AllocClient, Command, Errno, JobSpec, Limit, Memory, News, Reply, Size, StepSpec, step_flags,
+    AllocClient, AllocationNotice, Command, Errno, JobSpec, Limit, Memory, Reply, Size, StepSpec,
+    step_flags,
 };
 
 const WHOLE: u32 = step_flags::WHOLE;
@@ -179,14 +180,14 @@ fn steps_die_with_their_job_and_its_client_hears_of_it() {
     assert_eq!(kit.orders(), [format!("tell {job} Allocated")]);
     let at = kit.now;
     let told = |news| Command::NewsTold { at, job, attempt, news };
-    assert_eq!(kit.apply(&told(News::Allocated)).reply, Reply::Done);
-    assert_eq!(kit.apply(&told(News::Allocated)).reply, Reply::Stale);
+    assert_eq!(kit.apply(&told(AllocationNotice::Allocated)).reply, Reply::Done);
+    assert_eq!(kit.apply(&told(AllocationNotice::Allocated)).reply, Reply::Stale);
     kit.cancels(job, ROOT);
     let orders = [format!("terminate {job} n1 Killed"), format!("tell {job} Over")];
     assert_eq!(kit.orders(), orders);
     kit.epilog(job, "n1");
     assert!(kit.cluster.step(job, 0).is_none(), "a step outlived its job");
-    assert_eq!(kit.apply(&told(News::Over)).reply, Reply::Done);
+    assert_eq!(kit.apply(&told(AllocationNotice::Over)).reply, Reply::Done);
     assert_eq!(kit.cluster.steps_of(job), None);
 }
 

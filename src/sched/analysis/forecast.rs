@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Cluster, Job, JobBase, JobSpec, Limit, NodeName, PartitionName, Placement, Share, Start,
+    Cluster, Job, JobBase, JobSpec, Limit, NodeAllocation, NodeName, PartitionName, Placement,
+    Start,
 };
 
 use crate::plan;
-use crate::{JobView, Leave, NodeView, Snapshot};
+use crate::{ExpectedRelease, JobView, NodeView, Snapshot};
 
 /// How long a job without a time limit is taken to run, as Slurm shows it.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
@@ -105,12 +106,12 @@ fn end_of(start: Time, limit: Limit) -> Time {
 fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Occupant> {
     let named = snapshot.nodes.iter().enumerate().map(|(at, node)| (&node.name, at));
     let places: BTreeMap<&NodeName, usize> = named.collect();
-    let taken = |held: &flurm_model::GresHeld| flurm_model::GresTake {
+    let taken = |held: &flurm_model::GresHeld| flurm_model::GresGrant {
         name: held.name.clone(),
         kind: held.kind.clone(),
         count: held.count,
     };
-    let part = |share: &Share| {
+    let part = |share: &NodeAllocation| {
         let placement = Placement {
             node: share.node.clone(),
             cpus: share.cpus,
@@ -167,7 +168,7 @@ impl Future {
     /// Tells the planner until when there is no room.
     fn tell_leaves(&mut self) {
         let nodes = &self.snapshot.nodes;
-        let leave = |job: JobId, at: Time, node: usize, part: &Placement| Leave {
+        let leave = |job: JobId, at: Time, node: usize, part: &Placement| ExpectedRelease {
             job,
             at,
             node,

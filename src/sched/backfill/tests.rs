@@ -14,7 +14,7 @@ use crate::select::demand::Demand;
 use crate::select::reservations::Gate;
 use crate::select::tests::could_start;
 use crate::test_support::{NOW, add_job, add_partition, cluster, line};
-use crate::{JobView, Leave, NodeView, Plan, Snapshot};
+use crate::{ExpectedRelease, JobView, NodeView, Plan, Snapshot};
 
 fn minutes(minutes: u64) -> Span {
     Span::secs(minutes * 60)
@@ -28,7 +28,7 @@ fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, until: u64) {
     view.memory_used_mb += memory_mb;
     view.jobs += 1;
     let at = NOW + minutes(until);
-    snapshot.leaves.push(Leave {
+    snapshot.leaves.push(ExpectedRelease {
         job: flurm_base::JobId(0),
         at,
         node,
@@ -289,7 +289,7 @@ fn show(snapshot: &mut Snapshot, running: &[(Time, Vec<Placement>, Time)]) {
             view.memory_used_mb += memory_mb;
             view.jobs += 1;
             view.whole_node_taken |= whole_node;
-            snapshot.leaves.push(Leave {
+            snapshot.leaves.push(ExpectedRelease {
                 job: flurm_base::JobId(0),
                 at: *at,
                 node,
@@ -313,7 +313,7 @@ fn naive(snapshot: &Snapshot, booked: &Booked, from: u64, length: u64) -> Vec<No
         let moments = (from..from + length).map(|minute| {
             let time = NOW + minutes(minute);
             let left = snapshot.leaves.iter().filter(|leave| leave.node == at && leave.at <= time);
-            let left: Vec<&Leave> = left.collect();
+            let left: Vec<&ExpectedRelease> = left.collect();
             let here = booked.iter().filter(|(node, _, first, many)| {
                 *node == at && (*first..first + many).contains(&minute)
             });

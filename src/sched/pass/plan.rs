@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Amounts, Command, Hold, Ledger, Limit, NodeBounds, NodeName, PartitionState, Reason, Sharing,
-    Start, Tenants,
+    Amounts, Command, Hold, Limit, LimitUsage, NodeBounds, NodeName, PartitionState, Reason,
+    Sharing, Start, Tenants,
 };
 
 use crate::backfill::plan::{Ahead, Wish};
@@ -99,7 +99,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
 }
 
 /// Plans one pass. `ledger` knows what accounts and qualities of service allow.
-pub fn plan_within(snapshot: &Snapshot, ledger: Option<Ledger<'_>>) -> Plan {
+pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan {
     let mut pass = Pass::new(snapshot, ledger);
     for (job, partition) in queue(snapshot) {
         if pass.starts.len() >= STARTS_MAX {
@@ -167,7 +167,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) nodes: Vec<NodeView>,
     pub(crate) licenses: crate::Licenses,
-    pub(crate) ledger: Option<Ledger<'a>>,
+    pub(crate) ledger: Option<LimitUsage<'a>>,
     /// What partitions may have of each node.
     quotas: Quotas<'a>,
     /// Users decide about nodes.
@@ -205,7 +205,7 @@ pub(crate) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    fn new(snapshot: &'a Snapshot, ledger: Option<Ledger<'a>>) -> Self {
+    fn new(snapshot: &'a Snapshot, ledger: Option<LimitUsage<'a>>) -> Self {
         let mut vacant = snapshot.nodes.clone();
         vacant.iter_mut().for_each(NodeView::vacate);
         Self {

@@ -14,7 +14,7 @@ use crate::preempt::suspended::tier;
 
 /// Who stops, and who goes on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Turns {
+pub struct TimeSlices {
     /// They have had their turn.
     pub stop: BTreeMap<JobId, AttemptId>,
     /// Their cores are free.
@@ -23,7 +23,7 @@ pub struct Turns {
     pub again_at: Option<Time>,
 }
 
-impl Turns {
+impl TimeSlices {
     /// The same as a command; `None` where everybody stays as he is.
     pub fn command(&self, at: Time) -> Option<Command> {
         if self.stop.is_empty() && self.go.is_empty() {
@@ -66,8 +66,8 @@ enum Stops {
 
 /// Whose turn it is. `awaited` are jobs for which room is being made: whoever stands aside for one of them
 /// stays where he is.
-pub fn turns(cluster: &Cluster, now: Time, awaited: &BTreeSet<JobId>) -> Turns {
-    let mut turns = Turns::default();
+pub fn turns(cluster: &Cluster, now: Time, awaited: &BTreeSet<JobId>) -> TimeSlices {
+    let mut turns = TimeSlices::default();
     stop_surplus(cluster, &mut turns);
     let mut line: Vec<&Job> = cluster.holding().filter(|job| job.stands_aside()).collect();
     line.sort_by_key(|job| (std::cmp::Reverse(tier(cluster, job)), job.suspend, job.id));
@@ -133,7 +133,7 @@ fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
 
 /// Jobs that run at once on the same cores, since the rules were others when they started: only the first
 /// of them keeps on.
-fn stop_surplus(cluster: &Cluster, turns: &mut Turns) {
+fn stop_surplus(cluster: &Cluster, turns: &mut TimeSlices) {
     if !cluster.settings().preemption.gang || flurm_base::planted::is("model_runs_all_at_once") {
         return;
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::JobId;
-use flurm_model::{Ledger, Limit, PartitionName, Rank, Start};
+use flurm_model::{Limit, LimitUsage, PartitionName, Rank, Start};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::queue::queue;
@@ -64,14 +64,14 @@ type Vain = (PartitionName, Rank, Demand, Limit);
 pub(crate) struct Asking<'a> {
     snapshot: &'a Snapshot,
     /// As it was when the pass began.
-    ledger: Option<Ledger<'a>>,
+    ledger: Option<LimitUsage<'a>>,
     later: Option<Later>,
     rehearsals: u32,
     vain: BTreeSet<Vain>,
 }
 
 impl<'a> Asking<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot, ledger: &Option<Ledger<'a>>) -> Self {
+    pub(crate) fn new(snapshot: &'a Snapshot, ledger: &Option<LimitUsage<'a>>) -> Self {
         let ledger = ledger.as_ref().filter(|_| !snapshot.room.ranks.is_off()).cloned();
         Self { snapshot, ledger, later: None, rehearsals: 0, vain: BTreeSet::new() }
     }

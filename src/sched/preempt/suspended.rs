@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use flurm_base::{BitSet, JobId};
-use flurm_model::{Cluster, CoreMap, Job, NodeName, Share};
+use flurm_model::{Cluster, CoreMap, Job, NodeAllocation, NodeName};
 
 /// Who stands aside, node by node, those of higher tiers first.
 pub(crate) struct Claims<'c> {
@@ -35,7 +35,7 @@ impl<'c> Claims<'c> {
     }
 
     /// CPUs that nobody else has or claims once the job has left.
-    pub(crate) fn left_by(&self, job: &Job, share: &Share) -> u32 {
+    pub(crate) fn left_by(&self, job: &Job, share: &NodeAllocation) -> u32 {
         let Some(claims) = self.by_node.get(&share.node).filter(|_| !share.is_shared()) else {
             return share.cpus;
         };
@@ -46,7 +46,7 @@ impl<'c> Claims<'c> {
     }
 
     /// CPUs of a job that stands aside which nobody has meanwhile, nor claims before it.
-    pub(crate) fn unused_by(&self, job: &Job, share: &Share) -> u32 {
+    pub(crate) fn unused_by(&self, job: &Job, share: &NodeAllocation) -> u32 {
         if share.is_shared() {
             return share.cpus;
         }
@@ -63,7 +63,7 @@ impl<'c> Claims<'c> {
         self.cpus_of(share, &cores)
     }
 
-    fn cpus_of(&self, share: &Share, cores: &BitSet) -> u32 {
+    fn cpus_of(&self, share: &NodeAllocation, cores: &BitSet) -> u32 {
         let node = self.cluster.node(&share.node);
         let each = node.map_or(1, |node| u32::from(CoreMap::of(&node.conf).cpus_per_core));
         let cpus = u32::try_from(cores.len()).unwrap_or(u32::MAX).saturating_mul(each);

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::plan;
 use crate::preempt::victims::{Later, Part, Victim};
 use crate::test_support::{NOW, add_job, add_partition, cluster};
-use crate::{Leave, Snapshot};
+use crate::{ExpectedRelease, Snapshot};
 
 /// `main` makes room for `urgent`.
 fn cluster_with_ranks(cpus: &[u32]) -> Snapshot {
@@ -64,7 +64,16 @@ fn runs_for(s: &mut Snapshot, node: usize, tier: u16, minutes: u64) -> u32 {
     let part = &mut victim.expect("it was put there").parts[0];
     let (cpus, memory_mb, gres) = (part.cpus, part.memory_mb, Vec::new());
     let job = JobId(number);
-    s.leaves.push(Leave { job, at, node, cpus, memory_mb, whole_node: false, shared: false, gres });
+    s.leaves.push(ExpectedRelease {
+        job,
+        at,
+        node,
+        cpus,
+        memory_mb,
+        whole_node: false,
+        shared: false,
+        gres,
+    });
     number
 }
 

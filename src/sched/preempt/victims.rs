@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Chosen, Cluster, NodeName, PartitionName, PreemptMode, Rank, Ranks, Share, ShareState,
+    Chosen, Cluster, NodeAllocation, NodeAllocationState, NodeName, PartitionName, PreemptMode,
+    Rank, Ranks,
 };
 
 use crate::backfill::timeline::Placed;
 use crate::preempt::suspended::Claims;
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::{Leave, NodeView};
+use crate::{ExpectedRelease, NodeView};
 
 /// How many victims are tried alone at most.
 const ALONE_MAX: usize = 1_000;
@@ -75,8 +76,8 @@ impl Part {
     }
 
     /// What is still to leave when its time comes.
-    pub(crate) fn forget(&self, leaves: &mut Vec<Leave>) {
-        let same = |leave: &Leave| (leave.job, leave.node) == (self.job, self.node);
+    pub(crate) fn forget(&self, leaves: &mut Vec<ExpectedRelease>) {
+        let same = |leave: &ExpectedRelease| (leave.job, leave.node) == (self.job, self.node);
         let Some(at) = leaves.iter().position(same) else { return };
         match self.stays {
             true => (leaves[at].cpus, leaves[at].whole_node) = (0, false),
@@ -139,7 +140,7 @@ impl Room {
             let mut parts = Vec::new();
             for share in allocation.shares.iter().filter(|share| share.is_open()) {
                 let Some(node) = positions.get(&share.node) else { continue };
-                let held = share.state == ShareState::Held;
+                let held = share.state == NodeAllocationState::Held;
                 let part = Part {
                     job: job.id,
                     node: *node,
@@ -191,7 +192,7 @@ impl Room {
 }
 
 /// The cores and devices of a share, of a node where it matters which they are.
-fn places(cluster: &Cluster, share: &Share) -> Option<Arc<Chosen>> {
+fn places(cluster: &Cluster, share: &NodeAllocation) -> Option<Arc<Chosen>> {
     let matters = cluster.has_places(&share.node);
     let chosen = || Chosen { cores: share.cores.clone(), gres: share.gres.clone() };
     matters.then(|| Arc::new(chosen()))

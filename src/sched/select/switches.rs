@@ -149,7 +149,7 @@ mod tests {
     use flurm_base::Span;
 
     use crate::test_support::{NOW, add_job, cluster, line};
-    use crate::{Nearness, Snapshot};
+    use crate::{Snapshot, TopologyPolicy};
 
     /// Nodes of one CPU, so many at each switch, all below one.
     fn connected(leaves: &[usize]) -> Snapshot {
@@ -160,11 +160,11 @@ mod tests {
         for (node, leaf) in snapshot.nodes.iter_mut().zip(switches) {
             node.way_up = Arc::from([u16::try_from(leaf).unwrap(), top]);
         }
-        snapshot.near = Nearness {
+        snapshot.near = TopologyPolicy {
             connected: true,
             optional: false,
             wait_max: Span::secs(300),
-            ..Nearness::default()
+            ..TopologyPolicy::default()
         };
         snapshot
     }

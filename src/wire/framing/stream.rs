@@ -17,7 +17,7 @@ const START_BYTES: usize = 10;
 
 /// How the bytes of one direction are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speech {
+pub enum Framing {
     /// A header in front of each message.
     Frames,
     /// Numbers and bodies in a release that both ends know.
@@ -48,7 +48,7 @@ pub enum Piece {
 /// One direction of a connection.
 #[derive(Clone, Debug)]
 pub struct Stream {
-    speech: Speech,
+    speech: Framing,
     buffer: Vec<u8>,
     /// Bytes of a frame that is not kept.
     skip: usize,
@@ -57,18 +57,18 @@ pub struct Stream {
 
 impl Stream {
     /// A direction in which nothing was sent.
-    pub const fn new(speech: Speech) -> Self {
+    pub const fn new(speech: Framing) -> Self {
         Self { speech, buffer: Vec::new(), skip: 0, is_first: true }
     }
 
     /// How what comes next is framed. Both directions of a connection change to `Persistent` after
     /// the client's first message, which is for the caller to pass on.
-    pub const fn speech(&self) -> Speech {
+    pub const fn speech(&self) -> Framing {
         self.speech
     }
 
     /// Reads on in another way.
-    pub const fn set_speech(&mut self, speech: Speech) {
+    pub const fn set_speech(&mut self, speech: Framing) {
         self.speech = speech;
     }
 
@@ -100,10 +100,10 @@ impl Stream {
     /// The next piece and its length.
     fn next(&self, at: usize) -> Option<(Piece, usize)> {
         let bytes = &self.buffer[at..];
-        if self.speech == Speech::Raw {
+        if self.speech == Framing::Raw {
             return (!bytes.is_empty()).then(|| (Piece::Raw(bytes.to_vec()), bytes.len()));
         }
-        if self.speech == Speech::Channel {
+        if self.speech == Framing::Channel {
             return match io_channel::split(bytes) {
                 Ok(Some((.., length))) => Some((Piece::Channel(bytes[..length].to_vec()), length)),
                 Ok(None) => None,
@@ -112,13 +112,13 @@ impl Stream {
         }
         let announced = u32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?);
         let shortest = match self.speech {
-            Speech::Persistent(_) => PERSISTENT_BYTES_MIN,
-            Speech::Frames | Speech::Channel | Speech::Raw => FRAME_BYTES_MIN,
+            Framing::Persistent(_) => PERSISTENT_BYTES_MIN,
+            Framing::Frames | Framing::Channel | Framing::Raw => FRAME_BYTES_MIN,
         };
         if announced < shortest || announced > crate::framing::frame::REPLY_BYTES_MAX {
             return Some((Piece::Raw(bytes.to_vec()), bytes.len()));
         }
-        if self.speech == Speech::Frames && self.is_first {
+        if self.speech == Framing::Frames && self.is_first {
             let start = bytes.first_chunk::<START_BYTES>()?;
             if !starts_a_message(start) {
                 if let Some(length) = introduction(bytes) {
@@ -133,8 +133,8 @@ impl Stream {
         }
         let frame = bytes.get(..length)?.to_vec();
         Some(match self.speech {
-            Speech::Persistent(release) => (Piece::Persistent(release, frame), length),
-            Speech::Frames | Speech::Channel | Speech::Raw => (Piece::Frame(frame), length),
+            Framing::Persistent(release) => (Piece::Persistent(release, frame), length),
+            Framing::Frames | Framing::Channel | Framing::Raw => (Piece::Frame(frame), length),
         })
     }
 
@@ -142,11 +142,11 @@ impl Stream {
         match piece {
             Piece::Frame(frame) => {
                 if let Some(release) = greets(frame) {
-                    self.speech = Speech::Persistent(release);
+                    self.speech = Framing::Persistent(release);
                 }
             }
-            Piece::Introduction(_) => self.speech = Speech::Channel,
-            Piece::Raw(_) => self.speech = Speech::Raw,
+            Piece::Introduction(_) => self.speech = Framing::Channel,
+            Piece::Raw(_) => self.speech = Framing::Raw,
             Piece::Channel(_) | Piece::Persistent(..) | Piece::TooLong(_) => {}
         }
     }
@@ -189,6 +189,10 @@ fn greets(frame: &[u8]) -> Option<Release> {
     Release::from_version(number(at)?).filter(|_| opens.contains(&msg_type))
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::Framing as Speech;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -209,7 +213,7 @@ mod tests {
     fn frames_are_found_however_the_bytes_are_cut() {
         let bytes = [ping(), ping(), ping()].concat();
         for size in 1..bytes.len() {
-            let mut stream = Stream::new(Speech::Frames);
+            let mut stream = Stream::new(Framing::Frames);
             let pieces: Vec<Piece> = bytes.chunks(size).flat_map(|c| stream.push(c)).collect();
             assert_eq!(pieces, [(); 3].map(|()| Piece::Frame(ping())), "{size}");
             assert!(stream.unfinished().is_empty());
@@ -219,29 +223,29 @@ mod tests {
     #[test]
     fn a_hello_makes_the_connection_persistent() {
         for flag in [0, flags::DBD_CONNECTION] {
-            let mut stream = Stream::new(Speech::Frames);
+            let mut stream = Stream::new(Framing::Frames);
             let mut bytes = hello(flag);
             bytes.extend_from_slice(b"\0\0\0\x04\x05\x7fab");
             let pieces = stream.push(&bytes);
             let later = Piece::Persistent(Release::V22_05, b"\0\0\0\x04\x05\x7fab".to_vec());
             assert_eq!(pieces, [Piece::Frame(hello(flag)), later]);
-            assert_eq!(stream.speech(), Speech::Persistent(Release::V22_05));
+            assert_eq!(stream.speech(), Framing::Persistent(Release::V22_05));
         }
     }
 
     #[test]
     fn what_is_no_message_is_handed_out() {
-        let mut stream = Stream::new(Speech::Frames);
+        let mut stream = Stream::new(Framing::Frames);
         let channel = b"\0\0\0\x15\x2a\0\0\0\0\0\0\0\0\x01\0\0\0\x01\0\0\0\x03key\0\0";
         assert_eq!(stream.push(channel), [Piece::Raw(channel.to_vec())]);
         assert_eq!(stream.push(b"\0\0\0\x10"), [Piece::Raw(b"\0\0\0\x10".to_vec())]);
-        let mut stream = Stream::new(Speech::Frames);
+        let mut stream = Stream::new(Framing::Frames);
         assert_eq!(stream.push(b"GET / HTTP/1.1"), [Piece::Raw(b"GET / HTTP/1.1".to_vec())]);
     }
 
     #[test]
     fn what_is_too_long_passes_by() {
-        let mut stream = Stream::new(Speech::Frames);
+        let mut stream = Stream::new(Framing::Frames);
         assert_eq!(stream.push(&ping()).len(), 1);
         let announced = FRAME_KEPT_BYTES_MAX + 1;
         let pieces = stream.push(&announced.to_be_bytes());

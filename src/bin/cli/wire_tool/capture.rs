@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::Path;
 
 use flurm_wire::Release;
-use flurm_wire::stream::{Piece, Speech, Stream};
+use flurm_wire::stream::{Framing, Piece, Stream};
 
 /// Largest capture that is read, bytes.
 const CAPTURE_BYTES_MAX: u64 = 1 << 30;
@@ -16,7 +16,7 @@ const LINE_BYTES: usize = 64;
 const PERSISTENT: &str = "persistent ";
 
 /// The pieces of a capture; a last frame that is cut short comes as it is.
-pub(super) fn read(file: &str, speech: Speech) -> Result<Vec<Piece>, String> {
+pub(super) fn read(file: &str, speech: Framing) -> Result<Vec<Piece>, String> {
     let folder = Path::new(file).parent().and_then(Path::file_name);
     let folder = folder.and_then(|name| Release::from_name(&name.to_string_lossy()));
     let bytes = match file {
@@ -38,23 +38,27 @@ fn bounded(source: impl Read) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn pieces(speech: Speech, bytes: &[u8]) -> Vec<Piece> {
+fn pieces(speech: Framing, bytes: &[u8]) -> Vec<Piece> {
     let mut stream = Stream::new(speech);
     let mut pieces = stream.push(bytes);
     let rest = stream.unfinished().to_vec();
     if !rest.is_empty() {
         pieces.push(match stream.speech() {
-            Speech::Persistent(release) => Piece::Persistent(release, rest),
-            Speech::Frames => Piece::Frame(rest),
-            Speech::Channel => Piece::Channel(rest),
-            Speech::Raw => Piece::Raw(rest),
+            Framing::Persistent(release) => Piece::Persistent(release, rest),
+            Framing::Frames => Piece::Frame(rest),
+            Framing::Channel => Piece::Channel(rest),
+            Framing::Raw => Piece::Raw(rest),
         });
     }
     pieces
 }
 
 /// Bytes out of text, with what comments say about them; `None` when it is no hexadecimal text.
-fn of_text(text: &str, speech: Speech, folder: Option<Release>) -> Option<Vec<(Speech, Vec<u8>)>> {
+fn of_text(
+    text: &str,
+    speech: Framing,
+    folder: Option<Release>,
+) -> Option<Vec<(Framing, Vec<u8>)>> {
     let mut parts = vec![(speech, Vec::new())];
     let mut is_dump = false;
     for line in text.lines() {
@@ -62,7 +66,7 @@ fn of_text(text: &str, speech: Speech, folder: Option<Release>) -> Option<Vec<(S
             let persistent = comment.trim_start().strip_prefix(PERSISTENT);
             let release = persistent.and_then(|name| Release::from_name(name).or(folder));
             if let Some(release) = release {
-                parts.push((Speech::Persistent(release), Vec::new()));
+                parts.push((Framing::Persistent(release), Vec::new()));
             }
             continue;
         }
@@ -128,7 +132,7 @@ mod tests {
     use super::*;
 
     fn bytes(text: &str) -> Option<Vec<u8>> {
-        let parts = of_text(text, Speech::Frames, None)?;
+        let parts = of_text(text, Framing::Frames, None)?;
         Some(parts.into_iter().flat_map(|(_, bytes)| bytes).collect())
     }
 
@@ -154,10 +158,10 @@ mod tests {
         sent.extend([0; 4]);
         let text = to_text(&["a\nb".to_owned()], Some(Release::V24_11), &sent);
         assert!(text.starts_with("# a\n# b\n# persistent 24.11\n"), "{text}");
-        let parts = of_text(&text, Speech::Frames, None).unwrap();
-        assert_eq!(parts, [(Speech::Persistent(Release::V24_11), sent)]);
+        let parts = of_text(&text, Framing::Frames, None).unwrap();
+        assert_eq!(parts, [(Framing::Persistent(Release::V24_11), sent)]);
         let text = "# persistent connection with slurmdbd\n0102\n";
-        let parts = of_text(text, Speech::Frames, Some(Release::V26_05)).unwrap();
-        assert_eq!(parts, [(Speech::Persistent(Release::V26_05), vec![1, 2])]);
+        let parts = of_text(text, Framing::Frames, Some(Release::V26_05)).unwrap();
+        assert_eq!(parts, [(Framing::Persistent(Release::V26_05), vec![1, 2])]);
     }
 }

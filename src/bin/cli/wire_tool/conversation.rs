@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use flurm_wire::stream::{Piece, Speech, Stream};
+use flurm_wire::stream::{Framing, Piece, Stream};
 use flurm_wire::{Release, Value, names};
 
 use super::{capture, decode};
@@ -94,7 +94,7 @@ impl Conversation {
     /// A connection that has just been opened.
     pub(super) fn new(keeper: &Keeper, client: String, server: String) -> Self {
         let number = keeper.connections.fetch_add(1, Ordering::Relaxed) + 1;
-        let streams = [(); 2].map(|()| Stream::new(Speech::Frames));
+        let streams = [(); 2].map(|()| Stream::new(Framing::Frames));
         Self { number, names: [client, server], streams, asked: None }
     }
 
@@ -106,8 +106,8 @@ impl Conversation {
         };
         let pieces = self.streams[own].push(bytes);
         let speech = self.streams[own].speech();
-        if matches!(speech, Speech::Persistent(_) | Speech::Channel)
-            && self.streams[other].speech() == Speech::Frames
+        if matches!(speech, Framing::Persistent(_) | Framing::Channel)
+            && self.streams[other].speech() == Framing::Frames
         {
             self.streams[other].set_speech(speech);
         }

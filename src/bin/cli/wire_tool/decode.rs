@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use flurm_wire::dissect::{self, Dissection};
-use flurm_wire::stream::{Piece, Speech};
+use flurm_wire::stream::{Framing, Piece};
 use flurm_wire::{Release, Value};
 
 use super::capture;
@@ -32,11 +32,11 @@ pub(super) fn run(given: &Given, files: &[&str]) -> super::Outcome {
 }
 
 /// How the bytes of a capture are framed, by the options.
-pub(super) fn speech(given: &Given) -> Result<Speech, String> {
-    let Some(name) = given.value('r') else { return Ok(Speech::Frames) };
+pub(super) fn speech(given: &Given) -> Result<Framing, String> {
+    let Some(name) = given.value('r') else { return Ok(Framing::Frames) };
     let names = Release::ALL.map(Release::name).join(", ");
     let release = Release::from_name(name);
-    release.map(Speech::Persistent).ok_or_else(|| format!("'{name}' is none of {names}"))
+    release.map(Framing::Persistent).ok_or_else(|| format!("'{name}' is none of {names}"))
 }
 
 /// What is in a piece.
@@ -54,7 +54,7 @@ pub(super) fn dissected(piece: &Piece) -> Dissection {
 }
 
 /// All messages of a capture, as records.
-pub(super) fn values(file: &str, speech: Speech) -> Result<Vec<Value>, String> {
+pub(super) fn values(file: &str, speech: Framing) -> Result<Vec<Value>, String> {
     let pieces = capture::read(file, speech)?;
     Ok(pieces.iter().map(|piece| dissected(piece).to_value(false)).collect())
 }

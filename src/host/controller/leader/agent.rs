@@ -196,7 +196,7 @@ pub(crate) fn current<T>(
     term: u64,
     job: JobId,
     attempt: AttemptId,
-    read: impl FnOnce(&flurm_ctld::Tables<'_>, &Job) -> T,
+    read: impl FnOnce(&flurm_ctld::ViewContext<'_>, &Job) -> T,
 ) -> Result<Option<T>, String> {
     if controller.leading() != Some(term) {
         return Err("no longer the leader".into());

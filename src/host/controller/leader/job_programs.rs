@@ -26,7 +26,7 @@ pub(crate) async fn run<E: Env>(
 ) -> Result<(), String> {
     let told = || {
         let leads = controller.leading() == Some(term);
-        let look = |tables: &flurm_ctld::Tables<'_>| {
+        let look = |tables: &flurm_ctld::ViewContext<'_>| {
             let gid = tables.cluster.job(job).map_or(0, |job| job.spec.gid);
             Some((tables.program_environment(job, attempt, program)?, gid))
         };

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{Span, Time};
-use flurm_ctld::Outlook;
+use flurm_ctld::StartEstimates;
 use flurm_model::{Actor, BurstAct, Command, NodeChanges, NodeStateChange, TriggerAct};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
@@ -29,7 +29,7 @@ use crate::controller::leader::energy::MeterReader;
 use crate::controller::leader::peer_liveness::Silence;
 use crate::controller::leader::scheduler::Planning;
 use crate::controller::members::{self, Occasion, Steward};
-use crate::controller::{Controller, NotTaken, Turn};
+use crate::controller::{ConfigLock, Controller, ProposeFailure};
 use crate::reconfigure;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
@@ -67,7 +67,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         configured = controller.replica().configured();
         tracing::info!(term, "this controller no longer leads");
         tell_site(&controller, "SlurmctldPrimaryOffProg", term);
-        controller.expect(Outlook::default());
+        controller.expect(StartEstimates::default());
         // A term ends because the status changed. Where nothing can change any more, because the log
         // has stopped, there is nothing left to lead.
         if !watch.changed().await {
@@ -149,7 +149,7 @@ pub(crate) async fn configure<E: Env>(
     occasion: Occasion,
 ) -> Result<(), String> {
     // Otherwise a new leader's could take back who is a member by an order of the same moment.
-    let _turn = Turn::take(controller).await;
+    let _turn = ConfigLock::take(controller).await;
     let setup = controller.setup();
     let read = setup.read_again().await?;
     let mut config = Box::new(setup.cluster_config(&read).await?);
@@ -163,14 +163,18 @@ pub(crate) async fn configure<E: Env>(
     match controller.propose(&Command::Configure { at, config }).await {
         Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
         Ok(_) => Ok(()),
-        Err(NotTaken::NotLeader | NotTaken::Unknown) => Err("leadership was lost".into()),
-        Err(NotTaken::Busy) => Err("too many commands are waiting".into()),
-        Err(NotTaken::TooLarge) => Err("the configuration is larger than the log takes".into()),
+        Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {
+            Err("leadership was lost".into())
+        }
+        Err(ProposeFailure::Busy) => Err("too many commands are waiting".into()),
+        Err(ProposeFailure::TooLarge) => {
+            Err("the configuration is larger than the log takes".into())
+        }
     }
 }
 
 /// Time limits and what announces them, and ended jobs that nobody needs any more.
-async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), NotTaken> {
+async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), ProposeFailure> {
     let now = controller.env().clock().wall();
     let mut due: Vec<_> = controller.replica().cluster().time_limits_reached(now).collect();
     if flurm_base::planted::is("host_forgets_time_limits_of_others") {
@@ -225,7 +229,7 @@ async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), 
 async fn judge_triggers<E: Env>(
     controller: &Controller<E>,
     silence: &mut Silence,
-) -> Result<(), NotTaken> {
+) -> Result<(), ProposeFailure> {
     if !controller.replica().cluster().is_watched_by_triggers() {
         return Ok(());
     }

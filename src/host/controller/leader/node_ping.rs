@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::Silence;
+use flurm_ctld::NodeLiveness;
 use flurm_model::{Command, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
@@ -30,7 +30,7 @@ static ROUND_MAX: Knob<Span> =
     Knob::new("host.health.round_max", Span::secs(100), Span::secs(2), Span::secs(300));
 
 /// What this leader has heard of nodes.
-pub(crate) type Health = Silence;
+pub(crate) type Health = NodeLiveness;
 
 /// A node has answered.
 pub(crate) fn heard<E: Env>(controller: &Controller<E>, node: &NodeName) {
@@ -40,7 +40,7 @@ pub(crate) fn heard<E: Env>(controller: &Controller<E>, node: &NodeName) {
 
 /// Watches over the nodes for one term.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
-    *lock(controller.health()) = Silence::new(term, clock_now(controller));
+    *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
     let controller = controller.clone();
     detach::<E>(async move { watch_over(&controller, term).await });
 }
@@ -49,9 +49,9 @@ async fn watch_over<E: Env>(controller: &Controller<E>, term: u64) {
     let silence_max = controller.setup().slurmd_timeout();
     let round = Span(silence_max.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
     if flurm_base::planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
-        *lock(controller.health()) = Silence::new(term, Span(0));
+        *lock(controller.health()) = NodeLiveness::new(term, Span(0));
         judge(controller, term, silence_max).await;
-        *lock(controller.health()) = Silence::new(term, clock_now(controller));
+        *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
     }
     let mut rounds: u64 = 0;
     while controller.leading() == Some(term) {

@@ -13,13 +13,13 @@ use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
 use crate::controller::leader::agent::{ask, commit};
-use crate::controller::{Controller, NotTaken};
+use crate::controller::{Controller, ProposeFailure};
 use crate::log_target::POWER;
 use crate::net::rpc::return_code;
 use crate::site_program::{self, SiteProgram};
 
 /// Commits what is due of nodes' power.
-pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), NotTaken> {
+pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
     let at = controller.env().clock().wall();
     let due = controller.replica().cluster().power_due(at);
     for (step, nodes) in due {

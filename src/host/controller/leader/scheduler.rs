@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::knob::Knob;
 use flurm_base::{JobId, Span, Time};
-use flurm_ctld::{Expected, Outlook, PlannerPass};
-use flurm_model::{Command, Ledger, NodeName, Reason};
+use flurm_ctld::{Expected, SchedulerPass, StartEstimates};
+use flurm_model::{Command, LimitUsage, NodeName, Reason};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_sched::{Plan, STARTS_MAX, Snapshot};
 
-use crate::controller::{Controller, NotTaken};
+use crate::controller::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
 
 /// Planning passes in a row before the rest of the duties get their turn.
@@ -87,7 +87,7 @@ impl Planning {
     pub(crate) async fn look<E: Env>(
         &mut self,
         controller: &Controller<E>,
-    ) -> Result<(), NotTaken> {
+    ) -> Result<(), ProposeFailure> {
         for _ in 0..PLANS_MAX.get() {
             let clock = controller.env().clock();
             let version = controller.replica().plan_version();
@@ -128,7 +128,7 @@ impl Planning {
         &mut self,
         controller: &Controller<E>,
         version: u64,
-    ) -> Result<(), NotTaken> {
+    ) -> Result<(), ProposeFailure> {
         let queue_version = controller.replica().queue_version();
         let Some(first) = &mut self.first else { return Ok(()) };
         if first.queue_version != queue_version || first.version == version {
@@ -139,7 +139,10 @@ impl Planning {
         let (snapshot, ledger) = {
             let replica = controller.replica();
             let cluster = replica.cluster();
-            (Snapshot::among(cluster, now, &first.jobs, &first.nodes), Ledger::apart(cluster, now))
+            (
+                Snapshot::among(cluster, now, &first.jobs, &first.nodes),
+                LimitUsage::apart(cluster, now),
+            )
         };
         let (plan, _) = planned::<E>(snapshot, ledger).await;
         if plan.starts.is_empty() {
@@ -182,7 +185,7 @@ impl Rest {
 /// Plans on a thread of its own. Names the first in line too.
 async fn planned<E: Env>(
     snapshot: Snapshot,
-    ledger: Option<Ledger<'static>>,
+    ledger: Option<LimitUsage<'static>>,
 ) -> (Plan, Vec<JobId>) {
     let work = move || {
         let first = flurm_sched::first_in_line(&snapshot, FIRST_MAX.get());
@@ -212,7 +215,8 @@ async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
         let cluster = replica.cluster();
         let queue = cluster.pending_count();
         // Most changes come while nobody waits: then the nodes need no look.
-        let seen = (queue > 0).then(|| (Snapshot::of(cluster, now), Ledger::apart(cluster, now)));
+        let seen =
+            (queue > 0).then(|| (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now)));
         (queue, cluster.settings().jobs_planned_max > 0, seen)
     };
     let begun = controller.env().clock().monotonic();
@@ -223,7 +227,7 @@ async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
     let places = first.iter().filter_map(|job| plan.planned.get(job));
     let nodes = places.flat_map(|planned| planned.nodes.iter().cloned()).collect();
     let starts = !plan.starts.is_empty();
-    let counted = PlannerPass {
+    let counted = SchedulerPass {
         at: now,
         took: controller.env().clock().monotonic() - begun,
         queue,
@@ -253,7 +257,7 @@ async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
 }
 
 /// What a pass has decided, for `DebugFlags` and the scheduler's own log.
-fn tell(plan: &Plan, pass: &PlannerPass) {
+fn tell(plan: &Plan, pass: &SchedulerPass) {
     tracing::debug!(
         target: SCHEDULER,
         waiting = pass.queue,
@@ -284,7 +288,7 @@ fn backfilled(plan: &Plan, first: &[JobId]) -> usize {
 }
 
 /// What a plan says to those who look at waiting jobs.
-fn outlook(made: Time, plan: Plan, explains: bool) -> Outlook {
+fn outlook(made: Time, plan: Plan, explains: bool) -> StartEstimates {
     let expected = |(job, planned): (JobId, flurm_sched::Planned)| {
         (job, Expected { start: planned.start, nodes: planned.nodes })
     };
@@ -294,7 +298,7 @@ fn outlook(made: Time, plan: Plan, explains: bool) -> Outlook {
     };
     let sentences = telling.map(sentence).collect();
     let jobs = plan.planned.into_iter().map(expected).collect();
-    Outlook { made: Some(made), jobs, sentences }
+    StartEstimates { made: Some(made), jobs, sentences }
 }
 
 #[cfg(test)]

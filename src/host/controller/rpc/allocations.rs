@@ -8,7 +8,9 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Refused;
-use flurm_model::{AllocClient, Cluster, Command, JobBase, News, NodeName, Reason, StepSpec};
+use flurm_model::{
+    AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
+};
 use flurm_rt::{AsyncRuntime, Clock, Env, Ident, Select2};
 use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SignalTasks, SrunUserMsg};
 use flurm_wire::records::SbcastAnswer;
@@ -17,7 +19,7 @@ use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 use crate::auth::munge::UID_ANY;
 use crate::controller::leader::agent::{ask, commit, current};
 use crate::controller::peers::Forwarded;
-use crate::controller::{Controller, NotTaken};
+use crate::controller::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
 use crate::task::detach;
@@ -160,7 +162,7 @@ pub(crate) async fn allocated<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     immediate: bool,
-) -> Result<Message, NotTaken> {
+) -> Result<Message, ProposeFailure> {
     controller.answers().begin(job);
     planner_has_looked(controller, job).await;
     let found = controller.with_tables(|tables| {
@@ -185,9 +187,9 @@ pub(crate) async fn allocated_together<E: Env>(
     controller: &Controller<E>,
     leader: JobId,
     immediate: bool,
-) -> Result<Message, NotTaken> {
+) -> Result<Message, ProposeFailure> {
     if !immediate {
-        let waits = |tables: &flurm_ctld::Tables<'_>| {
+        let waits = |tables: &flurm_ctld::ViewContext<'_>| {
             Some(tables.waiting_allocations(tables.cluster.job(leader)?))
         };
         let all = controller.with_tables(waits);
@@ -248,7 +250,7 @@ pub(crate) async fn ask_again<E: Env>(
     controller: &Controller<E>,
     command: &Command,
     reply: flurm_model::Reply,
-) -> Result<flurm_model::Reply, NotTaken> {
+) -> Result<flurm_model::Reply, ProposeFailure> {
     let Command::CreateStep { job, key, spec, .. } = command else { return Ok(reply) };
     if !matches!(&reply, flurm_model::Reply::Refused(refusal) if is_busy(refusal)) {
         return Ok(reply);
@@ -453,7 +455,7 @@ pub(crate) async fn tell<E: Env>(
     term: u64,
     job: JobId,
     attempt: AttemptId,
-    news: News,
+    news: AllocationNotice,
     failures: u32,
 ) -> Result<(), String> {
     let found = current(controller, term, job, attempt, |tables, job| {
@@ -464,12 +466,12 @@ pub(crate) async fn tell<E: Env>(
         };
         Some((client, told))
     })?;
-    let knows = news == News::Allocated && Answers::named_nodes(controller, job).await;
+    let knows = news == AllocationNotice::Allocated && Answers::named_nodes(controller, job).await;
     if let Some((client, told)) = found.flatten().filter(|_| !knows) {
         let AllocClient { host, allocation_port, message_port, release } = &client;
         let (port, message) = match news {
-            News::Allocated => (*allocation_port, told),
-            News::Over => {
+            AllocationNotice::Allocated => (*allocation_port, told),
+            AllocationNotice::Over => {
                 let over = StepId::job(job.0).with_sluid(attempt.0);
                 (*message_port, Message::SrunJobComplete(over))
             }

@@ -1,7 +1,7 @@
 //! What becomes of a verified request: answered here, or by the leader from the replicated state.
 
 use flurm_base::Time;
-use flurm_ctld::{Answer, Identity, Refused, Request, Then, Trial};
+use flurm_ctld::{Decision, Identity, Refused, ReplyKind, Request, WillRunQuery};
 use flurm_model::{Cluster, Command, JobSpec, Refusal, Reply};
 use flurm_rt::{Clock, Env, Ident};
 use flurm_sched::{Asked, Forecast};
@@ -15,7 +15,7 @@ use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit;
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
-use crate::controller::{Controller, NotTaken};
+use crate::controller::{Controller, ProposeFailure};
 use crate::reconfigure;
 
 /// What sdiag asks for: to start its counts anew (`STAT_COMMAND_RESET`).
@@ -86,9 +86,9 @@ pub(crate) async fn as_leader<E: Env>(
             tallies.lock().message(request.msg_type, request.uid, took);
             ForwardedAnswer::Reply { msg_type: message.msg_type(), body: message.to_bytes(release) }
         }
-        Err(NotTaken::NotLeader | NotTaken::Unknown) => ForwardedAnswer::NotLeader,
-        Err(NotTaken::Busy) => reply_code(release, Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
-        Err(NotTaken::TooLarge) => reply_code(release, Errno::ESLURM_PATHNAME_TOO_LONG),
+        Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => ForwardedAnswer::NotLeader,
+        Err(ProposeFailure::Busy) => reply_code(release, Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
+        Err(ProposeFailure::TooLarge) => reply_code(release, Errno::ESLURM_PATHNAME_TOO_LONG),
     }
 }
 
@@ -135,20 +135,20 @@ async fn answer<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &Message,
-) -> Result<Message, NotTaken> {
+) -> Result<Message, ProposeFailure> {
     // Nothing is answered from a state that may be behind what another leader acknowledged.
     if !answers_anyway(message.msg_type()) {
         let barrier = controller.raft().read_barrier().await;
-        barrier.map_err(|_| NotTaken::NotLeader)?;
+        barrier.map_err(|_| ProposeFailure::NotLeader)?;
         if controller.leading().is_none() {
-            return Err(NotTaken::NotLeader);
+            return Err(ProposeFailure::NotLeader);
         }
     }
     let sets_up = matches!(message, Message::RequestReconfigure);
     if !sets_up && !controller.replica().cluster().is_configured() {
         // The first leader of all has yet to say which nodes and partitions there are.
         flurm_base::sometimes!("a request came before the cluster was configured");
-        return Err(NotTaken::NotLeader);
+        return Err(ProposeFailure::NotLeader);
     }
     if let Message::RequestStatsInfo(ask) = message {
         let counted = diagnostics(controller, request.identity(), *ask);
@@ -200,16 +200,16 @@ async fn act<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &Message,
-    decided: Answer,
-) -> Result<Message, NotTaken> {
+    decided: Decision,
+) -> Result<Message, ProposeFailure> {
     match decided {
-        Answer::Reply(reply) => match accepted_before(controller, request, message) {
+        Decision::Reply(reply) => match accepted_before(controller, request, message) {
             Some((then, earlier)) => answer_of(controller, &then, &earlier).await,
             None => Ok(reply),
         },
-        Answer::WillRun(trial) => Ok(will_run(controller, &trial)),
-        Answer::Elsewhere => Ok(elsewhere(controller, request, message).await),
-        Answer::Propose(command, then) => {
+        Decision::WillRun(trial) => Ok(will_run(controller, &trial)),
+        Decision::Elsewhere => Ok(elsewhere(controller, request, message).await),
+        Decision::Propose(command, then) => {
             if let Some(refused) = refused_beforehand(controller, &command).await {
                 audit(request, message, &refused);
                 return Ok(refused);
@@ -225,7 +225,7 @@ async fn act<E: Env>(
             audit(request, message, &reply);
             Ok(reply)
         }
-        Answer::ProposeMany(commands, gather) => {
+        Decision::ProposeMany(commands, gather) => {
             let mut replies = Vec::with_capacity(commands.len());
             for command in commands {
                 replies.push(controller.propose(&command).await?);
@@ -241,15 +241,17 @@ fn accepted_before<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &Message,
-) -> Option<(Then, Reply)> {
+) -> Option<(ReplyKind, Reply)> {
     let then = match message {
-        Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => Then::Submitted,
+        Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => {
+            ReplyKind::Submitted
+        }
         Message::RequestResourceAllocation(desc) => {
-            Then::Allocated { immediate: desc.immediate != 0 }
+            ReplyKind::Allocated { immediate: desc.immediate != 0 }
         }
-        Message::RequestHetJobAllocation(list) => {
-            Then::HetAllocated { immediate: list.components.iter().any(|desc| desc.immediate != 0) }
-        }
+        Message::RequestHetJobAllocation(list) => ReplyKind::HetAllocated {
+            immediate: list.components.iter().any(|desc| desc.immediate != 0),
+        },
         _ => return None,
     };
     let replica = controller.replica();
@@ -262,17 +264,17 @@ fn accepted_before<E: Env>(
 /// The message that a committed command is answered with.
 async fn answer_of<E: Env>(
     controller: &Controller<E>,
-    then: &Then,
+    then: &ReplyKind,
     reply: &Reply,
-) -> Result<Message, NotTaken> {
+) -> Result<Message, ProposeFailure> {
     match (then, reply) {
-        (Then::Allocated { immediate }, Reply::Submitted { job, .. }) => {
+        (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
             allocations::allocated(controller, *job, *immediate).await
         }
-        (Then::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
+        (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
             allocations::allocated_together(controller, *job, *immediate).await
         }
-        (Then::StepCreated { release }, Reply::StepCreated { job, step }) => {
+        (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
             Ok(allocations::step_created(controller, *job, *step, *release).await)
         }
         _ => Ok(flurm_ctld::committed(then, reply)),
@@ -373,7 +375,7 @@ fn decide<E: Env>(
     message: &Message,
     group_names: Vec<String>,
     named_groups: Vec<(String, u32)>,
-) -> Answer {
+) -> Decision {
     let now = controller.env().clock().wall();
     let replica = controller.replica();
     let outlook = controller.outlook();
@@ -393,7 +395,7 @@ fn decide<E: Env>(
         outlook: &outlook,
     };
     let decided = flurm_ctld::answer(&request, replica.cluster(), now);
-    if let Answer::Reply(reply) = &decided {
+    if let Decision::Reply(reply) = &decided {
         audit_refusal(request.identity, message, reply);
     }
     decided
@@ -476,12 +478,12 @@ fn impossible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<Refusal> {
 }
 
 /// When a job would start.
-fn will_run<E: Env>(controller: &Controller<E>, trial: &Trial) -> Message {
+fn will_run<E: Env>(controller: &Controller<E>, trial: &WillRunQuery) -> Message {
     controller.with_tables(|tables| {
         let (cluster, now) = (tables.cluster, tables.now);
         let (job, asked) = match trial {
-            Trial::Waiting(job) => (Some(*job), Asked::Waiting(*job)),
-            Trial::New(spec) => {
+            WillRunQuery::Waiting(job) => (Some(*job), Asked::Waiting(*job)),
+            WillRunQuery::New(spec) => {
                 if let Some(refusal) = impossible(cluster, spec, now) {
                     return Refused::from(refusal).message();
                 }
@@ -498,8 +500,13 @@ fn will_run<E: Env>(controller: &Controller<E>, trial: &Trial) -> Message {
 }
 
 /// What the leader does in the world because a command was committed right now.
-async fn after<E: Env>(controller: &Controller<E>, _command: &Command, then: &Then, reply: &Reply) {
-    if let (Then::Registered { node, .. }, Reply::Registered { orphans }) = (then, reply) {
+async fn after<E: Env>(
+    controller: &Controller<E>,
+    _command: &Command,
+    then: &ReplyKind,
+    reply: &Reply,
+) {
+    if let (ReplyKind::Registered { node, .. }, Reply::Registered { orphans }) = (then, reply) {
         crate::controller::leader::node_ping::heard(controller, node);
         for (job, attempt) in orphans {
             tracing::warn!(

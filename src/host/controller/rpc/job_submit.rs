@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use flurm_base::codec;
-use flurm_ctld::{Asker, Fields, FromScript, Refused, ScriptCall, ScriptWord, SiteRule, ToScript};
+use flurm_ctld::{
+    Fields, FromScript, Refused, ScriptCall, ScriptResult, SiteRule, SubmitContext, ToScript,
+};
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Mutex as _, Output, Proc, Spawn, Standard};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
@@ -86,7 +88,7 @@ async fn apply<E: Env>(
         message,
         Message::RequestSubmitBatchHetJob(_) | Message::RequestHetJobAllocation(_)
     );
-    let asker = Asker {
+    let asker = SubmitContext {
         identity: request.identity(),
         user_name: request.user.as_ref().map(|(name, _)| name.as_str()),
         groups,
@@ -108,7 +110,7 @@ async fn apply<E: Env>(
     Ok(())
 }
 
-fn log(desc: &JobDesc, asker: &Asker<'_>) {
+fn log(desc: &JobDesc, asker: &SubmitContext<'_>) {
     let text = |value: &Option<flurm_wire::Text>| value.as_deref().unwrap_or("(null)").to_owned();
     tracing::info!(
         "job {} request: account:{} begin_time:{} dependency:{} name:{} partition:{} qos:{} \
@@ -130,7 +132,7 @@ async fn ask_about<E: Env>(
     controller: &Controller<E>,
     desc: &mut JobDesc,
     offset: Option<u32>,
-    asker: &Asker<'_>,
+    asker: &SubmitContext<'_>,
     said: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let call =
@@ -145,7 +147,7 @@ async fn ask_about<E: Env>(
 }
 
 /// Asks the script, which is started if it does not run. One that went away meanwhile is started again.
-async fn ask<E: Env>(controller: &Controller<E>, call: ScriptCall) -> Result<ScriptWord, String> {
+async fn ask<E: Env>(controller: &Controller<E>, call: ScriptCall) -> Result<ScriptResult, String> {
     let question = codec::encode(&ToScript::Call(Box::new(call)));
     let mut slot = controller.script().running.lock().await;
     let mut again = slot.is_some();
@@ -181,7 +183,7 @@ async fn talk<E: Env>(
     controller: &Controller<E>,
     running: &mut Running<E>,
     question: &[u8],
-) -> Result<ScriptWord, String> {
+) -> Result<ScriptResult, String> {
     let failed = |error: std::io::Error| error.to_string();
     write(&mut running.input, question).await.map_err(failed)?;
     loop {

@@ -20,7 +20,7 @@ use crate::auth::Verified;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::Kind;
 use crate::controller::Controller;
-use crate::controller::identity::Seat;
+use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::dispatch;
 use crate::log_target::CONTROLLER_RPC;
@@ -65,7 +65,7 @@ static FORWARD_MAX: Knob<Span> =
 /// Listens where clients look for this controller.
 pub(crate) async fn listen<E: Env>(
     controller: &Controller<E>,
-    seat: &Seat,
+    seat: &RaftIdentity,
 ) -> Result<Vec<<E::Net as Net>::Listener>, String> {
     let mut listeners = Vec::new();
     for addr in controller.setup().controller_listen_addrs(seat).await? {

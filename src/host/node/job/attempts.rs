@@ -12,7 +12,7 @@ use flurm_node::farewell::signals;
 use flurm_node::ledger::Phase;
 use flurm_node::programs::Ended;
 use flurm_rt::{
-    Addr, AsyncRuntime, Clock, Container, Env, Fs, Handed, Net, Nursery, Output, Proc, Spawn,
+    Addr, AsyncRuntime, Clock, Container, Env, ForkServer, Fs, Handed, Net, Output, Proc, Spawn,
 };
 use flurm_wire::messages::EpilogComplete;
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, NO_VAL, StepId};
@@ -126,7 +126,7 @@ pub(crate) async fn spawn_stepd<E: Env>(
         stderr: Output::Inherit,
         detached: true,
         handed,
-        nursery: Some(Nursery { argv, edition: daemon.edition() }),
+        nursery: Some(ForkServer { argv, edition: daemon.edition() }),
         ..Spawn::new(program, own.chain(of_node).collect())
     };
     let started = daemon.env().proc().spawn(spawn).await;
@@ -477,7 +477,7 @@ fn unknown_order<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId)
         end_time: None,
         cpus: flurm_base::BitSet::new(),
         memory_mb: 0,
-        holds: flurm_base::Holds::default(),
+        holds: flurm_base::CgroupLimits::default(),
         address: daemon.address(),
         container: None,
         ends_together: false,

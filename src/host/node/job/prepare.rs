@@ -8,7 +8,7 @@ use flurm_ctld::{CLIENT_ENTRY, run_of, term_of};
 use flurm_model::prolog_flags;
 use flurm_node::binding::Binding;
 use flurm_node::ledger::{LaunchVerdict, Phase};
-use flurm_node::step::{Mpi, StepOrder, Windows};
+use flurm_node::step::{Mpi, StepOrder, X11Forwarding};
 use flurm_rt::Env;
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
@@ -144,7 +144,7 @@ fn order_of<E: Env>(
     let in_job = u32::try_from(place).map_err(|error| error.to_string())?;
     let memory_mb = body.job_mem_alloc.at(in_job).unwrap_or(0);
     let client = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
-    let windows = (launch.x11 != 0).then(|| Windows {
+    let windows = (launch.x11 != 0).then(|| X11Forwarding {
         host: launch.x11_alloc_host.clone().unwrap_or_default(),
         port: launch.x11_alloc_port,
         cookie: launch.x11_magic_cookie.clone().unwrap_or_default(),

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use flurm_base::{Bounds, Holds};
+use flurm_base::{Bounds, CgroupLimits};
 use flurm_conf::{CgroupConf, Conf};
 use flurm_rt::{Container, Env, Proc};
 use flurm_wire::records::CredentialBody;
@@ -46,7 +46,7 @@ pub(crate) async fn load<E: Env>(
 }
 
 /// What a batch script and its job are held to.
-pub(crate) fn of_batch<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody) -> Holds {
+pub(crate) fn of_batch<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody) -> CgroupLimits {
     // The script runs on the first node of its job.
     of_extern_step(daemon, body, 0)
 }
@@ -57,7 +57,7 @@ pub(crate) fn of_step<E: Env>(
     body: &CredentialBody,
     in_job: usize,
     memory_mb: u64,
-) -> Holds {
+) -> CgroupLimits {
     let rules = daemon.rules();
     let job = of_job(daemon, body, in_job);
     let mut part = Bounds::default();
@@ -67,7 +67,7 @@ pub(crate) fn of_step<E: Env>(
     }
     part.closed_devices =
         closed(&rules, |plugin_id| gres::devices_of_step(body, in_job, plugin_id));
-    Holds { job, part }
+    CgroupLimits { job, part }
 }
 
 /// What is started outside of steps is held to what its job has.
@@ -75,11 +75,11 @@ pub(crate) fn of_extern_step<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
     in_job: usize,
-) -> Holds {
+) -> CgroupLimits {
     let job = of_job(daemon, body, in_job);
     let devices = |plugin_id| gres::devices_of_job(body, in_job, plugin_id);
     let part = Bounds { closed_devices: closed(&daemon.rules(), devices), ..job.clone() };
-    Holds { job, part }
+    CgroupLimits { job, part }
 }
 
 fn of_job<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody, in_job: usize) -> Bounds {
@@ -105,7 +105,7 @@ fn closed(rules: &Rules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
 
 /// Holds a part of a job, and the job as a whole, before anything is started there. What the machine
 /// cannot hold is said in the log, and the job runs all the same.
-pub(crate) async fn hold<E: Env>(env: &E, scope: &str, part: &str, holds: &Holds) {
+pub(crate) async fn hold<E: Env>(env: &E, scope: &str, part: &str, holds: &CgroupLimits) {
     // The part first: while it is there nobody clears its job's container away.
     for (name, bounds) in [(part, &holds.part), (scope, &holds.job)] {
         if bounds.is_none() {

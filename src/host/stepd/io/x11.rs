@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use flurm_node::step::{StepOrder, Windows};
+use flurm_node::step::{StepOrder, X11Forwarding};
 use flurm_rt::{Addr, Env, Fs, Net};
 use flurm_wire::messages::NetForward;
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
@@ -56,7 +56,7 @@ pub(crate) async fn open<E: Env>(
     setup: &Setup<E>,
     folder: &AttemptFolder,
     order: &StepOrder,
-    windows: &Windows,
+    windows: &X11Forwarding,
 ) -> Result<Forwarded, String> {
     let env = setup.env();
     let (listener, display) = listen(env).await.ok_or("every display is taken")?;

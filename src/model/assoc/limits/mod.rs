@@ -88,7 +88,7 @@ impl Deref for Rules<'_> {
 
 /// Who runs how much, as limits see it.
 #[derive(Clone, Debug)]
-pub struct Ledger<'a> {
+pub struct LimitUsage<'a> {
     cluster: Rules<'a>,
     now: Time,
     is_enforced: bool,
@@ -136,7 +136,7 @@ impl Look<'_> {
     }
 }
 
-impl<'a> Ledger<'a> {
+impl<'a> LimitUsage<'a> {
     /// As a cluster stands; empty where limits are not enforced.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
         let mut ledger = Self::idle(cluster, now);
@@ -183,9 +183,9 @@ impl<'a> Ledger<'a> {
     }
 
     /// The same for a planner that works while the cluster goes on; `None` where limits are not enforced.
-    pub fn apart(cluster: &Cluster, now: Time) -> Option<Ledger<'static>> {
-        let here = Ledger::new(cluster, now);
-        here.is_enforced.then(|| Ledger {
+    pub fn apart(cluster: &Cluster, now: Time) -> Option<LimitUsage<'static>> {
+        let here = LimitUsage::new(cluster, now);
+        here.is_enforced.then(|| LimitUsage {
             cluster: Rules::Apart(Arc::new(cluster.rules_only())),
             now: here.now,
             is_enforced: here.is_enforced,
@@ -567,7 +567,7 @@ impl Cluster {
             return Ok(());
         }
         let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
-        let alone = Ledger::idle(self, Time::default());
+        let alone = LimitUsage::idle(self, Time::default());
         match alone.refuses(spec, partition, Amounts::asked(spec), limit) {
             Some(reason) => Err(Refusal::new(Errno::AccountingPolicy, reason.text())),
             None => Ok(()),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Kit, config, spec};
-use crate::{Accounting, Amounts, Command, Errno, JobSpec, Ledger, Limit, Reason, enforce};
+use crate::{Accounting, Amounts, Command, Errno, JobSpec, Limit, LimitUsage, Reason, enforce};
 
 /// Alice in accounts `a` and `a/b`, with these options of `a`, of `b`, and of the service `q`.
 fn limited(of_a: &str, of_b: &str, of_q: &str) -> Kit {
@@ -47,10 +47,11 @@ fn runs(kit: &mut Kit, account: &str, qos: Option<&str>) -> JobId {
 /// What keeps a job of so many CPUs and minutes back.
 fn refuses(kit: &Kit, account: &str, qos: Option<&str>, cpus: u32, limit: Limit) -> Option<Reason> {
     let spec = asks(account, Some(qos.unwrap_or("normal")), cpus);
-    let refuses =
-        |ledger: &Ledger<'_>| ledger.refuses(&spec, &"main".into(), Amounts::asked(&spec), limit);
-    let reason = refuses(&Ledger::new(&kit.cluster, kit.now));
-    let apart = Ledger::apart(&kit.cluster, kit.now);
+    let refuses = |ledger: &LimitUsage<'_>| {
+        ledger.refuses(&spec, &"main".into(), Amounts::asked(&spec), limit)
+    };
+    let reason = refuses(&LimitUsage::new(&kit.cluster, kit.now));
+    let apart = LimitUsage::apart(&kit.cluster, kit.now);
     assert_eq!(apart.as_ref().and_then(refuses), reason, "a copy of the rules knows as much");
     reason
 }
@@ -143,7 +144,7 @@ fn devices_and_licences_are_limited_too() {
         "",
         "MaxTRESPerUser='gres/gpu=4,gres/gpu:A100=1':MinTRESPerJob=gres/gpu=1",
     );
-    let ledger = Ledger::new(&kit.cluster, kit.now);
+    let ledger = LimitUsage::new(&kit.cluster, kit.now);
     let refuses = |gres: &str, licenses: &str| {
         let spec = asks_for("a", gres, licenses);
         ledger.refuses(&spec, &"main".into(), Amounts::asked(&spec), TEN)
@@ -164,7 +165,7 @@ fn a_node_that_a_group_shares_counts_once() {
     let refuses = |nodes: &[&str]| {
         let places = nodes.iter().map(|name| (*name).into()).collect();
         let amounts = Amounts { cpus: 1, nodes: nodes.len() as u64, places, ..Amounts::default() };
-        let ledger = Ledger::new(&kit.cluster, kit.now);
+        let ledger = LimitUsage::new(&kit.cluster, kit.now);
         ledger.refuses(&spec, &"main".into(), amounts, TEN)
     };
     assert_eq!(refuses(&["n1"]), None);

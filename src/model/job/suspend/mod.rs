@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Events, Outcome};
 use crate::{
-    Cluster, Errno, Event, Job, JobBase, Launch, NodeName, Order, Refusal, Reply, ShareState,
+    Cluster, Errno, Event, Job, JobBase, Launch, NodeAllocationState, NodeName, Order, Refusal,
+    Reply,
 };
 
 /// That an attempt was suspended, or goes on after it was.
@@ -59,7 +60,7 @@ impl Job {
     /// All nodes are to be told that the attempt was stopped, or goes on.
     fn tell_nodes(&mut self, at: Time, ran: Span, cause: StopCause) {
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
-        let held = shares.filter(|share| share.state == ShareState::Held);
+        let held = shares.filter(|share| share.state == NodeAllocationState::Held);
         let untold = held.map(|share| share.node.clone()).collect();
         let sequence = self.suspension.as_ref().map_or(0, |last| last.sequence);
         let sequence = sequence.saturating_add(1);
@@ -196,7 +197,7 @@ impl Cluster {
         let launches = matches!(job.launch, Launch::Needed { .. });
         let early = |node: &NodeName| launches && allocation.batch_host() == node;
         let held = |node: &NodeName| {
-            allocation.share(node).is_some_and(|share| share.state == ShareState::Held)
+            allocation.share(node).is_some_and(|share| share.state == NodeAllocationState::Held)
         };
         let order = |node: &NodeName| Order::Suspend {
             job: id,

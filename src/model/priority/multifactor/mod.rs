@@ -12,7 +12,7 @@ use flurm_base::{Span, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::PRIORITY_MAX;
-use crate::{Amounts, Cluster, Hold, Job, Limit, PartitionConf, PartitionName, Standing};
+use crate::{Amounts, Cluster, FairShare, Hold, Job, Limit, PartitionConf, PartitionName};
 
 /// `PriorityFlags` as Slurm's bits (slurm.h, `PRIORITY_FLAGS_*`).
 pub mod priority_flags {
@@ -116,7 +116,7 @@ impl Factors {
 }
 
 /// Weighs jobs at one time: what many of them share is looked up once.
-pub struct Weigher<'a> {
+pub struct PriorityCalculator<'a> {
     cluster: &'a Cluster,
     now: Time,
     rules: Option<&'a Multifactor>,
@@ -125,10 +125,10 @@ pub struct Weigher<'a> {
     job_factor_max: u16,
     qos_max: u32,
     assoc_max: u32,
-    standings: Vec<Standing>,
+    standings: Vec<FairShare>,
 }
 
-impl<'a> Weigher<'a> {
+impl<'a> PriorityCalculator<'a> {
     /// For a look at a cluster.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
         let rules = cluster.settings().priority.as_ref();

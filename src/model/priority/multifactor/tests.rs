@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Kit, ROOT, config, spec};
 use crate::{
-    Command, JobChanges, JobSpec, Limit, Memory, Multifactor, PartitionName, PriorityChange,
-    Weigher, priority_flags,
+    Command, JobChanges, JobSpec, Limit, Memory, Multifactor, PartitionName, PriorityCalculator,
+    PriorityChange, priority_flags,
 };
 
 /// Two nodes, and rules.
@@ -26,7 +26,7 @@ fn submits(kit: &mut Kit, change: impl FnOnce(&mut JobSpec)) -> JobId {
 }
 
 fn priority(kit: &Kit, job: JobId) -> u32 {
-    Weigher::new(&kit.cluster, kit.now).priority(kit.job(job))
+    PriorityCalculator::new(&kit.cluster, kit.now).priority(kit.job(job))
 }
 
 fn cpus(kit: &Kit) -> u32 {
@@ -88,7 +88,8 @@ fn resources_count_as_parts_of_the_partition_or_as_they_are() {
     };
     let mut kit = weighed(|rules| rules.tres = weights());
     let job = submits(&mut kit, asks);
-    let factors = Weigher::new(&kit.cluster, kit.now).factors(kit.job(job), &"main".into());
+    let factors =
+        PriorityCalculator::new(&kit.cluster, kit.now).factors(kit.job(job), &"main".into());
     let factors = factors.expect("it is computed");
     assert_eq!(factors.tres[0], 1_000.0 * 2.0 / f64::from(cpus(&kit)));
     let flags = priority_flags::NO_NORMAL_TRES;
@@ -103,7 +104,7 @@ fn nice_and_an_operators_word_count() {
     let job = submits(&mut kit, |spec| spec.nice = 10);
     assert_eq!(priority(&kit, job), 4_990);
     let factors = |kit: &Kit| {
-        let weigher = Weigher::new(&kit.cluster, kit.now);
+        let weigher = PriorityCalculator::new(&kit.cluster, kit.now);
         weigher.factors(kit.job(job), &PartitionName::from("main"))
     };
     assert!(factors(&kit).is_some());

@@ -97,7 +97,7 @@ pub struct Preemption {
 
 /// That an attempt was told to make room and has until then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MakingRoom {
+pub struct PreemptGrace {
     /// For which job.
     pub job: JobId,
     /// What becomes of the attempt.
@@ -238,7 +238,7 @@ impl Cluster {
         let wanted = wanted.filter(|_| self.settings.preemption.user_signal);
         self.change_job(at, id, |job, _| {
             job.preempt = Some(at);
-            job.making_room = Some(MakingRoom { job: waiting, mode, until });
+            job.making_room = Some(PreemptGrace { job: waiting, mode, until });
             if grace.0 == 0 {
                 return;
             }

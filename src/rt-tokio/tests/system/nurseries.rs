@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use flurm_rt::{Child, Env, Nursery, Proc, Spawn};
+use flurm_rt::{Child, Env, ForkServer, Proc, Spawn};
 use flurm_rt_tokio::{Containment, Tokio};
 
 use crate::cases::{Folder, eventually, lives, machine, parent_of, run, session_of};
@@ -51,7 +51,7 @@ async fn start(
     let path = folder.join(file);
     let mut argv = words(["a-program", "--role", "note-start"]);
     argv.push(path.to_string_lossy().into_owned());
-    let nursery = Some(Nursery { argv: words(["a-nursery", "--role", part]), edition });
+    let nursery = Some(ForkServer { argv: words(["a-nursery", "--role", part]), edition });
     let spawn = Spawn { detached: true, nursery, ..Spawn::new(program, argv) };
     let child = env.proc().spawn(spawn).await.unwrap();
     eventually("it has noted itself", async || path.exists()).await;

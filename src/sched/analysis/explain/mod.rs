@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    Cluster, Hold, JobSpec, Ledger, Limit, PartitionConf, PartitionName, PartitionState, Reason,
+    Cluster, Hold, JobSpec, Limit, LimitUsage, PartitionConf, PartitionName, PartitionState, Reason,
 };
 
 use crate::pass::queue::queue;
@@ -41,7 +41,7 @@ pub struct Obstacle {
 
 /// A change with which the job would start at once, and nobody else later.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WayOut {
+pub enum Suggestion {
     /// A time limit of so many minutes, or less.
     TimeLimit(u32),
     /// So many tasks, or fewer.
@@ -66,19 +66,19 @@ pub struct Findings {
     /// The first of them.
     pub before_first: Vec<JobId>,
     /// What would let it start at once.
-    pub ways_out: Vec<WayOut>,
+    pub ways_out: Vec<Suggestion>,
 }
 
 /// Looks into why a job waits; `None` for one that does not.
 pub fn findings(cluster: &Cluster, now: Time, job: JobId) -> Option<Findings> {
     let whole = Snapshot::of(cluster, now);
-    find(&whole, || Some(Ledger::new(cluster, now)), job)
+    find(&whole, || Some(LimitUsage::new(cluster, now)), job)
 }
 
 /// `ledger` makes a fresh ledger of what accounts use.
 pub(crate) fn find<'a>(
     whole: &Snapshot,
-    ledger: impl Fn() -> Option<Ledger<'a>>,
+    ledger: impl Fn() -> Option<LimitUsage<'a>>,
     job: JobId,
 ) -> Option<Findings> {
     let at = whole.pending.iter().position(|view| view.id == job)?;
@@ -131,7 +131,10 @@ fn before(whole: &Snapshot, job: JobId) -> Vec<JobId> {
 
 /// What the planner names, one after the other, while what it named is taken away. `alone` has the one
 /// job.
-fn obstacles<'a>(alone: &mut Snapshot, ledger: impl Fn() -> Option<Ledger<'a>>) -> Vec<Obstacle> {
+fn obstacles<'a>(
+    alone: &mut Snapshot,
+    ledger: impl Fn() -> Option<LimitUsage<'a>>,
+) -> Vec<Obstacle> {
     let mut found: Vec<Obstacle> = Vec::new();
     let mut limited = true;
     while found.len() < OBSTACLES_MAX {
@@ -256,7 +259,7 @@ impl<'s> Trials<'s> {
         plan(&changed).starts.iter().any(|start| start.job == id)
     }
 
-    fn ways_out(&mut self) -> Vec<WayOut> {
+    fn ways_out(&mut self) -> Vec<Suggestion> {
         let whole = self.whole;
         let job = &whole.pending[self.at];
         let spec = &job.spec;
@@ -266,13 +269,16 @@ impl<'s> Trials<'s> {
             let name = &conf.name;
             let other = !job.partitions.contains(name);
             if other && self.starts(|job| job.partitions = vec![name.clone()]) {
-                ways.push(WayOut::Partition(name.clone()));
+                ways.push(Suggestion::Partition(name.clone()));
             }
         }
         let plain = [
-            (spec.features.is_some(), WayOut::AnyFeatures),
-            (!spec.nodes_required.is_empty() || !spec.nodes_excluded.is_empty(), WayOut::AnyNodes),
-            (spec.sharing.is_some(), WayOut::SharedNodes),
+            (spec.features.is_some(), Suggestion::AnyFeatures),
+            (
+                !spec.nodes_required.is_empty() || !spec.nodes_excluded.is_empty(),
+                Suggestion::AnyNodes,
+            ),
+            (spec.sharing.is_some(), Suggestion::SharedNodes),
         ];
         for (_, way) in plain.into_iter().filter(|(asked, _)| *asked) {
             if self.starts(|job| way.apply(Arc::make_mut(&mut job.spec))) {
@@ -283,10 +289,10 @@ impl<'s> Trials<'s> {
         let longest = job.time_limit.or(MINUTES_MAX).min(MINUTES_MAX);
         if backfills {
             let shorter = |job: &mut JobView, minutes| job.time_limit = Limit::Max(minutes);
-            ways.extend(self.most(longest - 1, shorter).map(WayOut::TimeLimit));
+            ways.extend(self.most(longest - 1, shorter).map(Suggestion::TimeLimit));
         }
         let tasks = spec.size.tasks_or_default().max(spec.size.cpus_min);
-        ways.extend(self.most(tasks.saturating_sub(1), shrink).map(WayOut::Tasks));
+        ways.extend(self.most(tasks.saturating_sub(1), shrink).map(Suggestion::Tasks));
         ways
     }
 
@@ -326,7 +332,7 @@ fn is_for_everybody(conf: &PartitionConf) -> bool {
     open && !conf.root_only && !conf.hidden && conf.state == PartitionState::Up
 }
 
-impl WayOut {
+impl Suggestion {
     /// Leaves out what the job asks for, where that is the way.
     fn apply(&self, spec: &mut JobSpec) {
         match self {

@@ -5,7 +5,7 @@ use flurm_model::{Hold, Limit, Reason};
 
 use crate::analysis::explain::find;
 use crate::test_support::{NOW, add_job, add_partition, cluster};
-use crate::{Findings, Leave, Snapshot, WayOut};
+use crate::{ExpectedRelease, Findings, Snapshot, Suggestion};
 
 fn found(snapshot: &Snapshot, job: flurm_base::JobId) -> Findings {
     find(snapshot, || None, job).expect("the job waits")
@@ -22,7 +22,7 @@ fn taken() -> Snapshot {
     s.nodes[0].cpus_used = 4;
     s.nodes[0].jobs = 1;
     let at = NOW + Span::secs(3_600);
-    s.leaves.push(Leave {
+    s.leaves.push(ExpectedRelease {
         job: flurm_base::JobId(0),
         at,
         node: 0,
@@ -58,7 +58,7 @@ fn a_job_that_never_fits_says_so_and_ends_the_search() {
     let job = add_job(&mut s, 8, |_, _| {});
     let found = found(&s, job);
     assert_eq!(words(&found), ["BadConstraints"]);
-    assert_eq!(found.ways_out, [WayOut::Tasks(4)]);
+    assert_eq!(found.ways_out, [Suggestion::Tasks(4)]);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
     s.nodes[0].cpus_used = 4;
     s.nodes[0].jobs = 1;
     let at = NOW + Span::secs(3_600);
-    s.leaves.push(Leave {
+    s.leaves.push(ExpectedRelease {
         job: flurm_base::JobId(0),
         at,
         node: 0,
@@ -104,7 +104,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
     let found_here = found(&s, job);
     assert_eq!(words(&found_here), [""; 0], "alone it would start");
     assert_eq!(found_here.before, 1);
-    assert_eq!(found_here.ways_out, [WayOut::TimeLimit(60)]);
+    assert_eq!(found_here.ways_out, [Suggestion::TimeLimit(60)]);
 
     let mut more = cluster(&[4, 4, 4]);
     (more.planned_max, more.pending, more.leaves) = (500, s.pending, s.leaves);
@@ -113,7 +113,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
     add_partition(&mut more, "main", [0, 1], |_| {});
     add_partition(&mut more, "spare", [2], |_| {});
     let ways = found(&more, job).ways_out;
-    assert_eq!(ways, [WayOut::Partition("spare".into()), WayOut::TimeLimit(60)]);
+    assert_eq!(ways, [Suggestion::Partition("spare".into()), Suggestion::TimeLimit(60)]);
 }
 
 #[test]

@@ -5,15 +5,15 @@
 //! they start and clean up at once.
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{
-    Actor, Batch, BatchEnd, Cluster, Command, Config, Event, JobBase, JobSpec, Ledger, Node,
-    NodeFacts, NodeName, Reply, Share, ShareState,
+    Actor, Batch, BatchEnd, Cluster, Command, Config, Event, JobBase, JobSpec, LimitUsage, Node,
+    NodeAllocation, NodeAllocationState, NodeFacts, NodeName, Reply,
 };
 
 use crate::{Snapshot, plan_within};
@@ -150,7 +150,7 @@ impl World {
         let mut told = Vec::new();
         for _ in 0..PASSES_MAX {
             let snapshot = Snapshot::of(&self.cluster, self.now);
-            let plan = plan_within(&snapshot, Some(Ledger::new(&self.cluster, self.now)));
+            let plan = plan_within(&snapshot, Some(LimitUsage::new(&self.cluster, self.now)));
             if let Some(command) = plan.command(self.now) {
                 let events = self.cluster.apply(&command).events;
                 told.extend(events.into_iter().filter_map(|event| self.start(event, recorded)));
@@ -212,7 +212,8 @@ impl World {
 
     /// Nodes confirm at once that nothing is left of what ends.
     fn clean_up(&mut self) {
-        let ending = |share: &&Share| matches!(share.state, ShareState::Ending { .. });
+        let ending =
+            |share: &&NodeAllocation| matches!(share.state, NodeAllocationState::Ending { .. });
         let mut gone = Vec::new();
         for job in self.cluster.holding() {
             let shares = job.allocation.iter().flat_map(|all| &all.shares).filter(ending);

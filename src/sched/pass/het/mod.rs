@@ -21,7 +21,7 @@ const ROUNDS_MAX: u32 = 4;
 struct Before<'a> {
     nodes: Vec<NodeView>,
     licenses: crate::Licenses,
-    ledger: Option<flurm_model::Ledger<'a>>,
+    ledger: Option<flurm_model::LimitUsage<'a>>,
     ahead: Option<Ahead<'a>>,
     started: BTreeMap<JobId, u32>,
     filled: usize,

@@ -5,7 +5,7 @@ use flurm_model::{Het, Limit};
 
 use crate::plan;
 use crate::test_support::{NOW, add_job, cluster, told};
-use crate::{Leave, Snapshot};
+use crate::{ExpectedRelease, Snapshot};
 
 /// Adds a job whose components have so many tasks.
 fn add_together(s: &mut Snapshot, tasks: &[u32]) -> JobId {
@@ -23,7 +23,7 @@ fn occupy(s: &mut Snapshot, node: usize, cpus: u32, minutes: u64) {
     s.nodes[node].cpus_used += cpus;
     s.nodes[node].jobs += 1;
     let at = NOW + flurm_base::Span::secs(minutes * 60);
-    s.leaves.push(Leave {
+    s.leaves.push(ExpectedRelease {
         job: flurm_base::JobId(0),
         at,
         node,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use flurm_base::BitSet;
 use flurm_model::{
-    Constraint, Cores, Fences, GresHeld, GresTake, GresWish, JobSpec, Layout, Limit, Memory,
+    Constraint, Cores, Fences, GresGrant, GresHeld, GresRequest, JobSpec, Layout, Limit, Memory,
     NodeName, NodeRoom, OverSubscribe, PartitionConf, Placement, Select, SelectUnit, Sharing,
     cpus_with_memory, is_shared_gres,
 };
@@ -86,7 +86,7 @@ pub(crate) struct Demand {
     /// `--spread-job`: over as many nodes as it has tasks, and evenly.
     pub(crate) spreads: bool,
     /// Generic resources.
-    pub(crate) gres: Vec<GresWish>,
+    pub(crate) gres: Vec<GresRequest>,
     /// Its nodes are to be near each other.
     pub(crate) near: bool,
     /// The most of the lowest switches that it takes.
@@ -111,7 +111,7 @@ pub(crate) struct Demand {
 }
 
 /// How many tasks a node may have whose devices are each for so many of them.
-fn tasks_max(gres: &[GresWish]) -> u32 {
+fn tasks_max(gres: &[GresRequest]) -> u32 {
     let counted = gres.iter().filter(|wish| wish.tasks_each > 0 && wish.per_node > 0);
     let most = counted.map(|wish| wish.per_node.saturating_mul(u64::from(wish.tasks_each))).min();
     most.and_then(|most| u32::try_from(most).ok()).unwrap_or(u32::MAX)
@@ -169,7 +169,7 @@ impl Demand {
         let by_cpus = size.cpus_min.div_ceil(cpus_per_unit);
         let units = if size.overcommit { tasks } else { tasks.max(by_cpus) };
         // What cannot be read was refused when it came.
-        let gres = GresWish::of(&spec.requests, &spec.size).unwrap_or_default();
+        let gres = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
         let beside = gres.iter().any(|wish| wish.memory_each_mb > 0);
         // Where only generic resources bring memory with them, that is all there is.
         let by_gres = if beside { Memory::PerCpu(NO_MEMORY) } else { Memory::PerNode(0) };
@@ -364,7 +364,7 @@ impl Demand {
 
     /// How many of each wish so many units take at least, where the job has no more to spread.
     fn gres_least(&self, node: &NodeView, units: u32) -> Vec<u64> {
-        let least = |wish: &GresWish| {
+        let least = |wish: &GresRequest| {
             let by_socket = match wish.per_socket {
                 0 => 0,
                 each => each.saturating_mul(u64::from(self.sockets_on(node, units))),
@@ -375,7 +375,7 @@ impl Demand {
     }
 
     /// The parts of a node that so many of each wish are; `None` where it has too few of them.
-    fn gres_on(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresTake>> {
+    fn gres_on(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresGrant>> {
         if self.whole_node && !node.gres_parts().is_empty() {
             // Who has a node to itself has all that belongs to it (sbatch(1), `--exclusive`), and of shared
             // devices as much as it asks for: then these are not whole ones besides.
@@ -385,16 +385,16 @@ impl Demand {
             let own = node.gres_parts().iter().filter(|part| !is_shared_gres(&part.name));
             let all = own.filter(|part| is_apart(&part.name)).map(|part| {
                 let (name, kind) = part.key();
-                GresTake { name, kind, count: part.count }
+                GresGrant { name, kind, count: part.count }
             });
-            let all: Vec<GresTake> = all.collect();
+            let all: Vec<GresGrant> = all.collect();
             taken.extend(all);
             return Some(taken);
         }
         self.gres_asked(node, counts)
     }
 
-    fn gres_asked(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresTake>> {
+    fn gres_asked(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresGrant>> {
         let mut taken = Vec::new();
         for (wish, count) in self.gres.iter().zip(counts) {
             taken.extend(wish.take(node.gres_parts(), |at| self.gres_free(node, at), *count)?);
@@ -409,20 +409,20 @@ impl Demand {
         (node, room): (&NodeView, &NodeRoom),
         cpus: u32,
         counts: &[u64],
-    ) -> Option<Vec<GresTake>> {
+    ) -> Option<Vec<GresGrant>> {
         let fenced = self.fences.get(&node.name).map(|fence| {
             let mut room = room.clone();
             fence.close(&mut room);
             room
         });
         let room = fenced.as_ref().unwrap_or(room);
-        let wanted: Vec<(GresWish, u64)> =
+        let wanted: Vec<(GresRequest, u64)> =
             self.gres.iter().cloned().zip(counts.iter().copied()).collect();
         let none = BitSet::new();
         let cores = if self.rows > 1 { Cores::These(&none) } else { Cores::Free(cpus) };
         let chosen = room.choose(&self.layout, cores, &wanted)?;
         let take =
-            |held: GresHeld| GresTake { name: held.name, kind: held.kind, count: held.count };
+            |held: GresHeld| GresGrant { name: held.name, kind: held.kind, count: held.count };
         Some(chosen.gres.into_iter().map(take).collect())
     }
 
@@ -517,7 +517,7 @@ impl Demand {
 
     fn memory_on(&self, node: &NodeView, cpus: u32, counts: &[u64]) -> u64 {
         // Who has a node to itself has all devices of it, and the memory that goes with each.
-        let all = |wish: &GresWish| {
+        let all = |wish: &GresRequest| {
             let parts = node.gres_parts().iter().filter(|_| self.whole_node);
             let own = parts.filter(|part| wish.is_met_by(&part.name, part.kind.as_deref()));
             own.map(|part| part.count).sum::<u64>()

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::plan;
 use crate::test_support::{NOW, add_job, cluster, told};
-use crate::{Leave, NodeView, Snapshot};
+use crate::{ExpectedRelease, NodeView, Snapshot};
 
 fn gpus(node: &mut NodeView, parts: &str, used: &[u64]) {
     node.gres = Some(GresPart::of_node(Some(parts), None).into());
@@ -29,7 +29,7 @@ fn wants(snapshot: &mut Snapshot, tasks: u32, change: impl FnOnce(&mut JobSpec))
 
 fn amounts(snapshot: &Snapshot) -> Vec<Vec<(String, u64)>> {
     let of = |part: &flurm_model::Placement| {
-        let take = |take: &flurm_model::GresTake| {
+        let take = |take: &flurm_model::GresGrant| {
             (take.kind.clone().unwrap_or_else(|| take.name.clone()), take.count)
         };
         part.gres.iter().map(take).collect()
@@ -103,7 +103,7 @@ fn what_is_planned_ahead_keeps_its_devices() {
         (s.nodes[at].cpus_used, s.nodes[at].jobs) = (1, 1);
     }
     let at = NOW + Span::secs(300);
-    s.leaves.push(Leave {
+    s.leaves.push(ExpectedRelease {
         job: flurm_base::JobId(0),
         at,
         node: 0,

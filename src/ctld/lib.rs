@@ -25,20 +25,20 @@ pub use config::cluster_config;
 pub use dispatch::{
     Decision, Gather, ReplyKind, Request, answer, audit, committed, groups_to_name, is_for_groups,
 };
+pub use flurm_wire::launch_fields::{
+    CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,
+    TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
+};
 pub use job::allocate::not_now;
 pub use job::association_update::changes_association;
 pub use job::cron::refused as crontab_refused;
 pub use job::kill::committed_many;
-pub use job::step_response::attempt_of;
 pub use job::submit::{Submitter, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use job::will_run::WillRunQuery;
-pub use launch::prepare::{CLIENT_ENTRY, UnsignedPrepare};
-pub use launch::{RUN_ENTRY, TERM_ENTRY, UnsignedLaunch, run_of, term_of, terminate_orphan};
-pub use node::gres::{
-    CONF_HAS_FILE as GRES_CONF_HAS_FILE, CONF_ONE_SHARING as GRES_CONF_ONE_SHARING,
-    CONF_SHARED as GRES_CONF_SHARED, found_in as gres_found_in, plugin_id as gres_plugin_id,
-};
+pub use launch::prepare::UnsignedPrepare;
+pub use launch::{UnsignedLaunch, terminate_orphan};
+pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
 pub use node::power::{ResumedFor, is_for_run};
 pub use node::topology::{address_of, has_switches, topology};

@@ -12,7 +12,6 @@ pub mod log_target;
 mod net;
 pub mod node;
 mod notify;
-mod reconfigure;
 mod setup;
 mod site_program;
 mod spool;

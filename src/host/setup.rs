@@ -1,7 +1,7 @@
 //! What every daemon reads when it starts: configuration, identities, credentials, addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,7 +11,7 @@ use flurm_conf::associations::Associations;
 use flurm_conf::{CgroupConf, Conf, FILE_BYTES_MAX, FlurmConf};
 use flurm_ctld::BuildFacts;
 use flurm_model::Tuning;
-use flurm_raft::{Config as RaftConfig, Member};
+use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Fs, Ident};
 use flurm_wire::messages::{ConfigFile, ConfigResponse};
 use flurm_wire::{Message, Release};
@@ -22,7 +22,6 @@ use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
 };
-use crate::controller::identity::RaftIdentity;
 use crate::net::addresses::{Places, resolve};
 use crate::net::rpc::{Controllers, Rpc};
 
@@ -47,8 +46,8 @@ const ZONE_BYTES_MAX: usize = 64 << 10;
 
 /// What a daemon has read, which it replaces whole when it reads again.
 pub(crate) struct Files {
-    conf: Arc<Conf>,
-    flurm: Arc<FlurmConf>,
+    pub(crate) conf: Arc<Conf>,
+    pub(crate) flurm: Arc<FlurmConf>,
     places: Places,
     /// For whoever asks a controller for the configuration.
     cgroup: Arc<CgroupConf>,
@@ -141,7 +140,7 @@ impl<E: Env> Setup<E> {
         &self.env
     }
 
-    fn files(&self) -> Arc<Files> {
+    pub(crate) fn files(&self) -> Arc<Files> {
         self.read.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -151,7 +150,7 @@ impl<E: Env> Setup<E> {
     }
 
     /// flurm.conf as last read.
-    fn flurm(&self) -> Arc<FlurmConf> {
+    pub(crate) fn flurm(&self) -> Arc<FlurmConf> {
         self.files().flurm.clone()
     }
 
@@ -250,6 +249,11 @@ impl<E: Env> Setup<E> {
         self.flurm().sack_socket.as_ref().map(PathBuf::from)
     }
 
+    /// Whether nodes measure energy (`AcctGatherEnergyType`).
+    pub(crate) fn gathers_energy(&self) -> bool {
+        self.conf().text("AcctGatherEnergyType").eq_ignore_ascii_case("acct_gather_energy/rapl")
+    }
+
     /// Where the kernel counts the energy of processors (`EnergyCounters`).
     pub(crate) fn energy_counters(&self) -> PathBuf {
         PathBuf::from(&self.flurm().energy_counters)
@@ -283,6 +287,17 @@ impl<E: Env> Setup<E> {
             read_associations(&self.env, &self.conf_path).await?;
         }
         self.adopt(read).await
+    }
+
+    /// Calls [`Setup::reload`], logs any error, and returns whether it succeeded.
+    pub(crate) async fn reload_or_log(&self) -> bool {
+        let read = self.reload().await;
+        if let Err(text) = &read {
+            tracing::error!(
+                "could not read the configuration again, the old stays in force: {text}"
+            );
+        }
+        read.is_ok()
     }
 
     /// Reads slurm.conf and flurm.conf again, for [`Setup::adopt`].
@@ -406,31 +421,6 @@ impl<E: Env> Setup<E> {
         })
     }
 
-    /// Where a controller listens for clients: where flurm.conf says (`ListenAddr`), else everywhere, or
-    /// with `CommunicationParameters=NoCtldInAddrAny` on its own address only.
-    pub(crate) async fn controller_listen_addrs(
-        &self,
-        seat: &RaftIdentity,
-    ) -> Result<Vec<SocketAddr>, String> {
-        let (conf, flurm) = (self.conf(), self.flurm());
-        let mut addrs = Vec::new();
-        for port in conf.slurmctld_ports.iter() {
-            if !flurm.listen_addrs.is_empty() {
-                for host in &flurm.listen_addrs {
-                    addrs.push(resolve(&self.env, host, port).await?);
-                }
-            } else if conf.communication_parameters.has("NoCtldInAddrAny") {
-                addrs.push(match seat.position {
-                    Some(at) => resolve(&self.env, &conf.controllers[at].addr, port).await?,
-                    None => SocketAddr::new(seat.member.addr.ip(), port),
-                });
-            } else {
-                addrs.push(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), port));
-            }
-        }
-        Ok(addrs)
-    }
-
     /// Where the controller of a name keeps what it must not forget.
     pub(crate) fn controller_folder(&self, name: &str) -> PathBuf {
         PathBuf::from(self.flurm().data_dir(name))
@@ -439,23 +429,6 @@ impl<E: Env> Setup<E> {
     /// The controller at a position, as the others know it.
     pub(crate) fn member(&self, position: usize) -> Member {
         self.files().places.members[position].clone()
-    }
-
-    /// How a controller takes part in Raft.
-    pub(crate) fn raft_config(&self, seat: &RaftIdentity) -> RaftConfig {
-        let read = self.files();
-        let flurm = &read.flurm;
-        let mut members = read.places.members.clone();
-        if seat.position.is_none() {
-            members.push(seat.member.clone());
-        }
-        let folder = self.controller_folder(&seat.member.name);
-        let mut config = RaftConfig::new(&read.conf.cluster_name, seat.member.id, members, folder);
-        config.heartbeat = flurm.heartbeat_interval;
-        config.election_min = flurm.election_timeout_min;
-        config.election_max = flurm.election_timeout_max;
-        config.snapshot_every = flurm.snapshot_every;
-        config
     }
 
     /// The position among the controllers of a Raft member.

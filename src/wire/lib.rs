@@ -12,6 +12,7 @@ mod framing;
 mod ids;
 mod inspect;
 pub mod io_channel;
+pub mod launch_fields;
 pub mod messages;
 pub mod names;
 pub mod pmi;

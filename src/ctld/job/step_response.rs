@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_model::{Allocation, Job, Memory, NodeAllocation, Step};
+use flurm_wire::launch_fields::ATTEMPT_MARK;
 use flurm_wire::records::{
     Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
 };
@@ -11,24 +12,12 @@ use flurm_wire::{NO_VAL, Release, StepId, UnixTime};
 
 use crate::view::context::ViewContext;
 
-/// Before the attempt in a credential's list of aliases. Credentials before 24.11 have no other
-/// place for it, and stock daemons ask that list for nodes' names only.
-const ATTEMPT_MARK: &str = "flurm-attempt:";
 /// How long files may be copied for a job without time limit.
 const SBCAST_MAX: Span = Span::secs(365 * 24 * 3600);
 /// SLURM_DIST_BLOCK: what an unknown distribution becomes where no memory was asked for.
 const DIST_BLOCK: u32 = 2;
 const DIST_UNKNOWN: u32 = 0x2000;
 const DIST_BASE: u32 = 0xffff;
-
-/// The attempt that a step's credential is for; 0 where it does not say.
-pub fn attempt_of(body: &CredentialBody) -> u64 {
-    if body.step_id.sluid != 0 {
-        return body.step_id.sluid;
-    }
-    let marked = body.job_alias_list.as_deref().and_then(|text| text.strip_prefix(ATTEMPT_MARK));
-    marked.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
-}
 
 impl ViewContext<'_> {
     /// Where a step's tasks run.

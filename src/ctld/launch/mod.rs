@@ -10,31 +10,13 @@ pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};
 use flurm_model::{Job, JobBase, JobFlags, Limit, NodeAllocation, NodeName, OpenMode};
+use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{
     BatchJobLaunch, CredentialBody, Identity, KillJob, PartitionAndSwitch, Runs,
 };
 use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
-use crate::launch::prepare::CLIENT_ENTRY;
 use crate::view::context::{ViewContext, unix};
-
-/// The entry of the SPANK environment that carries the leader's term.
-pub const TERM_ENTRY: &str = "FLURM_TERM=";
-
-/// The term in a message's SPANK environment; 0 where a stock controller sent it.
-pub fn term_of(spank_job_env: &[String]) -> u64 {
-    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(TERM_ENTRY));
-    entry.and_then(|term| term.parse().ok()).unwrap_or(0)
-}
-
-/// The entry of the SPANK environment that carries the start stamp of the daemon's run.
-pub const RUN_ENTRY: &str = "FLURM_RUN=";
-
-/// The run of the node's daemon that a launch is for; `None` where the controller does not say.
-pub fn run_of(spank_job_env: &[String]) -> Option<Time> {
-    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(RUN_ENTRY))?;
-    entry.parse().ok().map(Time::from_secs)
-}
 
 /// An order to start a batch step, but for the signature of its credential.
 #[derive(Clone, Debug, PartialEq)]

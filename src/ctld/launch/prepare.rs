@@ -4,17 +4,14 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{Cluster, Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
+use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
 use crate::dispatch::{Decision, ReplyKind};
-use crate::launch::{RUN_ENTRY, TERM_ENTRY};
 use crate::refused::Refused;
 use crate::view::context::{ViewContext, unix};
-
-/// The entry of the SPANK environment that carries the protocol number of the client's release.
-pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
 
 /// An order to make a node ready, but for the signature of its credential.
 #[derive(Clone, Debug, PartialEq)]

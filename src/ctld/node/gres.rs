@@ -7,6 +7,7 @@ use flurm_model::{
     Cluster, CoreMap, GresDevice, GresFound, GresHeld, GresPart, GresRequest, Job, NodeAllocation,
     NodeConf, NodeName, Size, Step, StepSpec, is_shared_gres,
 };
+use flurm_wire::launch_fields::{GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, gres_plugin_id};
 use flurm_wire::records::{
     GresJobNodes, GresJobState, GresNodeConfig, GresNodeRecord, GresStepNodes, GresStepState,
     JobInfo, NodeInfo, StepCreate,
@@ -14,20 +15,6 @@ use flurm_wire::records::{
 use flurm_wire::{Bits, Errno, Mem, NO_VAL16, Release, Text, Wire};
 
 use crate::refused::Refused;
-
-/// A part has files of its own (gres.h, `GRES_CONF_HAS_FILE`).
-pub const CONF_HAS_FILE: u32 = 1 << 1;
-/// Several jobs may have a part of each device (`GRES_CONF_SHARED`).
-pub const CONF_SHARED: u32 = 1 << 9;
-/// But of one device at a time only (`GRES_CONF_ONE_SHARING`).
-pub const CONF_ONE_SHARING: u32 = 1 << 10;
-
-/// The number by which daemons know a name: its bytes, added up four at a time.
-pub fn plugin_id(name: &str) -> u32 {
-    let bytes = name.bytes().enumerate();
-    let shifted = bytes.map(|(at, byte)| u32::from(byte).wrapping_shl(8 * (at as u32 % 4)));
-    shifted.fold(0, u32::wrapping_add)
-}
 
 /// What a node registered, for its record; `None` where it registered nothing that can be read.
 pub(crate) fn found(info: &Mem) -> Option<String> {
@@ -45,10 +32,10 @@ pub fn found_in(record: &GresNodeRecord) -> Option<GresFound> {
         name: record.name.clone().filter(|name| is_word(name))?,
         kind: record.type_name.clone().filter(|kind| is_word(kind)),
         count: record.count,
-        has_devices: record.config_flags & CONF_HAS_FILE != 0,
+        has_devices: record.config_flags & GRES_CONF_HAS_FILE != 0,
         cores: record.cpus.clone(),
         links: record.links.clone(),
-        one_at_once: record.config_flags & CONF_ONE_SHARING != 0,
+        one_at_once: record.config_flags & GRES_CONF_ONE_SHARING != 0,
     })
 }
 
@@ -307,7 +294,7 @@ pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<Gr
         let has_bits = bits.iter().any(Option::is_some);
         GresJobState {
             magic: (),
-            plugin_id: plugin_id(&key.0),
+            plugin_id: gres_plugin_id(&key.0),
             cpus_per_gres: 0,
             flags: 0,
             gres_per_job: 0,
@@ -348,7 +335,7 @@ pub(crate) fn step_states(
         let used = (0..count).zip(&nodes).filter(|(_, (node, _))| parts.contains_key(*node));
         GresStepState {
             magic: (),
-            plugin_id: plugin_id(&key.0),
+            plugin_id: gres_plugin_id(&key.0),
             cpus_per_gres: 0,
             flags: 0,
             gres_per_step: 0,
@@ -377,9 +364,9 @@ mod tests {
     #[test]
     fn names_have_slurms_numbers() {
         // As the shift by bytes of four gives them.
-        assert_eq!(plugin_id("gpu"), 0x0075_7067);
-        assert_eq!(plugin_id("gpuab"), 0x6175_7067 + 0x62);
-        assert_eq!(plugin_id(""), 0);
+        assert_eq!(gres_plugin_id("gpu"), 0x0075_7067);
+        assert_eq!(gres_plugin_id("gpuab"), 0x6175_7067 + 0x62);
+        assert_eq!(gres_plugin_id(""), 0);
     }
 
     #[test]

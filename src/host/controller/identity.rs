@@ -5,11 +5,12 @@
 //! also when it restarts. So a controller keeps its number and address, and one that its files name no
 //! more goes on until it is told, or finds, that it has left.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_raft::Member;
+use flurm_raft::{Config as RaftConfig, Member};
 use flurm_rt::{AsyncRuntime, Env, Fs};
 
 use crate::controller::Controller;
@@ -59,6 +60,48 @@ impl RaftIdentity {
             return Ok(Self { position: None, member });
         }
         Err(unnamed)
+    }
+
+    /// Where a controller listens for clients: where flurm.conf says (`ListenAddr`), else everywhere, or
+    /// with `CommunicationParameters=NoCtldInAddrAny` on its own address only.
+    pub(crate) async fn listen_addrs<E: Env>(
+        &self,
+        setup: &Setup<E>,
+    ) -> Result<Vec<SocketAddr>, String> {
+        let (conf, flurm) = (setup.conf(), setup.flurm());
+        let mut addrs = Vec::new();
+        for port in conf.slurmctld_ports.iter() {
+            if !flurm.listen_addrs.is_empty() {
+                for host in &flurm.listen_addrs {
+                    addrs.push(setup.resolve(host, port).await?);
+                }
+            } else if conf.communication_parameters.has("NoCtldInAddrAny") {
+                addrs.push(match self.position {
+                    Some(at) => setup.resolve(&conf.controllers[at].addr, port).await?,
+                    None => SocketAddr::new(self.member.addr.ip(), port),
+                });
+            } else {
+                addrs.push(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), port));
+            }
+        }
+        Ok(addrs)
+    }
+
+    /// How a controller takes part in Raft.
+    pub(crate) fn raft_config<E: Env>(&self, setup: &Setup<E>) -> RaftConfig {
+        let read = setup.files();
+        let flurm = &read.flurm;
+        let mut members = read.members().to_vec();
+        if self.position.is_none() {
+            members.push(self.member.clone());
+        }
+        let folder = setup.controller_folder(&self.member.name);
+        let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, folder);
+        config.heartbeat = flurm.heartbeat_interval;
+        config.election_min = flurm.election_timeout_min;
+        config.election_max = flurm.election_timeout_max;
+        config.snapshot_every = flurm.snapshot_every;
+        config
     }
 
     /// Remembers it.

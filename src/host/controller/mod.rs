@@ -4,6 +4,7 @@ pub(crate) mod identity;
 pub(crate) mod leader;
 pub(crate) mod members;
 pub(crate) mod peers;
+pub(crate) mod reconfigure;
 pub(crate) mod replica;
 pub(crate) mod rpc;
 pub(crate) mod shutdown;
@@ -31,7 +32,6 @@ use crate::controller::rpc::job_submit::Script;
 use crate::controller::rpc::session;
 use crate::log_control::{LogControl, LogLevels};
 use crate::notify::Notify;
-use crate::reconfigure;
 use crate::setup::Setup;
 use crate::task::detach;
 
@@ -169,7 +169,7 @@ pub async fn run_over<E: Env>(
 ) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
     let seat = RaftIdentity::find(&setup, options.host.as_deref()).await?;
-    let config = setup.raft_config(&seat);
+    let config = seat.raft_config(&setup);
     let folder = config.folder.clone();
     let created = env.fs().create_folder(&config.folder, 0o700).await;
     created.map_err(|error| format!("could not create {}: {error}", config.folder.display()))?;
@@ -218,7 +218,7 @@ pub async fn run_over<E: Env>(
     }
     detach::<E>(identity::watch(controller.clone()));
     detach::<E>(leader::run(controller.clone()));
-    detach::<E>(reconfigure::obey(controller.clone(), options.bell));
+    detach::<E>(reconfigure::run(controller.clone(), options.bell));
     let outcome = run_until(&controller, stop).await;
     controller.inner.raft.shutdown().await;
     outcome

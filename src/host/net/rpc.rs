@@ -14,6 +14,9 @@ use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
 use crate::net::frame_io::{read_frame, write_frame};
 
+/// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
+pub(crate) const TRY_AGAIN: Errno = Errno(11);
+
 /// Connecting to a daemon may take this long (`TCPTimeout`'s default).
 static CONNECT_MAX: Knob<Duration> = Knob::new(
     "host.rpc.connect_max",

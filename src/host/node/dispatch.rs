@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId};
-use flurm_ctld::{Identity, SuspendOrder, run_of, term_of};
+use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
 use flurm_node::batch::{BatchOrder, OPEN_MODE_APPEND};
 use flurm_node::farewell::{self, signals};
@@ -16,14 +16,15 @@ use flurm_node::machine;
 use flurm_node::programs::Ended;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Listener, Net, Peer, Proc};
 use flurm_wire::header::Returned;
+use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{BatchJobLaunch, CredentialBody, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, UnixTime, WireAddr, frame};
 
 use crate::auth::{Unverified, Verified};
-use crate::controller::leader::agent::TRY_AGAIN;
 use crate::log_target::NODE_RPC;
 use crate::net::frame_io::{read_frame, write_frame};
+use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::node::callerid;
 use crate::node::forward;

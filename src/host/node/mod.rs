@@ -10,6 +10,7 @@ pub(crate) mod forward;
 pub(crate) mod job;
 pub(crate) mod pmi;
 pub(crate) mod power;
+pub(crate) mod reconfigure;
 pub(crate) mod register;
 pub(crate) mod resources;
 pub(crate) mod stat;
@@ -43,7 +44,6 @@ use crate::node::resources::cgroup::{self, Rules};
 use crate::node::resources::energy::{self, Gauge};
 use crate::node::resources::gres::{self, NodeGres};
 use crate::notify::Notify;
-use crate::reconfigure;
 use crate::setup::Setup;
 use crate::spool::slots::Slots;
 use crate::spool::{RECORD_MAX, Spool};
@@ -196,7 +196,7 @@ pub async fn run<E: Env>(
     let listener = listen(&daemon).await?;
     detach::<E>(dispatch::accept(daemon.clone(), listener));
     detach::<E>(register::introduce(daemon.clone()));
-    detach::<E>(reconfigure::obey_on_node(daemon.clone()));
+    detach::<E>(reconfigure::run(daemon.clone()));
     detach::<E>(energy::run(daemon.clone()));
     if daemon.setup().auth().serves_tokens() {
         let path = daemon.setup().sack_socket().unwrap_or_else(|| sack::NODE_SOCKET.into());

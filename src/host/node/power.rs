@@ -7,7 +7,7 @@ use flurm_rt::Env;
 use flurm_wire::Errno;
 use flurm_wire::messages::RebootNodes;
 
-use crate::controller::leader::agent::TRY_AGAIN;
+use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;

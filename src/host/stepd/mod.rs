@@ -14,6 +14,7 @@ pub(crate) mod memory_watch;
 pub(crate) mod mpi;
 pub(crate) mod oci;
 pub(crate) mod pam_session;
+pub(crate) mod reconfigure;
 pub(crate) mod socket;
 pub(crate) mod step;
 pub(crate) mod task_programs;
@@ -34,7 +35,6 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno};
 use crate::auth::settings::{Own, Role};
 use crate::node::resources::cgroup;
 use crate::notify::Notify;
-use crate::reconfigure;
 use crate::setup::Setup;
 use crate::spool::report::report_end;
 use crate::spool::{AttemptFolder, RECORD_MAX, batch_container, container_name};
@@ -95,7 +95,7 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
         false => None,
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
-        detach::<E>(reconfigure::obey_in_step(setup.clone(), bell.clone()));
+        detach::<E>(reconfigure::run(setup.clone(), bell.clone()));
         return extern_step::run(&setup, &folder, order, bell).await;
     }
     let told = Told::default();
@@ -114,7 +114,7 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
         script: script.clone(),
     };
     let _presence = socket::hold(&env, &folder, asked).await?;
-    detach::<E>(reconfigure::obey_in_step(setup.clone(), bell));
+    detach::<E>(reconfigure::run(setup.clone(), bell));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
         let api = api::hold(&setup, &folder, Facts::of_step(order), hub, None);

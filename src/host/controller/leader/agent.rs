@@ -19,6 +19,7 @@ use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 use crate::controller::Controller;
 use crate::controller::rpc::allocations;
 use crate::log_target::AGENT;
+use crate::net::rpc::TRY_AGAIN;
 use crate::net::rpc::{Rpc, return_code};
 use crate::task::detach;
 
@@ -37,8 +38,6 @@ static RETRY_MIN: Knob<Span> =
 /// Longest pause before an order is repeated.
 static RETRY_MAX: Knob<Span> =
     Knob::new("host.launcher.retry_max", Span::secs(5), Span::millis(200), Span::secs(20));
-/// A node that is still introducing itself asks to be asked again (EAGAIN).
-pub(crate) const TRY_AGAIN: Errno = Errno(11);
 
 /// Where each order stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,6 @@ use flurm_wire::Message;
 
 use crate::controller::Controller;
 use crate::controller::leader::agent::ask;
-use crate::node::resources::energy::is_wanted;
 use crate::task::detach;
 
 /// Nodes asked at the same time.
@@ -28,7 +27,7 @@ impl MeterReader {
     pub(crate) fn look<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
         let conf = controller.setup().conf();
         let every = conf.number("AcctGatherNodeFreq").filter(|seconds| *seconds > 0);
-        let Some(every) = every.filter(|_| is_wanted(&conf)) else { return };
+        let Some(every) = every.filter(|_| controller.setup().gathers_energy()) else { return };
         let now = controller.env().clock().monotonic();
         let due = self.asked.is_none_or(|asked| asked + Span::secs(every) <= now);
         if !due || self.busy.swap(true, Ordering::AcqRel) {

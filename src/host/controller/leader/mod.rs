@@ -29,8 +29,8 @@ use crate::controller::leader::energy::MeterReader;
 use crate::controller::leader::peer_liveness::Silence;
 use crate::controller::leader::scheduler::Planning;
 use crate::controller::members::{self, Occasion, Steward};
+use crate::controller::reconfigure;
 use crate::controller::{ConfigLock, Controller, ProposeFailure};
-use crate::reconfigure;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 

@@ -596,7 +596,7 @@ pub(crate) async fn signal_step<E: Env>(
         let tasks = Message::RequestSignalTasks(SignalTasks { step_id, flags, signal });
         let reply = ask(controller, node, &tasks).await?;
         let errno = return_code(&reply).map_err(|error| error.to_string())?;
-        if errno == crate::controller::leader::agent::TRY_AGAIN {
+        if errno == crate::net::rpc::TRY_AGAIN {
             return Err("the step is being started".into());
         }
         if errno == Errno::ESLURMD_STEP_NOTRUNNING && signal == SIGKILL {

@@ -10,13 +10,13 @@ use flurm_wire::records::{BurstBufferStatus, StatsRequest};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::reconfigure;
 use crate::controller::replica::Tallies;
 use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit;
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
 use crate::controller::{Controller, ProposeFailure};
-use crate::reconfigure;
 
 /// What sdiag asks for: to start its counts anew (`STAT_COMMAND_RESET`).
 const STATS_RESET: u16 = 0;

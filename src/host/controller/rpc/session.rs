@@ -68,7 +68,7 @@ pub(crate) async fn listen<E: Env>(
     seat: &RaftIdentity,
 ) -> Result<Vec<<E::Net as Net>::Listener>, String> {
     let mut listeners = Vec::new();
-    for addr in controller.setup().controller_listen_addrs(seat).await? {
+    for addr in seat.listen_addrs(controller.setup()).await? {
         let listener = controller.env().net().listen(&Addr::Ip(addr)).await;
         listeners.push(listener.map_err(|error| format!("could not listen on {addr}: {error}"))?);
         tracing::info!(target: CONTROLLER_RPC, "serving Slurm's clients on {addr}");

@@ -4,16 +4,16 @@
 //! A repeated order finds what is done and says so again.
 
 use flurm_base::{AttemptId, Hostlist, JobId};
-use flurm_ctld::{CLIENT_ENTRY, run_of, term_of};
 use flurm_model::prolog_flags;
 use flurm_node::binding::Binding;
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::step::{Mpi, StepOrder, X11Forwarding};
 use flurm_rt::Env;
+use flurm_wire::launch_fields::{CLIENT_ENTRY, run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
-use crate::controller::leader::agent::TRY_AGAIN;
+use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 use crate::node::job::programs;

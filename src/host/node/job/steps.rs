@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use flurm_base::hostlist::Hostlist;
 use flurm_base::{AttemptId, JobId, Span};
-use flurm_ctld::{Identity, attempt_of};
+use flurm_ctld::Identity;
 use flurm_node::attach::AttachOrder;
 use flurm_node::batch::BatchOrder;
 use flurm_node::binding::Binding;
@@ -13,6 +13,7 @@ use flurm_node::ledger::LaunchVerdict;
 use flurm_node::programs::JobFacts;
 use flurm_node::step::{HetPlace, Mpi, StepEnd, StepOrder, launch_flags};
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
+use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
 use flurm_wire::records::{Credential, CredentialBody, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, NO_VAL, Release, StepId};
@@ -60,7 +61,7 @@ pub(crate) async fn launch<E: Env>(
     srun: IpAddr,
 ) -> Result<Errno, String> {
     if !daemon.registrar().is_introduced() {
-        return Ok(crate::controller::leader::agent::TRY_AGAIN);
+        return Ok(crate::net::rpc::TRY_AGAIN);
     }
     if let Some(what) = not_done(&launch) {
         tracing::info!(job = launch.step_id.job_id, "refused a step: {what} is not supported");
@@ -273,7 +274,7 @@ async fn confirm_after_boot<E: Env>(
     let controllers = daemon.setup().controllers();
     let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await;
     let Message::ResponseJobAllocationInfo(granted) =
-        reply.map_err(|_| crate::controller::leader::agent::TRY_AGAIN)?
+        reply.map_err(|_| crate::net::rpc::TRY_AGAIN)?
     else {
         flurm_base::sometimes!("a node that had booted was told that a step's job is over");
         return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
@@ -295,7 +296,7 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
-            return crate::controller::leader::agent::TRY_AGAIN;
+            return crate::net::rpc::TRY_AGAIN;
         }
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
     }
@@ -595,18 +596,12 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
         if found {
             detach::<E>(end_gently(daemon.clone(), container));
         }
-        return if found {
-            Errno::SLURM_SUCCESS
-        } else {
-            crate::controller::leader::agent::TRY_AGAIN
-        };
+        return if found { Errno::SLURM_SUCCESS } else { crate::net::rpc::TRY_AGAIN };
     }
     match container.signal(i32::from(signal)).await {
         Ok(true) => Errno::SLURM_SUCCESS,
         // Its tasks are about to start, or have just ended: the asker finds out by asking again.
-        Ok(false) if !attempts::has(daemon, &part.folder.end()).await => {
-            crate::controller::leader::agent::TRY_AGAIN
-        }
+        Ok(false) if !attempts::has(daemon, &part.folder.end()).await => crate::net::rpc::TRY_AGAIN,
         Ok(false) => Errno::SLURM_SUCCESS,
         Err(error) => {
             tracing::warn!("could not signal a step: {error}");

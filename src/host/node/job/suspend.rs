@@ -13,7 +13,7 @@ use flurm_node::ledger::{Pause, PauseVerdict};
 use flurm_rt::{AsyncRuntime, Container, Env, Proc};
 use flurm_wire::Errno;
 
-use crate::controller::leader::agent::TRY_AGAIN;
+use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 

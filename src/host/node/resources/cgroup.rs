@@ -123,7 +123,7 @@ pub(crate) async fn hold<E: Env>(env: &E, scope: &str, part: &str, holds: &Cgrou
 
 #[cfg(test)]
 mod tests {
-    use flurm_ctld::gres_plugin_id;
+    use flurm_wire::launch_fields::gres_plugin_id;
 
     use super::*;
 

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use flurm_conf::Conf;
 use flurm_node::energy::{Counter, Meter, counts, joules};
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _};
 use flurm_wire::records::Energy;
@@ -13,8 +12,6 @@ use flurm_wire::records::Energy;
 use crate::node::NodeDaemon;
 use crate::spool::{AttemptFolder, RECORD_MAX};
 
-/// The plugin's name in slurm.conf.
-pub(crate) const RAPL: &str = "acct_gather_energy/rapl";
 /// Often enough that no counter begins again twice in between: a processor at its limit takes minutes.
 const READ_EVERY: Duration = Duration::from_secs(60);
 /// Zones that are looked at.
@@ -35,14 +32,9 @@ impl<E: Env> Default for Gauge<E> {
     }
 }
 
-/// Whether the site wants energy to be measured.
-pub(crate) fn is_wanted(conf: &Conf) -> bool {
-    conf.text("AcctGatherEnergyType").eq_ignore_ascii_case(RAPL)
-}
-
 /// Reads the counters for as long as the daemon lives.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
-    if !is_wanted(&daemon.setup().conf()) {
+    if !daemon.setup().gathers_energy() {
         return;
     }
     let (fs, path) = (daemon.env().fs(), daemon.spool().energy());

@@ -1,10 +1,10 @@
 //! Variables that tasks find with some releases only: they are told those of their client's release.
 
 use flurm_base::Time;
-use flurm_ctld::CLIENT_ENTRY;
 use flurm_node::batch::end_told;
 use flurm_rt::Env;
 use flurm_wire::Release;
+use flurm_wire::launch_fields::CLIENT_ENTRY;
 use flurm_wire::records::{BatchJobLaunch, CredentialBody};
 use flurm_wire::token::sluid_text;
 

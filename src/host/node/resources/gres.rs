@@ -4,15 +4,16 @@ use std::path::{Path, PathBuf};
 
 use flurm_base::{AttemptId, BitSet, Hostlist};
 use flurm_conf::{Detect, GresLine, NodeConf};
-use flurm_ctld::{
-    GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, gres_found_in, gres_plugin_id,
-};
+use flurm_ctld::gres_found_in;
 use flurm_model::{GresPart, is_shared_gres};
 use flurm_node::binding::{Binding, Topology};
 use flurm_node::devices::{DeviceBinding, TaskDevices, said};
 use flurm_node::gpus;
 use flurm_node::programs::JobFacts;
 use flurm_rt::Env;
+use flurm_wire::launch_fields::{
+    GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, gres_plugin_id,
+};
 use flurm_wire::records::{CredentialBody, GresNodeConfig, GresNodeRecord, LaunchTasks};
 use flurm_wire::{Bits, Mem, Release, Wire};
 

@@ -27,7 +27,6 @@ use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::session;
 use crate::net::rpc::Rpc;
 use crate::notify::Notify;
-use crate::setup::Setup;
 use crate::task::detach;
 
 /// Nodes told at the same time.
@@ -90,27 +89,18 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
         return;
     }
     *seen = configured;
-    report(controller.setup()).await;
-}
-
-/// Reads all files of a daemon again, and tells the log what is wrong. True when nothing is.
-async fn report<E: Env>(setup: &Setup<E>) -> bool {
-    let read = setup.reload().await;
-    if let Err(text) = &read {
-        tracing::error!("could not read the configuration again, the old stays in force: {text}");
-    }
-    read.is_ok()
+    controller.setup().reload_or_log().await;
 }
 
 /// Serves a controller's bell for ever.
-pub(crate) async fn obey<E: Env>(controller: Controller<E>, bell: Notify) {
+pub(crate) async fn run<E: Env>(controller: Controller<E>, bell: Notify) {
     loop {
         bell.heard().await;
         if let Err(text) = ask_leader(&controller).await {
             tracing::error!("could not reconfigure: {text}");
         }
         // Whether or not there was a leader: a controller with old keys may be the reason.
-        report(controller.setup()).await;
+        controller.setup().reload_or_log().await;
     }
 }
 
@@ -139,38 +129,5 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
         Ok(Message::ResponseSlurmRcMsg(answer)) => Err(answer.err_msg.unwrap_or_default()),
         Ok(other) => Err(format!("unexpected reply {}", other.name())),
         Err(error) => Err(error.to_string()),
-    }
-}
-
-/// Serves a node daemon's bell for ever: reads the files and tells the step daemons.
-pub(crate) async fn obey_on_node<E: Env>(daemon: crate::node::NodeDaemon<E>) {
-    loop {
-        daemon.bell().heard().await;
-        tracing::info!("reading configuration and keys again");
-        if !report(daemon.setup()).await {
-            continue;
-        }
-        daemon.untune();
-        if let Err(text) = daemon.copy_keys().await {
-            tracing::error!("{text}");
-        }
-        if let Err(text) = daemon.reload_gres().await {
-            tracing::error!("could not read gres.conf again, the old stays in force: {text}");
-        }
-        daemon.begin_edition();
-        crate::node::job::attempts::ring_stepds(&daemon).await;
-    }
-}
-
-/// Serves a step daemon's bell for ever.
-pub(crate) async fn obey_in_step<E: Env>(setup: Setup<E>, bell: Notify) {
-    loop {
-        bell.heard().await;
-        if let Err(text) = setup.reread_keys().await {
-            tracing::error!("could not read keys again, the old stay in force: {text}");
-        }
-        if let Err(text) = setup.find_controllers().await {
-            tracing::error!("could not read where controllers are: {text}");
-        }
     }
 }

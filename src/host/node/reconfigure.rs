@@ -1,0 +1,26 @@
+//! Reloads the node daemon's configuration on `scontrol reconfigure` or SIGHUP.
+
+use flurm_rt::Env;
+
+use crate::node::NodeDaemon;
+use crate::node::job::attempts;
+
+/// Reloads the configuration and notifies the step daemons on every notification. Never returns.
+pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
+    loop {
+        daemon.bell().heard().await;
+        tracing::info!("reading configuration and keys again");
+        if !daemon.setup().reload_or_log().await {
+            continue;
+        }
+        daemon.untune();
+        if let Err(text) = daemon.copy_keys().await {
+            tracing::error!("{text}");
+        }
+        if let Err(text) = daemon.reload_gres().await {
+            tracing::error!("could not read gres.conf again, the old stays in force: {text}");
+        }
+        daemon.begin_edition();
+        attempts::ring_stepds(&daemon).await;
+    }
+}

@@ -1,0 +1,57 @@
+//! Values in launch messages that the controller writes and the node daemon reads.
+//!
+//! FLURM's own values travel in fields that stock daemons ignore, so the layouts stay Slurm's.
+
+use flurm_base::Time;
+
+use crate::records::CredentialBody;
+
+/// Prefix of the SPANK environment entry that carries the leader's Raft term.
+pub const TERM_ENTRY: &str = "FLURM_TERM=";
+
+/// Prefix of the SPANK environment entry that carries the node daemon's start time, in seconds.
+pub const RUN_ENTRY: &str = "FLURM_RUN=";
+
+/// Prefix of the SPANK environment entry that carries the client's protocol version.
+pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
+
+/// Prefix of the hexadecimal attempt ID in a credential's alias list. Credentials before 24.11 have
+/// no SLUID, and stock daemons only search that list for node names.
+pub const ATTEMPT_MARK: &str = "flurm-attempt:";
+
+/// The GRES has device files (`gres.h`).
+pub const GRES_CONF_HAS_FILE: u32 = 1 << 1;
+
+/// Several jobs can share each device (`gres.h`).
+pub const GRES_CONF_SHARED: u32 = 1 << 9;
+
+/// Only one device can be shared at a time (`gres.h`).
+pub const GRES_CONF_ONE_SHARING: u32 = 1 << 10;
+
+/// Returns the Raft term in a SPANK environment, or 0 if a stock controller sent it.
+pub fn term_of(spank_job_env: &[String]) -> u64 {
+    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(TERM_ENTRY));
+    entry.and_then(|term| term.parse().ok()).unwrap_or(0)
+}
+
+/// Returns the start time of the node daemon that a launch targets, if the controller sent one.
+pub fn run_of(spank_job_env: &[String]) -> Option<Time> {
+    let entry = spank_job_env.iter().find_map(|entry| entry.strip_prefix(RUN_ENTRY))?;
+    entry.parse().ok().map(Time::from_secs)
+}
+
+/// Returns the attempt ID in a step credential, or 0 if it has none.
+pub fn attempt_of(body: &CredentialBody) -> u64 {
+    if body.step_id.sluid != 0 {
+        return body.step_id.sluid;
+    }
+    let marked = body.job_alias_list.as_deref().and_then(|text| text.strip_prefix(ATTEMPT_MARK));
+    marked.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
+}
+
+/// Returns the plugin ID of a GRES name: the sum of its little-endian 32-bit words.
+pub fn gres_plugin_id(name: &str) -> u32 {
+    let bytes = name.bytes().enumerate();
+    let shifted = bytes.map(|(at, byte)| u32::from(byte).wrapping_shl(8 * (at as u32 % 4)));
+    shifted.fold(0, u32::wrapping_add)
+}

@@ -1,6 +1,6 @@
-//! The layers: which crate may depend on which, what a core may use, where unsafe code may live.
+//! Crate layering: allowed dependencies, purity of the cores, and where `unsafe` may appear.
 //!
-//! `ci/layers.toml` is the list of what is allowed; cargo's metadata tells what is.
+//! Compares cargo's metadata with `ci/layers.toml`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,16 +17,16 @@ const RULES: &str = "ci/layers.toml";
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rules {
-    /// Outside crates a core may use.
+    /// External crates a core may use.
     pub pure_outside: BTreeSet<String>,
-    /// Outside crates any crate may use in its tests.
+    /// External crates any crate may use in its tests.
     pub tests_outside: BTreeSet<String>,
     /// The crates of the workspace.
     #[serde(rename = "crate")]
     pub crates: BTreeMap<String, Layer>,
 }
 
-/// What one crate may do.
+/// Rules for one crate.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Layer {
@@ -57,7 +57,7 @@ pub struct Package {
     pub name: String,
     /// Path of its `Cargo.toml`.
     pub manifest_path: String,
-    /// What it depends on.
+    /// Its direct dependencies.
     pub dependencies: Vec<Dependency>,
     /// Its cargo features.
     #[serde(default)]
@@ -81,14 +81,18 @@ pub fn check(root: &Path, files: &Files) -> Result<Vec<Finding>, String> {
     let mut findings = edges(&rules, &metadata);
     let base = std::fs::canonicalize(root).map_err(|e| format!("could not find the root: {e}"))?;
     for package in &metadata.packages {
-        let folder = Path::new(&package.manifest_path)
+        let directory = Path::new(&package.manifest_path)
             .parent()
-            .and_then(|folder| folder.strip_prefix(&base).ok())
-            .map(|folder| format!("{}/", folder.display()))
+            .and_then(|directory| directory.strip_prefix(&base).ok())
+            .map(|directory| format!("{}/", directory.display()))
             .ok_or(format!("{} lies outside the repository", package.name))?;
         let Some(layer) = rules.crates.get(&package.name) else { continue };
-        findings.extend(sources(layer, &folder, &member_files(&folder, &metadata, &base, files)));
-        findings.extend(lints(&folder, files));
+        findings.extend(sources(
+            layer,
+            &directory,
+            &member_files(&directory, &metadata, &base, files),
+        ));
+        findings.extend(lints(&directory, files));
     }
     Ok(findings)
 }
@@ -105,12 +109,12 @@ fn metadata(root: &Path) -> Result<Metadata, String> {
     serde_json::from_slice(&output.stdout).map_err(|e| format!("cargo metadata: {e}"))
 }
 
-/// Compares the arrows with the rules.
+/// Compares the dependency edges with the rules.
 pub fn edges(rules: &Rules, metadata: &Metadata) -> Vec<Finding> {
     let mut findings = Vec::new();
     let members: BTreeSet<&str> = metadata.packages.iter().map(|p| p.name.as_str()).collect();
     for name in rules.crates.keys().filter(|name| !members.contains(name.as_str())) {
-        findings.push(Finding::whole(RULES, format!("{name} is no member of the workspace")));
+        findings.push(Finding::whole(RULES, format!("{name} is not a member of the workspace")));
     }
     for package in &metadata.packages {
         let Some(layer) = rules.crates.get(&package.name) else {
@@ -118,10 +122,13 @@ pub fn edges(rules: &Rules, metadata: &Metadata) -> Vec<Finding> {
             continue;
         };
         if !package.features.is_empty() {
-            findings.push(Finding::whole(&package.name, "has cargo features; the house has none"));
+            findings.push(Finding::whole(
+                &package.name,
+                "has cargo features; workspace crates may not",
+            ));
         }
         for dependency in &package.dependencies {
-            if let Some(text) = judge(rules, layer, &members, dependency) {
+            if let Some(text) = violation(rules, layer, &members, dependency) {
                 findings.push(Finding::whole(&package.name, text));
             }
         }
@@ -129,8 +136,8 @@ pub fn edges(rules: &Rules, metadata: &Metadata) -> Vec<Finding> {
     findings
 }
 
-/// Says what is wrong with one dependency, if anything.
-fn judge(
+/// Returns the rule that a dependency violates, if any.
+fn violation(
     rules: &Rules,
     layer: &Layer,
     members: &BTreeSet<&str>,
@@ -147,13 +154,14 @@ fn judge(
         (false, true) => rules.pure_outside.contains(name) || rules.tests_outside.contains(name),
     };
     let role = if for_tests { "its tests may not use" } else { "may not use" };
-    let reason = if inside { "ci/layers.toml lists the arrows" } else { "it is a core" };
+    let reason =
+        if inside { "ci/layers.toml lists the allowed dependencies" } else { "it is a core" };
     (!allowed).then(|| format!("{role} {name}: {reason}"))
 }
 
-/// The files of one member, without those of members that lie in folders below it.
+/// The files of one workspace member, excluding nested members.
 fn member_files<'a>(
-    folder: &str,
+    directory: &str,
     metadata: &Metadata,
     base: &Path,
     files: &'a Files,
@@ -163,18 +171,18 @@ fn member_files<'a>(
         .iter()
         .filter_map(|p| Path::new(&p.manifest_path).parent()?.strip_prefix(base).ok())
         .map(|other| format!("{}/", other.display()))
-        .filter(|other| other.len() > folder.len() && other.starts_with(folder))
+        .filter(|other| other.len() > directory.len() && other.starts_with(directory))
         .collect();
     files
         .iter()
-        .filter(|(name, _)| name.starts_with(folder) && name.ends_with(".rs"))
+        .filter(|(name, _)| name.starts_with(directory) && name.ends_with(".rs"))
         .filter(|(name, _)| !below.iter().any(|other| name.starts_with(other)))
         .filter_map(|(name, text)| Some((name.as_str(), text.as_deref()?)))
         .collect()
 }
 
 /// Searches a member's code for words its layer does not allow.
-pub fn sources(layer: &Layer, folder: &str, files: &BTreeMap<&str, &str>) -> Vec<Finding> {
+pub fn sources(layer: &Layer, directory: &str, files: &BTreeMap<&str, &str>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, text) in files {
         let code = blank::blanked(text);
@@ -184,7 +192,7 @@ pub fn sources(layer: &Layer, folder: &str, files: &BTreeMap<&str, &str>) -> Vec
                 findings.push(Finding::at(name, index + 1, "unsafe code outside rt-tokio"));
             }
             if layer.pure && (has("async") || has("await")) {
-                let text = format!("async code in {folder}, which is a core");
+                let text = format!("async code in {directory}, which is a core");
                 findings.push(Finding::at(name, index + 1, text));
             }
         }
@@ -192,9 +200,9 @@ pub fn sources(layer: &Layer, folder: &str, files: &BTreeMap<&str, &str>) -> Vec
     findings
 }
 
-/// Every member takes the workspace's lints.
-fn lints(folder: &str, files: &Files) -> Option<Finding> {
-    let name = format!("{folder}Cargo.toml");
+/// Requires a member to inherit the workspace lints.
+fn lints(directory: &str, files: &Files) -> Option<Finding> {
+    let name = format!("{directory}Cargo.toml");
     let manifest: toml::Table = files.get(&name)?.as_ref()?.parse().ok()?;
     let inherited = manifest.get("lints")?.get("workspace").and_then(toml::Value::as_bool);
     let missing = inherited != Some(true);
@@ -257,17 +265,17 @@ mod tests {
     }
 
     #[test]
-    fn listed_arrows_are_allowed() {
+    fn listed_edges_are_allowed() {
         let host = package("host", &[("core", None), ("base", None), ("tokio", None)]);
         let core = package("core", &[("base", None), ("serde", None)]);
         assert_eq!(found(vec![host, core]), Vec::<String>::new());
     }
 
     #[test]
-    fn an_arrow_against_the_layers_is_refused() {
+    fn an_edge_against_the_layers_is_refused() {
         assert_eq!(
             found(vec![package("core", &[("host", None)])]),
-            ["core: may not use host: ci/layers.toml lists the arrows"]
+            ["core: may not use host: ci/layers.toml lists the allowed dependencies"]
         );
     }
 
@@ -277,7 +285,7 @@ mod tests {
         assert_eq!(found(vec![package("core", &[("host", dev), ("proptest", dev)])]).len(), 0);
         assert_eq!(
             found(vec![package("base", &[("host", dev)])]),
-            ["base: its tests may not use host: ci/layers.toml lists the arrows"]
+            ["base: its tests may not use host: ci/layers.toml lists the allowed dependencies"]
         );
     }
 
@@ -290,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn unlisted_and_vanished_crates_are_both_told() {
+    fn unlisted_and_vanished_crates_are_both_reported() {
         assert_eq!(found(vec![package("new", &[])]), ["new: is not listed in ci/layers.toml"]);
         let few = Metadata { packages: vec![package("base", &[])] };
         assert_eq!(edges(&rules(), &few).len(), 3);
@@ -300,7 +308,7 @@ mod tests {
     fn a_crate_with_features_is_refused() {
         let mut host = package("host", &[]);
         host.features.insert("fast".to_owned(), Vec::new());
-        assert_eq!(found(vec![host]), ["host: has cargo features; the house has none"]);
+        assert_eq!(found(vec![host]), ["host: has cargo features; workspace crates may not"]);
     }
 
     #[test]

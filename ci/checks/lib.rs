@@ -1,24 +1,24 @@
-//! What a machine can check about the tree itself: which crate may use which, and tidiness.
+//! Read-only checks of the source tree: crate layering, directory layout, style limits and links.
 //!
-//! Input: cargo's metadata, `ci/layers.toml` and the files git knows. Output: findings, one line
-//! each. It never changes anything.
+//! The inputs are cargo's metadata, `ci/layers.toml` and the files that git does not ignore.
 
 pub mod blank;
 pub mod layers;
+pub mod layout;
 pub mod links;
 pub mod tidy;
 pub mod tree;
 
 use std::fmt;
 
-/// One thing that must be put right.
+/// A rule violation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// File, or the name of a crate.
     pub place: String,
     /// Line, from 1; 0 when the whole file is meant.
     pub line: usize,
-    /// What is wrong and what is allowed.
+    /// Description of the violation.
     pub text: String,
 }
 

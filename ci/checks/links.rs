@@ -1,4 +1,4 @@
-//! Relative links in markdown files must lead somewhere.
+//! Checks that relative links in Markdown files resolve.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use crate::tree::Files;
 pub fn check(files: &Files) -> Vec<Finding> {
     let mut known: BTreeSet<String> = files.keys().cloned().collect();
     for name in files.keys() {
-        let mut folder = name.as_str();
-        while let Some((parent, _)) = folder.rsplit_once('/') {
+        let mut directory = name.as_str();
+        while let Some((parent, _)) = directory.rsplit_once('/') {
             known.insert(parent.to_owned());
-            folder = parent;
+            directory = parent;
         }
     }
     let mut findings = Vec::new();
@@ -23,7 +23,7 @@ pub fn check(files: &Files) -> Vec<Finding> {
             if elsewhere || resolved(name, path).is_some_and(|path| known.contains(&path)) {
                 continue;
             }
-            findings.push(Finding::at(name, line, format!("the link `{target}` leads nowhere")));
+            findings.push(Finding::at(name, line, format!("the link `{target}` is broken")));
         }
     }
     findings
@@ -51,7 +51,7 @@ fn targets(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// The path from the root that a link in `file` means; `None` when it climbs out.
+/// Resolves a link in `file` against the repository root; `None` if it leaves the repository.
 fn resolved(file: &str, path: &str) -> Option<String> {
     let mut parts: Vec<&str> = file.split('/').collect();
     parts.pop();
@@ -87,8 +87,8 @@ mod tests {
     }
 
     #[test]
-    fn links_that_lead_nowhere_are_told_with_their_line() {
-        assert_eq!(found("x\n[a](gone.md)"), ["docs/a.md:2: the link `gone.md` leads nowhere"]);
+    fn links_that_lead_nowhere_are_reported_with_their_line() {
+        assert_eq!(found("x\n[a](gone.md)"), ["docs/a.md:2: the link `gone.md` is broken"]);
         assert_eq!(found("[a](../../README.md)").len(), 1);
     }
 

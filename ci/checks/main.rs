@@ -1,11 +1,12 @@
-//! `flurm-checks <layers|tidy|links|all>`: prints what must be put right; exit status 1 if anything.
+//! `flurm-checks <layers|layout|tidy|links|all>`: prints violations, and exits with 1 if any exist.
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use flurm_checks::{Finding, layers, links, tidy, tree};
+use flurm_checks::{Finding, layers, layout, links, tidy, tree};
 
-const USAGE: &str = "usage: flurm-checks <layers|tidy|links|all>, from the root of the repository";
+const USAGE: &str =
+    "usage: flurm-checks <layers|layout|tidy|links|all>, from the root of the repository";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -15,14 +16,14 @@ fn main() -> ExitCode {
     };
     match findings(wanted, Path::new(".")) {
         Ok(findings) if findings.is_empty() => {
-            println!("{wanted}: nothing to put right");
+            println!("{wanted}: no violations");
             ExitCode::SUCCESS
         }
         Ok(findings) => {
             for finding in &findings {
                 println!("{finding}");
             }
-            println!("{wanted}: {} to put right", findings.len());
+            println!("{wanted}: {} violations", findings.len());
             ExitCode::FAILURE
         }
         Err(text) => {
@@ -37,10 +38,12 @@ fn findings(wanted: &str, root: &Path) -> Result<Vec<Finding>, String> {
     let files = tree::read(root)?;
     match wanted {
         "layers" => all.extend(layers::check(root, &files)?),
+        "layout" => all.extend(layout::check(&files)),
         "tidy" => all.extend(tidy::check(&files)),
         "links" => all.extend(links::check(&files)),
         "all" => {
             all.extend(layers::check(root, &files)?);
+            all.extend(layout::check(&files));
             all.extend(tidy::check(&files));
             all.extend(links::check(&files));
         }

@@ -1,4 +1,4 @@
-//! Tidiness of tracked files: lengths, names, module documents, forbidden words.
+//! Style rules for tracked files: lengths, names, module docs and forbidden constructs.
 
 use crate::tree::Files;
 use crate::{Finding, blank};
@@ -8,7 +8,7 @@ pub const FILE_LINES_MAX: usize = 800;
 /// Longest function, in lines from its `fn` to its closing brace.
 pub const FUNCTION_LINES_MAX: usize = 70;
 
-/// Names that say nothing about a file's duty.
+/// Names that say nothing about a file's responsibility.
 const EMPTY_NAMES: [&str; 4] = ["utils", "common", "helpers", "misc"];
 
 /// Pieces of text that belong to one machine or one registry. Split so that this file passes.
@@ -25,7 +25,7 @@ const FOREIGN: [&str; 10] = [
     concat!("pythonhosted", ".org"),
 ];
 
-/// Files whose text others wrote.
+/// Third-party and generated files.
 const NOT_OURS: [&str; 2] = ["LICENSE", "Cargo.lock"];
 
 /// Checks every file.
@@ -56,7 +56,7 @@ fn is_code(name: &str, text: &str) -> bool {
 fn file_name(path: &str) -> Option<Finding> {
     let stems = path.split('/').map(|part| part.split('.').next().unwrap_or_default());
     let empty = stems.into_iter().find(|stem| EMPTY_NAMES.contains(stem))?;
-    Some(Finding::whole(path, format!("the name `{empty}` tells no duty")))
+    Some(Finding::whole(path, format!("the name `{empty}` does not describe a responsibility")))
 }
 
 fn length(name: &str, text: &str) -> Option<Finding> {
@@ -79,20 +79,20 @@ fn foreign(name: &str, text: &str) -> Vec<Finding> {
 fn rust(name: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !text.trim_start().starts_with("//!") {
-        findings.push(Finding::whole(name, "starts with no module document (`//!`)"));
+        findings.push(Finding::whole(name, "has no module documentation (`//!`)"));
     }
     let code = blank::blanked(text);
     for (index, line) in code.lines().enumerate() {
         let packed: String = line.split_whitespace().collect();
-        let mut tell = |text: &str| findings.push(Finding::at(name, index + 1, text));
+        let mut report = |text: &str| findings.push(Finding::at(name, index + 1, text));
         if packed.contains("#[allow(") || packed.contains("#![allow(") {
-            tell("use #[expect(lint, reason = \"…\")] instead of #[allow]");
+            report("use #[expect(lint, reason = \"…\")] instead of #[allow]");
         }
         if packed.contains("todo!(") || packed.contains("unimplemented!(") {
-            tell("unfinished code");
+            report("unfinished code");
         }
         if packed.contains("#[ignore") {
-            tell("an ignored test: assert the known behaviour with a BUG(issue) line instead");
+            report("an ignored test: assert the known behaviour with a BUG(issue) line instead");
         }
     }
     findings.extend(long_functions(name, &code));
@@ -149,13 +149,13 @@ fn body_end(bytes: &[u8], at: usize) -> Option<usize> {
     None
 }
 
-/// Each outside crate of the workspace has its reason written down.
+/// Requires a documented reason for each external dependency.
 fn dependencies_explained(files: &Files) -> Vec<Finding> {
     const MANIFEST: &str = "Cargo.toml";
     const REASONS: &str = "docs/decisions/dependencies.md";
     let text = |name: &str| files.get(name).cloned().flatten().unwrap_or_default();
     let Ok(manifest) = text(MANIFEST).parse::<toml::Table>() else {
-        return vec![Finding::whole(MANIFEST, "is no TOML")];
+        return vec![Finding::whole(MANIFEST, "is not valid TOML")];
     };
     let reasons = text(REASONS);
     let dependencies = manifest
@@ -181,17 +181,17 @@ mod tests {
     }
 
     #[test]
-    fn a_tidy_file_has_nothing_to_put_right() {
+    fn a_tidy_file_has_no_findings() {
         assert_eq!(found("a/planner.rs", "//! Plans.\nfn f() {}\n"), Vec::<String>::new());
     }
 
     #[test]
-    fn a_module_without_a_document_is_told() {
-        assert_eq!(found("a.rs", "fn f() {}\n"), ["a.rs: starts with no module document (`//!`)"]);
+    fn a_module_without_a_document_is_reported() {
+        assert_eq!(found("a.rs", "fn f() {}\n"), ["a.rs: has no module documentation (`//!`)"]);
     }
 
     #[test]
-    fn long_files_and_long_functions_are_told() {
+    fn long_files_and_long_functions_are_reported() {
         let long = format!("//! A.\n{}", "\n".repeat(FILE_LINES_MAX));
         assert_eq!(found("a.rs", &long), ["a.rs: 801 lines; 800 are allowed"]);
         let function =
@@ -213,7 +213,7 @@ mod tests {
     fn names_without_a_duty_are_refused() {
         assert_eq!(
             found("src/utils.rs", "//! A.\n"),
-            ["src/utils.rs: the name `utils` tells no duty"]
+            ["src/utils.rs: the name `utils` does not describe a responsibility"]
         );
         assert_eq!(found("src/misc/a.rs", "//! A.\n").len(), 1);
         assert_eq!(found("src/commonest.rs", "//! A.\n").len(), 0);
@@ -237,13 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn an_outside_crate_without_a_reason_is_told() {
+    fn an_outside_crate_without_a_reason_is_reported() {
         let manifest = "[workspace.dependencies]\na = \"1\"\nb = \"1\"\nc = { path = \"c\" }\n";
         let files = Files::from([
             ("Cargo.toml".to_owned(), Some(manifest.to_owned())),
             ("docs/decisions/dependencies.md".to_owned(), Some("| `a` | why |\n".to_owned())),
         ]);
-        let told: Vec<String> = check(&files).iter().map(ToString::to_string).collect();
-        assert_eq!(told, ["docs/decisions/dependencies.md: has no line with a reason for `b`"]);
+        let findings: Vec<String> = check(&files).iter().map(ToString::to_string).collect();
+        assert_eq!(findings, ["docs/decisions/dependencies.md: has no line with a reason for `b`"]);
     }
 }

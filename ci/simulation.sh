@@ -1,4 +1,4 @@
-# Simulation stages of ci/test, which sources this file: it gives `wanted`, `stage` and the numbers.
+# Simulation stages of ci/test, which sources this file after ci/stages.sh.
 # shellcheck shell=bash disable=SC2154
 
 # ci/special builds it.
@@ -7,10 +7,17 @@ simulator="$target/special/release/flurm-sim"
 # All scenarios that must pass.
 sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade)
 
-# Fresh seeds differ from commit to commit, and are the same for the same commit.
-first_seed="$((16#$(git rev-parse --short=8 HEAD 2> /dev/null || echo 1)))"
+# A fixed range, so that the same tree gives the same verdict. ci/nightly sets a fresh start.
+first_seed="${FLURM_SEED:-1}"
+# Seeds per scenario: fast and other scenarios in full worlds, then all in light worlds.
+seeds_fast="${FLURM_SEEDS_FAST:-20}"
+seeds_rare="${FLURM_SEEDS_RARE:-12}"
+seeds_light="${FLURM_SEEDS_LIGHT:-20}"
+# Seeds per scenario that run twice to check determinism, and that run on all three engines.
+seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
+seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
 
-# Runs flurm-sim, shows what it says of each scenario, and counts each as one test.
+# Runs flurm-sim, and counts each scenario as one test.
 simulated() { # command...
     local shown status
     shown="$("$@")"
@@ -28,7 +35,6 @@ sim_fast() {
     simulated "$simulator" run scenarios/fast --seeds "$seeds_fast" \
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
-# What is slow, what breaks seldom, and what operators do once a year, with fewer seeds.
 sim_rare() {
     simulated "$simulator" run "${sound[@]:1}" --seeds "$seeds_rare" \
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
@@ -49,18 +55,18 @@ sim_determinism() {
 sim_planted() {
     simulated "$simulator" run scenarios/negative --jobs 2 --keep-going
 }
-sim_judges() {
-    simulated "$simulator" compare-engines "${sound[@]}" --seeds "$seeds_judged" --jobs 2 --keep-going
+sim_engines() {
+    simulated "$simulator" compare-engines "${sound[@]}" --seeds "$seeds_engines" \
+        --first "$first_seed" --jobs 2 --keep-going
 }
 
-wanted simulator && stage simulator ci/special
-# Rare states are gathered over stages; running one of them alone goes on from the last run.
+# Reached marks accumulate over the stages; `marks` alone continues from the last run.
 reached="$log/reached"
-[ "${#chosen[@]}" -eq 0 ] && rm -f "$reached"
+wanted simulation && wanted marks && rm -f "$reached"
 wanted simulation && stage simulation sim_fast
 wanted rare && stage rare sim_rare
 wanted light && stage light sim_light
 wanted marks && stage marks sim_marks
 wanted determinism && stage determinism sim_determinism
 wanted planted && stage planted sim_planted
-wanted judges && stage judges sim_judges
+wanted engines && stage engines sim_engines

@@ -17,7 +17,7 @@ use madsim::net::{Endpoint, NetSim};
 use madsim::runtime::{NodeHandle, Runtime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::judge::{self, GroupLauncher, Judge, Kernel};
+use super::cross_check::{self, GroupLauncher, Judge, Kernel};
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
 /// The judge.
@@ -165,13 +165,13 @@ impl Madsim {
                     None => unreachable!("the pump never ends"),
                 }
             });
-            judge::clear();
+            cross_check::clear();
             NODES.with_borrow_mut(Vec::clear);
             result
         });
-        judge::clear();
+        cross_check::clear();
         NODES.with_borrow_mut(Vec::clear);
-        let panic = judge::first_panic();
+        let panic = cross_check::first_panic();
         let world = world::remove().expect("it was installed above");
         (world, panic.map_or(result, Err))
     }

@@ -5,7 +5,7 @@
 
 mod channel;
 #[cfg(madsim)]
-pub mod judge;
+pub mod cross_check;
 #[cfg(madsim)]
 pub mod madsim;
 mod mutex;
@@ -29,7 +29,7 @@ use crate::world::{LocalFuture, World};
 
 /// The network as a process sees it under any engine of this build.
 #[cfg(madsim)]
-pub type EngineNet = judge::JudgeNet<judge::Judge>;
+pub type EngineNet = cross_check::JudgeNet<cross_check::Judge>;
 /// The network as a process sees it under any engine of this build.
 #[cfg(not(madsim))]
 pub type EngineNet = crate::world::stream::SimNet;
@@ -158,3 +158,8 @@ pub(crate) fn last_panic() -> String {
     let told = LAST_PANIC.with_borrow(Clone::clone);
     told.unwrap_or_else(|| "a panic without words".to_owned())
 }
+
+// Released names.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub use self::cross_check as judge;

@@ -14,7 +14,7 @@ use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use rand_chacha::rand_core::{Rng as _, TryRng};
 
 #[cfg(madsim)]
-use super::judge::{self, Judge, Kernel};
+use super::cross_check::{self, Judge, Kernel};
 use super::{Engine, SimMpsc, SimMutex, SimOneshot, SimWatch, own};
 use crate::world::env::Place;
 use crate::world::{self, MachineId, Nanos, TaskFuture, Wait, World};
@@ -228,7 +228,7 @@ fn spawn(name: &'static str, body: TaskFuture) {
     match Engine::running() {
         Engine::Own => own::spawn(place.process, name, body),
         #[cfg(madsim)]
-        Engine::Madsim | Engine::Turmoil => judge::spawn::<Judge>(place, body),
+        Engine::Madsim | Engine::Turmoil => cross_check::spawn::<Judge>(place, body),
     }
 }
 

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use super::judge::{self, GroupLauncher, Judge, Kernel};
+use super::cross_check::{self, GroupLauncher, Judge, Kernel};
 use super::madsim::first_of;
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
@@ -162,13 +162,13 @@ impl Turmoil {
                 Ok(())
             });
             let ended = sim.run().map_err(|error| error.to_string());
-            judge::clear();
+            cross_check::clear();
             ended
         });
-        judge::clear();
+        cross_check::clear();
         QUEUES.with_borrow_mut(BTreeMap::clear);
         LAST.set(0);
-        let panic = judge::first_panic();
+        let panic = cross_check::first_panic();
         let world = world::remove().expect("it was installed above");
         let value = outcome.borrow_mut().take();
         let result = match (panic, result, value) {

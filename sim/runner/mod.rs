@@ -8,7 +8,7 @@ mod corpus;
 mod determinism;
 mod from_log;
 mod histories;
-mod listen;
+mod log_capture;
 mod minimize;
 mod progress;
 mod replay;

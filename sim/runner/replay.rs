@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::args::{Args, Choice, time};
 use super::tally::exit_of;
-use super::{Exit, listen, only_scenario, run_fresh_until, timeline};
+use super::{Exit, log_capture, only_scenario, run_fresh_until, timeline};
 use crate::run::{Failure, Keep, Outcome};
 use crate::world::trace::{Break, Kind, Line, clock_text};
 
@@ -36,7 +36,7 @@ fn told(line: &Line, numbers: bool) -> String {
 pub(super) fn replay(args: &Args) -> Result<Exit, String> {
     let (path, scenario) = only_scenario(args)?;
     let seed = args.seed(&scenario);
-    listen::listen();
+    log_capture::install();
     let stop = args.break_at.as_deref().map(break_of);
     let scene = args.files.html.is_some();
     let keep = Keep { lines: true, scene, disks: args.files.disks.is_some(), ..Keep::default() };

@@ -6,11 +6,11 @@
 mod change_controllers;
 mod client;
 mod hang_up;
-mod mend_nodes;
 mod operate;
 mod partitions;
 mod read_nodes;
 mod read_queue;
+mod resume_nodes;
 mod run_steps;
 mod submission;
 mod submit_for_devices;
@@ -131,7 +131,7 @@ kinds! {
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,
-    "mend_nodes" => mend_nodes::MendNodes,
+    "mend_nodes" => resume_nodes::MendNodes,
     "run_steps" => run_steps::RunSteps,
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,

@@ -25,7 +25,7 @@ pub mod trouble;
 pub mod work;
 
 #[cfg(test)]
-mod story_tests;
+mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

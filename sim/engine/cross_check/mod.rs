@@ -3,7 +3,7 @@
 //!
 //! Built with `--cfg madsim` only.
 
-mod either;
+mod dispatch;
 mod groups;
 mod net;
 
@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::world::{MachineId, Nanos, TaskFuture};
 
-pub use either::Judge;
+pub use dispatch::Judge;
 pub use groups::GroupLauncher;
 pub(super) use groups::{clear, first_panic, spawn};
 pub use net::{JudgeListener, JudgeNet, JudgeStream};

@@ -57,7 +57,7 @@ impl Subscriber for IntoTrace {
 }
 
 /// Lets the worlds of this process hear what components log.
-pub(super) fn listen() {
+pub(super) fn install() {
     // A second subscriber in one process is a second replay; the first one serves it too.
     let _first_serves_all = tracing::subscriber::set_global_default(IntoTrace);
 }

@@ -71,7 +71,7 @@ impl Engine {
         let known = Self::ALL.iter().copied().find(|engine| engine.name() == text);
         known.ok_or_else(|| match text {
             "madsim" | "turmoil" => {
-                format!("{text} is in a judges' build only; see docs/development/simulation.md")
+                format!("{text} needs a build with --cfg madsim; run ci/special")
             }
             _ => format!("`{text}` is no engine"),
         })

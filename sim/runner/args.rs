@@ -3,56 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::cli;
 use crate::engine::Engine;
 use crate::scenario::{Agreement, Scenario};
 use crate::world::Nanos;
 use crate::world::script::parse_span;
-
-/// How to use the program.
-pub(super) const USAGE: &str = "\
-flurm-sim run <scenario or folder>... [--seeds N] [--for SPAN] [--first S] [--jobs N] [--keep-going]
-        [--shard I/N] [--state FILE] [--json FILE] [--junit FILE] [--corpus DIR] [--marks all|FILE]
-        [--reached FILE]
-    runs N seeds of each scenario (100 unless told), from S on. --for spends a span of real time
-    instead, shared by the scenarios, on fresh seeds. --shard takes every Nth seed. --state remembers
-    what is done, so that an interrupted run goes on. --corpus keeps failing and rarest seeds as files
-    that can be run and replayed. --marks names marks that must all be reached; for those that are
-    missing in the end, scenarios that seldom reach them run on (with --seeds 0 only these). --reached
-    keeps those reached by this run and earlier ones with the same file. A negative scenario must
-    fail.
-flurm-sim compare-engines <scenario or folder>... [as for run]
-    runs each seed under our own engine, madsim and turmoil, and tells where their verdicts differ
-flurm-sim replay <scenario> [--seed S] [--only WORD] [--machine M] [--kind K] [--from T] [--until T]
-        [--numbers] [--quiet] [--break-at EVENT] [--html FILE] [--disks DIR]
-    tells one seed as a story on one time line. --only, --machine and --kind choose lines and may be
-    repeated. --break-at stops at a time (12.5s), an event (#1234) or the first line with a text, and
-    shows the state of the world. --html writes a timeline; --disks what is on the disks at the end.
-    kinds: fault client process send read connection disk log credential poll
-flurm-sim shrink <scenario> --seed S [--out FILE] [--for SPAN] [--jobs N]
-    reduces a failing run while it fails in the same way, and writes it as a scenario file
-flurm-sim explain <scenario> [--seed S]
-    prints the scenario file with every fault of the seed written out
-flurm-sim from-log <folder>... [--until INDEX or TIME] [--json] [--quiet]
-    replays the replicated log of a controller (its data folder) and shows commands, events and the
-    state; compares the state with every snapshot on the way
-flurm-sim histories <scenario>... --out FILE [--seeds N] [--first S]
-    writes down what was seen of each job, a line each, for a model checker (see docs/development/specs.md); of a
-    negative scenario those of the first seed that is caught
-flurm-sim check-determinism <scenario>... [--seeds N] [--first S] [--jobs N]
-    runs each seed in this process, beside and after others, and in a fresh one; compares all events
-flurm-sim bench <scenario>... [--seeds N] [--first S] [--events] [--jobs N]
-    tells what a seed costs in processor time, with --events also on which tasks, and with --jobs what
-    memory each of N worlds takes beside others
-flurm-sim check-tripwires
-    reaches for the real clock, entropy and a thread from inside a simulation
-flurm-sim digest <scenario> [--seed S] [--events]
-    prints the hash of one run, with --events the hash after every event
-
---engine E, for all: own, or in a judges' build madsim or turmoil.
---world W, for all: full or light, instead of what the scenario says.
-exit codes: 0 fine, 2 usage, 10 an oracle was violated, 11 not done in time, 12 panic,
-            13 nondeterminism, 14 a mark was not reached, 15 a planted bug was not caught,
-            16 a snapshot differs from the log, 17 engines differ";
 
 /// What to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,23 +38,6 @@ pub enum Command {
     Help,
 }
 
-const COMMANDS: [(&str, Command); 14] = [
-    ("run", Command::Run),
-    ("compare-engines", Command::CompareEngines),
-    ("bench", Command::Bench),
-    ("replay", Command::Replay),
-    ("shrink", Command::Shrink),
-    ("explain", Command::Explain),
-    ("from-log", Command::FromLog),
-    ("histories", Command::Histories),
-    ("digest", Command::Digest),
-    ("check-determinism", Command::CheckDeterminism),
-    ("check-tripwires", Command::CheckTripwires),
-    ("help", Command::Help),
-    ("--help", Command::Help),
-    ("-h", Command::Help),
-];
-
 /// One part of many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
@@ -114,7 +52,7 @@ impl Shard {
     pub const WHOLE: Self = Self { index: 0, count: 1 };
 
     fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is no shard, such as 3/64");
+        let wrong = || format!("invalid shard `{text}`: expected I/N with 1 <= I <= N");
         let (index, count) = text.split_once('/').ok_or_else(wrong)?;
         let (index, count) = (number(index)?, number(count)?);
         if index == 0 || index > count {
@@ -124,82 +62,116 @@ impl Shard {
     }
 }
 
-/// Which lines of a story are shown.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Choice {
-    /// Lines with all these words.
+/// Selects the trace lines to print.
+#[derive(Clone, Debug, Default, PartialEq, clap::Args)]
+pub struct LineFilter {
+    /// Show only lines that contain this text; if repeated, all must match.
+    #[arg(long, value_name = "TEXT")]
     pub only: Vec<String>,
-    /// Of these machines; of all when empty.
+    /// Show only lines of these machines.
+    #[arg(long = "machine", value_name = "NAMES", value_delimiter = ',')]
     pub machines: Vec<String>,
-    /// Of these kinds; of all when empty.
+    /// Show only these kinds: fault, client, process, send, read, connection, disk, log,
+    /// credential, poll.
+    #[arg(long = "kind", value_delimiter = ',', value_parser = kind)]
     pub kinds: Vec<String>,
-    /// Not before.
+    /// Show only lines from this virtual time on, such as 12.5s.
+    #[arg(long, value_name = "TIME", value_parser = time)]
     pub from: Option<Nanos>,
-    /// Not after.
+    /// Virtual time of the last line to show.
+    #[arg(skip)]
     pub until: Option<Nanos>,
-    /// None at all.
+    /// Print only the result.
+    #[arg(long)]
     pub quiet: bool,
-    /// With the numbers of events.
+    /// Show event numbers.
+    #[arg(long)]
     pub numbers: bool,
 }
 
-/// Files that are read or written.
-#[derive(Clone, Debug, Default, PartialEq)]
+/// Input and output files.
+#[derive(Clone, Debug, Default, PartialEq, clap::Args)]
 pub struct Files {
-    /// What is done.
+    /// Record progress here, and resume an interrupted sweep from it.
+    #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
-    /// A report for programs.
+    /// Path of the JSON report.
+    #[arg(skip)]
     pub json: Option<PathBuf>,
-    /// A report for CI servers.
+    /// Write a JUnit XML report.
+    #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
-    /// Failing and rarest seeds.
+    /// Save the failing and the rarest seeds as scenario files.
+    #[arg(long, value_name = "DIR")]
     pub corpus: Option<PathBuf>,
-    /// Marks that must be reached.
+    /// Require the marks in this file, or `all`. A missing mark is searched for in the scenarios
+    /// that list it as `seldom`; `--seeds 0` runs only that search.
+    #[arg(long, value_name = "FILE")]
     pub marks: Option<PathBuf>,
-    /// Marks that were reached, by earlier runs too.
+    /// Accumulate reached marks in this file across runs.
+    #[arg(long, value_name = "FILE")]
     pub reached: Option<PathBuf>,
-    /// A timeline.
+    /// Write an HTML timeline.
+    #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// The disks at the end.
+    /// Write the final contents of the simulated disks.
+    #[arg(long, value_name = "DIR")]
     pub disks: Option<PathBuf>,
-    /// The reduced scenario.
+    /// Output file.
+    #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
 }
 
 /// A parsed command line.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, clap::Args)]
 pub struct Args {
-    /// What to do.
+    /// The subcommand.
+    #[arg(skip = Command::Help)]
     pub command: Command,
-    /// Scenario files or folders.
+    /// Scenario files, or directories to search for them.
+    #[arg(value_name = "SCENARIO")]
     pub paths: Vec<PathBuf>,
-    /// How many seeds.
+    /// Seeds per scenario (default: 100; 5 for check-determinism and histories).
+    #[arg(long, value_name = "N", value_parser = number)]
     pub seeds: Option<u64>,
-    /// The first seed, or the only one.
+    /// The first or only seed (default: the scenario's `seed`, else 0).
+    #[arg(long, value_name = "SEED", value_parser = number)]
     pub first: Option<u64>,
-    /// Real time to spend.
+    /// Total wall time to spend, such as 10m. Without `--first`, a sweep starts at a random seed.
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub time: Option<Duration>,
-    /// Which part of the seeds.
+    /// Run every Nth seed, starting with the Ith.
+    #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = Shard::parse)]
     pub shard: Shard,
-    /// Seeds at the same time.
+    /// Seeds to run in parallel.
+    #[arg(long, value_name = "N", default_value = "1", value_parser = jobs)]
     pub jobs: usize,
-    /// The engine.
+    /// Engine: own, or madsim or turmoil in a build with `--cfg madsim`.
+    #[arg(long, default_value = "own", value_parser = Engine::parse)]
     pub engine: Engine,
-    /// How controllers agree, instead of what the scenario says.
+    /// Override the scenario's consensus: full (openraft) or light (a model of it).
+    #[arg(long, value_parser = Agreement::parse)]
     pub world: Option<Agreement>,
-    /// Go on after a failure.
+    /// Continue after a failure.
+    #[arg(long)]
     pub keep_going: bool,
-    /// Which lines to show.
-    pub choice: Choice,
-    /// Files.
+    /// The trace lines to print.
+    #[command(flatten)]
+    pub choice: LineFilter,
+    /// Input and output files.
+    #[command(flatten)]
     pub files: Files,
-    /// Where a story stops.
+    /// Stop at a time (12.5s), an event (#1234) or the first line with a text, and show the state.
+    #[arg(long, value_name = "EVENT")]
     pub break_at: Option<String>,
-    /// Up to where a log is replayed.
+    /// Stop at this virtual time; for from-log, at this log index or timestamp.
+    #[arg(long)]
     pub until: Option<String>,
-    /// Print hashes of events.
+    /// Also print the hash after each event (digest) or the polls per task (bench).
+    #[arg(long)]
     pub events: bool,
-    /// Print JSON.
+    /// Whether `from-log` prints JSON.
+    #[arg(skip)]
     pub as_json: bool,
 }
 
@@ -207,76 +179,12 @@ pub struct Args {
 const JOBS_MAX: u64 = 256;
 
 impl Args {
-    fn empty(command: Command) -> Self {
-        Self {
-            command,
-            paths: Vec::new(),
-            seeds: None,
-            first: None,
-            time: None,
-            shard: Shard::WHOLE,
-            jobs: 1,
-            engine: Engine::default(),
-            world: None,
-            keep_going: false,
-            choice: Choice::default(),
-            files: Files::default(),
-            break_at: None,
-            until: None,
-            events: false,
-            as_json: false,
-        }
-    }
-
-    /// Reads the arguments after the program's name.
+    /// Parses the arguments after the program name.
     pub fn parse(arguments: &[String]) -> Result<Self, String> {
-        let mut words = arguments.iter();
-        let name = words.next().map_or("help", String::as_str);
-        let known = COMMANDS.iter().find(|(known, _)| *known == name);
-        let command = known.ok_or_else(|| format!("`{name}` is no command"))?.1;
-        let mut args = Self::empty(command);
-        while let Some(word) = words.next() {
-            if matches!(word.as_str(), "--help" | "-h") {
-                return Ok(Self::empty(Command::Help));
-            }
-            if args.flag(word) {
-                continue;
-            }
-            if word.starts_with("--") {
-                args.option(word, words.next())?;
-            } else {
-                args.paths.push(PathBuf::from(word));
-            }
+        match cli::parse(arguments) {
+            Err(help) if !help.use_stderr() => Self::parse(&[]),
+            parsed => parsed.map_err(|error| error.to_string()),
         }
-        if command == Command::CompareEngines {
-            Engine::parse("madsim")?;
-        }
-        let needs_path = !matches!(command, Command::Help | Command::CheckTripwires);
-        if needs_path && args.paths.is_empty() {
-            let what = if command == Command::FromLog { "folder" } else { "scenario" };
-            return Err(format!("no {what} is given"));
-        }
-        Ok(args)
-    }
-
-    fn flag(&mut self, word: &str) -> bool {
-        match word {
-            "--keep-going" => self.keep_going = true,
-            "--quiet" => self.choice.quiet = true,
-            "--numbers" => self.choice.numbers = true,
-            "--events" => self.events = true,
-            // from-log writes JSON to its output; elsewhere --json names a file.
-            "--json" if self.command == Command::FromLog => self.as_json = true,
-            _ => return false,
-        }
-        true
-    }
-
-    fn option(&mut self, word: &str, value: Option<&String>) -> Result<(), String> {
-        let known = OPTIONS.iter().find(|(name, _)| *name == word);
-        let (_, set) = known.ok_or_else(|| format!("unknown option {word}"))?;
-        let value = value.ok_or_else(|| format!("{word} needs a value"))?;
-        set(self, value)
     }
 
     /// Engine and world, as words of a command line.
@@ -321,98 +229,21 @@ impl Args {
     }
 }
 
-type Set = fn(&mut Args, &str) -> Result<(), String>;
-
-fn words(value: &str) -> impl Iterator<Item = String> + '_ {
-    value.split(',').map(str::to_owned)
+fn jobs(text: &str) -> Result<usize, String> {
+    number(text).map(|jobs| jobs.clamp(1, JOBS_MAX) as usize)
 }
 
-fn file(value: &str) -> Option<PathBuf> {
-    Some(PathBuf::from(value))
+fn duration(text: &str) -> Result<Duration, String> {
+    parse_span(text).map(Duration::from_nanos)
 }
 
-/// Options with a value, and what they set.
-const OPTIONS: &[(&str, Set)] = &[
-    ("--seeds", |args, value| number(value).map(|seeds| args.seeds = Some(seeds))),
-    ("--first", |args, value| number(value).map(|first| args.first = Some(first))),
-    ("--seed", |args, value| number(value).map(|seed| args.first = Some(seed))),
-    ("--jobs", |args, value| {
-        number(value).map(|jobs| args.jobs = jobs.clamp(1, JOBS_MAX) as usize)
-    }),
-    ("--for", |args, value| {
-        parse_span(value).map(|span| args.time = Some(Duration::from_nanos(span)))
-    }),
-    ("--shard", |args, value| Shard::parse(value).map(|shard| args.shard = shard)),
-    ("--engine", |args, value| Engine::parse(value).map(|engine| args.engine = engine)),
-    ("--world", |args, value| Agreement::parse(value).map(|world| args.world = Some(world))),
-    ("--only", |args, value| {
-        args.choice.only.push(value.to_owned());
-        Ok(())
-    }),
-    ("--machine", |args, value| {
-        args.choice.machines.extend(words(value));
-        Ok(())
-    }),
-    ("--kind", |args, value| {
-        let known = |kind: &String| crate::world::trace::Kind::is_named(kind);
-        args.choice.kinds.extend(words(value));
-        match args.choice.kinds.iter().find(|kind| !known(kind)) {
-            Some(kind) => Err(format!("`{kind}` is no kind of line")),
-            None => Ok(()),
-        }
-    }),
-    ("--from", |args, value| time(value).map(|at| args.choice.from = Some(at))),
-    ("--until", |args, value| {
-        args.until = Some(value.to_owned());
-        if args.command == Command::FromLog {
-            return Ok(());
-        }
-        time(value).map(|at| args.choice.until = Some(at))
-    }),
-    ("--break-at", |args, value| {
-        args.break_at = Some(value.to_owned());
-        Ok(())
-    }),
-    ("--state", |args, value| {
-        args.files.state = file(value);
-        Ok(())
-    }),
-    ("--json", |args, value| {
-        args.files.json = file(value);
-        Ok(())
-    }),
-    ("--junit", |args, value| {
-        args.files.junit = file(value);
-        Ok(())
-    }),
-    ("--corpus", |args, value| {
-        args.files.corpus = file(value);
-        Ok(())
-    }),
-    ("--marks", |args, value| {
-        args.files.marks = file(value);
-        Ok(())
-    }),
-    ("--reached", |args, value| {
-        args.files.reached = file(value);
-        Ok(())
-    }),
-    ("--html", |args, value| {
-        args.files.html = file(value);
-        Ok(())
-    }),
-    ("--disks", |args, value| {
-        args.files.disks = file(value);
-        Ok(())
-    }),
-    ("--out", |args, value| {
-        args.files.out = file(value);
-        Ok(())
-    }),
-];
+fn kind(text: &str) -> Result<String, &'static str> {
+    let known = crate::world::trace::Kind::is_named(text);
+    known.then(|| text.to_owned()).ok_or("unknown event kind")
+}
 
 fn number(text: &str) -> Result<u64, String> {
-    text.replace('_', "").parse().map_err(|_| format!("`{text}` is no number"))
+    text.replace('_', "").parse().map_err(|_| format!("invalid number `{text}`"))
 }
 
 /// A point in virtual time: `12.5s`, or seconds without a unit.
@@ -465,19 +296,35 @@ mod tests {
             (vec!["job=3".to_owned()], 2, 2)
         );
         assert_eq!((choice.from, choice.until), (Some(2_000_000_000), Some(90_000_000_000)));
-        assert_eq!(parse("replay a --kind gossip").unwrap_err(), "`gossip` is no kind of line");
     }
 
     #[test]
-    fn mistakes_are_explained() {
-        assert_eq!(parse("run").unwrap_err(), "no scenario is given");
-        assert_eq!(parse("from-log").unwrap_err(), "no folder is given");
-        assert_eq!(parse("walk x").unwrap_err(), "`walk` is no command");
-        assert_eq!(parse("run x --seeds").unwrap_err(), "--seeds needs a value");
-        assert_eq!(parse("run x --speed 3").unwrap_err(), "unknown option --speed");
-        assert_eq!(parse("run x --shard 0/4").unwrap_err(), "`0/4` is no shard, such as 3/64");
-        assert_eq!(parse("run x --shard 5/4").unwrap_err(), "`5/4` is no shard, such as 3/64");
+    fn options_may_repeat_and_appear_anywhere() {
+        let args = parse("digest --seed 1 a --first 2 b --quiet --quiet --jobs 0").unwrap();
+        assert_eq!((args.first, args.paths.len(), args.jobs), (Some(2), 2, 1));
+        assert_eq!(parse("replay a --only -> --only --x").unwrap().choice.only, ["->", "--x"]);
+        assert!(parse("from-log --json a --until 2026-01-05T12:00:00").unwrap().as_json);
+        for line in ["", "help", "help me", "-h", "--help", "run a --help"] {
+            assert_eq!(parse(line).unwrap().command, Command::Help, "{line}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_invalid_argument() {
+        for (line, expected) in [
+            ("run", "<SCENARIO>"),
+            ("from-log", "<DIR>"),
+            ("walk x", "walk"),
+            ("run x --seeds", "--seeds"),
+            ("run x --speed 3", "--speed"),
+            ("run x --shard 0/4", "invalid shard"),
+            ("run x --shard 5/4", "invalid shard"),
+            ("replay a --kind gossip", "unknown event kind"),
+        ] {
+            let error = parse(line).unwrap_err();
+            assert!(error.contains(expected), "{line}: {error}");
+        }
         #[cfg(not(madsim))]
-        assert!(parse("run x --engine madsim").unwrap_err().contains("judges"));
+        assert!(parse("run x --engine madsim").unwrap_err().contains("--cfg madsim"));
     }
 }

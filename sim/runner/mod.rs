@@ -3,9 +3,11 @@
 mod args;
 mod bench;
 mod candidates;
+mod cli;
 mod compare;
 mod corpus;
 mod determinism;
+mod file;
 mod from_log;
 mod histories;
 mod log_capture;
@@ -115,16 +117,16 @@ pub(crate) fn run_fresh_until(
 /// Runs the command line; how the program ends.
 pub fn main(arguments: &[String]) -> Exit {
     crate::engine::remember_panics();
-    let args = match Args::parse(arguments) {
+    let args = match cli::parse(arguments) {
         Ok(args) => args,
-        Err(text) => {
-            eprintln!("flurm-sim: {text}\n\n{}", args::USAGE);
-            return Exit::Usage;
+        Err(error) => {
+            let _pipe_may_be_closed = error.print();
+            return if error.use_stderr() { Exit::Usage } else { Exit::Fine };
         }
     };
     let done = match args.command {
         Command::Help => {
-            println!("{}", args::USAGE);
+            print!("{}", cli::help(&args));
             Ok(Exit::Fine)
         }
         Command::Run | Command::CompareEngines => Ok(sweep::run(&args)),
@@ -153,15 +155,10 @@ fn only_scenario(args: &Args) -> Result<(PathBuf, Scenario), String> {
     }
 }
 
-fn read(path: &std::path::Path) -> Result<String, String> {
-    std::fs::read_to_string(path)
-        .map_err(|error| format!("could not read {}: {error}", path.display()))
-}
-
 /// The file of a scenario with everything about one seed written out, in the world of the command
 /// line.
 fn written_out(args: &Args, path: &std::path::Path, seed: u64) -> Result<toml::Table, String> {
-    let mut table = explicit(&read(path)?, seed)?;
+    let mut table = explicit(&file::read(path)?, seed)?;
     if let Some(world) = args.world {
         let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
         let cluster = cluster.as_table_mut().ok_or("`cluster` is no table")?;

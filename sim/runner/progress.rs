@@ -1,7 +1,9 @@
 //! Progress of a sweep for whoever watches: a bar on a terminal, a line now and then elsewhere.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressStyle};
 
 use super::tally::Tally;
 
@@ -9,7 +11,7 @@ use super::tally::Tally;
 const LINE_EVERY: Duration = Duration::from_secs(10);
 /// Between two drawings of the bar.
 const BAR_EVERY: Duration = Duration::from_millis(100);
-const BAR_CELLS: u64 = 24;
+const BAR_TEMPLATE: &str = "[{bar:24}] {msg}";
 
 /// What a sweep is measured against.
 #[derive(Clone, Copy, Debug)]
@@ -26,8 +28,8 @@ pub(super) struct Progress {
     goal: Goal,
     begun: Instant,
     shown: Instant,
-    terminal: bool,
-    drawn: bool,
+    /// `None` unless stderr is a terminal that can show a bar.
+    bar: Option<ProgressBar>,
 }
 
 /// Tenths of a percent of the goal reached.
@@ -54,43 +56,39 @@ fn line(name: &str, goal: Goal, tally: &Tally, took: Duration) -> String {
     format!("{name}: {done}{of}, {failed} failed, {rate}, {reached}{left}")
 }
 
-fn bar(share: u64) -> String {
-    let full = (share * BAR_CELLS / 1000) as usize;
-    format!("[{}{}]", "#".repeat(full), "-".repeat(BAR_CELLS as usize - full))
+fn bar() -> ProgressBar {
+    let style = ProgressStyle::with_template(BAR_TEMPLATE).expect("the template is valid");
+    ProgressBar::new(1000).with_style(style.progress_chars("#-"))
 }
 
 impl Progress {
     pub(super) fn new(name: String, goal: Goal) -> Self {
         let begun = Instant::now();
-        let terminal = std::io::stderr().is_terminal();
-        Self { name, goal, begun, shown: begun, terminal, drawn: false }
+        let bar = std::io::stderr().is_terminal().then(bar).filter(|bar| !bar.is_hidden());
+        Self { name, goal, begun, shown: begun, bar }
     }
 
     /// Shows where the sweep is, when it is time.
     pub(super) fn show(&mut self, tally: &Tally) {
-        let every = if self.terminal { BAR_EVERY } else { LINE_EVERY };
+        let every = if self.bar.is_some() { BAR_EVERY } else { LINE_EVERY };
         if self.shown.elapsed() < every {
             return;
         }
         self.shown = Instant::now();
         let took = self.begun.elapsed();
         let text = line(&self.name, self.goal, tally, took);
-        if !self.terminal {
+        let Some(bar) = &self.bar else {
             eprintln!("{text}");
             return;
-        }
-        let share = permille(self.goal, tally.done, took);
-        let bar = share.map_or_else(String::new, |share| format!("{} ", bar(share)));
-        let mut out = std::io::stderr().lock();
-        let _nobody_may_watch = write!(out, "\r\x1b[K{bar}{text}").and_then(|()| out.flush());
-        self.drawn = true;
+        };
+        bar.set_position(permille(self.goal, tally.done, took).unwrap_or(0));
+        bar.set_message(text);
     }
 
     /// Takes the bar away, so that what is printed next stands alone.
     pub(super) fn end(&mut self) {
-        if self.drawn {
-            eprint!("\r\x1b[K");
-            self.drawn = false;
+        if let Some(bar) = self.bar.take() {
+            bar.finish_and_clear();
         }
     }
 }
@@ -109,6 +107,6 @@ mod tests {
         assert_eq!(text, expected);
         let goal = Goal { seeds: None, time: Some(Duration::from_secs(40)) };
         assert!(line("a", goal, &tally, Duration::from_secs(10)).ends_with("30 s left"));
-        assert_eq!(bar(250), "[######------------------]");
+        assert_eq!(bar().length(), Some(1000));
     }
 }

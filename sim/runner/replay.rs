@@ -3,13 +3,13 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use super::args::{Args, Choice, time};
+use super::args::{Args, LineFilter, time};
 use super::tally::exit_of;
 use super::{Exit, log_capture, only_scenario, run_fresh_until, timeline};
 use crate::run::{Failure, Keep, Outcome};
 use crate::world::trace::{Break, Kind, Line, clock_text};
 
-fn shown(line: &Line, choice: &Choice) -> bool {
+fn shown(line: &Line, choice: &LineFilter) -> bool {
     let has =
         |word: &String| line.text.contains(word.as_str()) || line.lane.contains(word.as_str());
     let machine = choice.machines.is_empty() || choice.machines.contains(&line.lane);
@@ -45,8 +45,7 @@ pub(super) fn replay(args: &Args) -> Result<Exit, String> {
     if let Some(file) = &args.files.html {
         let name = path.file_stem().map_or_else(String::new, |s| s.to_string_lossy().into_owned());
         let page = timeline::page(&name, &scenario, &outcome);
-        std::fs::write(file, page)
-            .map_err(|error| format!("could not write {}: {error}", file.display()))?;
+        super::file::write(file, &page)?;
         println!("the timeline is in {}", file.display());
     }
     if let Some(folder) = &args.files.disks {
@@ -116,7 +115,7 @@ mod tests {
     #[test]
     fn a_line_is_shown_when_all_choices_agree() {
         let line = line(5_000_000_000, "n1", Kind::Process, "process 302 (job) starts");
-        let mut choice = Choice { machines: vec!["n1".into()], ..Choice::default() };
+        let mut choice = LineFilter { machines: vec!["n1".into()], ..LineFilter::default() };
         assert!(shown(&line, &choice));
         choice.kinds = vec!["process".into()];
         choice.only = vec!["302".into(), "starts".into()];
@@ -124,9 +123,9 @@ mod tests {
         assert!(shown(&line, &choice));
         choice.only.push("ends".into());
         assert!(!shown(&line, &choice));
-        assert!(!shown(&line, &Choice { kinds: vec!["log".into()], ..Choice::default() }));
-        assert!(!shown(&line, &Choice { from: Some(6_000_000_000), ..Choice::default() }));
-        assert!(!shown(&line, &Choice { quiet: true, ..Choice::default() }));
+        assert!(!shown(&line, &LineFilter { kinds: vec!["log".into()], ..LineFilter::default() }));
+        assert!(!shown(&line, &LineFilter { from: Some(6_000_000_000), ..LineFilter::default() }));
+        assert!(!shown(&line, &LineFilter { quiet: true, ..LineFilter::default() }));
     }
 
     #[test]

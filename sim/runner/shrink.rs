@@ -179,8 +179,7 @@ pub(super) fn shrink(args: &Args) -> Result<Exit, String> {
     let out = out_path(args, &path, seed);
     let remark = format!("seed {seed} of {}, reduced; it fails: {failure}", path.display());
     let text = write(&small, &[remark])?;
-    std::fs::write(&out, &text)
-        .map_err(|error| format!("could not write {}: {error}", out.display()))?;
+    super::file::write(&out, &text)?;
     let kept = Scenario::parse(&text)?;
     let again = run_fresh(args.engine, &kept, kept.seed.unwrap_or(0), Keep::default()).failure;
     match again.filter(|again| kind_of(again) == kind_of(&failure)) {

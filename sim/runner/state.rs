@@ -75,10 +75,10 @@ impl State {
         let empty = Stored { format: FORMAT, build, engine, shard: (index, count), scenarios };
         let mut state = Self { path, stored: empty };
         let Some(path) = &state.path else { return Ok(state) };
-        let text = match std::fs::read_to_string(path) {
+        let text = match super::file::read(path) {
             Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(state),
-            Err(error) => return Err(format!("could not read {}: {error}", path.display())),
+            Err(error) if error.source.kind() == std::io::ErrorKind::NotFound => return Ok(state),
+            Err(error) => return Err(error.into()),
         };
         let found: Stored = serde_json::from_str(&text)
             .map_err(|error| format!("{} is no state file: {error}", path.display()))?;

@@ -12,7 +12,7 @@ use super::report::{self, Report, Verdict};
 use super::seeds::{Limits, Ranges, Seeds};
 use super::state::{Progress, State};
 use super::tally::Tally;
-use super::{Exit, compare, corpus, run_fresh};
+use super::{Exit, compare, corpus, file, run_fresh};
 use crate::marks;
 use crate::run::{ENGINES_DIFFER, Keep, Outcome};
 use crate::scenario::Scenario;
@@ -173,7 +173,7 @@ impl<'a> Sweep<'a> {
             self.reached.extend(lines_of(path)?);
         }
         let text: String = self.reached.iter().map(|mark| format!("{mark}\n")).collect();
-        write_file(path, &text)
+        Ok(file::write(path, &text)?)
     }
 
     fn engine(&self) -> String {
@@ -186,10 +186,10 @@ impl<'a> Sweep<'a> {
         let report = Report { engine, shard, exit, never_reached, scenarios: self.verdicts };
         let files = &self.args.files;
         if let Some(path) = &files.json {
-            write_file(path, &report::json(&report))?;
+            file::write(path, &report::json(&report))?;
         }
         if let Some(path) = &files.junit {
-            write_file(path, &report::junit(&report))?;
+            file::write(path, &report::junit(&report))?;
         }
         Ok(())
     }
@@ -418,13 +418,7 @@ fn marks_of(path: &Path) -> Result<Vec<String>, String> {
 
 /// The lines of a file that say something.
 fn lines_of(path: &Path) -> Result<Vec<String>, String> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| format!("could not read {}: {error}", path.display()))?;
+    let text = file::read(path)?;
     let lines = text.lines().map(str::trim);
     Ok(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect())
-}
-
-fn write_file(path: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(path, text)
-        .map_err(|error| format!("could not write {}: {error}", path.display()))
 }

@@ -94,5 +94,5 @@ fn a_simulation_that_reaches_for_the_real_world_is_stopped() {
 fn the_exit_code_tells_a_wrong_command_line() {
     let output = Command::new(env!("CARGO_BIN_EXE_flurm-sim")).arg("dance").output().unwrap();
     assert_eq!(output.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("`dance` is no command"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("unrecognized subcommand 'dance'"));
 }

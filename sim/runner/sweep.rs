@@ -35,20 +35,23 @@ enum Until<'a> {
     Done,
     /// At the first failure.
     Failure,
-    /// At the first failure of this kind.
-    Caught(&'a str),
+    /// Once a failure of this kind has occurred and the `Step.tla` action, if any, has refused a step.
+    Caught(&'a str, Option<&'a str>),
     /// When this mark is reached, or at the first failure.
     Reached(&'a str),
 }
 
 impl Until<'_> {
-    fn is_met(self, outcome: &Outcome) -> bool {
-        let failure = outcome.failure.as_ref();
+    /// Whether to stop, given the tally and whether its last seed failed.
+    fn is_met(self, tally: &Tally, failed: bool) -> bool {
         match self {
             Self::Done => false,
-            Self::Failure => failure.is_some(),
-            Self::Caught(kind) => failure.is_some_and(|failure| failure.kind() == kind),
-            Self::Reached(mark) => failure.is_some() || outcome.marks.contains_key(mark),
+            Self::Failure => failed,
+            Self::Caught(kind, action) => {
+                tally.failures.contains_key(kind)
+                    && action.is_none_or(|action| tally.is_refused_by(action))
+            }
+            Self::Reached(mark) => failed || tally.marks.contains_key(mark),
         }
     }
 }
@@ -83,6 +86,10 @@ fn fresh_seed() -> u64 {
 struct Shared<'a> {
     tally: Tally,
     done: Ranges,
+    /// Outcomes that wait for an earlier seed, by index in the shard.
+    pending: BTreeMap<u64, Outcome>,
+    /// The stop condition is met; later outcomes are discarded.
+    stopped: bool,
     bar: Bar,
     state: &'a mut State,
     saved: Instant,
@@ -229,6 +236,8 @@ impl<'a> Sweep<'a> {
         let shared = Mutex::new(Shared {
             tally: known.tally.clone(),
             done: known.done(),
+            pending: BTreeMap::new(),
+            stopped: false,
             bar,
             state: &mut self.state,
             saved: begun,
@@ -237,19 +246,19 @@ impl<'a> Sweep<'a> {
         let took = || before + u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         // A search for a mark is no part of its scenario's sweep.
         let saves = !matches!(until, Until::Reached(_));
-        let compares =
-            self.args.command == Command::CompareEngines || until == Until::Caught(ENGINES_DIFFER);
+        let compares = self.args.command == Command::CompareEngines
+            || matches!(until, Until::Caught(ENGINES_DIFFER, _));
         let work = || {
             while let Some((number, seed)) = source.next() {
                 let outcome = match compares {
                     true => compare::run(scenario, seed),
                     false => run_fresh(self.args.engine, scenario, seed, Keep::default()),
                 };
-                if until.is_met(&outcome) {
+                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                shared.add(number, outcome, until, took());
+                if shared.stopped {
                     source.stop();
                 }
-                let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                shared.add(number, outcome, took());
                 if saves && shared.saved.elapsed() > SAVE_EVERY && shared.save(path, known) {
                     source.stop();
                 }
@@ -272,13 +281,38 @@ impl<'a> Sweep<'a> {
         }
     }
 
+    /// Runs the regression seeds that the sweep did not cover, and adds failing ones to `tally`.
+    /// Only the first shard of `run` does so. Returns the number checked, covered ones included.
+    fn run_regressions(&self, scenario: &Scenario, limits: Limits, tally: &mut Tally) -> usize {
+        if self.args.command != Command::Run || limits.shard.index != 0 {
+            return 0;
+        }
+        let (done, stride) = (tally.done, limits.shard.count);
+        for &seed in &scenario.expect.regression_seeds {
+            let offset = seed.checked_sub(limits.first);
+            if offset.is_some_and(|offset| offset.is_multiple_of(stride) && offset / stride < done)
+            {
+                continue;
+            }
+            let outcome = run_fresh(self.args.engine, scenario, seed, Keep::default());
+            if outcome.failure.is_some() {
+                tally.add(outcome);
+            }
+        }
+        scenario.expect.regression_seeds.len()
+    }
+
     fn sweep(&mut self, path: &Path, scenario: &Scenario, left: u32) -> Result<Exit, String> {
         let known = self.state.of(path, self.first)?;
         let until = if self.args.keep_going { Until::Done } else { Until::Failure };
         let limits = self.limits(scenario, &known, left);
-        let tally = self.gather(path, scenario, &known, limits, until)?;
+        let mut tally = self.gather(path, scenario, &known, limits, until)?;
+        let regressions = self.run_regressions(scenario, limits, &mut tally);
         self.reached.extend(tally.marks.keys().cloned());
         print_sweep(path, self.args, &tally);
+        if regressions > 0 {
+            println!("  {regressions} regression seeds checked");
+        }
         // One seed, or the few of a comparison, owe no marks.
         let owes = scenario.seed.is_none() && self.args.command == Command::Run;
         let unreached: Vec<String> = match owes {
@@ -320,7 +354,8 @@ impl<'a> Sweep<'a> {
             shard: Shard::WHOLE,
         };
         let begun = Instant::now();
-        let tally = self.gather(path, scenario, &known, limits, Until::Caught(oracle))?;
+        let action = scenario.expect.refused.as_deref();
+        let tally = self.gather(path, scenario, &known, limits, Until::Caught(oracle, action))?;
         let verdict = Verdict::new(path, &self.engine(), limits.first, &tally);
         let caught = tally.failures.get(oracle).and_then(|failures| failures.kept.first());
         let Some(failed) = caught else {
@@ -338,11 +373,7 @@ impl<'a> Sweep<'a> {
         for refused in tally.refused.values() {
             println!("  as a step, seed {}: {}", refused.seed, refused.text);
         }
-        let refused = |action: &String| match action.as_str() {
-            "any" => !tally.refused.is_empty(),
-            action => tally.refused.contains_key(action),
-        };
-        if let Some(action) = scenario.expect.refused.as_ref().filter(|action| !refused(action)) {
+        if let Some(action) = action.filter(|action| !tally.is_refused_by(action)) {
             println!("{}: `{bug}` not caught by {action} of Step.tla", path.display());
             self.verdicts.push(verdict.ends("missed", Exit::Missed));
             return Ok(Exit::Missed);
@@ -353,10 +384,19 @@ impl<'a> Sweep<'a> {
 }
 
 impl Shared<'_> {
-    fn add(&mut self, number: u64, outcome: Outcome, took_ms: u64) {
-        self.tally.add(outcome);
+    /// Tallies outcomes in seed order up to the stop condition, so that the verdict is the same for
+    /// any number of threads and any interleaving.
+    fn add(&mut self, number: u64, outcome: Outcome, until: Until<'_>, took_ms: u64) {
+        self.pending.insert(number, outcome);
+        while !self.stopped
+            && let Some((number, outcome)) = self.pending.remove_entry(&self.done.next_free(0))
+        {
+            let failed = outcome.failure.is_some();
+            self.tally.add(outcome);
+            self.done.add(number);
+            self.stopped = until.is_met(&self.tally, failed);
+        }
         self.tally.took_ms = took_ms;
-        self.done.add(number);
         self.bar.show(&self.tally);
     }
 

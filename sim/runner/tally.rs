@@ -107,6 +107,11 @@ impl Tally {
         }
     }
 
+    /// Whether this action of `Step.tla`, or `any`, refused a step.
+    pub(super) fn is_refused_by(&self, action: &str) -> bool {
+        self.refused.keys().any(|refuser| action == "any" || refuser == action)
+    }
+
     pub(super) fn failed(&self) -> u64 {
         self.failures.values().map(|failures| failures.count).sum()
     }

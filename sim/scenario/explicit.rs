@@ -27,6 +27,7 @@ pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     // One seed need not reach what a sweep must.
     if let Some(Value::Table(expect)) = table.get_mut("expect") {
         expect.remove("reached");
+        expect.remove("regression_seeds");
     }
     Ok(table)
 }

@@ -206,6 +206,9 @@ pub struct Expect {
     pub refused: Option<String>,
     /// Seeds within which it must be caught.
     pub within_seeds: Option<u64>,
+    /// Seeds that have exposed a bug. `flurm-sim run` runs them in addition to its seed range.
+    #[serde(default)]
+    pub regression_seeds: Vec<u64>,
 }
 
 /// The machines that are healed at the end.

@@ -137,14 +137,11 @@ fn a_story_is_filtered_stopped_and_drawn() {
 #[test]
 fn a_failing_run_is_reduced_to_what_makes_it_fail() {
     let place = Place::new("shrink");
-    // The clients cannot be done in time, whatever breaks.
-    let slow = SHORT.replace("clients = 2", "clients = 2\npause = \"60s..70s\"");
-    let slow = format!("{slow}\nsettles_within = \"10s\"");
-    let scenario = place.file("slow.toml", &slow);
+    let scenario = place.file("slow.toml", &always_failing());
     let small = place.path("small.toml");
-    let (code, text) = sim(&["shrink", &scenario, "--seed", "3", "--out", &small, "--for", "20s"]);
+    let (code, text) = sim(&["shrink", &scenario, "--seed", "3", "--out", &small, "--for", "600m"]);
     assert_eq!(code, Some(0), "{text}");
-    // How far it comes in its time depends on the machine; the faults go first.
+    // The time budget never runs out, so the result does not depend on the machine.
     assert!(text.contains("  0 faults, 1 workloads, "), "{text}");
     let kept = place.read("small.toml");
     assert!(kept.contains("plan = [\n]"), "{kept}");
@@ -152,6 +149,29 @@ fn a_failing_run_is_reduced_to_what_makes_it_fail() {
     let (code, text) = sim(&["shrink", &place.file("fine.toml", SHORT), "--seed", "3"]);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("does not fail"), "{text}");
+}
+
+/// A scenario in which every seed fails, because its clients cannot finish in time.
+fn always_failing() -> String {
+    let slow = SHORT.replace("clients = 2", "clients = 2\npause = \"60s..70s\"");
+    format!("{slow}\nsettles_within = \"10s\"\n")
+}
+
+#[test]
+fn parallel_sweep_stops_at_the_lowest_failing_seed() {
+    let scenario = Place::new("order").file("slow.toml", &always_failing());
+    let (code, text) = sim(&["run", &scenario, "--first", "3", "--seeds", "4", "--jobs", "4"]);
+    assert_eq!(code, Some(11), "{text}");
+    assert!(text.contains(": 1 seeds, 1 failed") && text.contains("  seed 3: "), "{text}");
+}
+
+#[test]
+fn regression_seeds_run_once_inside_or_outside_the_range() {
+    let text = always_failing() + "regression_seeds = [3, 77]";
+    let scenario = Place::new("regression").file("slow.toml", &text);
+    let (code, text) = sim(&["run", &scenario, "--first", "3", "--seeds", "1"]);
+    assert_eq!(code, Some(11), "{text}");
+    assert!(text.contains(": 2 seeds, 2 failed") && text.contains("  seed 77: "), "{text}");
 }
 
 const WORK: &str = r#"

@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn seeds_meet_different_faults() {
         let text = r#"
-            story = "One kind."
+            description = "One kind."
             fault = [{ name = "anything", kinds = 1 }]
             expect = { oracles = [] }
         "#;

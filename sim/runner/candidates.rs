@@ -205,7 +205,17 @@ fn quirks(table: &Table, found: &mut Vec<Candidate>) {
             section(table, "world").remove(key);
         }));
     }
-    let known = ["story", "cluster", "trouble_for", "world", "workload", "expect", "seed", "plan"];
+    let known = [
+        "description",
+        "story",
+        "cluster",
+        "trouble_for",
+        "world",
+        "workload",
+        "expect",
+        "seed",
+        "plan",
+    ];
     for key in table.keys().filter(|key| !known.contains(&key.as_str())) {
         found.push(changed(table, format!("without {key}"), |table| {
             table.remove(key);
@@ -256,7 +266,7 @@ mod tests {
     use super::*;
 
     const FILE: &str = r#"
-        story = "Small."
+        description = "Small."
         seed = 3
         trouble_for = "40s"
         cluster = { controllers = 3, nodes = 4 }

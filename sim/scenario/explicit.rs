@@ -11,7 +11,7 @@ use crate::run::plan_of;
 use crate::world::script::span_text;
 
 /// Keys that come first in a written file, in this order.
-const FIRST_KEYS: [&str; 3] = ["story", "seed", "trouble_for"];
+const FIRST_KEYS: [&str; 4] = ["description", "story", "seed", "trouble_for"];
 
 /// A scenario file's content with the faults of `seed` written out.
 pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     const WILD: &str = r#"
-        story = "Much breaks."
+        description = "Much breaks."
         cluster = { controllers = 3, nodes = 4 }
         trouble_for = "30s..60s"
         [[workload]]

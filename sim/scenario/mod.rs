@@ -20,6 +20,7 @@ use crate::workload::WorkloadSpec;
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// Why it exists.
+    #[serde(rename = "description", alias = "story")]
     pub story: String,
     /// What stands in the world.
     #[serde(default)]
@@ -326,7 +327,7 @@ mod tests {
     use super::*;
 
     const SMALL: &str = r#"
-        story = "A client that gets no answer retries; the job must exist once."
+        description = "A client that gets no answer retries; the job must exist once."
         cluster = { controllers = 3, nodes = 8 }
         [[workload]]
         name = "submit_with_retry"
@@ -343,6 +344,14 @@ mod tests {
     "#;
 
     #[test]
+    fn story_and_mend_nodes_are_aliases() {
+        let new = format!("{SMALL}\n[[workload]]\nname = 'resume_nodes'");
+        let old = new.replace("description =", "story =").replace("resume_nodes", "mend_nodes");
+        let parsed = |text: &str| format!("{:?}", Scenario::parse(text).unwrap());
+        assert_eq!(parsed(&old), parsed(&new));
+    }
+
+    #[test]
     fn the_example_of_the_house_style_is_a_scenario() {
         let scenario = Scenario::parse(SMALL).unwrap();
         assert_eq!(scenario.expect.settles_within, SpanRange::secs(180, 180));
@@ -356,7 +365,7 @@ mod tests {
         assert!(refused("kill_controller", "kill_all").contains("kill_all"));
         assert!(refused("\"3m\"", "\"3\"").contains("needs a unit"));
         assert!(refused("no_double_launch", "no_luck").contains("no_luck"));
-        assert!(refused("story =", "tale =").contains("tale"));
+        assert!(refused("description =", "tale =").contains("tale"));
         let planted = refused("[expect]", "[expect]\nplanted = \"x\"");
         assert!(planted.contains("caught_by"), "{planted}");
     }

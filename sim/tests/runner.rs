@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const SHORT: &str = r#"
-    story = "A short life of the replicated log."
+    description = "A short life of the replicated log."
     cluster = { system = "log", controllers = 3, nodes = 0 }
     trouble_for = "6s..8s"
     [[workload]]
@@ -175,7 +175,7 @@ fn regression_seeds_run_once_inside_or_outside_the_range() {
 }
 
 const WORK: &str = r#"
-    story = "A few jobs on one node."
+    description = "A few jobs on one node."
     cluster = { controllers = 1, nodes = 1 }
     trouble_for = "4s"
     [[workload]]

@@ -49,7 +49,7 @@ fn every_oracle_is_hunted_for_by_a_negative_scenario() {
 }
 
 const SHORT: &str = r#"
-    story = "A short life of the replicated log."
+    description = "A short life of the replicated log."
     cluster = { system = "log", controllers = 3, nodes = 0 }
     trouble_for = "8s"
     [[workload]]

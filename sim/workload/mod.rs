@@ -131,7 +131,9 @@ kinds! {
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,
-    "mend_nodes" => resume_nodes::MendNodes,
+    "resume_nodes" => resume_nodes::ResumeNodes,
+    // Alias of `resume_nodes`.
+    "mend_nodes" => resume_nodes::ResumeNodes,
     "run_steps" => run_steps::RunSteps,
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,

@@ -20,7 +20,7 @@ fn pause() -> SpanRange {
 /// Resumes nodes that were taken out of service, for ever.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct MendNodes {
+pub(super) struct ResumeNodes {
     /// How many operators.
     #[serde(default = "one_client")]
     clients: u8,
@@ -48,7 +48,7 @@ fn is_out(node: &SeenNode) -> bool {
     node.state & FLAG_DRAIN != 0 || node.state & STATE_BASE == STATE_DOWN
 }
 
-impl Workload for MendNodes {
+impl Workload for ResumeNodes {
     fn clients(&self) -> u8 {
         self.clients
     }

@@ -4,10 +4,10 @@
 //! nothing here knows which engine polls the tasks. What happens later is an [`Event`] at a point
 //! in virtual time, and whoever drives the world calls [`fire_next`].
 
-mod agenda;
 pub mod clock;
 pub mod disk;
 pub mod env;
+mod event_queue;
 pub mod fs;
 pub mod history;
 pub mod ident;
@@ -36,10 +36,10 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-pub use agenda::EventKey;
+pub use event_queue::EventKey;
 use flurm_base::{Rng, Time};
 
-use agenda::Agenda;
+use event_queue::Agenda;
 
 use clock::MachineClock;
 use disk::Disk;

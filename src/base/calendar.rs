@@ -1,33 +1,47 @@
 //! Times as people read and write them: UTC, `2026-01-05T12:00:00.000000`.
 
+use jiff::SignedDuration;
+use jiff::civil::{self, Date};
+
 use crate::Time;
 
 /// Seconds of a day.
 pub const DAY_S: i64 = 86_400;
 const MICROS: i64 = 1_000_000;
+const EPOCH: Date = civil::date(1970, 1, 1);
+/// The Gregorian calendar, weekdays included, repeats every 400 years. `jiff` ends at the year 9999
+/// but clients can send any time, so dates are reduced to one cycle first.
+const CYCLE_YEARS: i64 = 400;
+const CYCLE_DAYS: i64 = 146_097;
 
-/// Days since 1970-01-01 of a date of the Gregorian calendar. The year is counted from March, so
-/// that the leap day is its last.
+/// Converts a Gregorian date to days since 1970-01-01.
+///
+/// An out-of-range month or day carries over, as in `mktime(3)`. The result saturates.
 pub fn days(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let before = year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    before + (153 * month + 2) / 5 + day - 1 - 719_468
+    let months = i128::from(year) * 12 + i128::from(month) - 1;
+    let cycle_months = i128::from(CYCLE_YEARS * 12);
+    let (cycles, months) = (months.div_euclid(cycle_months), months.rem_euclid(cycle_months));
+    let first = civil::date((months / 12) as i16, (months % 12) as i8 + 1, 1);
+    let first = first.duration_since(EPOCH).as_secs() / DAY_S;
+    let days = cycles * i128::from(CYCLE_DAYS) + i128::from(first) + i128::from(day) - 1;
+    days.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
 
-/// Year, month and day of a day, counted since 1970-01-01.
+/// Converts days since 1970-01-01 to `(year, month, day)`.
 pub fn date(days_since: i64) -> (i64, i64, i64) {
-    let mut year = 1970 + days_since.div_euclid(366);
-    while days(year + 1, 1, 1) <= days_since {
-        year += 1;
-    }
-    let starts = |month: &i64| days(year, *month, 1) <= days_since;
-    let month = (1..=12).rev().find(starts).unwrap_or(1);
-    (year, month, days_since - days(year, month, 1) + 1)
+    let date = date_in_cycle(days_since);
+    let year = i64::from(date.year()) + days_since.div_euclid(CYCLE_DAYS) * CYCLE_YEARS;
+    (year, date.month().into(), date.day().into())
 }
 
-/// Day of the week of a day, counted since 1970-01-01: 0 is Sunday.
+/// Converts days since 1970-01-01 to the day of the week; 0 is Sunday.
 pub fn weekday(days_since: i64) -> i64 {
-    (days_since + 4).rem_euclid(7)
+    date_in_cycle(days_since).weekday().to_sunday_zero_offset().into()
+}
+
+/// Returns the equivalent date in the cycle that starts in 1970.
+fn date_in_cycle(days_since: i64) -> Date {
+    EPOCH.saturating_add(SignedDuration::from_secs(days_since.rem_euclid(CYCLE_DAYS) * DAY_S))
 }
 
 /// Writes a time.
@@ -69,7 +83,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_they_are_written() {
+    fn extreme_dates_round_trip() {
+        for day in [i64::MIN, -CYCLE_DAYS, -366, -1, 0, CYCLE_DAYS - 1, CYCLE_DAYS, i64::MAX] {
+            let (year, month, day_of_month) = date(day);
+            assert_eq!(days(year, month, day_of_month), day);
+            assert_eq!(weekday(day), (day.rem_euclid(7) + 4) % 7);
+        }
+        assert_eq!(date(-366), (1968, 12, 31));
+        assert_eq!(text(Time(i64::MAX)), "294247-01-10T04:00:54.775807");
+        assert_eq!(days(i64::MAX, i64::MAX, i64::MAX), i64::MAX);
+        assert_eq!(days(i64::MIN, i64::MIN, i64::MIN), i64::MIN);
+    }
+
+    #[test]
+    fn months_and_days_carry_over() {
+        assert_eq!(date(days(2026, 13, 1)), (2027, 1, 1));
+        assert_eq!(date(days(2026, 0, 0)), (2025, 11, 30));
+        assert_eq!(parse("2026-2-31"), parse("2026-03-03"));
+    }
+
+    #[test]
+    fn timestamps_round_trip() {
         for seconds in [0, 951_782_399, 951_868_800, 1_767_571_200, 4_107_542_399, 1_709_164_800] {
             let time = Time(seconds * MICROS + 120_034);
             assert_eq!(parse(&text(time)), Some(time), "{}", text(time));

@@ -1,22 +1,13 @@
-//! Bytes as lower-case hexadecimal text and back.
+//! Hexadecimal encoding.
 
-/// The text of `bytes`, two digits a byte.
+/// Encodes `bytes` as lower-case hexadecimal.
 pub fn encode(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+    ::hex::encode(bytes)
 }
 
-/// The bytes that `text` spells, in either case; `None` when it spells none.
+/// Decodes hexadecimal of either case. Returns `None` for an odd length or an invalid digit.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if !rest.is_empty() {
-        return None;
-    }
-    pairs.iter().map(|[high, low]| Some(nibble(*high)? << 4 | nibble(*low)?)).collect()
-}
-
-fn nibble(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok())
+    ::hex::decode(text).ok()
 }
 
 #[cfg(test)]

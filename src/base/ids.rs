@@ -74,16 +74,9 @@ impl FromStr for RequestKey {
 }
 
 /// A text that is not 32 hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid request key: expected 32 hexadecimal digits")]
 pub struct NotAKey;
-
-impl std::fmt::Display for NotAKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("not a request key of 32 hexadecimal digits")
-    }
-}
-
-impl std::error::Error for NotAKey {}
 
 #[cfg(test)]
 mod tests {

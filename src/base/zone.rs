@@ -2,15 +2,17 @@
 //!
 //! A zone is a value like any other: what follows from it is the same on every machine.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
-use crate::calendar::{DAY_S, days, weekday};
 
-/// Changes of the offset before this time (2020) are forgotten.
+/// Start of the transition table: 2020-01-01, in Unix seconds.
 const SINCE_S: i64 = 1_577_836_800;
-/// Years for which changes are computed where the file only has their rule.
-const YEARS: std::ops::RangeInclusive<i64> = 2020..=2060;
+const SINCE: Timestamp = Timestamp::constant(SINCE_S, 0);
+/// A recurring rule is expanded up to this time: 2061-01-01, in Unix seconds.
+const RULE_UNTIL_S: i64 = 2_871_763_200;
 /// Changes that a zone may have.
 const CHANGES_MAX: usize = 200;
 
@@ -42,128 +44,49 @@ impl Zone {
 
     /// Reads a file of the time zone database. `None` for anything else.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
-        let (first, rest) = Table::read(bytes, 4)?;
-        if first.version == 0 {
-            return first.zone("");
+        // Explicit transitions are kept beyond `RULE_UNTIL_S`, so the rule is parsed separately.
+        let (table, rule) = split_rule(bytes)?;
+        let table = TimeZone::tzif("local", &table).ok()?;
+        let mut changes = vec![(SINCE_S, table.to_offset(SINCE).seconds())];
+        append_transitions(&mut changes, &table, i64::MAX);
+        match TimeZone::posix(rule) {
+            Ok(fixed) if !rule.contains(',') && changes.len() == 1 => {
+                changes[0].1 = fixed.to_offset(SINCE).seconds();
+            }
+            // Only rules with two `Mmonth.week.day` dates are expanded.
+            Ok(recurring) if rule.matches(",M").count() == 2 => {
+                append_transitions(&mut changes, &recurring, RULE_UNTIL_S);
+            }
+            _ => {}
         }
-        let (second, rest) = Table::read(rest, 8)?;
-        let footer = std::str::from_utf8(rest).ok()?;
-        second.zone(footer.trim_matches('\n'))
+        Some(Self { changes })
     }
 }
 
-/// One of the two tables of a file.
-struct Table {
-    version: u8,
-    times: Vec<i64>,
-    kinds: Vec<u8>,
-    /// Seconds east of each kind of local time.
-    offsets: Vec<i32>,
+/// Splits a TZif file into a copy with an empty footer and the footer's POSIX TZ rule, such as
+/// `CET-1CEST,M3.5.0,M10.5.0/3`. Version 1 files have no footer.
+fn split_rule(bytes: &[u8]) -> Option<(Vec<u8>, &str)> {
+    if bytes.starts_with(b"TZif\0") {
+        return Some((bytes.to_vec(), ""));
+    }
+    let bytes = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+    let (table, rule) = bytes.split_at(bytes.iter().rposition(|byte| *byte == b'\n')? + 1);
+    Some(([table, b"\n"].concat(), std::str::from_utf8(rule).ok()?))
 }
 
-impl Table {
-    /// Reads a table whose times have so many bytes, and gives what follows it.
-    fn read(bytes: &[u8], width: usize) -> Option<(Self, &[u8])> {
-        const HEAD: usize = 44;
-        let head = bytes.get(..HEAD).filter(|head| head.starts_with(b"TZif"))?;
-        let number = |at: usize| {
-            let four = head.get(at..at + 4)?.try_into().ok()?;
-            usize::try_from(u32::from_be_bytes(four)).ok()
-        };
-        let [utc, standard, leaps, times, kinds, names] =
-            [20, 24, 28, 32, 36, 40].map(|at| number(at).unwrap_or(0));
-        let signed = |bytes: &[u8]| {
-            let sign = if bytes[0] & 0x80 != 0 { -1i64 } else { 0 };
-            bytes.iter().fold(sign, |value, byte| value << 8 | i64::from(*byte))
-        };
-        let body = &bytes[HEAD..];
-        let (moments, body) = body.split_at_checked(times.checked_mul(width)?)?;
-        let (of_kind, body) = body.split_at_checked(times)?;
-        let (described, body) = body.split_at_checked(kinds.checked_mul(6)?)?;
-        let tail = names.checked_add(leaps.checked_mul(width + 4)?)?;
-        let (_, rest) = body.split_at_checked(tail.checked_add(standard)?.checked_add(utc)?)?;
-        let offset = |kind: &[u8]| i32::try_from(signed(&kind[..4])).unwrap_or(0);
-        let table = Self {
-            version: head[4],
-            times: moments.chunks_exact(width).map(signed).collect(),
-            kinds: of_kind.to_vec(),
-            offsets: described.chunks_exact(6).map(offset).collect(),
-        };
-        Some((table, rest))
-    }
-
-    fn zone(&self, footer: &str) -> Option<Zone> {
-        let offset = |kind: &u8| self.offsets.get(usize::from(*kind)).copied();
-        let mut changes = Vec::new();
-        for (time, kind) in self.times.iter().zip(&self.kinds) {
-            changes.push((*time, offset(kind)?));
+/// Appends the transitions of `zone` that lie after the last of `changes` and before `until_s`.
+fn append_transitions(changes: &mut Vec<(i64, i32)>, zone: &TimeZone, until_s: i64) {
+    let mut last = changes.last().map_or(SINCE_S, |(time, _)| *time);
+    let Ok(start) = Timestamp::from_second(last) else { return };
+    for transition in zone.following(start).take(CHANGES_MAX - changes.len()) {
+        let time = transition.timestamp().as_second();
+        // Without a rule, `jiff` repeats the last transition forever.
+        if time <= last || time >= until_s {
+            break;
         }
-        let last = changes.last().map_or(i64::MIN, |(time, _)| *time);
-        let first = self.offsets.first().copied().unwrap_or(0);
-        let ruled = ruled(footer).unwrap_or_default();
-        changes.extend(ruled.into_iter().filter(|(time, _)| *time > last));
-        let known = changes.iter().take_while(|(time, _)| *time <= SINCE_S).last().copied();
-        let now = known.map_or(first, |(_, east)| east);
-        changes.retain(|(time, _)| *time > SINCE_S);
-        changes.insert(0, (SINCE_S, now));
-        changes.truncate(CHANGES_MAX);
-        Some(Zone { changes })
+        changes.push((time, transition.offset().seconds()));
+        last = time;
     }
-}
-
-/// Changes by a rule such as `CET-1CEST,M3.5.0,M10.5.0/3` (tzset(3)); other forms of rules have none.
-fn ruled(rule: &str) -> Option<Vec<(i64, i32)>> {
-    let (names, dates) = rule.split_once(',').unwrap_or((rule, ""));
-    let (standard, rest) = named_offset(names)?;
-    if rest.is_empty() {
-        return Some(vec![(SINCE_S, standard)]);
-    }
-    let (summer, _) = named_offset(rest).unwrap_or((standard + 3_600, ""));
-    let (begins, ends) = dates.split_once(',')?;
-    let mut changes = Vec::new();
-    for year in YEARS {
-        changes.push((moment(begins, year)? - i64::from(standard), summer));
-        changes.push((moment(ends, year)? - i64::from(summer), standard));
-    }
-    changes.sort_unstable();
-    Some(changes)
-}
-
-/// A name and how far it is east; what follows it.
-fn named_offset(text: &str) -> Option<(i32, &str)> {
-    let quoted = text.strip_prefix('<').and_then(|text| text.split_once('>')).map(|(_, rest)| rest);
-    let rest = quoted.unwrap_or(text.trim_start_matches(|c: char| c.is_ascii_alphabetic()));
-    let end = rest.find(|c: char| c.is_ascii_alphabetic() || c == '<').unwrap_or(rest.len());
-    let (offset, rest) = rest.split_at(end);
-    let seconds = clock(offset)?;
-    Some((i32::try_from(-seconds).ok()?, rest))
-}
-
-/// `[+-]hours[:minutes[:seconds]]` in seconds.
-fn clock(text: &str) -> Option<i64> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => (-1, digits),
-        None => (1, text.trim_start_matches('+')),
-    };
-    let mut seconds = 0;
-    for (part, worth) in digits.split(':').zip([3_600, 60, 1]) {
-        seconds += part.parse::<i64>().ok()? * worth;
-    }
-    Some(sign * seconds)
-}
-
-/// Local seconds of `Mmonth.week.day[/time]` in a year.
-fn moment(rule: &str, year: i64) -> Option<i64> {
-    let (date, time) = rule.split_once('/').unwrap_or((rule, "2"));
-    let numbers = date.strip_prefix('M')?.split('.').map(str::parse::<i64>);
-    let [month, week, day] = numbers.collect::<Result<Vec<i64>, _>>().ok()?.try_into().ok()?;
-    let first = days(year, month, 1);
-    let next = if month == 12 { days(year + 1, 1, 1) } else { days(year, month + 1, 1) };
-    let mut found = first + (day - weekday(first)).rem_euclid(7) + 7 * (week - 1);
-    while found >= next {
-        found -= 7;
-    }
-    Some(found * DAY_S + clock(time)?)
 }
 
 #[cfg(test)]
@@ -184,7 +107,29 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_put_forward_and_back() {
+    fn a_rule_is_expanded_from_2020_through_2060() {
+        let changes = Zone::parse(&slim("CET-1CEST,M3.5.0,M10.5.0/3")).unwrap().changes;
+        let at = |text| calendar::parse(text).unwrap().secs();
+        assert_eq!(changes.len(), 1 + 2 * 41);
+        assert_eq!(changes[1], (at("2020-03-29T01:00:00"), 7_200));
+        assert_eq!(changes[82], (at("2060-10-31T01:00:00"), 3_600));
+    }
+
+    #[test]
+    fn corrupt_files_do_not_panic() {
+        let file = slim("CET-1CEST,M3.5.0,M10.5.0/3");
+        for at in 0..file.len() {
+            let _ = Zone::parse(&file[..at]);
+            for byte in [0, 1, b'\n', b'9', 0xff] {
+                let mut corrupt = file.clone();
+                corrupt[at] = byte;
+                let _ = Zone::parse(&corrupt);
+            }
+        }
+    }
+
+    #[test]
+    fn daylight_saving_transitions_apply() {
         let berlin = Zone::parse(&slim("CET-1CEST,M3.5.0,M10.5.0/3")).unwrap();
         let shown = |text: &str| {
             let time = calendar::parse(text).unwrap();

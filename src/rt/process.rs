@@ -193,24 +193,13 @@ pub enum SpawnStage {
 }
 
 /// Why a start failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("could not start the process ({stage:?}): {source}")]
 pub struct SpawnError {
     /// The stage at which it failed.
     pub stage: SpawnStage,
     /// What the system said.
     pub source: io::Error,
-}
-
-impl std::fmt::Display for SpawnError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "could not start the process ({:?}): {}", self.stage, self.source)
-    }
-}
-
-impl std::error::Error for SpawnError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        Some(&self.source)
-    }
 }
 
 /// How a process ended, as `wait(2)` encodes it.

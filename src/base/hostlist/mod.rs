@@ -21,35 +21,24 @@ pub const EXPRESSION_BYTES_MAX: usize = 4 << 20;
 const DIGITS_MAX: usize = 18;
 
 /// Why an expression could not be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// `[` without `]`, or the other way round.
+    #[error("unbalanced brackets in host list `{0}`")]
     Brackets(String),
     /// A range that is not `n` or `n-m` with `n` not above `m`.
+    #[error("invalid range `{0}` in host list")]
     Range(String),
     /// More than [`HOSTS_MAX`] hosts.
+    #[error("host list has more than {HOSTS_MAX} hosts")]
     TooManyHosts,
     /// More than [`DIMENSIONS_MAX`] bracket groups in one name.
+    #[error("more than {DIMENSIONS_MAX} bracket groups in host name `{0}`")]
     TooManyDimensions(String),
     /// More than [`EXPRESSION_BYTES_MAX`] bytes.
+    #[error("host list is longer than {EXPRESSION_BYTES_MAX} bytes")]
     TooLong,
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Brackets(text) => write!(f, "unbalanced brackets in host list `{text}`"),
-            Self::Range(text) => write!(f, "invalid range `{text}` in host list"),
-            Self::TooManyHosts => write!(f, "host list has more than {HOSTS_MAX} hosts"),
-            Self::TooManyDimensions(text) => {
-                write!(f, "more than {DIMENSIONS_MAX} bracket groups in host name `{text}`")
-            }
-            Self::TooLong => write!(f, "host list is longer than {EXPRESSION_BYTES_MAX} bytes"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// Hosts that share a prefix and are numbered in a row, or one host without a number.
 #[derive(Clone, Debug, PartialEq, Eq)]

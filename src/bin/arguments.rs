@@ -1,7 +1,95 @@
-//! Command-line options, read as getopt reads them.
+//! getopt-style command-line parsing for the daemons, on top of `lexopt`.
 //!
-//! Clusters of short options (`-Dvv`), values beside or behind them (`-fFILE`, `-f FILE`), long
-//! options with `=` or a word behind. Messages are those of the C library, since scripts know them.
+//! Accepts clustered short options (`-Dvv`) and attached or separate values (`-fFILE`, `-f FILE`,
+//! `--host=NAME`, `--host NAME`). Error messages match glibc's, which Slurm's daemons print.
+
+use lexopt::Arg;
+
+/// An invalid command line. Option names are stored without dashes.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum UsageError {
+    /// An unknown short option.
+    #[error("invalid option -- '{0}'")]
+    UnknownShort(String),
+    /// An unknown long option.
+    #[error("unrecognized option '--{0}'")]
+    UnknownLong(String),
+    /// A short option without its value.
+    #[error("option requires an argument -- '{0}'")]
+    MissingShortValue(String),
+    /// A long option without its value.
+    #[error("option '--{0}' requires an argument")]
+    MissingLongValue(String),
+    /// A value for a long option that takes none.
+    #[error("option '--{0}' doesn't allow an argument")]
+    UnexpectedValue(String),
+    /// A positional argument for a program that takes none.
+    #[error("unexpected argument '{0}'")]
+    UnexpectedOperand(String),
+}
+
+/// A cursor over the options of a command line.
+#[derive(Debug)]
+pub struct Getopt {
+    parser: lexopt::Parser,
+    /// Name of the current option, without dashes.
+    name: String,
+    is_long: bool,
+    operands: Vec<String>,
+}
+
+impl Getopt {
+    /// Starts parsing `args`, which excludes the program name.
+    pub fn new(args: impl IntoIterator<Item = String>) -> Self {
+        let mut parser = lexopt::Parser::from_args(args);
+        // For getopt, the value of `-f=x` is `=x`.
+        parser.set_short_equals(false);
+        Self { parser, name: String::new(), is_long: false, operands: Vec::new() }
+    }
+
+    /// Returns the next option with its dashes (`-D`, `--host`), skipping positional arguments.
+    pub fn next_option(&mut self) -> Result<Option<String>, UsageError> {
+        loop {
+            (self.name, self.is_long) = match self.parser.next() {
+                Ok(Some(Arg::Short(letter))) => (letter.to_string(), false),
+                Ok(Some(Arg::Long(name))) => (name.to_owned(), true),
+                Ok(Some(Arg::Value(operand))) => {
+                    self.operands.push(operand.to_string_lossy().into_owned());
+                    continue;
+                }
+                Ok(None) => return Ok(None),
+                // `next` fails only if the previous option had a value that was not consumed.
+                Err(_) => return Err(UsageError::UnexpectedValue(self.name.clone())),
+            };
+            let dashes = if self.is_long { "--" } else { "-" };
+            return Ok(Some(format!("{dashes}{}", self.name)));
+        }
+    }
+
+    /// Consumes the value of the current option.
+    pub fn value(&mut self) -> Result<String, UsageError> {
+        match self.parser.value() {
+            Ok(value) => Ok(value.to_string_lossy().into_owned()),
+            Err(_) if self.is_long => Err(UsageError::MissingLongValue(self.name.clone())),
+            Err(_) => Err(UsageError::MissingShortValue(self.name.clone())),
+        }
+    }
+
+    /// Returns the error that rejects the current option as unknown.
+    pub fn unknown(&self) -> UsageError {
+        let name = self.name.clone();
+        if self.is_long { UsageError::UnknownLong(name) } else { UsageError::UnknownShort(name) }
+    }
+
+    /// Fails if there were positional arguments.
+    pub fn finish(self) -> Result<(), UsageError> {
+        match self.operands.into_iter().next() {
+            Some(operand) => Err(UsageError::UnexpectedOperand(operand)),
+            None => Ok(()),
+        }
+    }
+}
 
 /// An option a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +136,7 @@ impl Given {
     /// Refuses words, for programs that take only options.
     pub fn without_words(self) -> Result<Self, String> {
         match self.words.first() {
-            Some(word) => Err(format!("unexpected argument '{word}'")),
+            Some(word) => Err(UsageError::UnexpectedOperand(word.clone()).to_string()),
             None => Ok(self),
         }
     }
@@ -56,73 +144,20 @@ impl Given {
 
 /// Reads arguments (without the program's name).
 pub fn read(known: &[Known], args: impl IntoIterator<Item = String>) -> Result<Given, String> {
-    let mut given = Given::default();
-    let mut args = args.into_iter();
-    while let Some(arg) = args.next() {
-        if arg == "--" {
-            given.words.extend(args);
-            break;
-        }
-        if let Some(long) = arg.strip_prefix("--") {
-            read_long(known, long, &mut args, &mut given)?;
-        } else if let Some(letters) = arg.strip_prefix('-').filter(|rest| !rest.is_empty()) {
-            read_letters(known, letters, &mut args, &mut given)?;
-        } else {
-            given.words.push(arg);
-        }
-    }
-    Ok(given)
+    collect(known, Getopt::new(args)).map_err(|error| error.to_string())
 }
 
-fn read_long(
-    known: &[Known],
-    long: &str,
-    args: &mut impl Iterator<Item = String>,
-    given: &mut Given,
-) -> Result<(), String> {
-    let (name, beside) = match long.split_once('=') {
-        Some((name, value)) => (name, Some(value.to_owned())),
-        None => (long, None),
-    };
-    let option = known.iter().find(|option| option.long == Some(name));
-    let option = option.ok_or_else(|| format!("unrecognized option '--{name}'"))?;
-    let value = match (option.takes_value, beside) {
-        (true, Some(value)) => Some(value),
-        (true, None) => {
-            let next = args.next();
-            Some(next.ok_or_else(|| format!("option '--{name}' requires an argument"))?)
-        }
-        (false, Some(_)) => return Err(format!("option '--{name}' doesn't allow an argument")),
-        (false, None) => None,
-    };
-    given.options.push((option.letter, value));
-    Ok(())
-}
-
-fn read_letters(
-    known: &[Known],
-    letters: &str,
-    args: &mut impl Iterator<Item = String>,
-    given: &mut Given,
-) -> Result<(), String> {
-    for (at, letter) in letters.char_indices() {
-        let option = known.iter().find(|option| option.letter == letter);
-        let option = option.ok_or_else(|| format!("invalid option -- '{letter}'"))?;
-        if !option.takes_value {
-            given.options.push((letter, None));
-            continue;
-        }
-        let beside = &letters[at + letter.len_utf8()..];
-        let value = if beside.is_empty() {
-            let next = args.next();
-            next.ok_or_else(|| format!("option requires an argument -- '{letter}'"))?
-        } else {
-            beside.to_owned()
-        };
-        given.options.push((letter, Some(value)));
-        return Ok(());
+fn collect(known: &[Known], mut getopt: Getopt) -> Result<Given, UsageError> {
+    let mut options = Vec::new();
+    while getopt.next_option()?.is_some() {
+        let option = known.iter().find(|option| match getopt.is_long {
+            true => option.long == Some(getopt.name.as_str()),
+            false => getopt.name.starts_with(option.letter),
+        });
+        let option = option.ok_or_else(|| getopt.unknown())?;
+        options.push((option.letter, option.takes_value.then(|| getopt.value()).transpose()?));
     }
-    Ok(())
+    Ok(Given { options, words: getopt.operands })
 }
 
 #[cfg(test)]
@@ -133,7 +168,7 @@ mod tests {
         flag('D', None),
         value('f', Some("conf")),
         flag('v', Some("verbose")),
-        value('Ω', Some("host")),
+        value('H', Some("host")),
     ];
 
     fn of(args: &[&str]) -> Result<Given, String> {
@@ -148,8 +183,10 @@ mod tests {
             assert_eq!(given.count('v'), 2, "{args:?}");
             assert_eq!(given.value('f'), Some("x"), "{args:?}");
         }
-        assert_eq!(of(&["--host", "a", "--host", "b"]).unwrap().value('Ω'), Some("b"));
+        assert_eq!(of(&["--host", "a", "--host", "b"]).unwrap().value('H'), Some("b"));
         assert_eq!(of(&["--conf="]).unwrap().value('f'), Some(""));
+        assert_eq!(of(&["-f=x"]).unwrap().value('f'), Some("=x"));
+        assert_eq!(of(&["-f", "-v"]).unwrap().value('f'), Some("-v"));
     }
 
     #[test]
@@ -165,6 +202,7 @@ mod tests {
         for (args, message) in [
             (&["-x"][..], "invalid option -- 'x'"),
             (&["-vx"], "invalid option -- 'x'"),
+            (&["-v=1"], "invalid option -- '='"),
             (&["-f"], "option requires an argument -- 'f'"),
             (&["--nope=1"], "unrecognized option '--nope'"),
             (&["--conf"], "option '--conf' requires an argument"),

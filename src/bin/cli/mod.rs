@@ -1,5 +1,172 @@
-//! Subcommands of `flurm`.
+//! The command line of `flurm`, and its subcommands.
 
+mod conf_check;
 pub mod explain;
 pub mod whatif;
 pub mod wire_tool;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::error::ErrorKind;
+use clap::{Arg, Parser, Subcommand};
+
+use crate::daemon::startup;
+
+const PROGRAM: &str = "flurm";
+
+/// Tools for users and administrators of a FLURM cluster.
+///
+/// Jobs and nodes are managed with Slurm's own commands (sbatch, squeue, scontrol).
+#[derive(Debug, Parser)]
+#[command(name = PROGRAM, version, propagate_version = true, args_override_self = true)]
+#[command(help_template = "{usage-heading} {usage}\n\n{about}\n\n{all-args}")]
+struct Cli {
+    /// slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
+    #[arg(short = 'f', long, value_name = "FILE", global = true, allow_hyphen_values = true)]
+    conf: Option<String>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Explain why a job is pending
+    ///
+    /// Prints every reason that blocks the job, its expected start time, and changes
+    /// to its request that would let it start now.
+    #[command(verbatim_doc_comment)]
+    Explain {
+        /// Numeric job ID.
+        job: String,
+    },
+    /// Replay past jobs under other configurations
+    ///
+    /// Runs a recorded workload through the scheduler once for each configuration and
+    /// compares wait times, slowdown, utilization and fairness. Needs no running cluster.
+    #[command(verbatim_doc_comment)]
+    Whatif {
+        /// A controller's data directory, the output of `sacct -P`, or an SWF trace.
+        record: PathBuf,
+        /// slurm.conf files to compare (default: as for --conf).
+        #[arg(value_name = "FILE")]
+        confs: Vec<PathBuf>,
+    },
+    /// Validate configuration files.
+    #[command(subcommand)]
+    Conf(ConfCommand),
+    /// Decode, capture and compare Slurm protocol messages.
+    // `wire` reads no configuration, so a hidden argument shadows the global `--conf`.
+    #[command(arg = Arg::new("conf").long("conf").global(true).hide(true))]
+    Wire(Box<wire_tool::Wire>),
+    /// Print the version.
+    Version,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfCommand {
+    /// Check slurm.conf and the flurm.conf in the same directory
+    ///
+    /// Prints each error and warning with its file and line.
+    /// Exits with 1 if there are errors, which would prevent a daemon from starting.
+    #[command(verbatim_doc_comment)]
+    Check,
+}
+
+/// Runs `flurm` with `args`, which excludes the program name.
+pub fn run(args: impl IntoIterator<Item = String>) -> ExitCode {
+    match parse::<Cli>(PROGRAM, args) {
+        Ok(cli) => execute(cli).unwrap_or_else(|text| {
+            eprintln!("{PROGRAM}: {text}");
+            ExitCode::FAILURE
+        }),
+        Err(error) if error.kind() == ErrorKind::DisplayVersion => print_version(),
+        Err(error) => {
+            // A closed pipe does not change the exit status.
+            let _ = error.print();
+            // Usage errors exit with 1 rather than clap's 2, which `wire diff` uses for bad input.
+            if error.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+        }
+    }
+}
+
+fn parse<P: Parser>(
+    program: &str,
+    args: impl IntoIterator<Item = String>,
+) -> Result<P, clap::Error> {
+    let mut argv: Vec<String> = std::iter::once(program.to_owned()).chain(args).collect();
+    // clap recognizes no subcommand after `--`, so move it up to the first argument that needs it.
+    if let Some(at) = argv.iter().position(|arg| arg == "--") {
+        let plain = argv[at + 1..].iter().take_while(|arg| !arg.starts_with('-')).count();
+        argv[at..=at + plain].rotate_left(1);
+    }
+    P::try_parse_from(argv)
+}
+
+fn execute(cli: Cli) -> Result<ExitCode, String> {
+    let conf = startup::conf_path(cli.conf.as_deref()).map_err(|error| error.to_string());
+    match cli.command {
+        Command::Explain { job } => conf
+            .and_then(|conf| explain::run(&conf, &job))
+            .map_err(|text| format!("could not explain job {job}: {text}")),
+        Command::Whatif { record, confs } => {
+            let confs = if confs.is_empty() { vec![conf?] } else { confs };
+            print!("{}", whatif::run(&record, &confs)?);
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Conf(ConfCommand::Check) => Ok(conf_check::run(&conf?)),
+        Command::Wire(wire) => wire.execute(),
+        Command::Version => Ok(print_version()),
+    }
+}
+
+fn print_version() -> ExitCode {
+    println!("{}", startup::VERSION);
+    ExitCode::SUCCESS
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    fn cli(line: &str) -> Result<Cli, clap::Error> {
+        parse(PROGRAM, line.split(' ').map(str::to_owned))
+    }
+
+    #[test]
+    fn every_subcommand_and_option_has_help() {
+        fn check(command: &clap::Command) {
+            assert!(command.get_about().is_some(), "{command}");
+            for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
+                assert!(arg.get_help().is_some(), "{command} {}", arg.get_id());
+            }
+            command.get_subcommands().for_each(check);
+        }
+        check(&Cli::command());
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn conf_is_accepted_anywhere_and_the_last_one_wins() {
+        for line in [
+            "-f a conf check",
+            "conf -fa check",
+            "conf check --conf=a",
+            "-f b explain 1 -f a",
+            "whatif -f b record -f a one two",
+            "-f a -- conf check",
+            "version --conf a",
+        ] {
+            assert_eq!(cli(line).unwrap().conf.as_deref(), Some("a"), "{line}");
+        }
+    }
+
+    #[test]
+    fn wire_help_lists_only_the_options_that_apply() {
+        let help = cli("wire decode -h").unwrap_err().to_string();
+        assert!(help.contains("--offsets"), "{help}");
+        assert!(!help.contains("--port") && !help.contains("--conf"), "{help}");
+    }
+}

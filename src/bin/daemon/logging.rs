@@ -339,7 +339,7 @@ mod tests {
             unreachable!("a panicking thread takes the process along");
         }
         let path = std::env::temp_dir().join(format!("flurm-panic-{}", std::process::id()));
-        let name = "logging::tests::a_panic_is_logged_and_ends_the_process";
+        let name = "daemon::logging::tests::a_panic_is_logged_and_ends_the_process";
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
         let output = command.args(["--exact", name]).env(PART, &path).output().unwrap();
         let signal = std::os::unix::process::ExitStatusExt::signal(&output.status);

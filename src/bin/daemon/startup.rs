@@ -117,6 +117,8 @@ mod tests {
         assert!(error.contains("is locked"), "{error}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), own, "the first's id stays");
         drop(held);
+        // Use a new inode: a child that another test has just forked may still hold the lock.
+        std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, "a longer text than any process id\n").unwrap();
         let _again = PidFile::write(&path).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), own);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{self, Given, flag, value};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, startup};
@@ -11,50 +11,77 @@ use flurm_conf::Conf;
 use flurm_host::{LogControl, Notify, controller};
 
 const PROGRAM: &str = "flurmctld";
-/// Stands for `--host`, which has no letter.
-const HOST: char = 'Η';
-/// Stands for `--systemd`, which has no letter.
-const SYSTEMD: char = 'Σ';
 
 const HELP: &str = "Usage: flurmctld [OPTIONS]
   -D                Run in the foreground.
   -f FILE           slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
-  -h                Print this help.
-      --host NAME   Which SlurmctldHost this is (default: by the machine's host name).
+  -h, --help        Print this help.
+      --host NAME   SlurmctldHost to run as (default: the hostname).
   -L FILE           Log to this file instead of SlurmctldLogFile.
   -n VALUE          Run at this nice value.
-  -r, -R            Recover all state, as is always done.
-      --systemd     Started by systemd as Type=notify.
-  -v                Log more. May be given several times.
-  -V                Print the version.";
+  -r, -R            Ignored: all state is always recovered.
+      --systemd     Run as a systemd service of Type=notify.
+  -v                Increase verbosity. Repeatable.
+  -V, --version     Print the version.";
+
+/// The parsed command line; see [`HELP`].
+#[derive(Default)]
+struct Args {
+    clear_state: bool,
+    ignore_state_errors: bool,
+    host: Option<String>,
+    foreground: bool,
+    log_file: Option<String>,
+    nice: Option<String>,
+    systemd: bool,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
+        let mut args = Self::default();
+        while let Some(option) = getopt.next_option()? {
+            match option.as_str() {
+                "-c" => args.clear_state = true,
+                "-i" => args.ignore_state_errors = true,
+                "--host" => args.host = Some(getopt.value()?),
+                "-D" => args.foreground = true,
+                "-L" => args.log_file = Some(getopt.value()?),
+                "-n" => args.nice = Some(getopt.value()?),
+                "--systemd" => args.systemd = true,
+                "-f" => args.conf = Some(getopt.value()?),
+                "-h" | "--help" => args.help = true,
+                "-v" => args.verbose += 1,
+                "-V" | "--version" => args.version = true,
+                "-r" | "-R" => {}
+                _ => return Err(getopt.unknown()),
+            }
+        }
+        getopt.finish()?;
+        Ok(args)
+    }
+}
 
 fn main() -> ExitCode {
-    let known = [
-        flag('c', None),
-        flag('D', None),
-        value('f', None),
-        flag('h', Some("help")),
-        flag('i', None),
-        value('L', None),
-        value('n', None),
-        flag('r', None),
-        flag('R', None),
-        flag('v', None),
-        flag('V', Some("version")),
-        value(HOST, Some("host")),
-        flag(SYSTEMD, Some("systemd")),
-    ];
-    let given = arguments::read(&known, std::env::args().skip(1)).and_then(Given::without_words);
-    let given = given.unwrap_or_else(|text| startup::fail_usage(PROGRAM, &text));
-    if given.count('h') > 0 {
+    let args = Args::parse(std::env::args());
+    if args.help {
         println!("{HELP}");
         return ExitCode::SUCCESS;
     }
-    if given.count('V') > 0 {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
-    match prepare(&given) {
+    match prepare(&args) {
         Ok((daemon, conf, host)) => {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.run(move |env, stop| async move {
@@ -69,39 +96,39 @@ fn main() -> ExitCode {
 }
 
 /// The daemon's life, its configuration file, and which controller it is.
-fn prepare(given: &Given) -> Result<(Daemon, PathBuf, Option<String>), String> {
-    if given.count('c') > 0 {
+fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
+    if args.clear_state {
         return Err("-c is not taken: the state belongs to all controllers. To start anew, stop \
                     them all and remove their data folders"
             .to_owned());
     }
-    if given.count('i') > 0 {
+    if args.ignore_state_errors {
         return Err(
             "-i is not taken: damaged state is never passed over. A controller whose data \
                     is damaged gets it anew from its peers when its data folder is removed"
                 .to_owned(),
         );
     }
-    let path = startup::conf_path(given.value('f')).map_err(|error| error.to_string())?;
+    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let mode = Mode::of(given.count('D') > 0, given.count(SYSTEMD) > 0);
+    let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,
         mode,
         pid_file: startup::file(&conf.paths.slurmctld_pid_file),
-        log: log(given, &conf, mode)?,
+        log: log(args, &conf, mode)?,
         user: Some(conf.slurm_user.clone()),
-        nice: given.value('n').map(str::to_owned),
+        nice: args.nice.clone(),
         small: false,
         files_in_place: false,
         bell: Some(Notify::default()),
         dial: LogControl::default(),
     };
-    Ok((daemon, path, given.value(HOST).map(str::to_owned)))
+    Ok((daemon, path, args.host.clone()))
 }
 
-fn log(given: &Given, conf: &Conf, mode: Mode) -> Result<Settings, String> {
-    let file = given.value('L').unwrap_or(&conf.paths.slurmctld_log_file);
+fn log(args: &Args, conf: &Conf, mode: Mode) -> Result<Settings, String> {
+    let file = args.log_file.as_deref().unwrap_or(&conf.paths.slurmctld_log_file);
     let level = conf.text("SlurmctldDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| format!("SlurmctldDebug: unknown level {level:?}"))?;
@@ -111,6 +138,6 @@ fn log(given: &Given, conf: &Conf, mode: Mode) -> Result<Settings, String> {
         stderr: mode.keeps_stderr(),
         scheduler_file: startup::file(conf.text("SlurmSchedLogFile")),
         verbosity,
-        raised: given.count('v'),
+        raised: args.verbose,
     })
 }

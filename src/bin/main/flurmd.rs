@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use flurm_bin::arguments::{self, Given, flag, value};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup};
@@ -12,71 +12,101 @@ use flurm_host::{LogControl, Notify, node};
 use flurm_rt::Env;
 
 const PROGRAM: &str = "flurmd";
-/// Stands for `--conf-server`, which has no letter.
-const CONF_SERVER: char = 'Κ';
-/// Stands for `--authinfo`, which has no letter.
-const AUTHINFO: char = 'Α';
-/// Stands for `--conf`, which has no letter.
-const NODE_CONF: char = 'Ν';
-/// Stands for `--systemd`, which has no letter.
-const SYSTEMD: char = 'Σ';
 
 const HELP: &str = "Usage: flurmd [OPTIONS]
-      --authinfo INFO   How to reach munge for --conf-server, such as socket=/path.
-  -b                Tell the controllers that the machine boots with this daemon. For tests.
-  -c                Accepted for Slurm's sake: there are no stale locks to clear.
-  -C                Print what this machine has, as a NodeName line, and end.
+      --authinfo INFO
+                    AuthInfo for --conf-server, such as socket=/path for MUNGE.
+  -b                Report the node as rebooted. For testing.
+  -c                Ignored: there are no stale locks to clear.
+  -C                Print the detected hardware as a NodeName line and exit.
       --conf 'KEY=VALUE ...'
-                    With -Z: what the node's line says beside what this machine has.
+                    With -Z: node parameters that extend or override the detected hardware.
       --conf-server HOST[:PORT][,...]
-                    Get the configuration from a controller.
-  -d FILE           The step daemon (default: flurmstepd beside this program).
+                    Fetch the configuration from a controller (configless mode).
+  -d FILE           Step daemon to run (default: flurmstepd in this program's directory).
   -D                Run in the foreground.
   -f FILE           slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
-  -h                Print this help.
+  -h, --help        Print this help.
   -L FILE           Log to this file instead of SlurmdLogFile.
   -n VALUE          Run at this nice value.
-  -N NODE           Which node this is (default: by the machine's host name).
-      --systemd     Started by systemd as Type=notify.
-  -v                Log more. May be given several times.
-  -V                Print the version.
-  -Z                Make this node if no controller knows it: slurm.conf need not name it.";
+  -N NODE           NodeName to run as (default: looked up by hostname).
+      --systemd     Run as a systemd service of Type=notify.
+  -v                Increase verbosity. Repeatable.
+  -V, --version     Print the version.
+  -Z                Register as a dynamic node, which slurm.conf need not list.";
+
+/// The parsed command line; see [`HELP`].
+#[derive(Default)]
+struct Args {
+    authinfo: Option<String>,
+    rebooted: bool,
+    print_hardware: bool,
+    node_conf: Option<String>,
+    conf_server: Option<String>,
+    stepd: Option<String>,
+    node: Option<String>,
+    dynamic: bool,
+    foreground: bool,
+    log_file: Option<String>,
+    nice: Option<String>,
+    systemd: bool,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
+        let mut args = Self::default();
+        while let Some(option) = getopt.next_option()? {
+            match option.as_str() {
+                "--authinfo" => args.authinfo = Some(getopt.value()?),
+                "-b" => args.rebooted = true,
+                "-C" => args.print_hardware = true,
+                "--conf" => args.node_conf = Some(getopt.value()?),
+                "--conf-server" => args.conf_server = Some(getopt.value()?),
+                "-d" => args.stepd = Some(getopt.value()?),
+                "-N" => args.node = Some(getopt.value()?),
+                "-Z" => args.dynamic = true,
+                "-D" => args.foreground = true,
+                "-L" => args.log_file = Some(getopt.value()?),
+                "-n" => args.nice = Some(getopt.value()?),
+                "--systemd" => args.systemd = true,
+                "-f" => args.conf = Some(getopt.value()?),
+                "-h" | "--help" => args.help = true,
+                "-v" => args.verbose += 1,
+                "-V" | "--version" => args.version = true,
+                "-c" => {}
+                _ => return Err(getopt.unknown()),
+            }
+        }
+        getopt.finish()?;
+        Ok(args)
+    }
+}
 
 fn main() -> ExitCode {
-    let known = [
-        value(AUTHINFO, Some("authinfo")),
-        flag('b', None),
-        flag('c', None),
-        flag('C', None),
-        value(CONF_SERVER, Some("conf-server")),
-        value('d', None),
-        flag('D', None),
-        value('f', None),
-        value(NODE_CONF, Some("conf")),
-        flag('Z', None),
-        flag('h', Some("help")),
-        value('L', None),
-        value('n', None),
-        value('N', None),
-        flag('v', None),
-        flag('V', Some("version")),
-        flag(SYSTEMD, Some("systemd")),
-    ];
-    let given = arguments::read(&known, std::env::args().skip(1)).and_then(Given::without_words);
-    let given = given.unwrap_or_else(|text| startup::fail_usage(PROGRAM, &text));
-    if given.count('h') > 0 {
+    let args = Args::parse(std::env::args());
+    if args.help {
         println!("{HELP}");
         return ExitCode::SUCCESS;
     }
-    if given.count('V') > 0 {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
-    if given.count('C') > 0 {
+    if args.print_hardware {
         println!("{}", own_node::describe());
         return ExitCode::SUCCESS;
     }
-    match prepare(&given) {
+    match prepare(&args) {
         Ok((daemon, prepared)) => {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.run(move |env, stop| async move {
@@ -107,32 +137,34 @@ struct Prepared {
     dynamic: Option<String>,
 }
 
-fn prepare(given: &Given) -> Result<(Daemon, Prepared), String> {
-    let path = match given.value(CONF_SERVER) {
-        Some(servers) => own_node::fetch_conf(servers, given.value(AUTHINFO), given.value('N'))?,
-        None => startup::conf_path(given.value('f')).map_err(|error| error.to_string())?,
+fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
+    let path = match args.conf_server.as_deref() {
+        Some(servers) => {
+            own_node::fetch_conf(servers, args.authinfo.as_deref(), args.node.as_deref())?
+        }
+        None => startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?,
     };
-    let (path, dynamic) = match given.count('Z') {
-        0 => (path, None),
-        _ => own_node::make(&path, given.value('N'), given.value(NODE_CONF))?,
+    let (path, dynamic) = match args.dynamic {
+        false => (path, None),
+        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())?,
     };
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let node = own_node::find(&conf, given.value('N'))?;
-    let mode = Mode::of(given.count('D') > 0, given.count(SYSTEMD) > 0);
+    let node = own_node::find(&conf, args.node.as_deref())?;
+    let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,
         mode,
         pid_file: startup::file(&Paths::for_node(&conf.paths.slurmd_pid_file, node)),
-        log: log(given, &conf, node, mode)?,
+        log: log(args, &conf, node, mode)?,
         // Only root may run jobs as their users, so the daemon stays what it is.
         user: None,
-        nice: given.value('n').map(str::to_owned),
+        nice: args.nice.clone(),
         small: false,
         files_in_place: true,
         bell: Some(Notify::default()),
         dial: LogControl::default(),
     };
-    let stepd = match given.value('d') {
+    let stepd = match args.stepd.as_deref() {
         Some(path) => std::path::absolute(path),
         None => std::env::current_exe().map(|own| own.with_file_name("flurmstepd")),
     };
@@ -142,27 +174,21 @@ fn prepare(given: &Given) -> Result<(Daemon, Prepared), String> {
     }
     Ok((
         daemon,
-        Prepared {
-            conf: path,
-            node: node.name.clone(),
-            stepd,
-            boots: given.count('b') > 0,
-            dynamic,
-        },
+        Prepared { conf: path, node: node.name.clone(), stepd, boots: args.rebooted, dynamic },
     ))
 }
 
-fn log(given: &Given, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, String> {
+fn log(args: &Args, conf: &Conf, node: &NodeConf, mode: Mode) -> Result<Settings, String> {
     let own = Paths::for_node(&conf.paths.slurmd_log_file, node);
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| format!("SlurmdDebug: unknown level {level:?}"))?;
     Ok(Settings {
         program: PROGRAM,
-        file: startup::file(given.value('L').unwrap_or(&own)),
+        file: startup::file(args.log_file.as_deref().unwrap_or(&own)),
         stderr: mode.keeps_stderr(),
         scheduler_file: None,
         verbosity,
-        raised: given.count('v'),
+        raised: args.verbose,
     })
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_bin::arguments::{self, Given, flag, value};
+use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup};
@@ -16,69 +16,86 @@ use flurm_rt::Env;
 use flurm_rt_tokio::{OpenPmix, Tokio, TokioRuntime};
 
 const PROGRAM: &str = "flurmstepd";
-/// Stands for `--folder`, which has no letter.
-const FOLDER: char = 'Φ';
-
-/// Stands for `--spool`, which has none either.
-const SPOOL: char = 'Σ';
-
-/// Stands for `--pmix`, which has none either.
-const PMIX: char = 'Π';
-
-/// Stands for `--nursery`, whose value is room for other arguments.
-const NURSERY: char = 'Ν';
 
 /// A step that lives longer gives back what its daemon needed to begin.
 const START_MAX: Duration = Duration::from_secs(2);
 
 const HELP: &str = "Usage: flurmstepd -f FILE [-N NODE] --folder DIR --spool DIR [-v]
-       flurmstepd -f FILE [-N NODE] --nursery ROOM
+       flurmstepd -f FILE [-N NODE] --fork-server PADDING
   -f FILE           slurm.conf to use.
-      --folder DIR  Folder of the attempt, or of the step.
-  -h                Print this help.
-      --nursery     Become a copy for each step; ROOM is as long as its arguments.
-      --pmix        Serve PMIx to a step daemon, over standard input and output.
-      --spool DIR   Folder of the attempt in the node's spool.
-  -N NODE           Name of the node (default: by the machine's host name).
-  -v                Log more. May be given several times.
-  -V                Print the version.
-Started by flurmd; there is no use in starting it by hand.";
+      --folder DIR  Run directory of the attempt or step.
+      --fork-server PADDING, --nursery PADDING
+                    Fork a step daemon for each step. PADDING reserves space for its arguments.
+  -h, --help        Print this help.
+      --pmix        Run the PMIx server of a step daemon over stdin and stdout.
+      --spool DIR   Spool directory of the attempt.
+  -N NODE           NodeName (default: looked up by hostname).
+  -v                Increase verbosity. Repeatable.
+  -V, --version     Print the version.
+Started by flurmd; not meant to be run directly.";
+
+/// The parsed command line; see [`HELP`].
+#[derive(Default)]
+struct Args {
+    dir: Option<String>,
+    spool: Option<String>,
+    pmix: bool,
+    fork_server: Option<String>,
+    node: Option<String>,
+    conf: Option<String>,
+    help: bool,
+    verbose: usize,
+    version: bool,
+}
+
+impl Args {
+    /// Parses `argv`, which includes the program name. Exits on a usage error.
+    fn parse(argv: impl IntoIterator<Item = String>) -> Self {
+        Self::try_parse(Getopt::new(argv.into_iter().skip(1)))
+            .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()))
+    }
+
+    fn try_parse(mut getopt: Getopt) -> Result<Self, UsageError> {
+        let mut args = Self::default();
+        while let Some(option) = getopt.next_option()? {
+            match option.as_str() {
+                "--folder" => args.dir = Some(getopt.value()?),
+                "--spool" => args.spool = Some(getopt.value()?),
+                "--pmix" => args.pmix = true,
+                "--fork-server" | "--nursery" => args.fork_server = Some(getopt.value()?),
+                "-N" => args.node = Some(getopt.value()?),
+                "-f" => args.conf = Some(getopt.value()?),
+                "-h" | "--help" => args.help = true,
+                "-v" => args.verbose += 1,
+                "-V" | "--version" => args.version = true,
+                _ => return Err(getopt.unknown()),
+            }
+        }
+        getopt.finish()?;
+        Ok(args)
+    }
+}
 
 fn main() -> ExitCode {
-    let known = [
-        value('f', None),
-        flag('h', Some("help")),
-        value('N', None),
-        flag('v', None),
-        flag('V', Some("version")),
-        value(FOLDER, Some("folder")),
-        value(SPOOL, Some("spool")),
-        flag(PMIX, Some("pmix")),
-        value(NURSERY, Some("nursery")),
-    ];
-    let read = |words: &mut dyn Iterator<Item = String>| {
-        let given = arguments::read(&known, words.skip(1)).and_then(Given::without_words);
-        given.unwrap_or_else(|text| startup::fail_usage(PROGRAM, &text))
-    };
-    let given = read(&mut std::env::args());
-    if given.count('h') > 0 {
+    let args = Args::parse(std::env::args());
+    if args.help {
         println!("{HELP}");
         return ExitCode::SUCCESS;
     }
-    if given.count('V') > 0 {
+    if args.version {
         println!("{}", startup::VERSION);
         return ExitCode::SUCCESS;
     }
-    if given.count(PMIX) > 0 {
+    if args.pmix {
         return match serve_pmix() {
             Ok(()) => ExitCode::SUCCESS,
             Err(text) => startup::fail(PROGRAM, &text),
         };
     }
-    if given.value(NURSERY).is_some() {
-        return match serve_as_nursery(&given) {
+    if args.fork_server.is_some() {
+        return match serve_as_nursery(&args) {
             Ok(Some(Copied { daemon, setup, argv })) => {
-                run(daemon, Some(setup), &read(&mut argv.into_iter()))
+                run(daemon, Some(setup), &Args::parse(argv))
             }
             Ok(None) => ExitCode::SUCCESS,
             Err(text) => startup::fail(PROGRAM, &text),
@@ -89,22 +106,22 @@ fn main() -> ExitCode {
     {
         startup::fail(PROGRAM, &format!("{}: {error}", flurm_rt_tokio::HANDED));
     }
-    match prepare(&given) {
-        Ok(daemon) => run(daemon, None, &given),
+    match prepare(&args) {
+        Ok(daemon) => run(daemon, None, &args),
         Err(text) => startup::fail(PROGRAM, &text),
     }
 }
 
 /// Runs what is ordered in the folder that the arguments name. `setup` is what was read before, if anything
 /// was.
-fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, given: &Given) -> ExitCode {
-    let folders = given.value(FOLDER).zip(given.value(SPOOL));
+fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
+    let folders = args.dir.as_deref().zip(args.spool.as_deref());
     let Some((folder, spool)) =
         folders.map(|(one, other)| (PathBuf::from(one), PathBuf::from(other)))
     else {
         startup::fail(PROGRAM, "--folder or --spool is missing");
     };
-    let conf = startup::conf_path(given.value('f'));
+    let conf = startup::conf_path(args.conf.as_deref());
     daemon.run(move |env, stop| async move {
         // Nobody stops a step daemon by hand: its job's end does. A signal meant for it ends
         // it as a crash would, and the node daemon sees to what it leaves.
@@ -141,9 +158,9 @@ struct Copied {
 }
 
 /// Reads what all step daemons read, and returns in each of them.
-fn serve_as_nursery(given: &Given) -> Result<Option<Copied>, String> {
-    let daemon = prepare(given)?;
-    let conf = startup::conf_path(given.value('f')).map_err(|error| error.to_string())?;
+fn serve_as_nursery(args: &Args) -> Result<Option<Copied>, String> {
+    let daemon = prepare(args)?;
+    let conf = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let setup = runtime.block_on(stepd::load(Tokio::new(), &conf, &startup::own()))?;
@@ -165,10 +182,10 @@ fn serve_pmix() -> Result<(), String> {
 }
 
 /// The daemon's life.
-fn prepare(given: &Given) -> Result<Daemon, String> {
-    let path = startup::conf_path(given.value('f')).map_err(|error| error.to_string())?;
+fn prepare(args: &Args) -> Result<Daemon, String> {
+    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let node = own_node::find(&conf, given.value('N'))?;
+    let node = own_node::find(&conf, args.node.as_deref())?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| format!("SlurmdDebug: unknown level {level:?}"))?;
@@ -178,7 +195,7 @@ fn prepare(given: &Given) -> Result<Daemon, String> {
         stderr: true,
         scheduler_file: None,
         verbosity,
-        raised: given.count('v'),
+        raised: args.verbose,
     };
     // The node daemon has detached it already.
     let mode = Mode::Foreground;

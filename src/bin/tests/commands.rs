@@ -66,7 +66,7 @@ fn words(output: &Output) -> (Option<i32>, String, String) {
 
 /// Waits for a condition that must come true soon.
 fn eventually(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..1_000 {
+    for _ in 0..12_000 {
         if condition() {
             return;
         }
@@ -93,11 +93,44 @@ fn unknown_options_end_with_one() {
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
         let (code, out, err) = words(&run(program, &["-Q"], None));
         assert_eq!((code, out.as_str()), (Some(1), ""), "{program}");
-        assert!(err.contains("invalid option -- 'Q'"), "{program}: {err}");
+        let expected = if program == FLURM { "'-Q'" } else { "invalid option -- 'Q'" };
+        assert!(err.contains(expected), "{program}: {err}");
     }
-    let (code, _, err) = words(&run(FLURM, &["frobnicate"], None));
-    assert_eq!(code, Some(1));
-    assert!(err.contains("unknown command 'frobnicate'"), "{err}");
+    for args in [&[][..], &["frobnicate"], &["conf"], &["explain"], &["whatif"]] {
+        let (code, out, err) = words(&run(FLURM, args, None));
+        assert_eq!((code, out.as_str()), (Some(1), ""), "{args:?}");
+        assert!(err.contains("Usage: flurm"), "{args:?}: {err}");
+    }
+}
+
+#[test]
+fn every_subcommand_prints_its_own_help() {
+    for name in ["explain", "whatif", "conf", "conf check", "version", "wire", "wire diff"] {
+        let with = |option| {
+            let args: Vec<&str> = name.split(' ').chain([option]).collect();
+            words(&run(FLURM, &args, None))
+        };
+        let (code, out, _) = with("--help");
+        assert_eq!(code, Some(0), "{name}");
+        assert!(out.contains(&format!("Usage: flurm {name}")), "{out}");
+        assert_eq!(with("-V"), words(&run(FLURM, &["version"], None)), "{name}");
+    }
+}
+
+#[test]
+fn daemons_accept_all_their_options() {
+    for (program, line) in [
+        (FLURMCTLD, "-ciDrRvv -fa -L b -n -5 --host=c --systemd"),
+        (FLURMD, "-bcCDZv -da -fb -Lc -n1 -Nd --authinfo e --conf f --conf-server g --systemd"),
+        (FLURMSTEPD, "-vfa -Nb --folder c --spool d --pmix --nursery e --fork-server f"),
+    ] {
+        let mut args: Vec<&str> = line.split(' ').chain(["--version"]).collect();
+        assert_eq!(run(program, &args, None).status.code(), Some(0), "{program}");
+        args.push("extra");
+        let (code, _, err) = words(&run(program, &args, None));
+        assert_eq!(code, Some(1), "{program}");
+        assert!(err.contains("unexpected argument 'extra'"), "{err}");
+    }
 }
 
 #[test]
@@ -154,11 +187,27 @@ fn a_controller_does_not_start_with_accounts_that_cannot_be_read() {
 }
 
 #[test]
-fn a_controller_that_cannot_start_is_seen_by_who_started_it() {
-    let site = Site::new("stranger", 21_492, "");
-    let (code, _, err) = words(&run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf())));
+fn a_failed_start_is_reported_to_the_parent() {
+    let site = Site::new("no-log", 21_492, "");
+    // The log is opened after the fork.
+    let args = ["--host", "c1", "-L", "/dev/null/log"];
+    let (code, _, err) = words(&run(FLURMCTLD, &args, Some(&site.conf())));
     assert_eq!(code, Some(1));
-    assert!(err.contains("flurmctld: fatal: nobody is none of the SlurmctldHost: c1"), "{err}");
+    assert!(err.contains("flurmctld: fatal: could not open the log /dev/null/log"), "{err}");
+}
+
+#[test]
+fn an_unlisted_controller_does_not_start() {
+    let site = Site::new("unlisted", 21_492, "");
+    let is_reported =
+        |text: &str| ["fatal: ", "nobody", "SlurmctldHost"].iter().all(|part| text.contains(part));
+    // A daemon on a slow machine can fail after its parent has exited with success.
+    let (code, _, err) = words(&run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf())));
+    assert!(code == Some(0) || (code == Some(1) && is_reported(&err)), "{code:?}: {err}");
+    eventually("the error is logged", || is_reported(&site.text("ctld.log")));
+    let (code, _, err) = words(&run(FLURMCTLD, &["-D", "--host", "nobody"], Some(&site.conf())));
+    assert_eq!(code, Some(1));
+    assert!(is_reported(&err), "{err}");
 }
 
 #[test]

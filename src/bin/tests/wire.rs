@@ -17,8 +17,7 @@ fn capture(name: &str) -> String {
 fn bytes_of(file: &str) -> Vec<u8> {
     let text = std::fs::read_to_string(file).unwrap();
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    unhex(&digits)
 }
 
 fn wire(args: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
@@ -138,13 +137,24 @@ fn captures_are_compared_field_by_field() {
 }
 
 #[test]
-fn mistakes_are_told_with_a_hint() {
+fn options_are_accepted_before_and_after_the_subcommand() {
+    let (left, right) = (capture("24.11/4003_sbatch.hex"), capture("24.11/4003_sbatch_2.hex"));
+    let expected = wire(&["decode", "-jo", &left], b"");
+    assert_eq!(expected.0, Some(0));
+    assert_eq!(wire(&["-j", "decode", &left, "-oo", "--port=1"], b""), expected);
+    let args = ["-i", "length", "-ibody", "diff", &left, "--ignore=header", &right];
+    assert_eq!(wire(&args, b"").0, Some(0));
+    assert_eq!(wire(&["diff", "-r", "21.08", &left, &right], b"").0, Some(2));
+}
+
+#[test]
+fn usage_errors_exit_with_one() {
     for (args, expected) in [
         (&["decode", "-r", "21.08"][..], "'21.08' is none of 22.05, 23.02"),
-        (&["diff", "one"], "diff compares two files"),
+        (&["diff", "one"], "<RIGHT>"),
         (&["proxy"], "proxy needs --listen and --to"),
-        (&["frobnicate"], "unknown command 'wire frobnicate'"),
-        (&[], "wire needs a command"),
+        (&["frobnicate"], "unrecognized subcommand 'frobnicate'"),
+        (&[], "Usage: flurm wire"),
         (&["decode", "/nonexistent"], "could not read /nonexistent"),
     ] {
         let (code, _, err) = wire(args, b"");
@@ -268,8 +278,7 @@ const CHANNEL: &str = "000000212a000000000000000002000000020000000f66616b6520736
 const INPUT: &str = "0003ffffffff0000000668656c6c6f0a0003ffffffff00000000";
 
 fn unhex(digits: &str) -> Vec<u8> {
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    flurm_base::hex::decode(digits).unwrap()
 }
 
 #[test]

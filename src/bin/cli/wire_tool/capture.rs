@@ -1,9 +1,9 @@
 //! Captures as files: hexadecimal text in several forms, or the bytes themselves.
 
-use std::fmt::Write as _;
 use std::io::Read;
 use std::path::Path;
 
+use flurm_base::hex;
 use flurm_wire::Release;
 use flurm_wire::stream::{Framing, Piece, Stream};
 
@@ -70,16 +70,8 @@ fn of_text(
             }
             continue;
         }
-        let digits: Vec<u8> =
-            digits_of(line, &mut is_dump).bytes().filter(|b| !b.is_ascii_whitespace()).collect();
-        if digits.len() % 2 == 1 {
-            return None;
-        }
-        for pair in digits.chunks(2) {
-            let digit = |at: usize| char::from(pair[at]).to_digit(16);
-            let byte = u8::try_from(digit(0)? * 16 + digit(1)?).expect("two digits are a byte");
-            parts.last_mut().expect("never empty").1.push(byte);
-        }
+        let digits: String = digits_of(line, &mut is_dump).split_ascii_whitespace().collect();
+        parts.last_mut().expect("never empty").1.extend(hex::decode(&digits)?);
     }
     parts.retain(|(_, bytes)| !bytes.is_empty());
     Some(parts)
@@ -119,9 +111,7 @@ pub(super) fn to_text(comments: &[String], persistent: Option<Release>, bytes: &
         text.push_str(&format!("# {PERSISTENT}{release}\n"));
     }
     for line in bytes.chunks(LINE_BYTES) {
-        for byte in line {
-            write!(text, "{byte:02x}").expect("a String takes all");
-        }
+        text.push_str(&hex::encode(line));
         text.push('\n');
     }
     text

@@ -8,8 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flurm_wire::stream::{Framing, Piece, Stream};
 use flurm_wire::{Release, Value, names};
 
-use super::{capture, decode};
-use crate::arguments::Given;
+use super::{Options, capture, decode};
 
 /// Who speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,15 +31,15 @@ pub(super) struct Keeper {
 
 impl Keeper {
     /// As the options say.
-    pub(super) fn new(given: &Given) -> Result<Self, String> {
-        let folder = given.value('s').map(PathBuf::from);
+    pub(super) fn new(options: &Options) -> Result<Self, String> {
+        let folder = options.save.as_deref().map(PathBuf::from);
         if let Some(folder) = &folder {
             let text = |error| format!("could not make {}: {error}", folder.display());
             fs::create_dir_all(folder).map_err(text)?;
         }
-        let note = given.value('n').map(PathBuf::from);
+        let note = options.note.as_deref().map(PathBuf::from);
         let (messages, connections) = (AtomicU64::new(0), AtomicU64::new(0));
-        Ok(Self { folder, note, as_json: given.count('j') > 0, messages, connections })
+        Ok(Self { folder, note, as_json: options.json, messages, connections })
     }
 
     fn keep(&self, told: &Told<'_>, persistent: Option<Release>, bytes: &[u8]) -> io::Result<()> {

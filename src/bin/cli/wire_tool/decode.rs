@@ -7,21 +7,19 @@ use flurm_wire::dissect::{self, Dissection};
 use flurm_wire::stream::{Framing, Piece};
 use flurm_wire::{Release, Value};
 
-use super::capture;
-use crate::arguments::Given;
+use super::{Options, capture};
 
 /// Decodes files, or standard input where none is named.
-pub(super) fn run(given: &Given, files: &[&str]) -> super::Outcome {
-    let speech = speech(given)?;
-    let files = if files.is_empty() { &["-"] } else { files };
+pub(super) fn run(options: &Options, files: &[String]) -> super::Outcome {
+    let speech = speech(options)?;
     let mut is_whole = true;
     let mut out = io::stdout().lock();
     for file in files {
         for piece in capture::read(file, speech)? {
             let found = dissected(&piece);
             is_whole &= found.damage.is_empty();
-            let value = found.to_value(given.count('o') > 0);
-            let text = if given.count('j') > 0 { value.to_json() } else { value.to_pretty_json() };
+            let value = found.to_value(options.offsets);
+            let text = if options.json { value.to_json() } else { value.to_pretty_json() };
             if writeln!(out, "{text}").is_err() {
                 // Whoever reads has seen enough.
                 return Ok(ExitCode::SUCCESS);
@@ -32,8 +30,8 @@ pub(super) fn run(given: &Given, files: &[&str]) -> super::Outcome {
 }
 
 /// How the bytes of a capture are framed, by the options.
-pub(super) fn speech(given: &Given) -> Result<Framing, String> {
-    let Some(name) = given.value('r') else { return Ok(Framing::Frames) };
+pub(super) fn speech(options: &Options) -> Result<Framing, String> {
+    let Some(name) = options.release.as_deref() else { return Ok(Framing::Frames) };
     let names = Release::ALL.map(Release::name).join(", ");
     let release = Release::from_name(name);
     release.map(Framing::Persistent).ok_or_else(|| format!("'{name}' is none of {names}"))

@@ -5,15 +5,14 @@ use std::process::ExitCode;
 use flurm_wire::Value;
 use flurm_wire::difference::{DIFFERENCES_MAX, Difference, differences};
 
-use super::{decode, values};
-use crate::arguments::Given;
+use super::{Options, decode};
 
 /// What `diff` ends with when there is nothing to compare, as diff(1) does.
 const TROUBLE: u8 = 2;
 
 /// Compares, prints the differences, and gives the exit status.
-pub(super) fn run(given: &Given, left: &str, right: &str) -> ExitCode {
-    match compare(given, left, right) {
+pub(super) fn run(options: &Options, left: &str, right: &str) -> ExitCode {
+    match compare(options, left, right) {
         Ok(found) => {
             for difference in &found {
                 println!("{difference}");
@@ -30,13 +29,13 @@ pub(super) fn run(given: &Given, left: &str, right: &str) -> ExitCode {
     }
 }
 
-fn compare(given: &Given, left: &str, right: &str) -> Result<Vec<Difference>, String> {
-    let speech = decode::speech(given)?;
+fn compare(options: &Options, left: &str, right: &str) -> Result<Vec<Difference>, String> {
+    let speech = decode::speech(options)?;
     let [ours, theirs] = [decode::values(left, speech)?, decode::values(right, speech)?];
-    let ignored = values(given, 'i');
+    let ignored = &options.ignore;
     // A capture of one message is the usual case, whose paths need no position.
     if let ([ours], [theirs]) = (ours.as_slice(), theirs.as_slice()) {
-        return Ok(differences(ours, theirs, &ignored));
+        return Ok(differences(ours, theirs, ignored));
     }
-    Ok(differences(&Value::List(ours), &Value::List(theirs), &ignored))
+    Ok(differences(&Value::List(ours), &Value::List(theirs), ignored))
 }

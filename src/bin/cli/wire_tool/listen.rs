@@ -7,10 +7,9 @@ use std::os::fd::OwnedFd;
 
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, sockopt};
 
+use super::Options;
 use super::conversation::{Conversation, Keeper, Side};
 use super::tcp::{Direction, Segment};
-use super::values;
-use crate::arguments::Given;
 
 /// Connections that are followed at a time; further ones are left alone.
 const CONNECTIONS_MAX: usize = 4096;
@@ -22,13 +21,9 @@ const BUFFER_BYTES: usize = 256 << 20;
 const ETHERTYPE_ALL: u16 = 0x0003;
 
 /// Listens until it is ended.
-pub(super) fn run(given: &Given) -> super::Outcome {
-    let keeper = Keeper::new(given)?;
-    let mut ports = Vec::new();
-    for port in values(given, 'p') {
-        let number: u16 = port.parse().map_err(|_| format!("'{port}' is no port"))?;
-        ports.push(number);
-    }
+pub(super) fn run(options: &Options) -> super::Outcome {
+    let keeper = Keeper::new(options)?;
+    let ports = options.port.clone();
     let socket = open().map_err(|error| format!("could not listen to packets: {error}"))?;
     eprintln!("flurm: listening to all connections");
     let mut followed = Followed { keeper, ports, links: BTreeMap::new() };

@@ -12,69 +12,143 @@ mod tcp;
 
 use std::process::ExitCode;
 
-use crate::arguments::{self, Given, Known, flag, value};
+use clap::{Arg, Args, Parser, Subcommand};
 
-/// What went wrong, as a fragment that finishes "could not …" or as a hint at the options.
+/// An exit status, or an error message for the user.
 type Outcome = Result<ExitCode, String>;
 
-/// The usage text.
-pub const HELP: &str = "Usage: flurm wire COMMAND [OPTIONS]
+/// Synopsis of `flurm wire`.
+pub const HELP: &str = "Usage: flurm wire decode [OPTIONS] [FILE]...
+       flurm wire diff [OPTIONS] <LEFT> <RIGHT>
+       flurm wire proxy [OPTIONS] --listen <ADDR:PORT> --to <ADDR:PORT>
+       flurm wire listen [OPTIONS]";
 
-  decode [FILE...]          Print messages as JSON, from hexadecimal text (.hex, xxd, hexdump -C) or
-                            binary; without FILE from standard input. Ends with 1 when one is damaged.
-  diff A B                  Compare two captures field by field. Ends with 0 when they say the
-                            same, with 1 when they differ, with 2 when they cannot be read.
-  proxy --listen A --to B   Pass connections on and print the messages of both sides.
-  listen                    Print the messages of all TCP connections that this machine sees
-                            beginning. Needs root.
-
-  -o, --offsets             decode: show where each field stands: at (byte), bytes (length), value.
-  -j, --json                One line of JSON a message.
-  -r, --release RELEASE     decode, diff: the bytes are of a persistent connection of this release.
-  -i, --ignore FIELD        diff: leave out a field, by its name or the end of its path; repeatable.
-  -l, --listen ADDR:PORT    proxy: where clients connect.
-  -t, --to ADDR:PORT        proxy: where their connections are passed on to.
-  -p, --port PORT           listen: only connections to this port; repeatable.
-  -s, --save FOLDER         proxy, listen: keep each message as a .hex file there.
-  -n, --note FILE           proxy, listen: text to be kept with each message, read each time.
-  -h, --help                Print this help.";
-
-fn known() -> [Known; 10] {
-    [
-        flag('o', Some("offsets")),
-        flag('j', Some("json")),
-        value('r', Some("release")),
-        value('i', Some("ignore")),
-        value('l', Some("listen")),
-        value('t', Some("to")),
-        value('p', Some("port")),
-        value('s', Some("save")),
-        value('n', Some("note")),
-        flag('h', Some("help")),
-    ]
+/// Decode, capture and compare Slurm protocol messages.
+#[derive(Debug, Parser)]
+#[command(args_override_self = true, override_usage = HELP.trim_start_matches("Usage: "))]
+pub(super) struct Wire {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    command: Command,
 }
 
-/// Runs the command whose arguments follow `flurm wire`.
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Print captured messages as JSON.
+    ///
+    /// Exits with 1 if a message is malformed.
+    #[command(mut_args = show_only(&["offsets", "json", "release"]))]
+    Decode {
+        /// Captures, binary or hexadecimal (.hex, xxd, hexdump -C); `-` is stdin.
+        #[arg(value_name = "FILE", default_value = "-")]
+        files: Vec<String>,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Compare two captures field by field.
+    ///
+    /// Exits with 0 if they are equal, 1 if they differ, 2 if they cannot be read.
+    #[command(mut_args = show_only(&["release", "ignore"]))]
+    Diff {
+        /// First capture.
+        left: String,
+        /// Second capture.
+        right: String,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Forward TCP connections and print the messages in both directions.
+    ///
+    /// Requires --listen and --to. Runs until it is killed.
+    #[command(mut_args = show_only(&["json", "listen", "to", "save", "note"]))]
+    Proxy(Options),
+    /// Capture new TCP connections on this host and print their messages.
+    ///
+    /// Covers IPv4, including loopback. Requires root. Runs until it is killed.
+    #[command(mut_args = show_only(&["json", "port", "save", "note"]))]
+    Listen(Options),
+}
+
+// Every option is accepted before or after any subcommand, which ignores those it does not use.
+#[derive(Debug, Args)]
+struct Options {
+    /// Show the byte offset (`at`) and length (`bytes`) of each decoded field.
+    #[arg(short, long)]
+    offsets: bool,
+    /// Print one line of JSON per message.
+    #[arg(short, long)]
+    json: bool,
+    /// Read the input as a persistent connection of this Slurm release, such as 24.11.
+    #[arg(short, long, allow_hyphen_values = true)]
+    release: Option<String>,
+    /// Exclude a field from the diff, by name or path suffix (repeatable).
+    #[arg(short, long, value_name = "FIELD", allow_hyphen_values = true)]
+    ignore: Vec<String>,
+    /// Address on which the proxy accepts connections.
+    #[arg(short, long, value_name = "ADDR:PORT")]
+    listen: Option<String>,
+    /// Address to which the proxy forwards connections.
+    #[arg(short, long, value_name = "ADDR:PORT")]
+    to: Option<String>,
+    /// Capture only connections to this port (repeatable).
+    #[arg(short, long)]
+    port: Vec<u16>,
+    /// Save each captured message as a .hex file under this directory.
+    #[arg(short, long, value_name = "DIR", allow_hyphen_values = true)]
+    save: Option<String>,
+    /// Add this file's current contents to each saved message as a comment.
+    #[arg(short, long, value_name = "FILE", allow_hyphen_values = true)]
+    note: Option<String>,
+}
+
+impl Options {
+    /// Adds the options given after the subcommand. Lists accumulate; otherwise `later` wins.
+    fn merge(self, later: Self) -> Self {
+        Self {
+            offsets: self.offsets || later.offsets,
+            json: self.json || later.json,
+            release: later.release.or(self.release),
+            ignore: [self.ignore, later.ignore].concat(),
+            listen: later.listen.or(self.listen),
+            to: later.to.or(self.to),
+            port: [self.port, later.port].concat(),
+            save: later.save.or(self.save),
+            note: later.note.or(self.note),
+        }
+    }
+}
+
+/// Hides all options except `names` from a subcommand's help.
+fn show_only(names: &'static [&'static str]) -> impl Fn(Arg) -> Arg {
+    move |arg| {
+        let unused = arg.get_long().is_some_and(|name| !names.contains(&name));
+        arg.hide(unused)
+    }
+}
+
+impl Wire {
+    pub(super) fn execute(self) -> Outcome {
+        let merged = |later| self.options.merge(later);
+        match self.command {
+            Command::Decode { files, options } => decode::run(&merged(options), &files),
+            Command::Diff { left, right, options } => {
+                Ok(diff::run(&merged(options), &left, &right))
+            }
+            Command::Proxy(options) => proxy::run(&merged(options)),
+            Command::Listen(options) => listen::run(&merged(options)),
+        }
+    }
+}
+
+/// Parses and runs the arguments that follow `flurm wire`.
 pub fn run(args: impl IntoIterator<Item = String>) -> Outcome {
-    let given = arguments::read(&known(), args)?;
-    if given.count('h') > 0 {
-        println!("{HELP}");
-        return Ok(ExitCode::SUCCESS);
+    match super::parse::<Wire>("flurm wire", args) {
+        Ok(wire) => wire.execute(),
+        Err(error) if error.use_stderr() => Err(error.to_string()),
+        Err(help) => {
+            print!("{help}");
+            Ok(ExitCode::SUCCESS)
+        }
     }
-    let words: Vec<&str> = given.words.iter().map(String::as_str).collect();
-    match words.as_slice() {
-        ["decode", files @ ..] => decode::run(&given, files),
-        ["diff", left, right] => Ok(diff::run(&given, left, right)),
-        ["diff", ..] => Err("diff compares two files".to_owned()),
-        ["proxy"] => proxy::run(&given),
-        ["listen"] => listen::run(&given),
-        [] => Err("wire needs a command: decode, diff, proxy or listen".to_owned()),
-        [word, ..] => Err(format!("unknown command 'wire {word}'")),
-    }
-}
-
-/// Every value of a repeatable option.
-fn values(given: &Given, letter: char) -> Vec<String> {
-    let of_letter = given.options.iter().filter(|(option, _)| *option == letter);
-    of_letter.filter_map(|(_, value)| value.clone()).collect()
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use super::Options;
 use super::conversation::{Conversation, Keeper, Side};
-use crate::arguments::Given;
 
 /// Connections that are passed on at a time; further ones wait in the listening socket's queue.
 const CONNECTIONS_MAX: usize = 256;
@@ -21,11 +21,11 @@ const ROOM_WAIT: Duration = Duration::from_millis(20);
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Listens and passes on until it is ended.
-pub(super) fn run(given: &Given) -> super::Outcome {
-    let (Some(here), Some(there)) = (given.value('l'), given.value('t')) else {
+pub(super) fn run(options: &Options) -> super::Outcome {
+    let (Some(here), Some(there)) = (options.listen.as_deref(), options.to.as_deref()) else {
         return Err("proxy needs --listen and --to".to_owned());
     };
-    let keeper = Arc::new(Keeper::new(given)?);
+    let keeper = Arc::new(Keeper::new(options)?);
     let resolved = there.to_socket_addrs().map_err(|error| format!("'{there}': {error}"))?;
     let server = resolved.into_iter().next().ok_or_else(|| format!("'{there}' has no address"))?;
     let listener = TcpListener::bind(here);

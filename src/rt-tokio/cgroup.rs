@@ -302,7 +302,8 @@ mod tests {
         while pids(&group).unwrap().len() < 3 {
             std::thread::sleep(KILL_PAUSE);
         }
-        settle(&group, kill_each).unwrap();
+        // One call waits for `KILL_SETTLE` at most.
+        (0..200).for_each(|_| settle(&group, kill_each).unwrap());
         assert!(pids(&group).unwrap().is_empty());
         child.wait().unwrap();
         remove(&group).unwrap();

@@ -37,19 +37,15 @@ mod tests {
     #[test]
     fn wall_minus_uptime_is_the_boot_moment() {
         let clock = SystemClock;
-        let computed = clock.wall() - clock.monotonic();
-        let told = clock.boot();
-        let apart = computed.since(told).0.max(told.since(computed).0);
-        assert!(apart < Span::secs(5).0, "boot {told:?} and wall - monotonic {computed:?} differ");
+        let (before, wall, after) = (clock.monotonic(), clock.wall(), clock.monotonic());
+        // The kernel reports the boot time in whole seconds.
+        let range = wall - after - Span::secs(2)..=wall - before + Span::secs(2);
+        assert!(range.contains(&clock.boot()), "{:?} is outside {range:?}", clock.boot());
     }
 
     #[test]
-    fn the_monotonic_clock_counts_microseconds() {
-        let clock = SystemClock;
-        let before = clock.monotonic();
-        std::thread::sleep(std::time::Duration::from_millis(20));
-        let passed = clock.monotonic() - before;
-        assert!(passed >= Span::millis(20), "{passed:?}");
-        assert!(passed < Span::secs(20), "{passed:?}");
+    fn timespecs_convert_to_microseconds() {
+        assert_eq!(micros(Timespec { tv_sec: 2, tv_nsec: 3_999 }), 2_000_003);
+        assert_eq!(micros(Timespec { tv_sec: i64::MAX, tv_nsec: 1_000 }), i64::MAX);
     }
 }

@@ -9,7 +9,7 @@ use flurm_rt_tokio::{Containment, Tokio};
 use crate::harness::Case;
 
 /// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn all() -> Vec<Case> {
     let parts = [

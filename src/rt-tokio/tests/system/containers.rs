@@ -1,7 +1,5 @@
 //! Containers of both kinds hold what they should.
 
-use std::time::{Duration, Instant};
-
 use flurm_rt::{Child, Container, Env, Limit, Proc, Spawn};
 use flurm_rt_tokio::{Containment, SystemContainer, Tokio};
 
@@ -50,6 +48,12 @@ impl Held {
         self.env.proc().container(&self.name).await.unwrap()
     }
 
+    /// Removes the container once it is empty: `kill` waits only a bounded time for that.
+    async fn remove(&self) {
+        let container = self.container().await;
+        eventually("the container is removed", async || container.remove().await.is_ok()).await;
+    }
+
     async fn start(&self, script: &str) -> impl Child {
         let mut spawn = shell(&self.folder, script);
         spawn.container = Some(self.name.clone());
@@ -75,14 +79,14 @@ fn hides(kind: &'static str) {
         assert_eq!(child.wait().await.unwrap().code(), Some(0), "{}", held.folder.text("err"));
         let pid = held.told("pid").await;
         let container = held.container().await;
-        assert_eq!(container.pids().await.unwrap(), [pid]);
+        eventually("one process is left", async || container.pids().await.unwrap() == [pid]).await;
         let busy = container.remove().await.unwrap_err();
         assert_eq!(busy.kind(), std::io::ErrorKind::ResourceBusy);
         assert!(container.kill().await.unwrap());
-        assert!(!lives(pid));
-        assert!(container.pids().await.unwrap().is_empty());
+        eventually("it is dead", async || !lives(pid)).await;
+        eventually("none is left", async || container.pids().await.unwrap().is_empty()).await;
         assert!(!container.kill().await.unwrap(), "nothing is left to kill");
-        container.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
@@ -107,14 +111,11 @@ fn bomb(kind: &'static str) {
             most > 100
         })
         .await;
-        let started = Instant::now();
         assert!(container.kill().await.unwrap());
         eventually("the bomb is dead", async || container.pids().await.unwrap().is_empty()).await;
-        println!("{most} processes were dead after {} ms", started.elapsed().as_millis());
         assert!(child.wait().await.is_ok());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        assert_eq!(living_of(user.uid), 0, "one escaped");
-        container.remove().await.unwrap();
+        eventually("no process survives", async || living_of(user.uid) == 0).await;
+        held.remove().await;
     });
 }
 
@@ -139,7 +140,7 @@ fn opened_elsewhere(kind: &'static str) {
             eventually("all are dead", async || !lives(pid)).await;
         }
         assert!(!lives(child.pid()));
-        container.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
@@ -152,9 +153,9 @@ fn maker_dies(kind: &'static str) {
         let pid = held.told("pid").await;
         let other = Tokio::contained_by(Containment::Best);
         let container = other.proc().container(&held.name).await.unwrap();
-        assert_eq!(container.pids().await.unwrap(), [pid]);
+        eventually("one process is left", async || container.pids().await.unwrap() == [pid]).await;
         assert!(container.kill().await.unwrap());
-        container.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
@@ -178,7 +179,7 @@ fn signals_and_counts(kind: &'static str) {
         assert!(after.user_us >= used.user_us, "ended processes count: {after:?} after {used:?}");
         assert!(after.max_rss_kib >= used.max_rss_kib, "{after:?} after {used:?}");
         container.kill().await.unwrap();
-        container.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
@@ -195,7 +196,7 @@ fn stands_still() {
         assert!(container.wake().await.unwrap());
         assert_eq!(child.wait().await.unwrap().code(), Some(4));
         assert_eq!(held.folder.text("out"), "ran\n");
-        container.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
@@ -206,14 +207,14 @@ fn two(kind: &'static str) {
         let right = second.start("sleep 1000").await;
         let alone = first.env.proc().spawn(shell(&first.folder, "exec sleep 1000")).await.unwrap();
         assert!(first.container().await.kill().await.unwrap());
-        assert!(!lives(left.pid()));
+        eventually("the first container is killed", async || !lives(left.pid())).await;
         assert!(lives(right.pid()), "the other container is untouched");
         assert!(lives(alone.pid()), "a process outside containers is untouched");
         assert!(second.container().await.kill().await.unwrap());
         assert!(lives(alone.pid()));
         kill(alone.pid());
         for held in [first, second] {
-            held.container().await.remove().await.unwrap();
+            held.remove().await;
         }
     });
 }
@@ -229,20 +230,21 @@ fn not_protected() {
         let mut job = held.start(script).await;
         job.wait().await.unwrap();
         assert_eq!(held.folder.text("out"), "0\n");
-        held.container().await.remove().await.unwrap();
+        held.remove().await;
     });
 }
 
 fn orphans_are_collected() {
     run(async {
         let held = Held::new("tree", "orphans");
-        let script = "(sleep 0.2 & echo $! > pid.new; mv pid.new pid)";
+        let script = "(sleep 1000 & echo $! > pid.new; mv pid.new pid)";
         let mut child = held.start(script).await;
         child.wait().await.unwrap();
         let pid = held.told("pid").await;
         assert_eq!(crate::cases::parent_of(pid), std::process::id());
+        kill(pid);
         let path = format!("/proc/{pid}");
         eventually("it is collected", async || !std::path::Path::new(&path).exists()).await;
-        held.container().await.remove().await.unwrap();
+        held.remove().await;
     });
 }

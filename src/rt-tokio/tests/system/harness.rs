@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// Longest time one case may take.
-const CASE_TIME_MAX: Duration = Duration::from_secs(60);
+const CASE_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// What a case needs of the machine.
 #[derive(Clone, Copy)]

@@ -1,6 +1,7 @@
 //! Processes that are copies of one that is ready.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use flurm_rt::{Child, Env, ForkServer, Proc, Spawn};
 use flurm_rt_tokio::{Containment, Tokio};
@@ -35,7 +36,10 @@ pub(crate) fn note(how: &str, argv: &[String]) {
     let text = format!("{how} {} {}", name.trim(), shown.join(" "));
     std::fs::write(path.with_extension("new"), text).unwrap();
     std::fs::rename(path.with_extension("new"), path).unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    let started = Instant::now();
+    while path.exists() && started.elapsed() < crate::roles::LIFE {
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Starts a process that notes itself in a file, and says its number and what it noted.
@@ -73,7 +77,8 @@ fn copies() {
         drop(env);
         eventually("the nursery has ended with its daemon", async || !lives(nursery)).await;
         assert!(lives(second), "a copy lives on");
-        eventually("it ends by itself", async || !lives(second)).await;
+        drop(folder);
+        eventually("the child exits", async || !lives(second)).await;
     });
 }
 

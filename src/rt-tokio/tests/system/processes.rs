@@ -164,10 +164,11 @@ fn crowd() {
 fn interrupted_wait() {
     run(async {
         let (env, folder) = (machine(Containment::Best), Folder::new("wait"));
-        let mut child =
-            env.proc().spawn(shell(&folder, "read x < fifo || sleep 0.2; exit 3")).await.unwrap();
+        let script = "until [ -e go ]; do sleep 0.02; done; exit 3";
+        let mut child = env.proc().spawn(shell(&folder, script)).await.unwrap();
         let soon = tokio::time::timeout(Duration::from_millis(20), child.wait()).await;
         assert!(soon.is_err());
+        std::fs::write(folder.join("go"), "").unwrap();
         assert_eq!(child.wait().await.unwrap().code(), Some(3));
         let dropped = env.proc().spawn(shell(&folder, "true")).await.unwrap();
         let pid = dropped.pid();
@@ -234,15 +235,15 @@ fn hanging() {
         let mut spawn = shell(&folder, "true");
         spawn.stdout = Output::File { path: "fifo".into(), append: false };
         let hanging = env.proc().spawn(spawn);
-        let given_up = tokio::time::timeout(Duration::from_millis(300), hanging);
         let beside = async {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            eventually("the first child is forked", async || !children_of_own().is_empty()).await;
             let mut child = env.proc().spawn(shell(&folder, "exit 4")).await.unwrap();
             child.wait().await.unwrap()
         };
-        let (given_up, beside) = tokio::join!(given_up, beside);
-        assert!(given_up.is_err());
-        assert_eq!(beside.code(), Some(4));
+        tokio::select! {
+            spawned = hanging => panic!("the FIFO has no reader: {spawned:?}"),
+            status = beside => assert_eq!(status.code(), Some(4)),
+        }
         eventually("the hanging child is gone", async || children_of_own().is_empty()).await;
     });
 }

@@ -10,7 +10,7 @@ use flurm_rt_tokio::{Containment, Readiness, Tokio, detach};
 use crate::cases::{Folder, machine, nobody, run, shell};
 
 /// Longest life of a part whose case has died.
-const LIFE: Duration = Duration::from_secs(60);
+pub(crate) const LIFE: Duration = Duration::from_secs(600);
 
 pub(crate) fn play(args: &[String]) {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();

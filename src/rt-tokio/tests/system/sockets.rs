@@ -69,7 +69,10 @@ fn hung_up(tcp: bool) {
         assert!(!Network::hung_up(&far));
         near.write_all(b"ab").await.unwrap();
         near.shutdown().await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        match &far {
+            Stream::Tcp(stream) => stream.readable().await.unwrap(),
+            Stream::Local(stream) => stream.readable().await.unwrap(),
+        }
         assert!(!Network::hung_up(&far), "two bytes are still to be read");
         assert_eq!(far.read_u8().await.unwrap(), b'a', "looking consumes nothing");
         assert!(!Network::hung_up(&far), "one byte is still to be read");
@@ -154,7 +157,13 @@ fn wanted() {
         let start = std::sync::Barrier::new(DAEMONS);
         let want = || {
             start.wait();
-            run(async { Tokio::new().net().listen(&addr).await.map(|held| (held, addr.clone())) })
+            loop {
+                match run(Network.listen(&addr)) {
+                    // The wait for the directory lock is bounded, and its holder may be descheduled.
+                    Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy => {}
+                    outcome => break outcome,
+                }
+            }
         };
         let outcomes: Vec<_> = std::thread::scope(|scope| {
             let wanting: Vec<_> = (0..DAEMONS).map(|_| scope.spawn(want)).collect();

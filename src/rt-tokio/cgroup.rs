@@ -1,7 +1,7 @@
-//! Containers as cgroups of the second version: the kernel itself keeps the list.
+//! Containers backed by cgroup v2.
 //!
-//! Only the grouping is needed here, no controller, so the second hierarchy of a machine that otherwise
-//! runs the first version serves as well. What holds containers to bounds is in [`crate::controllers`].
+//! Process tracking needs no controller, so the v2 hierarchy of a hybrid system works too. Resource
+//! limits are in [`crate::controllers`].
 
 use std::fs;
 use std::io;
@@ -13,18 +13,18 @@ use flurm_rt::Usage;
 
 use crate::{procfs, wait};
 
-/// The cgroup below which all containers lie.
+/// Name of the parent cgroup of all containers.
 pub(crate) const PARENT: &str = "flurm";
-/// How long a kill waits for the kernel to finish what it was told.
+/// Maximum wait for a killed cgroup to become empty.
 const KILL_SETTLE: Duration = Duration::from_millis(500);
-/// Pause between two looks at what is left.
+/// Polling interval during that wait.
 const KILL_PAUSE: Duration = Duration::from_millis(2);
-/// Tries to make a group whose surroundings are being removed.
+/// Retries when creating a cgroup races with the removal of its parent.
 const OPEN_TRIES: u32 = 100;
-/// Deepest nesting below a container that is looked into.
+/// Maximum depth of descendant cgroups that is scanned.
 const DEPTH_MAX: usize = 32;
 
-/// Finds a place where this process may make cgroups and move processes into them.
+/// Finds a parent under which this process can create cgroups and move processes.
 pub(crate) fn find() -> Option<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
@@ -35,34 +35,34 @@ pub(crate) fn find() -> Option<PathBuf> {
     places.map(|place| place.join(PARENT)).find(|parent| usable(parent))
 }
 
-/// Mount points of the second version, as `/proc/self/mountinfo` tells them.
+/// Parses the cgroup2 mount points from `/proc/self/mountinfo`.
 fn mount_points(mounts: &str) -> Vec<PathBuf> {
     let point = |line: &str| {
         let (before, after) = line.split_once(" - ")?;
         let kind = after.split(' ').next()?;
         let path = before.split(' ').nth(4)?;
-        // Blanks in paths are written in octal; a cgroup mount with one is nobody's practice.
+        // Skip paths with octal escapes (whitespace), which cgroup mounts do not have in practice.
         (kind == "cgroup2" && !path.contains('\\')).then(|| PathBuf::from(path))
     };
     mounts.lines().filter_map(point).collect()
 }
 
-/// This process's own group in the second version.
+/// Parses this process's v2 cgroup from `/proc/self/cgroup`.
 fn own_group(groups: &str) -> Option<&str> {
     groups.lines().find_map(|line| line.strip_prefix("0::"))
 }
 
-/// Tries it: makes a group, opens its process list for writing, removes it.
+/// Probes `parent` by creating a cgroup and opening its `cgroup.procs` for writing.
 fn usable(parent: &Path) -> bool {
     if make(parent).is_err() {
         return false;
     }
-    // Moving a process also takes the right to write the list of the groups' common ancestor.
+    // Migration also requires write access to `cgroup.procs` of the common ancestor.
     let above = parent.parent().unwrap_or(parent).join("cgroup.procs");
     let movable = fs::OpenOptions::new().write(true).open(above).is_ok();
     let probe = parent.join(format!(".probe-{}", std::process::id()));
     let tried = movable && make(&probe).is_ok() && procs_for_writing(&probe).is_ok();
-    // A probe that was never made cannot be removed.
+    // Fails harmlessly if the probe was not created.
     let _ = fs::remove_dir(&probe);
     tried
 }
@@ -74,7 +74,7 @@ fn make(group: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the group of a container, or finds it, with the one around it.
+/// Creates a container's cgroup and its parent, unless they exist.
 pub(crate) fn open(parent: &Path, name: &str) -> io::Result<PathBuf> {
     let group = parent.join(name);
     if group.is_dir() {
@@ -83,13 +83,13 @@ pub(crate) fn open(parent: &Path, name: &str) -> io::Result<PathBuf> {
     let mut tries = 0;
     loop {
         make(parent)?;
-        if let Some((around, _)) = name.split_once('/') {
-            make(&parent.join(around))?;
+        if let Some((outer, _)) = name.split_once('/') {
+            make(&parent.join(outer))?;
         }
-        // The peak of memory is counted only where the memory controller is on. It need not be.
-        switch_on(parent, name, "memory");
+        // Best effort: `memory.peak` exists only with the memory controller enabled.
+        enable_controller(parent, name, "memory");
         match make(&group) {
-            // Whoever removed the last container beside this one removed the one around it too.
+            // The parent was removed along with its last child.
             Err(error) if error.kind() == io::ErrorKind::NotFound && tries < OPEN_TRIES => {
                 tries += 1
             }
@@ -98,50 +98,49 @@ pub(crate) fn open(parent: &Path, name: &str) -> io::Result<PathBuf> {
     }
 }
 
-/// Lets the groups above a container hand a controller down to it. Where they cannot, the container
-/// lacks the controller's files.
-pub(crate) fn switch_on(parent: &Path, name: &str, controller: &str) {
-    let around = name.split_once('/').map(|(around, _)| parent.join(around));
-    let above =
-        [Some(parent.parent().unwrap_or(parent).to_path_buf()), Some(parent.into()), around];
+/// Enables `controller` in the `cgroup.subtree_control` of a container's ancestors. On failure the
+/// container lacks the controller's interface files.
+pub(crate) fn enable_controller(parent: &Path, name: &str, controller: &str) {
+    let outer = name.split_once('/').map(|(outer, _)| parent.join(outer));
+    let above = [Some(parent.parent().unwrap_or(parent).to_path_buf()), Some(parent.into()), outer];
     for group in above.into_iter().flatten() {
-        if names(&group, "cgroup.controllers", controller)
-            && !names(&group, "cgroup.subtree_control", controller)
+        if lists_controller(&group, "cgroup.controllers", controller)
+            && !lists_controller(&group, "cgroup.subtree_control", controller)
         {
             let _ = fs::write(group.join("cgroup.subtree_control"), format!("+{controller}"));
         }
     }
 }
 
-/// Whether a file of a group names a controller. To read is cheap; a write stops all changes of groups for a
-/// while, even one that changes nothing.
-fn names(group: &Path, file: &str, controller: &str) -> bool {
+/// Returns whether `file` lists `controller`. Reading is cheap, whereas even a no-op write briefly
+/// blocks all cgroup changes.
+fn lists_controller(group: &Path, file: &str, controller: &str) -> bool {
     let text = fs::read_to_string(group.join(file)).unwrap_or_default();
     text.split_whitespace().any(|name| name == controller)
 }
 
-/// The list of processes, to be written by a process that wants to enter.
+/// Opens `cgroup.procs`, to which a process writes to join the cgroup.
 pub(crate) fn procs_for_writing(group: &Path) -> io::Result<OwnedFd> {
     let file = fs::OpenOptions::new().write(true).open(group.join("cgroup.procs"))?;
     Ok(file.into())
 }
 
-/// A group that a new process is to be in.
+/// Descriptors of the cgroup in which a new process starts.
 #[derive(Debug)]
-pub(crate) struct Home {
-    /// Its folder: a process may be born there, which is many times faster than to move.
-    pub(crate) folder: OwnedFd,
-    /// Its list of processes, to be written by one that was not.
+pub(crate) struct TargetCgroup {
+    /// The directory, for `CLONE_INTO_CGROUP`, which is much faster than migrating.
+    pub(crate) dir: OwnedFd,
+    /// `cgroup.procs`, as the fallback.
     pub(crate) list: OwnedFd,
 }
 
-impl Home {
+impl TargetCgroup {
     pub(crate) fn open(group: &Path) -> io::Result<Self> {
-        Ok(Self { folder: fs::File::open(group)?.into(), list: procs_for_writing(group)? })
+        Ok(Self { dir: fs::File::open(group)?.into(), list: procs_for_writing(group)? })
     }
 }
 
-/// The group and all groups below it, deepest last.
+/// Returns the cgroup and its descendants, deepest last.
 fn groups(group: &Path) -> io::Result<Vec<PathBuf>> {
     let mut all = vec![(group.to_path_buf(), 0)];
     let mut next = 0;
@@ -161,7 +160,7 @@ fn groups(group: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(all.into_iter().map(|(path, _)| path).collect())
 }
 
-/// The processes inside.
+/// Returns the PIDs in the cgroup and its descendants.
 pub(crate) fn pids(group: &Path) -> io::Result<Vec<u32>> {
     let mut pids = Vec::new();
     for group in groups(group)? {
@@ -171,20 +170,20 @@ pub(crate) fn pids(group: &Path) -> io::Result<Vec<u32>> {
         };
         pids.extend(text.lines().filter_map(|line| line.parse::<u32>().ok()));
     }
-    // A number 0 stands for a process of another process namespace.
+    // Processes in another PID namespace appear as 0.
     pids.retain(|pid| *pid != 0);
     pids.sort_unstable();
     pids.dedup();
     Ok(pids)
 }
 
-/// A group that vanished while it was read.
+/// Returns whether the error means that the cgroup was removed concurrently.
 fn removed(error: &io::Error) -> bool {
     let errno = error.raw_os_error();
     errno == Some(libc::ENOENT) || errno == Some(libc::ENODEV)
 }
 
-/// Sends a signal to every process inside. True when there was one.
+/// Signals every process. Returns whether there were any.
 pub(crate) fn signal(group: &Path, signal: i32) -> io::Result<bool> {
     let pids = pids(group)?;
     for pid in &pids {
@@ -196,15 +195,15 @@ pub(crate) fn signal(group: &Path, signal: i32) -> io::Result<bool> {
     Ok(!pids.is_empty())
 }
 
-/// Kills everything inside. True when there was something.
+/// Kills every process. Returns whether there were any.
 pub(crate) fn kill(group: &Path) -> io::Result<bool> {
     if pids(group)?.is_empty() {
         return Ok(false);
     }
     match fs::write(group.join("cgroup.kill"), "1") {
-        Ok(()) => settle(group, |_| Ok(()))?,
-        // Kernels before 5.14 cannot kill a group: round after round, until a round finds nobody.
-        Err(error) if removed(&error) => settle(group, kill_each)?,
+        Ok(()) => wait_until_empty(group, |_| Ok(()))?,
+        // Kernels before 5.14 lack `cgroup.kill`: send SIGKILL until the cgroup is empty.
+        Err(error) if removed(&error) => wait_until_empty(group, kill_each)?,
         Err(error) => return Err(error),
     }
     Ok(true)
@@ -214,9 +213,9 @@ fn kill_each(group: &Path) -> io::Result<()> {
     signal(group, libc::SIGKILL).map(|_| ())
 }
 
-/// Waits until nobody is inside, doing `each` time something about it; not for ever, since a process
-/// may be stuck in the kernel.
-fn settle(group: &Path, each: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Calls `each` until the cgroup is empty. Gives up after [`KILL_SETTLE`], because a process may be
+/// in uninterruptible sleep.
+fn wait_until_empty(group: &Path, each: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let started = Instant::now();
     while !pids(group)?.is_empty() && started.elapsed() < KILL_SETTLE {
         each(group)?;
@@ -225,7 +224,7 @@ fn settle(group: &Path, each: impl Fn(&Path) -> io::Result<()>) -> io::Result<()
     Ok(())
 }
 
-/// What was used, by those who have ended too.
+/// Returns the resource usage, including that of exited processes.
 pub(crate) fn usage(group: &Path) -> io::Result<Usage> {
     let text = match fs::read_to_string(group.join("cpu.stat")) {
         Err(error) if removed(&error) => return Ok(Usage::default()),
@@ -250,7 +249,7 @@ fn cpu_time(text: &str) -> (u64, u64) {
     (value("user_usec"), value("system_usec"))
 }
 
-/// Removes the group and those below it. They must be empty.
+/// Removes the cgroup and its descendants, which must be empty.
 pub(crate) fn remove(group: &Path) -> io::Result<()> {
     for below in groups(group)?.iter().rev() {
         match fs::remove_dir(below) {
@@ -266,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_of_the_second_version_are_found_in_pure_and_mixed_machines() {
+    fn finds_v2_mounts_on_unified_and_hybrid_systems() {
         let pure = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
         assert_eq!(mount_points(pure), [PathBuf::from("/sys/fs/cgroup")]);
         let mixed = "25 20 0:22 / /sys/fs/cgroup rw - tmpfs tmpfs rw,mode=755\n\
@@ -289,11 +288,11 @@ mod tests {
         assert_eq!(cpu_time(""), (0, 0));
     }
 
-    /// Needs a cgroup of its own; says so where it cannot have one.
+    /// Skipped without a writable cgroup.
     #[test]
-    fn rounds_of_signals_end_a_group_that_the_kernel_cannot_kill() {
+    fn repeated_sigkill_substitutes_for_cgroup_kill() {
         let Some(parent) = find() else {
-            println!("skipped: no cgroup may be made here");
+            println!("skipped: no writable cgroup");
             return;
         };
         let group = open(&parent, &format!("rounds-{}", std::process::id())).unwrap();
@@ -303,7 +302,7 @@ mod tests {
             std::thread::sleep(KILL_PAUSE);
         }
         // One call waits for `KILL_SETTLE` at most.
-        (0..200).for_each(|_| settle(&group, kill_each).unwrap());
+        (0..200).for_each(|_| wait_until_empty(&group, kill_each).unwrap());
         assert!(pids(&group).unwrap().is_empty());
         child.wait().unwrap();
         remove(&group).unwrap();

@@ -1,8 +1,8 @@
-//! What happens between fork and exec.
+//! Child setup between fork and exec.
 //!
-//! The child of a threaded process may only make calls that are safe in a signal handler: no
-//! allocation, no locks, no panics. So everything is laid out in memory before the fork ([`Plan`],
-//! [`Prepared`]), and the child walks through it, reporting the first failure with its stage.
+//! The child of a multithreaded process is limited to async-signal-safe calls: no allocation, locks
+//! or panics. All data is therefore built before the fork ([`Plan`], [`Prepared`]). The child
+//! reports the first failure and its stage through a pipe.
 #![expect(unsafe_code, reason = "system calls between fork and exec")]
 
 use std::cell::Cell;
@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr;
 
-use crate::cgroup::Home;
+use crate::cgroup::TargetCgroup;
 use crate::handed;
 use crate::pipe::Pair;
 use crate::terminal;
@@ -21,35 +21,35 @@ use flurm_base::BitSet;
 use flurm_rt::{Limit, Output, Spawn, SpawnError, SpawnStage, User};
 use libc::{c_char, c_int, c_void, gid_t, mode_t, uid_t};
 
-/// Exit code of a child that could not become the program; nobody sees it, the report says why.
+/// Exit code after a failed setup. The parent reads the cause from the report pipe instead.
 const EXIT_NOT_STARTED: c_int = 127;
 /// Highest signal number of Linux.
 const SIGNAL_MAX: c_int = 64;
-/// First descriptor that is none of the three standard streams.
+/// First descriptor above the standard streams.
 pub(crate) const FD_FIRST_OWN: RawFd = 3;
-/// How many descriptors are marked one by one where the kernel cannot mark a range.
+/// Descriptors to mark close-on-exec individually if `close_range(2)` is unavailable.
 const FD_MARKED_MAX: RawFd = 1 << 16;
-/// Mode of output files before the mask.
+/// Mode of output files, before the umask.
 const OUTPUT_MODE: mode_t = 0o666;
-/// Mode of a folder that is made for one, before the umask.
-const FOLDER_MODE: libc::mode_t = 0o755;
-/// Tag of a report that names the process instead of a failure.
+/// Mode of directories created for output files, before the umask.
+const DIR_MODE: libc::mode_t = 0o755;
+/// Tag of a report that carries a PID instead of a failure.
 const TAG_PID: u32 = 1_000;
 /// Digits of the largest process id.
 const PID_DIGITS_MAX: usize = 10;
-/// How a child is made that has its parent's memory for as long as it is not its program, and stops the thread
-/// that made it. It saves a copy of the daemon's memory.
-pub(crate) const SHARING: c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
+/// `clone(2)` flags with vfork semantics: the child shares the parent's memory, and the calling
+/// thread is suspended, until exec or exit. Avoids copying the address space.
+pub(crate) const VFORK_FLAGS: c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD;
 /// Bytes of one report: a tag and a value.
 pub(crate) const REPORT_BYTES: usize = 8;
 
-/// A start, checked and laid out so that the child needs no memory of its own.
+/// A validated [`Spawn`], in a form that the child can use without allocating.
 #[derive(Debug)]
 pub(crate) struct Plan {
     program: CString,
     argv: Vec<CString>,
     environment: Vec<CString>,
-    /// Name of the variable that is to hold the process's own id.
+    /// Name of the variable to set to the child's PID.
     own_pid_variable: Option<CString>,
     work_dir: CString,
     identity: Option<Identity>,
@@ -58,24 +58,24 @@ pub(crate) struct Plan {
     /// CPUs to run on.
     cpus: Option<libc::cpu_set_t>,
     streams: [Target; 3],
-    /// The terminal in place of the streams.
+    /// Pseudo-terminal slave that overrides `streams`.
     terminal: Option<OwnedFd>,
-    /// What the process keeps at exec: its end of its channel, and the connection it is given.
+    /// Descriptors kept across exec: the channel and the passed connection.
     kept: Vec<OwnedFd>,
-    /// `cgroup.procs` of the container's groups of the first version, open for writing.
+    /// `cgroup.procs` of the container's v1 cgroups, open for writing.
     cgroups: Vec<OwnedFd>,
-    /// The container's group of the second version.
-    pub(crate) home: Option<Home>,
+    /// The container's v2 cgroup.
+    pub(crate) home: Option<TargetCgroup>,
     pub(crate) detached: bool,
-    /// It is to stand still before its first instruction.
+    /// Whether to stop before the first instruction.
     pub(crate) stopped: bool,
-    /// It belongs to a job, and the kernel may end it when memory runs out.
+    /// Whether this is a job process, whose `oom_score_adj` is reset.
     expendable: bool,
-    /// The daemon's ends of pipes, by stream; to be taken before the plan is carried out.
-    pub(crate) own_ends: [Option<OwnEnd>; 3],
-    /// The daemon's end of the terminal; to be taken likewise.
+    /// The daemon's pipe ends, by stream. Take them before forking.
+    pub(crate) own_ends: [Option<ParentEnd>; 3],
+    /// The pseudo-terminal master. Take it before forking.
     pub(crate) own_terminal: Option<OwnedFd>,
-    /// The daemon's end of the channel; to be taken likewise.
+    /// The daemon's end of the channel. Take it before forking.
     pub(crate) own_channel: Option<OwnedFd>,
 }
 
@@ -88,43 +88,43 @@ struct Identity {
     groups: Vec<gid_t>,
 }
 
-/// What one of the three standard streams becomes.
+/// Redirection of one standard stream.
 #[derive(Debug)]
 enum Target {
     Inherited,
     Open {
         path: CString,
         flags: c_int,
-        /// Folders above a file that is written, from the top. Missing ones are made.
-        folders: Vec<CString>,
+        /// Ancestors of an output file, outermost first. Created if missing.
+        dirs: Vec<CString>,
     },
     /// The same open file as standard output.
     Stdout,
-    /// The process's end of a pipe or of a terminal that it only writes to.
+    /// The child's end of a pipe or of an output-only terminal.
     Pipe(OwnedFd),
 }
 
 /// The daemon's end of one of the three standard streams.
 #[derive(Debug)]
-pub(crate) enum OwnEnd {
+pub(crate) enum ParentEnd {
     Pipe(OwnedFd),
     Terminal(OwnedFd),
 }
 
-/// What the child reported before it became the program, or instead.
+/// A message from the child on the report pipe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Report {
     /// The id of a detached process.
     Pid(u32),
-    /// It failed at this stage with this error number.
+    /// The failed stage and its errno.
     Failed(SpawnStage, i32),
 }
 
 impl Plan {
-    /// Checks a start and lays it out. `mark` is a variable to add to the environment.
+    /// Validates and converts `spawn`. `mark` is a variable to add to the environment.
     pub(crate) fn new(
         spawn: &Spawn,
-        (cgroups, home): (Vec<OwnedFd>, Option<Home>),
+        (cgroups, home): (Vec<OwnedFd>, Option<TargetCgroup>),
         mark: Option<(&str, &str)>,
     ) -> Result<Self, SpawnError> {
         let at = |stage| move |source| SpawnError { stage, source };
@@ -148,7 +148,7 @@ impl Plan {
         let given = spawn.handed.as_ref().map(handed::copy).transpose();
         let given = given.map_err(at(SpawnStage::Fork))?;
         let mut environment = environment(&spawn.environment, mark);
-        // It may have that of another process from whoever asked for it.
+        // Drop a stale value inherited from the submitter's environment.
         if let Some(own) = &spawn.own_pid_variable {
             environment.retain(|variable| variable.split('=').next() != Some(own));
         }
@@ -156,7 +156,7 @@ impl Plan {
             environment.push(format!("{}={}", handed::HANDED, end.as_raw_fd()));
         }
         if let (Some(name), Some(end)) = (&spawn.channel_variable, &channel) {
-            // The child has the same descriptors.
+            // Descriptor numbers are the same in the child.
             environment.push(format!("{name}={}", end.as_raw_fd()));
         }
         let own_pid_variable = spawn.own_pid_variable.as_deref().map(CString::new).transpose();
@@ -194,8 +194,7 @@ impl Plan {
     }
 }
 
-/// A fresh stream in both directions: the process's end, out of the way of the standard streams, and
-/// the daemon's.
+/// Creates a socket pair. Returns the child's end, above descriptor 2, and the daemon's.
 fn channel() -> io::Result<(OwnedFd, OwnedFd)> {
     let (child, own) = std::os::unix::net::UnixStream::pair()?;
     Ok((rustix::io::fcntl_dupfd_cloexec(&child, FD_FIRST_OWN)?, own.into()))
@@ -212,22 +211,22 @@ impl Identity {
 }
 
 impl Target {
-    fn input(output: &Output, own: &mut Option<OwnEnd>) -> io::Result<Self> {
+    fn input(output: &Output, own: &mut Option<ParentEnd>) -> io::Result<Self> {
         match output {
             Output::Pipe => Self::pipe(true, own),
             Output::Null => Ok(Self::null()),
             Output::File { path, .. } => {
-                Ok(Self::Open { path: c_path(path)?, flags: libc::O_RDONLY, folders: Vec::new() })
+                Ok(Self::Open { path: c_path(path)?, flags: libc::O_RDONLY, dirs: Vec::new() })
             }
             Output::Inherit => Ok(Self::Inherited),
-            Output::SameAsStdout => Err(invalid("standard input cannot be standard output")),
-            Output::RawTerminal => Err(invalid("standard input is no terminal without a session")),
+            Output::SameAsStdout => Err(invalid("SameAsStdout is not valid for stdin")),
+            Output::RawTerminal => Err(invalid("RawTerminal is not valid for stdin")),
         }
     }
 
-    fn pipe(is_input: bool, own: &mut Option<OwnEnd>) -> io::Result<Self> {
+    fn pipe(is_input: bool, own: &mut Option<ParentEnd>) -> io::Result<Self> {
         let pair = Pair::new(is_input)?;
-        *own = Some(OwnEnd::Pipe(pair.own));
+        *own = Some(ParentEnd::Pipe(pair.own));
         Ok(Self::Pipe(pair.child))
     }
 
@@ -235,37 +234,37 @@ impl Target {
         output: &Output,
         owner: Option<u32>,
         is_stderr: bool,
-        own: &mut Option<OwnEnd>,
+        own: &mut Option<ParentEnd>,
     ) -> io::Result<Self> {
         match output {
             Output::Pipe => Self::pipe(false, own),
             Output::Null => Ok(Self::null()),
             Output::File { path, append } => {
-                // Several may write there, each behind the others.
+                // Always `O_APPEND`: several tasks may share the file.
                 let start = if *append { 0 } else { libc::O_TRUNC };
                 let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_APPEND | start;
-                let mut folders: Vec<&Path> = path.ancestors().skip(1).collect();
-                folders.reverse();
-                let folders = folders.into_iter().map(c_path).collect::<Result<_, _>>()?;
-                Ok(Self::Open { path: c_path(path)?, flags, folders })
+                let mut dirs: Vec<&Path> = path.ancestors().skip(1).collect();
+                dirs.reverse();
+                let dirs = dirs.into_iter().map(c_path).collect::<Result<_, _>>()?;
+                Ok(Self::Open { path: c_path(path)?, flags, dirs })
             }
             Output::Inherit => Ok(Self::Inherited),
             Output::SameAsStdout if is_stderr => Ok(Self::Stdout),
-            Output::SameAsStdout => Err(invalid("standard output cannot be its own copy")),
+            Output::SameAsStdout => Err(invalid("SameAsStdout is not valid for stdout")),
             Output::RawTerminal => {
                 let pair = terminal::Pair::raw(owner)?;
-                *own = Some(OwnEnd::Terminal(pair.own));
+                *own = Some(ParentEnd::Terminal(pair.own));
                 Ok(Self::Pipe(pair.child))
             }
         }
     }
 
     fn null() -> Self {
-        Self::Open { path: c"/dev/null".to_owned(), flags: libc::O_RDWR, folders: Vec::new() }
+        Self::Open { path: c"/dev/null".to_owned(), flags: libc::O_RDWR, dirs: Vec::new() }
     }
 }
 
-/// The environment with the container mark, which no start inherits by chance.
+/// Returns the environment with any inherited container marker replaced by `mark`.
 fn environment(given: &[String], mark: Option<(&str, &str)>) -> Vec<String> {
     let foreign = |variable: &String| {
         let name = variable.split('=').next().unwrap_or_default();
@@ -278,9 +277,9 @@ fn environment(given: &[String], mark: Option<(&str, &str)>) -> Vec<String> {
     all
 }
 
-/// The kernel's form of a set of CPUs; `None` for an empty one.
+/// Converts to a `cpu_set_t`; `None` if it is empty.
 fn cpu_set(cpus: &BitSet) -> Option<libc::cpu_set_t> {
-    // SAFETY: all zero is the empty set; only numbers that it has room for are added.
+    // SAFETY: all zeros is the empty set, and only CPUs below `CPU_SETSIZE` are added.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
         let known = cpus.iter().filter(|cpu| *cpu < libc::CPU_SETSIZE as usize);
@@ -301,7 +300,7 @@ fn resource(limit: &Limit) -> io::Result<(Resource, u64)> {
         "NOFILE" => libc::RLIMIT_NOFILE,
         "MEMLOCK" => libc::RLIMIT_MEMLOCK,
         "AS" => libc::RLIMIT_AS,
-        other => return Err(invalid(&format!("there is no limit named {other:?}"))),
+        other => return Err(invalid(&format!("unknown resource limit {other:?}"))),
     };
     Ok((resource, limit.soft))
 }
@@ -315,7 +314,7 @@ fn c_strings(texts: &[String]) -> io::Result<Vec<CString>> {
 }
 
 fn with_nul(_: NulError) -> io::Error {
-    invalid("a text for a new process contains a NUL byte")
+    invalid("a path, argument or environment variable contains a NUL byte")
 }
 
 fn invalid(text: &str) -> io::Error {
@@ -361,8 +360,7 @@ fn tag(stage: SpawnStage) -> u32 {
     }
 }
 
-/// `NAME=` with room for a process id, which only the child knows and which it writes without asking
-/// for memory.
+/// `NAME=` followed by space for the PID, which the child fills in without allocating.
 struct OwnPid(Vec<Cell<u8>>);
 
 impl OwnPid {
@@ -383,7 +381,7 @@ impl OwnPid {
     }
 }
 
-/// A plan with the pointer tables that exec wants.
+/// A [`Plan`] with the pointer arrays for `execve(2)`.
 pub(crate) struct Prepared<'a> {
     plan: &'a Plan,
     argv: Vec<*const c_char>,
@@ -394,7 +392,7 @@ pub(crate) struct Prepared<'a> {
 }
 
 impl<'a> Prepared<'a> {
-    /// Lays out the pointers. The child writes its reports to `report`.
+    /// Builds the pointer arrays. The child writes its reports to `report`.
     pub(crate) fn new(plan: &'a Plan, report: &OwnedFd) -> Self {
         let table = |texts: &[CString]| {
             texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect::<Vec<_>>()
@@ -415,67 +413,66 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Becomes the program. `is_home` says whether it was born in its group.
+    /// Sets up the child and execs. `in_cgroup` is true if it was cloned into its v2 cgroup.
     ///
     /// # Safety
-    /// Only in the child of a fork whose parent had all signals blocked in the forking thread.
-    pub(crate) unsafe fn become_program(&self, is_home: bool) -> ! {
-        // SAFETY: the caller vouches for being in the child; every call below is a plain system
-        // call on memory laid out before the fork.
+    /// Call only in a child forked by a thread with all signals blocked.
+    pub(crate) unsafe fn exec(&self, in_cgroup: bool) -> ! {
+        // SAFETY: this is the child, which only makes system calls on data built before the fork.
         unsafe {
             reset_dispositions();
-            self.stand_apart();
-            self.go_on(is_home)
+            self.leave_process_group();
+            self.set_up_and_exec(in_cgroup)
         }
     }
 
-    /// Has a child of its own become the program and ends, so that the program is nobody's child.
+    /// Execs in a grandchild and exits, so that the program is reparented.
     ///
     /// # Safety
-    /// As for [`Prepared::become_program`]; this child may share its parent's memory, which stands still
-    /// meanwhile. `stack` is the upper end of some memory that nobody else uses.
-    pub(crate) unsafe fn have_it_become_program(&self, stack: *mut c_void) -> ! {
-        /// The program's side.
-        extern "C" fn become_it(prepared: *mut c_void) -> c_int {
-            // SAFETY: whoever made this process stands still until it is its program.
-            unsafe { (*prepared.cast::<Prepared<'_>>()).go_on_alone() }
+    /// As for [`Prepared::exec`]; this child may share the memory of its suspended parent. `stack`
+    /// must point to the top of otherwise unused memory.
+    pub(crate) unsafe fn exec_detached(&self, stack: *mut c_void) -> ! {
+        /// Entry point of the grandchild.
+        extern "C" fn entry(prepared: *mut c_void) -> c_int {
+            // SAFETY: the parent is suspended until exec, so `prepared` stays valid.
+            unsafe { (*prepared.cast::<Prepared<'_>>()).run_grandchild() }
         }
-        // SAFETY: plain system calls, and a child whose stack and argument live until it needs them no more.
+        // SAFETY: plain system calls; the grandchild's stack and argument live until it execs.
         unsafe {
             reset_dispositions();
-            self.stand_apart();
+            self.leave_process_group();
             let own = ptr::from_ref(self).cast_mut().cast();
-            if libc::clone(become_it, stack, SHARING, own) == -1 {
+            if libc::clone(entry, stack, VFORK_FLAGS, own) == -1 {
                 self.fail(SpawnStage::Fork);
             }
             libc::_exit(0)
         }
     }
 
-    unsafe fn go_on_alone(&self) -> ! {
-        // SAFETY: as of the caller.
+    unsafe fn run_grandchild(&self) -> ! {
+        // SAFETY: guaranteed by the caller.
         unsafe {
-            // Its own session again: the first one ends with the leader that is about to exit.
+            // Start another session, because the leader of the current one is about to exit.
             if libc::setsid() == -1 {
                 self.fail(SpawnStage::Fork);
             }
             self.report(TAG_PID, libc::getpid());
-            self.go_on(false)
+            self.set_up_and_exec(false)
         }
     }
 
-    unsafe fn go_on(&self, is_home: bool) -> ! {
-        // SAFETY: as of the caller.
+    unsafe fn set_up_and_exec(&self, in_cgroup: bool) -> ! {
+        // SAFETY: guaranteed by the caller.
         unsafe {
-            self.enter_cgroups(is_home);
+            self.enter_cgroups(in_cgroup);
             self.bind();
             if self.plan.expendable {
-                give_up_protection();
+                reset_oom_score();
             }
             if let Some(umask) = self.plan.umask {
                 libc::umask(umask);
             }
-            self.take_identity();
+            self.set_credentials();
             if !self.plan.detached {
                 self.die_with_parent();
             }
@@ -504,9 +501,9 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Leaves the daemon's process group. Tasks of a step daemon, which leads its session, stay in that: a group
-    /// with nobody around it is not stopped by SIGTSTP, and `scontrol suspend` begins with that.
-    unsafe fn stand_apart(&self) {
+    /// Leaves the daemon's process group. Tasks stay in the session that their step daemon leads:
+    /// an orphaned process group ignores the SIGTSTP that `scontrol suspend` sends first.
+    unsafe fn leave_process_group(&self) {
         // SAFETY: plain system calls.
         unsafe {
             let beside = self.plan.terminal.is_none() && !self.plan.detached;
@@ -520,17 +517,17 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Binding is for speed: a process whose CPUs are all gone runs where it may.
+    /// Sets the CPU affinity. Binding is an optimization, so failure is ignored.
     unsafe fn bind(&self) {
         let Some(cpus) = &self.plan.cpus else { return };
-        // SAFETY: reads a live set of the size that is said.
+        // SAFETY: the pointer and size describe a valid `cpu_set_t`.
         unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), cpus) };
     }
 
-    unsafe fn enter_cgroups(&self, is_home: bool) {
-        let home = self.plan.home.iter().filter(|_| !is_home).map(|home| &home.list);
+    unsafe fn enter_cgroups(&self, in_cgroup: bool) {
+        let home = self.plan.home.iter().filter(|_| !in_cgroup).map(|home| &home.list);
         for procs in self.plan.cgroups.iter().chain(home) {
-            // SAFETY: writes one byte from a static to a descriptor the plan owns. "0" is the writer.
+            // SAFETY: writes one static byte to a descriptor of the plan. "0" means the caller.
             if unsafe { libc::write(procs.as_raw_fd(), c"0".as_ptr().cast(), 1) } == -1 {
                 // SAFETY: ends the child.
                 unsafe { self.fail(SpawnStage::Fork) }
@@ -538,15 +535,15 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Groups, then group, then user: each step needs the privilege that the last one gives up. The kernel's
-    /// own calls, since those of the C library would tell the parent's threads, which are not here.
-    unsafe fn take_identity(&self) {
+    /// Sets the groups, the GID and then the UID, which drops the privilege for the other two. Uses
+    /// raw system calls: glibc's wrappers would signal the parent's threads.
+    unsafe fn set_credentials(&self) {
         let Some(identity) = &self.plan.identity else { return };
         let (uid, gid) = (identity.uid, identity.gid);
         // SAFETY: plain system calls; the group list outlives them.
         unsafe {
             if libc::geteuid() != 0 {
-                // An unprivileged daemon runs everything as itself and nothing as anyone else.
+                // An unprivileged daemon can only run processes as itself.
                 if libc::geteuid() == uid && libc::getegid() == gid {
                     return;
                 }
@@ -560,7 +557,7 @@ impl<'a> Prepared<'a> {
             if !taken {
                 self.fail(SpawnStage::Identity);
             }
-            // Believe it only when the way back is shut.
+            // Verify that root cannot be regained.
             if uid != 0 && libc::syscall(libc::SYS_setuid, 0) != -1 {
                 *libc::__errno_location() = libc::EPERM;
                 self.fail(SpawnStage::Identity);
@@ -568,8 +565,8 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Taking an identity clears the parent-death signal, so it is set afterwards; the parent may
-    /// have died before.
+    /// Sets the parent-death signal, then checks that the parent has not died already. Must follow
+    /// the change of credentials, which clears the signal.
     unsafe fn die_with_parent(&self) {
         // SAFETY: plain system calls.
         unsafe {
@@ -605,14 +602,14 @@ impl<'a> Prepared<'a> {
                             self.fail(stage);
                         }
                     }
-                    Target::Open { path, flags, folders } => {
+                    Target::Open { path, flags, dirs } => {
                         let flags = flags | libc::O_CLOEXEC | libc::O_NOCTTY;
                         let open = || retry(|| libc::open(path.as_ptr(), flags, OUTPUT_MODE));
                         let mut opened = open();
                         if opened == -1 && *libc::__errno_location() == libc::ENOENT {
-                            for folder in folders {
-                                // Most are there; what is amiss with another the file tells.
-                                libc::mkdir(folder.as_ptr(), FOLDER_MODE);
+                            for dir in dirs {
+                                // Most exist already; the second open reports other errors.
+                                libc::mkdir(dir.as_ptr(), DIR_MODE);
                             }
                             opened = open();
                         }
@@ -639,7 +636,7 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Last before exec: a limit on files or memory must not hinder the steps above.
+    /// Sets the rlimits. Runs late so that they cannot break the earlier steps.
     unsafe fn set_limits(&self) {
         for (resource, soft) in &self.plan.limits {
             let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
@@ -668,13 +665,13 @@ impl<'a> Prepared<'a> {
         let mut bytes = [0u8; REPORT_BYTES];
         bytes[..4].copy_from_slice(&tag.to_ne_bytes());
         bytes[4..].copy_from_slice(&value.to_ne_bytes());
-        // SAFETY: the buffer is live. A write this short into an empty pipe is whole or fails, and
-        // it fails only when the parent is gone and nobody wants to know.
+        // SAFETY: the buffer is valid. A pipe write this short is atomic, and fails only if the
+        // parent is gone.
         retry(|| unsafe { libc::write(self.report, bytes.as_ptr().cast(), REPORT_BYTES) as c_int });
     }
 }
 
-/// Puts an open file at a standard descriptor, to be kept at exec.
+/// Moves `opened` to the standard descriptor `fd` and keeps it open across exec.
 unsafe fn place(opened: RawFd, fd: RawFd) -> bool {
     // SAFETY: both are descriptors of this child.
     unsafe {
@@ -682,7 +679,7 @@ unsafe fn place(opened: RawFd, fd: RawFd) -> bool {
             return libc::fcntl(fd, libc::F_SETFD, 0) == 0;
         }
         let placed = libc::dup2(opened, fd) == fd;
-        // A file opened at a low number fills a gap that a later stream will take itself.
+        // A descriptor below 3 is replaced by a later stream.
         if opened >= FD_FIRST_OWN {
             libc::close(opened);
         }
@@ -700,16 +697,16 @@ fn retry(mut call: impl FnMut() -> c_int) -> c_int {
     }
 }
 
-/// The program starts with the defaults, not with what the daemon ignores or handles. Asks the
-/// kernel itself, since the C library keeps two signals from its callers.
+/// Resets all signal dispositions to the default. Uses the raw system call because glibc reserves
+/// two signals.
 unsafe fn reset_dispositions() {
-    /// Room for the kernel's own structure; all zero is the default disposition.
+    /// Covers the kernel's `struct sigaction`; all zeros means `SIG_DFL`.
     const DEFAULT: [u64; 8] = [0; 8];
     /// Bytes of the kernel's signal set.
     const SET_BYTES: usize = 8;
     for signal in 1..=SIGNAL_MAX {
-        // SAFETY: the structure is read only and larger than the kernel's. The two signals whose
-        // disposition cannot be changed say EINVAL, which is as good.
+        // SAFETY: the buffer is only read and is larger than the kernel's structure. SIGKILL and
+        // SIGSTOP fail harmlessly with EINVAL.
         unsafe {
             let none = ptr::null_mut::<u64>();
             libc::syscall(libc::SYS_rt_sigaction, signal, DEFAULT.as_ptr(), none, SET_BYTES);
@@ -717,10 +714,10 @@ unsafe fn reset_dispositions() {
     }
 }
 
-/// A daemon may be protected from being killed for want of memory; its jobs must not inherit that.
-unsafe fn give_up_protection() {
-    // SAFETY: static strings and a descriptor of this child. Where it cannot be written there is no
-    // protection to give up.
+/// Resets `oom_score_adj` so that jobs do not inherit the daemon's OOM protection.
+unsafe fn reset_oom_score() {
+    // SAFETY: uses static strings and a descriptor of this child. If the file is not writable,
+    // there is no protection to drop.
     unsafe {
         let path = c"/proc/self/oom_score_adj".as_ptr();
         let fd = libc::open(path, libc::O_WRONLY | libc::O_CLOEXEC);
@@ -731,7 +728,7 @@ unsafe fn give_up_protection() {
     }
 }
 
-/// No descriptor of the daemon reaches the program, not even one opened without care elsewhere.
+/// Marks every descriptor above 2 close-on-exec, in case one was opened without the flag.
 unsafe fn close_others_at_exec() {
     // SAFETY: marks descriptors of this child only.
     unsafe {
@@ -776,7 +773,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_pid_is_written_behind_its_name() {
+    fn the_pid_variable_is_filled_in() {
         for (pid, expected) in
             [(0, "A=0"), (7, "A=7"), (4_194_304, "A=4194304"), (u32::MAX, "A=4294967295")]
         {

@@ -4,7 +4,7 @@ use flurm_base::{Span, Time};
 use flurm_rt::Clock;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
-/// The kernel's clocks: real time, boot-based monotonic time, and the moment of boot.
+/// The kernel's clocks: `CLOCK_REALTIME`, `CLOCK_BOOTTIME` and the boot time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -13,7 +13,7 @@ impl Clock for SystemClock {
         Time(micros(clock_gettime(ClockId::Realtime)))
     }
 
-    /// Counts suspended time too: a machine that slept was silent for others all the same.
+    /// Includes system suspend, during which peers' timeouts keep running.
     fn monotonic(&self) -> Span {
         let now = micros(clock_gettime(ClockId::Boottime));
         Span(u64::try_from(now).expect("the boot clock starts at zero"))

@@ -1,4 +1,4 @@
-//! Containers of either kind behind one face.
+//! [`Container`] implementation over the cgroup and process-tree backends.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,29 +12,29 @@ use crate::controllers::{self, Controllers};
 use crate::disk::blocking;
 use crate::{cgroup, procfs, tree, wait};
 
-/// Longest container name: a file name.
+/// Maximum length of a container name, which is used as a file name.
 const NAME_BYTES_MAX: usize = 200;
 
 /// Which kind of container to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Containment {
-    /// Cgroups of the second version where this process may make them, else the process tree.
+    /// cgroup v2 if writable, otherwise the process tree.
     Best,
-    /// The process tree, found through `/proc`, even where there are cgroups.
+    /// Always the process tree, scanned through `/proc`.
     ProcessTree,
 }
 
-/// The kind in use.
+/// The backend in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Backing {
-    /// Below this cgroup, held by these controllers.
+    /// The parent cgroup and the available controllers.
     Cgroup(PathBuf, Arc<Controllers>),
     /// Through `/proc`.
     Tree,
 }
 
 impl Backing {
-    /// Looks at the machine.
+    /// Probes the system for a backend.
     pub(crate) fn choose(containment: Containment) -> Self {
         let found = match containment {
             Containment::Best => cgroup::find(),
@@ -47,12 +47,12 @@ impl Backing {
     }
 }
 
-/// What ended processes have used, by container. The kernel keeps this for a cgroup's CPU time;
-/// for the rest it is known only from collecting.
+/// Resource usage of exited processes, by container. The kernel accumulates CPU time for cgroups;
+/// everything else is only known from `wait4(2)`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ledger(Arc<Mutex<BTreeMap<String, Usage>>>);
+pub(crate) struct UsageTable(Arc<Mutex<BTreeMap<String, Usage>>>);
 
-impl Ledger {
+impl UsageTable {
     pub(crate) fn add(&self, name: &str, usage: Usage) {
         let mut accounts = self.accounts();
         let account = accounts.entry(name.to_owned()).or_default();
@@ -61,7 +61,7 @@ impl Ledger {
         account.max_rss_kib = account.max_rss_kib.max(usage.max_rss_kib);
     }
 
-    /// Keeps the largest resident set seen so far, and says what is on the account.
+    /// Records an RSS sample and returns the container's totals.
     fn seen(&self, name: &str, max_rss_kib: u64) -> Usage {
         self.add(name, Usage { max_rss_kib, ..Usage::default() });
         self.accounts().get(name).copied().unwrap_or_default()
@@ -81,7 +81,7 @@ impl Ledger {
 pub struct SystemContainer {
     name: Arc<str>,
     kind: Kind,
-    ledger: Ledger,
+    usages: UsageTable,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ enum Kind {
     Tree,
 }
 
-/// A container's group in the second version, and what else belongs to it.
+/// A container's v2 cgroup and its controllers.
 #[derive(Debug)]
 struct Group {
     parent: PathBuf,
@@ -99,8 +99,8 @@ struct Group {
 }
 
 impl SystemContainer {
-    /// Makes or opens a container. May block.
-    pub(crate) fn open(backing: &Backing, name: &str, ledger: &Ledger) -> io::Result<Self> {
+    /// Creates or opens a container. May block.
+    pub(crate) fn open(backing: &Backing, name: &str, usages: &UsageTable) -> io::Result<Self> {
         check_name(name)?;
         let kind = match backing {
             Backing::Cgroup(parent, controllers) => Kind::Cgroup(Arc::new(Group {
@@ -110,7 +110,7 @@ impl SystemContainer {
             })),
             Backing::Tree => Kind::Tree,
         };
-        Ok(Self { name: name.into(), kind, ledger: ledger.clone() })
+        Ok(Self { name: name.into(), kind, usages: usages.clone() })
     }
 
     fn inside(&self) -> io::Result<Vec<u32>> {
@@ -129,17 +129,17 @@ impl SystemContainer {
     }
 }
 
-/// Names become file names, below folders that other programs look into.
+/// Validates a name, which becomes a path in directories that other programs read.
 fn check_name(name: &str) -> io::Result<()> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
     let part = |part: &str| {
         part.starts_with(|c: char| c.is_ascii_alphanumeric()) && part.chars().all(plain)
     };
-    let (around, own) = name.split_once('/').unwrap_or(("x", name));
-    if name.len() <= NAME_BYTES_MAX && part(around) && part(own) {
+    let (outer, own) = name.split_once('/').unwrap_or(("x", name));
+    if name.len() <= NAME_BYTES_MAX && part(outer) && part(own) {
         return Ok(());
     }
-    let text = format!("{name:?} is no name for a container");
+    let text = format!("invalid container name {name:?}");
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
@@ -156,7 +156,7 @@ impl Container for SystemContainer {
         self.with(|this| {
             let inside = this.inside()?;
             for pid in inside.iter().filter(|pid| !procfs::is_traced(**pid)) {
-                // One that has just ended needs no waking.
+                // The process may have just exited.
                 let _ = wait::send_signal(*pid, libc::SIGCONT);
             }
             Ok(!inside.is_empty())
@@ -209,9 +209,9 @@ impl Container for SystemContainer {
     async fn hold(&self, bounds: &Bounds) -> io::Result<()> {
         let bounds = bounds.clone();
         self.with(move |this| match &this.kind {
-            Kind::Cgroup(group) => group.controllers.hold(&group.path, &this.name, &bounds),
+            Kind::Cgroup(group) => group.controllers.constrain(&group.path, &this.name, &bounds),
             Kind::Tree => {
-                let text = "a process tree cannot be limited: there are no cgroups (version 2)";
+                let text = "resource limits require cgroup v2, which is unavailable";
                 Err(io::Error::new(io::ErrorKind::Unsupported, text))
             }
         })
@@ -230,12 +230,12 @@ impl Container for SystemContainer {
         self.with(|this| match &this.kind {
             Kind::Cgroup(group) => {
                 let counted = cgroup::usage(&group.path)?;
-                let seen = this.ledger.seen(&this.name, counted.max_rss_kib);
+                let seen = this.usages.seen(&this.name, counted.max_rss_kib);
                 Ok(Usage { max_rss_kib: seen.max_rss_kib, ..counted })
             }
             Kind::Tree => {
                 let living = tree::usage(&this.name);
-                let ended = this.ledger.seen(&this.name, living.max_rss_kib);
+                let ended = this.usages.seen(&this.name, living.max_rss_kib);
                 Ok(Usage {
                     user_us: ended.user_us.saturating_add(living.user_us),
                     system_us: ended.system_us.saturating_add(living.system_us),
@@ -256,7 +256,7 @@ impl Container for SystemContainer {
                 }
                 Kind::Tree => tree::remove(&this.name)?,
             }
-            this.ledger.close(&this.name);
+            this.usages.close(&this.name);
             Ok(())
         })
         .await
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_could_leave_the_folder_are_refused() {
+    fn unsafe_names_are_rejected() {
         for good in ["job7.0x1f", "a", "0-_.", "job7/step3"] {
             check_name(good).unwrap();
         }
@@ -281,14 +281,14 @@ mod tests {
     }
 
     #[test]
-    fn the_ledger_adds_times_and_keeps_the_largest_set() {
-        let ledger = Ledger::default();
-        ledger.add("a", Usage { user_us: 1, system_us: 2, max_rss_kib: 30 });
-        ledger.add("a", Usage { user_us: 10, system_us: 20, max_rss_kib: 3 });
-        ledger.add("b", Usage { user_us: 100, system_us: 0, max_rss_kib: 0 });
-        let seen = ledger.seen("a", 25);
+    fn usage_sums_cpu_time_and_keeps_peak_rss() {
+        let usages = UsageTable::default();
+        usages.add("a", Usage { user_us: 1, system_us: 2, max_rss_kib: 30 });
+        usages.add("a", Usage { user_us: 10, system_us: 20, max_rss_kib: 3 });
+        usages.add("b", Usage { user_us: 100, system_us: 0, max_rss_kib: 0 });
+        let seen = usages.seen("a", 25);
         assert_eq!(seen, Usage { user_us: 11, system_us: 22, max_rss_kib: 30 });
-        ledger.close("a");
-        assert_eq!(ledger.seen("a", 0), Usage::default());
+        usages.close("a");
+        assert_eq!(usages.seen("a", 0), Usage::default());
     }
 }

@@ -1,6 +1,7 @@
-//! The kernel's controllers that hold the processes of a container to their bounds: memory, CPUs, and
-//! device files. A controller belongs to the second version of cgroups, or to a tree of its own of the
-//! first; containers have groups of the same names in both.
+//! Memory, cpuset and device limits for containers.
+//!
+//! Each controller is in the v2 hierarchy or in its own v1 hierarchy. A container has the same
+//! cgroup name in all of them.
 
 use std::fs;
 use std::io;
@@ -9,76 +10,77 @@ use std::path::{Path, PathBuf};
 
 use flurm_base::{BitSet, Bounds};
 
-use crate::cgroup::{PARENT, procs_for_writing, switch_on};
+use crate::cgroup::{PARENT, enable_controller, procs_for_writing};
 use crate::devices;
 
-/// Highest CPU number that is looked at.
+/// Exclusive upper bound on CPU IDs.
 const CPUS_MAX: usize = 1 << 16;
 
-/// Where the controllers are.
+/// The hierarchy of each available controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Controllers {
-    memory: Option<Place>,
-    cpus: Option<Place>,
+    memory: Option<Hierarchy>,
+    cpus: Option<Hierarchy>,
 }
 
-/// Where one controller has the groups of containers.
+/// The containers' parent cgroup for one controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
-    /// In a tree of its own, first version.
-    Own(PathBuf),
-    /// In the groups that contain processes anyway, second version.
-    Shared(PathBuf),
+enum Hierarchy {
+    /// In a separate v1 hierarchy.
+    V1(PathBuf),
+    /// In the v2 hierarchy, which also tracks the processes.
+    V2(PathBuf),
 }
 
-impl Place {
+impl Hierarchy {
     fn root(&self) -> &Path {
         match self {
-            Self::Own(root) | Self::Shared(root) => root,
+            Self::V1(root) | Self::V2(root) => root,
         }
     }
 }
 
 impl Controllers {
-    /// Looks for them. `parent` has the containers' groups of the second version.
+    /// Detects the controllers. `parent` is the containers' v2 parent cgroup.
     pub(crate) fn find(parent: &Path) -> Self {
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let there = fs::read_to_string(parent.join("cgroup.controllers")).unwrap_or_default();
-        let place = |name: &str| {
+        let hierarchy = |name: &str| {
             if there.split_whitespace().any(|word| word == name) {
-                return Some(Place::Shared(parent.to_path_buf()));
+                return Some(Hierarchy::V2(parent.to_path_buf()));
             }
-            let root = own_tree(&mounts, name)?.join(PARENT);
-            make(&root).ok().map(|()| Place::Own(root))
+            let root = v1_mount(&mounts, name)?.join(PARENT);
+            make(&root).ok().map(|()| Hierarchy::V1(root))
         };
-        let found = Self { memory: place("memory"), cpus: place("cpuset") };
-        if let Some(Place::Own(root)) = &found.cpus {
-            // Where it cannot be written, holding a container fails and says so.
-            let _ = take_all(root.parent().unwrap_or(root), root);
+        let found = Self { memory: hierarchy("memory"), cpus: hierarchy("cpuset") };
+        if let Some(Hierarchy::V1(root)) = &found.cpus {
+            // A failure here is reported when a container is constrained.
+            let _ = inherit_cpuset(root.parent().unwrap_or(root), root);
         }
         found
     }
 
-    /// What containers can be held to here, for the log.
-    pub(crate) fn words(&self) -> String {
-        let of = |place: &Option<Place>| match place {
-            None => "not",
-            Some(Place::Own(_)) => "by cgroups of version 1",
-            Some(Place::Shared(_)) => "by cgroups of version 2",
+    /// Describes the available limits for the log.
+    pub(crate) fn describe(&self) -> String {
+        let of = |hierarchy: &Option<Hierarchy>| match hierarchy {
+            None => "unavailable",
+            Some(Hierarchy::V1(_)) => "cgroup v1",
+            Some(Hierarchy::V2(_)) => "cgroup v2",
         };
-        format!("memory can be limited: {}; CPUs: {}", of(&self.memory), of(&self.cpus))
+        format!("memory limits: {}; CPU limits: {}", of(&self.memory), of(&self.cpus))
     }
 
-    /// Makes the groups of a container, where controllers have trees of their own, and gives the lists
-    /// of processes that whoever enters the container must be written to.
+    /// Opens `cgroup.procs` of each v1 cgroup that a new process of the container must join.
     pub(crate) fn enter(&self, name: &str) -> io::Result<Vec<OwnedFd>> {
         let own = [&self.memory, &self.cpus].into_iter().flatten();
         let mut lists = Vec::new();
         for root in
-            own.filter_map(|place| if let Place::Own(root) = place { Some(root) } else { None })
+            own.filter_map(
+                |hierarchy| if let Hierarchy::V1(root) = hierarchy { Some(root) } else { None },
+            )
         {
             let group = root.join(name);
-            // Only a container that is held has a group there.
+            // Only constrained containers have v1 cgroups.
             if group.exists() {
                 lists.push(procs_for_writing(&group)?);
             }
@@ -86,8 +88,8 @@ impl Controllers {
         Ok(lists)
     }
 
-    /// Holds a container to bounds. `group` is its group of the second version.
-    pub(crate) fn hold(&self, group: &Path, name: &str, bounds: &Bounds) -> io::Result<()> {
+    /// Applies `bounds` to a container whose v2 cgroup is `group`.
+    pub(crate) fn constrain(&self, group: &Path, name: &str, bounds: &Bounds) -> io::Result<()> {
         let mut failures = Vec::new();
         let mut tried = |what: &str, result: io::Result<()>| {
             if let Err(error) = result {
@@ -95,30 +97,30 @@ impl Controllers {
             }
         };
         if bounds.memory.is_some() || bounds.memory_and_swap.is_some() {
-            tried("memory", self.hold_memory(name, bounds));
+            tried("memory", self.constrain_memory(name, bounds));
         }
         if !bounds.cpus.is_empty() {
-            tried("CPUs", self.hold_cpus(name, &bounds.cpus));
+            tried("CPUs", self.constrain_cpus(name, &bounds.cpus));
         }
         if !bounds.closed_devices.is_empty() {
-            tried("devices", devices::close(group, &bounds.closed_devices));
+            tried("devices", devices::deny(group, &bounds.closed_devices));
         }
         if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
     }
 
-    fn hold_memory(&self, name: &str, bounds: &Bounds) -> io::Result<()> {
-        let place = self.memory.as_ref().ok_or_else(missing)?;
-        let group = made(place, name)?;
+    fn constrain_memory(&self, name: &str, bounds: &Bounds) -> io::Result<()> {
+        let hierarchy = self.memory.as_ref().ok_or_else(missing)?;
+        let group = create_group(hierarchy, name)?;
         let Some(memory) = bounds.memory.or(bounds.memory_and_swap) else { return Ok(()) };
-        match place {
-            Place::Shared(_) => {
+        match hierarchy {
+            Hierarchy::V2(_) => {
                 fs::write(group.join("memory.max"), memory.to_string())?;
                 if let Some(both) = bounds.memory_and_swap {
                     let swap = both.saturating_sub(memory).to_string();
                     fs::write(group.join("memory.swap.max"), swap)?;
                 }
             }
-            Place::Own(_) => {
+            Hierarchy::V1(_) => {
                 fs::write(group.join("memory.limit_in_bytes"), memory.to_string())?;
                 if let Some(both) = bounds.memory_and_swap {
                     fs::write(group.join("memory.memsw.limit_in_bytes"), both.to_string())?;
@@ -128,56 +130,55 @@ impl Controllers {
         Ok(())
     }
 
-    fn hold_cpus(&self, name: &str, cpus: &BitSet) -> io::Result<()> {
-        let place = self.cpus.as_ref().ok_or_else(missing)?;
-        let group = made(place, name)?;
-        match place {
-            Place::Shared(parent) => switch_on(parent, name, "cpuset"),
-            Place::Own(root) => {
+    fn constrain_cpus(&self, name: &str, cpus: &BitSet) -> io::Result<()> {
+        let hierarchy = self.cpus.as_ref().ok_or_else(missing)?;
+        let group = create_group(hierarchy, name)?;
+        match hierarchy {
+            Hierarchy::V2(parent) => enable_controller(parent, name, "cpuset"),
+            Hierarchy::V1(root) => {
                 let above = group.parent().filter(|above| *above != root.as_path());
                 for group in above.into_iter().chain([group.as_path()]) {
-                    take_all(root, group)?;
+                    inherit_cpuset(root, group)?;
                 }
             }
         }
         fs::write(group.join("cpuset.cpus"), list(cpus))
     }
 
-    /// How many processes of a container were killed because memory had run out.
+    /// Returns the number of OOM kills in a container.
     pub(crate) fn killed_for_memory(&self, name: &str) -> io::Result<u64> {
-        let Some(place) = &self.memory else { return Ok(0) };
-        let file = match place {
-            Place::Own(_) => "memory.oom_control",
-            Place::Shared(_) => "memory.events",
+        let Some(hierarchy) = &self.memory else { return Ok(0) };
+        let file = match hierarchy {
+            Hierarchy::V1(_) => "memory.oom_control",
+            Hierarchy::V2(_) => "memory.events",
         };
-        match fs::read_to_string(place.root().join(name).join(file)) {
+        match fs::read_to_string(hierarchy.root().join(name).join(file)) {
             Ok(text) => Ok(kills(&text)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes the groups of an empty container, and of the one around it when that was the last.
+    /// Removes the v1 cgroups of an empty container, and their parents if empty.
     pub(crate) fn remove(&self, name: &str) {
-        for place in [&self.memory, &self.cpus].into_iter().flatten() {
-            if let Place::Own(root) = place {
+        for hierarchy in [&self.memory, &self.cpus].into_iter().flatten() {
+            if let Hierarchy::V1(root) = hierarchy {
                 remove_group(root, name);
             }
         }
     }
 }
 
-/// Removes a container's group, and that of the container around it when that is empty now: others
-/// may still be there, or may just have come.
+/// Removes a container's cgroup and tries to remove its parent, which may still have children.
 pub(crate) fn remove_group(root: &Path, name: &str) {
-    let names = [Some(name), name.split_once('/').map(|(around, _)| around)];
+    let names = [Some(name), name.split_once('/').map(|(outer, _)| outer)];
     for name in names.into_iter().flatten() {
         let _ = fs::remove_dir(root.join(name));
     }
 }
 
-/// A group of the first version begins without CPUs and memories, and takes nobody in.
-fn take_all(root: &Path, group: &Path) -> io::Result<()> {
+/// Copies CPUs and memory nodes from `root`. A new v1 cpuset has none and rejects processes.
+fn inherit_cpuset(root: &Path, group: &Path) -> io::Result<()> {
     for file in ["cpuset.mems", "cpuset.cpus"] {
         if fs::read_to_string(group.join(file))?.trim().is_empty() {
             fs::write(group.join(file), fs::read_to_string(root.join(file))?.trim())?;
@@ -187,7 +188,7 @@ fn take_all(root: &Path, group: &Path) -> io::Result<()> {
 }
 
 fn missing() -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, "this machine gives no controller for it")
+    io::Error::new(io::ErrorKind::Unsupported, "cgroup controller not available")
 }
 
 fn make(group: &Path) -> io::Result<()> {
@@ -197,19 +198,19 @@ fn make(group: &Path) -> io::Result<()> {
     }
 }
 
-/// The group of a container, made with the one around it.
-fn made(place: &Place, name: &str) -> io::Result<PathBuf> {
-    let root = place.root();
-    if let Some((around, _)) = name.split_once('/') {
-        make(&root.join(around))?;
+/// Creates a container's cgroup and its parent.
+fn create_group(hierarchy: &Hierarchy, name: &str) -> io::Result<PathBuf> {
+    let root = hierarchy.root();
+    if let Some((outer, _)) = name.split_once('/') {
+        make(&root.join(outer))?;
     }
     let group = root.join(name);
     make(&group)?;
     Ok(group)
 }
 
-/// Where a controller of the first version has its tree, as `/proc/self/mountinfo` tells.
-fn own_tree(mounts: &str, controller: &str) -> Option<PathBuf> {
+/// Finds the mount point of a v1 controller in `/proc/self/mountinfo`.
+fn v1_mount(mounts: &str, controller: &str) -> Option<PathBuf> {
     mounts.lines().find_map(|line| {
         let (before, after) = line.split_once(" - ")?;
         let mut words = after.split(' ');
@@ -221,13 +222,13 @@ fn own_tree(mounts: &str, controller: &str) -> Option<PathBuf> {
     })
 }
 
-/// `oom_kill` among counts by name.
+/// Parses the `oom_kill` counter.
 fn kills(text: &str) -> u64 {
     let count = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
     count.and_then(|count| count.trim().parse().ok()).unwrap_or(0)
 }
 
-/// CPUs as the kernel writes them: `0-3,8`.
+/// Formats CPUs in the kernel's list format: `0-3,8`.
 fn list(cpus: &BitSet) -> String {
     let mut runs: Vec<(usize, usize)> = Vec::new();
     for cpu in cpus.iter().take_while(|cpu| *cpu < CPUS_MAX) {
@@ -248,13 +249,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tree_of_the_first_version_is_found_by_its_controller() {
+    fn finds_the_v1_mount_of_a_controller() {
         let mounts = "26 25 0:23 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n\
              27 25 0:24 / /sys/fs/cgroup/memory rw,nosuid shared:9 - cgroup cgroup rw,memory\n\
              28 25 0:25 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw,memory";
-        assert_eq!(own_tree(mounts, "memory"), Some("/sys/fs/cgroup/memory".into()));
-        assert_eq!(own_tree(mounts, "cpu"), Some("/sys/fs/cgroup/cpu,cpuacct".into()));
-        assert_eq!(own_tree(mounts, "cpuset"), None);
+        assert_eq!(v1_mount(mounts, "memory"), Some("/sys/fs/cgroup/memory".into()));
+        assert_eq!(v1_mount(mounts, "cpu"), Some("/sys/fs/cgroup/cpu,cpuacct".into()));
+        assert_eq!(v1_mount(mounts, "cpuset"), None);
     }
 
     #[test]

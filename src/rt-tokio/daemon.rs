@@ -1,4 +1,4 @@
-//! Leaving the terminal: the double fork of a classic daemon.
+//! Daemonization by double fork, and dropping privileges.
 #![expect(unsafe_code, reason = "fork has no safe interface")]
 
 use std::fs::File;
@@ -8,40 +8,40 @@ use std::time::Duration;
 
 use flurm_rt::User;
 
-/// Held by the daemon while it starts. The command that started it waits until the daemon is
-/// ready, so a failed start is seen by whoever typed the command.
+/// Pipe on which the original process waits for the daemon, so that its exit status reflects a
+/// failed start.
 #[derive(Debug)]
 pub struct Readiness(File);
 
 impl Readiness {
-    /// Lets the starting command end with success. Dropping without a word ends it with failure.
+    /// Makes the original process exit with 0. Dropping `self` instead makes it exit with 1.
     pub fn announce(mut self) -> io::Result<()> {
         self.0.write_all(&[READY])
     }
 }
 
 const READY: u8 = 1;
-/// How often to look whether ended threads are gone.
-const THREAD_LOOKS_MAX: u32 = 100;
-/// Pause between two looks.
+/// Maximum number of polls for exiting threads to disappear.
+const THREAD_POLLS_MAX: u32 = 100;
+/// Interval between those polls.
 const THREAD_PAUSE: Duration = Duration::from_millis(10);
 
 fn threads() -> io::Result<usize> {
     Ok(std::fs::read_dir("/proc/self/task")?.count())
 }
 
-/// Detaches from terminal, session and parent. Returns in the daemon only; the starting process
-/// waits for [`Readiness::announce`] and ends with 0, or with 1 when the daemon dies before it.
+/// Detaches from the terminal, session and parent. Returns only in the daemon; the original process
+/// exits with 0 on [`Readiness::announce`], or with 1 if the daemon dies first.
 ///
-/// The working folder becomes `/` and standard input `/dev/null`; standard output and error stay
-/// until [`silence`], so that a failing start can say why.
+/// Changes to `/` and redirects stdin from `/dev/null`. Stdout and stderr stay open until
+/// [`silence`] so that startup errors are visible.
 ///
 /// # Panics
-/// When other threads exist already: they would be missing in the daemon.
+/// If the process has other threads, which would not survive the fork.
 pub fn detach() -> io::Result<Readiness> {
-    // A thread that was joined may still be on its way out.
+    // A joined thread may still be listed for a moment.
     let mut threads = threads()?;
-    for _ in 0..THREAD_LOOKS_MAX {
+    for _ in 0..THREAD_POLLS_MAX {
         if threads == 1 {
             break;
         }
@@ -54,8 +54,8 @@ pub fn detach() -> io::Result<Readiness> {
     if in_child(unsafe { libc::fork() })? {
         drop(reader);
         rustix::process::setsid()?;
-        // A second fork: no session leader is left that could acquire a terminal by opening one.
-        // SAFETY: as above; the child of a single-threaded process has one thread.
+        // Fork again: a process that is not a session leader cannot acquire a terminal.
+        // SAFETY: the child is single-threaded too.
         if in_child(unsafe { libc::fork() })? {
             std::env::set_current_dir("/")?;
             let null = File::open("/dev/null")?;
@@ -70,7 +70,7 @@ pub fn detach() -> io::Result<Readiness> {
     std::process::exit(if announced { 0 } else { 1 });
 }
 
-/// Points standard output and error at `/dev/null`, once nothing may be told there any longer.
+/// Redirects stdout and stderr to `/dev/null`.
 pub fn silence() -> io::Result<()> {
     let null = File::options().write(true).open("/dev/null")?;
     rustix::stdio::dup2_stdout(null.as_fd())?;
@@ -78,11 +78,11 @@ pub fn silence() -> io::Result<()> {
     Ok(())
 }
 
-/// Makes this whole process run as a user, for good. For root only.
+/// Permanently switches all threads to `user`. Requires root.
 pub fn become_user(user: &User) -> io::Result<()> {
     let checked = |rc: libc::c_int| if rc == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
-    // SAFETY: the group list is live and as long as said; the C library applies each call to every
-    // thread of the process.
+    // SAFETY: the pointer and length describe the group list. glibc applies each call to all
+    // threads.
     unsafe {
         checked(libc::setgroups(user.groups.len(), user.groups.as_ptr()))?;
         checked(libc::setresgid(user.gid, user.gid, user.gid))?;

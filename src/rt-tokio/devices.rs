@@ -1,7 +1,7 @@
-//! Device files that are closed to a container.
+//! Device access control for containers.
 //!
-//! The second version of cgroups asks a small program of ours for every use of a device file
-//! (`BPF_PROG_TYPE_CGROUP_DEVICE`, bpf(2)). Ours refuses those on a list and allows the rest.
+//! cgroup v2 runs an eBPF program on every device access (`BPF_PROG_TYPE_CGROUP_DEVICE`, bpf(2)).
+//! The program built here denies a list of devices and allows all others.
 #![expect(unsafe_code, reason = "bpf(2) has no wrapper")]
 
 use std::fs;
@@ -17,11 +17,11 @@ const PROG_ATTACH: libc::c_int = 8;
 const PROG_TYPE: u32 = 15;
 /// `BPF_CGROUP_DEVICE`.
 const ATTACH_TYPE: u32 = 6;
-/// Programs of groups above and below are asked too (`BPF_F_ALLOW_MULTI`).
+/// `BPF_F_ALLOW_MULTI`: programs of ancestor and descendant cgroups run too.
 const ALLOW_MULTI: u32 = 2;
-/// Most devices that are closed to one container.
+/// Maximum number of denied devices per container.
 const DEVICES_MAX: usize = 1_024;
-/// Kinds of device files as the kernel tells our program.
+/// Device types (`BPF_DEVCG_DEV_*`).
 const BLOCK: i32 = 1;
 const CHARACTER: i32 = 2;
 
@@ -30,7 +30,7 @@ const CHARACTER: i32 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Instruction {
     code: u8,
-    /// Target in the low half, source in the high one.
+    /// Destination register in the low nibble, source in the high nibble.
     registers: u8,
     offset: i16,
     value: i32,
@@ -43,7 +43,7 @@ const JUMP_UNEQUAL: u8 = 0x55;
 const SET: u8 = 0xb7;
 const EXIT: u8 = 0x95;
 
-/// A device file as the kernel knows it.
+/// Type and numbers of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Device {
     kind: i32,
@@ -52,7 +52,7 @@ struct Device {
 }
 
 impl Device {
-    /// `None` for what is there but no device: a site may count plain files.
+    /// Returns `None` if `path` is not a device: a site may list regular files as GRES.
     fn at(path: &str) -> io::Result<Option<Self>> {
         let found = fs::metadata(path)?;
         let kind = match found.file_type() {
@@ -66,8 +66,8 @@ impl Device {
     }
 }
 
-/// The program: 0 for a use of one of the devices, else 1. It is given a pointer to three numbers:
-/// access and kind, major, minor.
+/// Builds a program that returns 0 for `devices` and 1 otherwise. Its context holds three integers:
+/// access and type, major, minor.
 fn program(devices: &[Device]) -> Vec<Instruction> {
     let one = |code, registers, offset, value| Instruction { code, registers, offset, value };
     let mut all = vec![
@@ -89,8 +89,8 @@ fn program(devices: &[Device]) -> Vec<Instruction> {
     all
 }
 
-/// Closes device files to everything in a group, for as long as the group is there.
-pub(crate) fn close(group: &Path, paths: &[String]) -> io::Result<()> {
+/// Denies access to the devices at `paths` for the lifetime of the cgroup.
+pub(crate) fn deny(group: &Path, paths: &[String]) -> io::Result<()> {
     let mut devices = Vec::new();
     for path in paths.iter().take(DEVICES_MAX) {
         let device = Device::at(path);
@@ -124,8 +124,8 @@ fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
         version: 0,
         flags: 0,
     };
-    // SAFETY: the structure and what it points to live through the call, and the kernel only reads
-    // them; what it returns is a new descriptor of this process.
+    // SAFETY: the structure and its pointees outlive the call and are only read. A non-negative
+    // result is a new descriptor.
     unsafe {
         let fd = libc::syscall(libc::SYS_bpf, PROG_LOAD, &raw const wanted, size_of::<Load>());
         match libc::c_int::try_from(fd) {
@@ -170,8 +170,8 @@ mod tests {
         assert!(Device::at("/dev/no-such-device").is_err());
     }
 
-    /// Walks through the program as the kernel would.
-    fn answer(program: &[Instruction], numbers: [i32; 3]) -> i32 {
+    /// Interprets the program.
+    fn interpret(program: &[Instruction], numbers: [i32; 3]) -> i32 {
         let mut registers = [0_i32; 5];
         let mut at = 0;
         loop {
@@ -185,17 +185,17 @@ mod tests {
                 JUMP_UNEQUAL if registers[target] != one.value => at += one.offset as usize,
                 JUMP_UNEQUAL => {}
                 EXIT => return registers[0],
-                other => panic!("no instruction of ours: {other:#x}"),
+                other => panic!("unexpected opcode: {other:#x}"),
             }
         }
     }
 
     #[test]
-    fn the_program_refuses_what_is_closed_and_nothing_else() {
+    fn the_program_denies_only_listed_devices() {
         let device = |minor| Device { kind: CHARACTER, major: 195, minor };
         let program = program(&[device(0), device(2)]);
         let reads = 2 << 16;
-        let asks = |kind: i32, major, minor| answer(&program, [reads | kind, major, minor]);
+        let asks = |kind: i32, major, minor| interpret(&program, [reads | kind, major, minor]);
         assert_eq!(asks(CHARACTER, 195, 0), 0);
         assert_eq!(asks(CHARACTER, 195, 2), 0);
         assert_eq!(asks(CHARACTER, 195, 1), 1);

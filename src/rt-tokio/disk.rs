@@ -1,7 +1,7 @@
-//! Files on the machine's disks, with durability on demand.
+//! [`Fs`] on the real file system.
 //!
-//! Every operation runs on tokio's pool for blocking work, so a slow disk never stops the tasks that
-//! share a thread with the caller, but in programs that have one thread only. Errors such as a full disk come through as the kernel said them.
+//! By default, operations run on tokio's blocking pool so that a slow disk does not stall other
+//! tasks; on a single-threaded runtime they run inline. OS errors are returned unchanged.
 
 use std::fs::{DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flurm_rt::{Access, Entry, File, Fs, OpenMode};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Ends the names of files that [`Fs::replace`] has not put in place yet. A crash may leave one; it
-/// is no file of ours, so listings pass over it.
+/// Suffix of the temporary files of [`Fs::replace`]. A crash may leave one behind, so listings skip
+/// them.
 const UNFINISHED: &str = ".flurm-unfinished";
 /// Permission bits of files made by [`Fs::open`].
 const FILE_MODE: u32 = 0o600;
@@ -22,7 +22,7 @@ const FILE_MODE: u32 = 0o600;
 /// The machine's file systems.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk {
-    /// What the kernel mostly does in memory is done by the thread that asks for it.
+    /// Whether operations that usually hit the page cache run on the calling thread.
     pub(crate) in_place: bool,
 }
 
@@ -30,8 +30,8 @@ pub struct Disk {
 #[derive(Clone, Debug)]
 pub struct DiskFile(Arc<std::fs::File>);
 
-/// Does what may wait for the kernel on a thread of its own. A program that runs on one thread has little
-/// else to do, and waits itself: that costs less than another thread.
+/// Runs `work` on the blocking pool. A single-threaded runtime has little else to do and runs it
+/// inline, which is cheaper than another thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -42,8 +42,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 impl Disk {
-    /// Does what waits for a disk only when that is busy. To hand it to another thread can cost more than the
-    /// work; but a thread that others count on must not wait.
+    /// Runs work that blocks only on a busy disk. The thread handoff can cost more than the work,
+    /// so only latency-sensitive daemons pay for it.
     async fn brief<T: Send + 'static>(
         self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -130,7 +130,7 @@ impl Fs for Disk {
 
     async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let path = path.to_path_buf();
-        blocking(move || sync_folder(&path)).await
+        blocking(move || sync_dir(&path)).await
     }
 
     async fn access(&self, path: &Path) -> io::Result<Access> {
@@ -190,49 +190,48 @@ impl File for DiskFile {
         blocking(move || file.set_len(len)).await
     }
 
-    /// Content and the length needed to read it back; times of change may be lost.
+    /// `fdatasync(2)`: persists the data and the length, but not timestamps.
     async fn sync(&self) -> io::Result<()> {
         let file = self.0.clone();
         blocking(move || file.sync_data()).await
     }
 }
 
-/// Puts a file in place so that a crash at any moment leaves either the old one or the new one; one of the
-/// whole machine only where it `lasts`.
-fn replace(path: &Path, bytes: &[u8], unix_mode: u32, lasts: bool) -> io::Result<()> {
+/// Replaces a file atomically. The result survives a power loss only if `durable` is set.
+fn replace(path: &Path, bytes: &[u8], unix_mode: u32, durable: bool) -> io::Result<()> {
     let (Some(name), Some(parent)) = (path.file_name(), path.parent()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     let folder = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
     let unfinished = folder.join(unfinished_name(&name.to_string_lossy()));
-    let placed = write_whole(&unfinished, bytes, unix_mode, lasts)
+    let placed = write_whole(&unfinished, bytes, unix_mode, durable)
         .and_then(|()| std::fs::rename(&unfinished, path));
     if let Err(error) = placed {
-        // The first error is the one to tell; the leftover is passed over by listings anyway.
+        // Report the original error; listings skip a leftover file.
         let _ = std::fs::remove_file(&unfinished);
         return Err(error);
     }
-    if lasts { sync_folder(folder) } else { Ok(()) }
+    if durable { sync_dir(folder) } else { Ok(()) }
 }
 
-/// A name no other process and no other call uses at the same time.
+/// Returns a temporary name that is unique among running processes and calls.
 fn unfinished_name(name: &str) -> String {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     let call = CALLS.fetch_add(1, Ordering::Relaxed);
     format!(".{name}.{}-{call}{UNFINISHED}", std::process::id())
 }
 
-fn write_whole(path: &Path, bytes: &[u8], unix_mode: u32, lasts: bool) -> io::Result<()> {
+fn write_whole(path: &Path, bytes: &[u8], unix_mode: u32, durable: bool) -> io::Result<()> {
     // A leftover with this name can only come from an earlier process with the same id.
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(FILE_MODE);
     let mut file = options.custom_flags(libc::O_NOFOLLOW).open(path)?;
     file.write_all(bytes)?;
     file.set_permissions(Permissions::from_mode(unix_mode))?;
-    if lasts { file.sync_all() } else { Ok(()) }
+    if durable { file.sync_all() } else { Ok(()) }
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
+fn sync_dir(path: &Path) -> io::Result<()> {
     std::fs::File::open(path)?.sync_all()
 }
 
@@ -248,7 +247,7 @@ fn create_folder(path: &Path, unix_mode: u32) -> io::Result<()> {
     }
     for folder in missing.iter().rev() {
         match DirBuilder::new().mode(unix_mode).create(folder) {
-            // The mode of mkdir is cut by the daemon's mask; the caller's is meant exactly.
+            // mkdir applies the umask, but the requested mode must be exact.
             Ok(()) => std::fs::set_permissions(folder, Permissions::from_mode(unix_mode))?,
             Err(_) if folder.is_dir() => {}
             Err(error) => return Err(error),
@@ -267,7 +266,7 @@ fn list(path: &Path) -> io::Result<Vec<Entry>> {
         }
         let metadata = match entry.metadata() {
             Ok(metadata) => metadata,
-            // Removed while we looked.
+            // Removed concurrently.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };

@@ -1,5 +1,5 @@
-//! Connections that one program opens and the next one has: a descriptor that stays open at exec, and a
-//! variable with its number.
+//! Passing a connection to a child: the descriptor stays open across exec, and an environment
+//! variable holds its number.
 #![expect(unsafe_code, reason = "a number from the environment becomes a descriptor")]
 
 use std::io;
@@ -11,43 +11,43 @@ use flurm_rt::Handed;
 
 use crate::child::FD_FIRST_OWN;
 
-/// The variable that tells a program which descriptor is the connection it was given.
+/// Environment variable that holds the descriptor number of the inherited connection.
 pub const HANDED: &str = "FLURM_CONNECTION";
 
-/// The connection that this program was given, until somebody takes it.
-static GIVEN: Mutex<Option<OwnedFd>> = Mutex::new(None);
+/// The inherited connection, until it is taken.
+static INHERITED: Mutex<Option<OwnedFd>> = Mutex::new(None);
 
-/// Keeps the connection that this program was given for [`flurm_rt::Net::handed`]: `value` is that of
-/// [`HANDED`]. To be called before the program opens anything itself.
+/// Stores the inherited connection for [`flurm_rt::Net::handed`]. `value` is the value of
+/// [`HANDED`]. Call this before opening any descriptor.
 pub fn keep_handed(value: &str) -> io::Result<()> {
     let number: RawFd = value.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-    // SAFETY: whoever started this program opened it for this, and nothing here has a descriptor yet.
+    // SAFETY: the parent opened the descriptor for this purpose, and nothing else owns it yet.
     let given = unsafe { OwnedFd::from_raw_fd(number) };
     rustix::io::fcntl_setfd(&given, rustix::io::FdFlags::CLOEXEC)?;
     keep(given);
     Ok(())
 }
 
-/// The same for a connection that came in another way.
+/// Stores a connection, such as one received by the fork server.
 pub(crate) fn keep(given: OwnedFd) {
-    *GIVEN.lock().unwrap_or_else(PoisonError::into_inner) = Some(given);
+    *INHERITED.lock().unwrap_or_else(PoisonError::into_inner) = Some(given);
 }
 
-/// That connection, once.
+/// Takes the inherited connection.
 pub(crate) fn take() -> Option<TcpStream> {
-    let given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+    let given = INHERITED.lock().unwrap_or_else(PoisonError::into_inner).take()?;
     let stream = TcpStream::from(given);
     stream.set_nonblocking(true).ok().map(|()| stream)
 }
 
-/// Makes a connection one for another program.
+/// Wraps a connection for passing to a child.
 pub(crate) fn give(stream: TcpStream) -> Handed {
     Handed(Arc::new(OwnedFd::from(stream)))
 }
 
-/// The other program's own descriptor of it, out of the way of the standard streams.
+/// Duplicates the connection for the child, above the standard streams.
 pub(crate) fn copy(handed: &Handed) -> io::Result<OwnedFd> {
-    let unknown = || io::Error::new(io::ErrorKind::InvalidInput, "a connection of another runtime");
+    let unknown = || io::Error::new(io::ErrorKind::InvalidInput, "connection from another runtime");
     let socket = handed.0.downcast_ref::<OwnedFd>().ok_or_else(unknown)?;
     Ok(rustix::io::fcntl_dupfd_cloexec(socket, FD_FIRST_OWN)?)
 }

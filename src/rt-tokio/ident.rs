@@ -1,4 +1,4 @@
-//! Users and groups through the name service switch, which may ask the network and block.
+//! User and group lookups through NSS, which may block on the network.
 #![expect(unsafe_code, reason = "the reentrant C interfaces are the only way to the name services")]
 
 use std::ffi::{CStr, CString, OsStr};
@@ -13,11 +13,11 @@ use libc::{c_char, c_int, gid_t};
 
 use crate::disk::blocking;
 
-/// First size of the buffer that receives an entry.
+/// Initial size of the entry buffer.
 const ENTRY_BYTES_MIN: usize = 1 << 10;
 /// Largest entry accepted: a group with very many members.
 const ENTRY_BYTES_MAX: usize = 16 << 20;
-/// Most groups one user may have; Linux's own bound.
+/// Maximum number of groups per user (`NGROUPS_MAX`).
 const GROUPS_MAX: usize = 65_536;
 
 /// The machine's user database.
@@ -132,7 +132,7 @@ fn entry<C, T>(
                 buffer.resize(len, 0);
             }
             libc::EINTR => {}
-            // Some name services say "no such entry" with these.
+            // Some NSS backends report a missing entry with these errors.
             libc::ENOENT | libc::ESRCH => return Ok(None),
             errno => return Err(io::Error::from_raw_os_error(errno)),
         }
@@ -156,7 +156,7 @@ fn groups(name: &str, primary: gid_t) -> io::Result<Vec<u32>> {
         if groups.len() >= GROUPS_MAX {
             return Err(io::Error::other("the user has more groups than the system allows"));
         }
-        // Some implementations do not say how many are needed, so at least double.
+        // Some implementations do not return the required count, so at least double it.
         let len = filled.max(groups.len() * 2).min(GROUPS_MAX);
         groups.resize(len, 0);
     }
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_none() {
+    fn unknown_users_and_groups_are_none() {
         assert_eq!(run(Users.user_by_id(4_000_000_001)).unwrap(), None);
         assert_eq!(run(Users.user_by_name("no-such-user-here")).unwrap(), None);
         assert_eq!(run(Users.user_by_name("nul\0inside")).unwrap(), None);

@@ -1,9 +1,8 @@
-//! The production runtime: `flurm_rt::Env` on tokio and Linux.
+//! The production runtime: [`flurm_rt::Env`] on tokio and Linux.
 //!
-//! The only crate that makes system calls and the only one with `unsafe`. It decides nothing about
-//! jobs: it opens, connects, starts, signals and reports what the kernel said.
+//! This is the operating-system layer and the only crate with `unsafe`. It contains no job policy.
 //!
-//! Call everything from within a tokio runtime with its I/O and time drivers enabled.
+//! Requires a tokio runtime with the I/O and time drivers enabled.
 
 mod cgroup;
 mod child;
@@ -51,7 +50,7 @@ use std::sync::Arc;
 
 use flurm_rt::Env;
 
-/// This machine. Cloning is cheap.
+/// The real environment. Cloning is cheap.
 #[derive(Clone)]
 pub struct Tokio(Arc<Machine>);
 
@@ -64,18 +63,18 @@ struct Machine {
 }
 
 impl Tokio {
-    /// This machine, with the best process containment it offers.
+    /// Uses the best process containment available.
     pub fn new() -> Self {
         Self::contained_by(Containment::Best)
     }
 
-    /// The same for a program in which nobody counts on an answer within milliseconds: it does small work with
-    /// files at once.
+    /// Like [`Tokio::new`], but runs short file operations inline. For daemons that tolerate
+    /// milliseconds of latency.
     pub fn with_files_in_place() -> Self {
         Self::on(Containment::Best, Disk { in_place: true })
     }
 
-    /// This machine, with a chosen kind of process containment.
+    /// Uses the given process containment.
     pub fn contained_by(containment: Containment) -> Self {
         Self::on(containment, Disk::default())
     }
@@ -132,7 +131,7 @@ impl Env for Tokio {
             match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
                 Ok(count) => filled += count,
                 Err(rustix::io::Errno::INTR) => {}
-                Err(errno) => unreachable!("the kernel refused random bytes: {errno}"),
+                Err(errno) => unreachable!("getrandom failed: {errno}"),
             }
         }
     }

@@ -1,14 +1,14 @@
-//! The local time of day, for log lines.
+//! Local time formatting for logs.
 #![expect(unsafe_code, reason = "the C library knows the time zone")]
 
 use flurm_rt::Clock;
 
-/// Local time as Slurm's logs write it: `2026-11-23T15:22:29.123`.
+/// Formats the current local time as in Slurm's logs: `2026-11-23T15:22:29.123`.
 pub fn local_now() -> String {
     local_time(crate::SystemClock.wall())
 }
 
-/// The same of any time.
+/// Formats `time` like [`local_now`].
 pub fn local_time(time: flurm_base::Time) -> String {
     let secs: libc::time_t = time.secs();
     let millis = time.0.rem_euclid(1_000_000) / 1_000;
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_day_apart_is_another_date_with_the_same_look() {
+    fn formats_the_date_and_milliseconds() {
         let day = |secs: i64| local_time(flurm_base::Time(secs * 1_000_000 + 42_000));
         let (first, second) = (day(1_700_000_000), day(1_700_000_000 + 86_400));
         assert_eq!(first.len(), "2023-11-14T22:13:20.042".len());

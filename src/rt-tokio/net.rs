@@ -16,15 +16,15 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
 use crate::handed;
 
-/// Connections the kernel holds until they are accepted: a burst of clients waits rather than fails.
+/// Listen backlog, sized so that a burst of clients waits instead of failing.
 const BACKLOG: u32 = 4_096;
-/// Pause after an accept that failed for want of descriptors or memory.
+/// Delay after `accept` runs out of descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Pause before another try at a local socket whose queue is full.
+/// Delay before reconnecting to a Unix socket whose backlog is full.
 const FULL_PAUSE: Duration = Duration::from_millis(2);
-/// Tries to get a folder's turn, and the pause between them: a turn takes two or three system calls.
-const TURN_TRIES_MAX: usize = 500;
-const TURN_PAUSE: Duration = Duration::from_millis(4);
+/// Attempts to lock a socket directory. The lock is held for two or three system calls.
+const LOCK_TRIES_MAX: usize = 500;
+const LOCK_PAUSE: Duration = Duration::from_millis(4);
 /// Longest path a unix socket address can hold, without its final NUL.
 const LOCAL_PATH_BYTES_MAX: usize = 107;
 
@@ -35,14 +35,14 @@ pub struct Network;
 /// A connected socket.
 #[derive(Debug)]
 pub enum Stream {
-    /// Between machines.
+    /// TCP.
     Tcp(TcpStream),
-    /// Within this machine.
+    /// Unix domain.
     Local(UnixStream),
 }
 
 impl Stream {
-    /// Who is at the other end of a local socket, as the kernel recorded it; `None` for TCP.
+    /// Returns the peer credentials of a Unix socket; `None` for TCP.
     pub fn credential(&self) -> io::Result<Option<PeerCredential>> {
         let Self::Local(stream) = self else { return Ok(None) };
         let peer = stream.peer_cred()?;
@@ -61,9 +61,9 @@ impl Stream {
 /// A listening socket.
 #[derive(Debug)]
 pub enum SocketListener {
-    /// Between machines.
+    /// TCP.
     Tcp(TcpListener),
-    /// Within this machine, at this path.
+    /// Unix domain, with its path.
     Local(UnixListener, PathBuf),
 }
 
@@ -91,7 +91,7 @@ impl Net for Network {
                 let short = ShortPath::of(path)?;
                 loop {
                     match UnixStream::connect(&short.path).await {
-                        // Its queue is full. TCP would wait for its turn, so a local socket does.
+                        // The backlog is full. Wait, as a TCP connect would.
                         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                             tokio::time::sleep(FULL_PAUSE).await;
                         }
@@ -144,8 +144,8 @@ impl Listener for SocketListener {
         loop {
             match self.accept_one().await {
                 Ok(accepted) => return Ok(accepted),
-                Err(error) if passes_by_itself(&error) => {}
-                Err(error) if out_of_room(&error) => {
+                Err(error) if is_transient(&error) => {}
+                Err(error) if is_resource_exhaustion(&error) => {
                     tracing::warn!(%error, "could not accept a connection; trying again");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
@@ -180,9 +180,8 @@ impl SocketListener {
     }
 }
 
-/// Errors of one incoming connection, not of the listening socket: accept(2) asks to treat them
-/// like "try again".
-fn passes_by_itself(error: &io::Error) -> bool {
+/// Returns whether the error concerns only one connection, so that `accept(2)` should be retried.
+fn is_transient(error: &io::Error) -> bool {
     let errno = error.raw_os_error();
     let passing = [
         libc::ECONNABORTED,
@@ -202,26 +201,26 @@ fn passes_by_itself(error: &io::Error) -> bool {
     errno.is_some_and(|errno| passing.contains(&errno))
 }
 
-fn out_of_room(error: &io::Error) -> bool {
+fn is_resource_exhaustion(error: &io::Error) -> bool {
     let scarce = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM];
     error.raw_os_error().is_some_and(|errno| scarce.contains(&errno))
 }
 
 fn listen_tcp(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // A restarted daemon takes its port back although old connections still linger.
+    // Lets a restarted daemon bind while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
     socket.listen(BACKLOG)
 }
 
-/// Listens at a path. A socket file nobody listens at is the leftover of a daemon that died.
+/// Binds a Unix socket, replacing the stale socket file of a dead daemon.
 ///
-/// Daemons that start at the same time may want the same path. Between bind(2) and listen(2) of one
-/// its socket refuses connections like a leftover, so whoever looks holds the folder's lock.
+/// Between bind(2) and listen(2) a live socket refuses connections like a stale one, so daemons
+/// that start concurrently serialize on a directory lock.
 async fn listen_local(path: &Path) -> io::Result<UnixListener> {
     let short = ShortPath::of(path)?;
-    let _turn = FolderTurn::take(path).await?;
+    let _lock = DirLock::take(path).await?;
     match UnixListener::bind(&short.path) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
         bound => return bound,
@@ -236,7 +235,7 @@ async fn listen_local(path: &Path) -> io::Result<UnixListener> {
             UnixListener::bind(&short.path)
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => UnixListener::bind(&short.path),
-        // A full queue has somebody behind it.
+        // A full backlog means a live listener.
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             Err(io::ErrorKind::AddrInUse.into())
         }
@@ -245,53 +244,53 @@ async fn listen_local(path: &Path) -> io::Result<UnixListener> {
     }
 }
 
-/// The turn to put a socket into a folder: a lock of the folder itself, which ends with its holder.
-struct FolderTurn {
-    _folder: std::os::fd::OwnedFd,
+/// An exclusive `flock(2)` on a socket's directory, released on drop or exit.
+struct DirLock {
+    _dir: std::os::fd::OwnedFd,
 }
 
-impl FolderTurn {
-    /// Waits for the turn, at most [`TURN_TRIES_MAX`] times [`TURN_PAUSE`].
+impl DirLock {
+    /// Locks the parent of `path`, waiting at most [`LOCK_TRIES_MAX`] times [`LOCK_PAUSE`].
     async fn take(path: &Path) -> io::Result<Self> {
         use rustix::fs::{FlockOperation, Mode, OFlags};
         let parent = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let folder = rustix::fs::open(parent, flags, Mode::empty())?;
-        for _ in 0..TURN_TRIES_MAX {
-            match rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => return Ok(Self { _folder: folder }),
+        let dir = rustix::fs::open(parent, flags, Mode::empty())?;
+        for _ in 0..LOCK_TRIES_MAX {
+            match rustix::fs::flock(&dir, FlockOperation::NonBlockingLockExclusive) {
+                Ok(()) => return Ok(Self { _dir: dir }),
                 Err(rustix::io::Errno::WOULDBLOCK | rustix::io::Errno::INTR) => {}
                 Err(errno) => return Err(errno.into()),
             }
-            tokio::time::sleep(TURN_PAUSE).await;
+            tokio::time::sleep(LOCK_PAUSE).await;
         }
         let text = format!("{} is locked by another process", parent.display());
         Err(io::Error::new(io::ErrorKind::ResourceBusy, text))
     }
 }
 
-/// A way to name a socket file whose path does not fit into a socket address: through its folder,
-/// opened and held. Spool folders are the administrator's choice and may lie deep.
+/// A socket path that fits into `sun_path`. Spool directories can be arbitrarily deep, so a long
+/// path is reached through its open directory in `/proc/self/fd`.
 struct ShortPath {
     path: PathBuf,
-    _folder: Option<std::os::fd::OwnedFd>,
+    _dir: Option<std::os::fd::OwnedFd>,
 }
 
 impl ShortPath {
     fn of(path: &Path) -> io::Result<Self> {
         use std::os::fd::AsRawFd;
         if path.as_os_str().len() <= LOCAL_PATH_BYTES_MAX {
-            return Ok(Self { path: path.to_path_buf(), _folder: None });
+            return Ok(Self { path: path.to_path_buf(), _dir: None });
         }
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(io::ErrorKind::InvalidInput.into());
         };
         use rustix::fs::{Mode, OFlags};
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let folder = rustix::fs::open(parent, flags, Mode::empty())?;
-        let held = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
-        Ok(Self { path: held.join(name), _folder: Some(folder) })
+        let dir = rustix::fs::open(parent, flags, Mode::empty())?;
+        let held = PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd()));
+        Ok(Self { path: held.join(name), _dir: Some(dir) })
     }
 }
 

@@ -1,9 +1,9 @@
-//! A process that has made itself ready for starts of its program, and becomes each of them as a copy.
+//! Fork server: an initialized process that forks once for each spawn request.
 //!
-//! A program that is started anew is loaded, linked and reads its files before it does anything; a copy of one
-//! that has done all this begins with its work. The daemon tells the nursery the arguments of the next
-//! process, and hears its id from that process itself: when the channel is closed without a word, there is none.
-#![expect(unsafe_code, reason = "a process copies itself and writes over its arguments")]
+//! Its children skip exec, dynamic linking and reading the configuration. The daemon sends the
+//! arguments, and the child itself replies with its PID, so EOF without a reply means that no child
+//! is running.
+#![expect(unsafe_code, reason = "forks and overwrites argv")]
 
 use std::io::{self, IoSlice, IoSliceMut, Write};
 use std::mem::MaybeUninit;
@@ -23,108 +23,113 @@ use crate::handed;
 use crate::pipe::SystemPipe;
 use crate::process::Processes;
 
-/// The variable that tells a nursery which descriptor leads to the daemon.
+/// Environment variable that holds the descriptor of the fork server's socket to the daemon.
 pub const CHANNEL: &str = "FLURM_NURSERY";
-/// Longest arguments of a copy, bytes.
+/// Maximum size of a child's arguments, in bytes.
 const ARGUMENTS_MAX: usize = 8 << 10;
-/// Bytes that a nursery's own arguments are lengthened by, so that those of its copies fit in their place.
-const ROOM: usize = 512;
-/// A nursery is ready within this time, or nobody waits for it.
+/// Bytes appended to the server's argv so that children can overwrite it with theirs.
+const ARGV_PADDING: usize = 512;
+/// Timeout for the server's startup, after which the daemon spawns directly.
 const READY_MAX: Duration = Duration::from_secs(5);
-/// A copy says its id within this time, or the start has failed.
+/// Timeout for a child to report its PID, after which the spawn fails.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// What a nursery says when it is ready.
+/// The server's first reply.
 const READY: i32 = 0;
-/// Bytes of one word of a nursery or a copy: [`READY`], a process id, or an error number below zero.
-const WORD_BYTES: usize = 4;
+/// Size of a reply: [`READY`], a PID or a negated errno.
+const REPLY_BYTES: usize = 4;
 
-/// The nursery of a daemon, if it has one.
+/// The daemon's handle to its lazily started fork server.
 #[derive(Debug, Default)]
-pub(crate) struct Nurseries(Mutex<Option<Running>>);
+pub(crate) struct ForkServerClient(Mutex<Option<Running>>);
 
-/// A nursery that waits for orders.
+/// A running fork server.
 #[derive(Debug)]
 struct Running {
-    /// What it was started for, without what each start has of its own.
-    like: Spawn,
+    /// The spawn parameters that all its children share.
+    template: Spawn,
     channel: tokio::net::UnixStream,
 }
 
-/// What all starts have in common that may be copies of the same process.
+/// Strips the parameters that may differ between children of one server.
 fn common(spawn: &Spawn) -> Spawn {
     Spawn { argv: Vec::new(), handed: None, ..spawn.clone() }
 }
 
-impl Nurseries {
-    /// Has a copy made and says its id; `None` where there is no nursery, and no process was made.
+impl ForkServerClient {
+    /// Forks a child and returns its PID. `None` means that no server is usable and nothing was
+    /// started.
     pub(crate) async fn start(
         &self,
         processes: &Processes,
         spawn: &Spawn,
     ) -> Option<io::Result<u32>> {
-        let nursery = spawn.nursery.as_ref()?;
+        let server = spawn.nursery.as_ref()?;
         let argv = spawn.argv.join("\0");
         if argv.len() > ARGUMENTS_MAX || !spawn.detached {
             return None;
         }
         let mut slot = self.0.lock().await;
-        let like = common(spawn);
-        // Taken out, so that one whose answer nobody waited for is not asked again.
-        let mut running = match slot.take().filter(|running| running.like == like) {
+        let template = common(spawn);
+        // Take it out of the slot so that a cancelled request cannot leave a stale reply.
+        let mut running = match slot.take().filter(|running| running.template == template) {
             Some(running) => running,
-            None => match begin(processes, like, nursery).await {
+            None => match start_server(processes, template, server).await {
                 Ok(running) => running,
                 Err(error) => {
-                    tracing::warn!("processes are started one by one: {error}");
+                    tracing::warn!("fork server failed to start, spawning directly: {error}");
                     return None;
                 }
             },
         };
-        match tokio::time::timeout(ANSWER_MAX, running.ask(argv.as_bytes(), spawn)).await {
-            // A copy that comes later finds nobody to tell its id, and ends.
+        match tokio::time::timeout(ANSWER_MAX, running.request_fork(argv.as_bytes(), spawn)).await {
+            // A late child fails to report its PID and exits.
             Err(late) => Some(Err(late.into())),
             Ok(Ok(word)) => {
                 *slot = Some(running);
                 Some(u32::try_from(word).map_err(|_| io::Error::from_raw_os_error(-word)))
             }
             Ok(Err(error)) => {
-                tracing::warn!("a nursery is gone: {error}");
+                tracing::warn!("lost the fork server, spawning directly: {error}");
                 None
             }
         }
     }
 }
 
-/// Starts a nursery and waits until it is ready.
-async fn begin(processes: &Processes, like: Spawn, nursery: &ForkServer) -> io::Result<Running> {
-    let argv = nursery.argv.iter().cloned().chain([" ".repeat(ROOM)]).collect();
+/// Starts a fork server and waits until it is ready.
+async fn start_server(
+    processes: &Processes,
+    template: Spawn,
+    server: &ForkServer,
+) -> io::Result<Running> {
+    let argv = server.argv.iter().cloned().chain([" ".repeat(ARGV_PADDING)]).collect();
     let spawn = Spawn {
         argv,
         detached: false,
         nursery: None,
         channel_variable: Some(CHANNEL.to_owned()),
-        ..like.clone()
+        ..template.clone()
     };
     let mut child = processes.start(spawn).await.map_err(io::Error::other)?;
     let Some(SystemPipe::Channel(mut channel)) = child.take_channel() else {
-        return Err(io::Error::other("a process was started without its channel"));
+        return Err(io::Error::other("the fork server has no control socket"));
     };
-    let ready = tokio::time::timeout(READY_MAX, hear(&mut channel)).await;
+    let ready = tokio::time::timeout(READY_MAX, read_reply(&mut channel)).await;
     match ready.map_err(io::Error::from)?? {
-        READY => Ok(Running { like, channel }),
+        READY => Ok(Running { template, channel }),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
 
-async fn hear(channel: &mut tokio::net::UnixStream) -> io::Result<i32> {
-    let mut word = [0; WORD_BYTES];
+async fn read_reply(channel: &mut tokio::net::UnixStream) -> io::Result<i32> {
+    let mut word = [0; REPLY_BYTES];
     channel.read_exact(&mut word).await?;
     Ok(i32::from_ne_bytes(word))
 }
 
 impl Running {
-    /// Has a copy made. An error means that there is none.
-    async fn ask(&mut self, argv: &[u8], spawn: &Spawn) -> io::Result<i32> {
+    /// Requests a fork. An error means that no child is running.
+    async fn request_fork(&mut self, argv: &[u8], spawn: &Spawn) -> io::Result<i32> {
         let handed = spawn.handed.as_ref().map(handed::copy).transpose()?;
         let given: Vec<_> = handed.iter().map(AsFd::as_fd).collect();
         let send = || {
@@ -139,49 +144,51 @@ impl Running {
         if self.channel.async_io(Interest::WRITABLE, send).await? != argv.len() {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        hear(&mut self.channel).await
+        read_reply(&mut self.channel).await
     }
 }
 
-/// Makes this process a nursery: returns in each copy, with the arguments that it is to go by, and with `None`
-/// in the nursery itself when the daemon has gone. `channel` is the value of [`CHANNEL`], and `name` what the
-/// kernel calls the copies.
+/// Runs this process as a fork server. Returns the child's arguments in each child, and `None` in
+/// the server once the daemon is gone.
+///
+/// `channel` is the value of [`CHANNEL`]; `name` is the process name (`comm`) of the children.
 ///
 /// # Errors
-/// When this process was not started as one, or has threads, which no copy would have.
+/// The process was not started as a fork server, or is multithreaded.
 pub fn serve_as_nursery(channel: &str, name: &std::ffi::CStr) -> io::Result<Option<Vec<String>>> {
     let number = channel.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-    // SAFETY: whoever started this program opened it for this, and nobody else takes it.
+    // SAFETY: the parent opened the descriptor for this purpose, and nothing else owns it.
     let channel = unsafe { OwnedFd::from_raw_fd(number) };
     rustix::io::fcntl_setfd(&channel, rustix::io::FdFlags::CLOEXEC)?;
-    // To ask the processor what it can do takes long on a virtual machine.
+    // Cache the CPU features: `cpuid` is slow in virtual machines.
     #[cfg(target_arch = "x86_64")]
     let _ = std::is_x86_feature_detected!("sse4.2");
     if std::fs::read_dir("/proc/self/task")?.count() != 1 {
-        return Err(io::Error::other("a process with threads cannot be copied"));
+        return Err(io::Error::other("a fork server must be single-threaded"));
     }
-    let arguments = own_arguments()?;
+    let arguments = argv_range()?;
     let own = std::env::args().collect::<Vec<_>>().join("\0");
-    // SAFETY: nobody reads them again. What only makes room need not be seen.
-    unsafe { write_over(arguments, own.trim_end().as_bytes()) };
+    // Hide the padding from `ps`.
+    // SAFETY: argv is not read again.
+    unsafe { overwrite_argv(arguments, own.trim_end().as_bytes()) };
     rustix::thread::set_name(c"flurm-nursery")?;
-    // SAFETY: there are no threads. Copies that end are thrown away by the kernel.
+    // SAFETY: the process is single-threaded. Ignoring SIGCHLD makes the kernel reap children.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
     let mut channel = UnixStream::from(channel);
     channel.write_all(&READY.to_ne_bytes())?;
     loop {
-        let Some((argv, given)) = order(&channel)? else { return Ok(None) };
-        // SAFETY: there are no threads, so the copy may do all that this process may.
+        let Some((argv, given)) = receive_request(&channel)? else { return Ok(None) };
+        // SAFETY: the process is single-threaded, so the child is unrestricted.
         match unsafe { libc::fork() } {
             -1 => {
                 let number = io::Error::last_os_error().raw_os_error().unwrap_or(libc::EAGAIN);
                 channel.write_all(&(-number).to_ne_bytes())?;
             }
             0 => {
-                stand_alone(channel, name)?;
+                detach_child(channel, name)?;
                 given.into_iter().for_each(handed::keep);
-                // SAFETY: nobody reads this process's own arguments any more.
-                unsafe { write_over(arguments, &argv) };
+                // SAFETY: argv is not read again.
+                unsafe { overwrite_argv(arguments, &argv) };
                 return Ok(Some(words(&argv)));
             }
             _ => {}
@@ -193,8 +200,8 @@ fn words(argv: &[u8]) -> Vec<String> {
     argv.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect()
 }
 
-/// The next arguments, and the connection that comes with them; `None` when the daemon has gone.
-fn order(channel: &UnixStream) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
+/// Receives the next arguments and optional connection; `None` once the daemon is gone.
+fn receive_request(channel: &UnixStream) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>> {
     let mut argv = vec![0; ARGUMENTS_MAX];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
@@ -216,10 +223,9 @@ fn order(channel: &UnixStream) -> io::Result<Option<(Vec<u8>, Option<OwnedFd>)>>
     Ok(Some((argv, given)))
 }
 
-/// What a copy does first: it leaves the nursery's session, and tells the daemon its id. Where that no longer
-/// listens, it must not go on.
-fn stand_alone(mut channel: UnixStream, name: &std::ffi::CStr) -> io::Result<()> {
-    // SAFETY: there are no threads.
+/// Starts a new session and reports the child's PID. The child must exit if this fails.
+fn detach_child(mut channel: UnixStream, name: &std::ffi::CStr) -> io::Result<()> {
+    // SAFETY: the process is single-threaded.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
     rustix::process::setsid()?;
     rustix::thread::set_name(name)?;
@@ -227,24 +233,24 @@ fn stand_alone(mut channel: UnixStream, name: &std::ffi::CStr) -> io::Result<()>
     channel.write_all(&own.to_ne_bytes())
 }
 
-/// Where the kernel finds the arguments of this process, for `ps` and the like (proc(5), fields 48 and 49 of
-/// `/proc/self/stat`).
-fn own_arguments() -> io::Result<(usize, usize)> {
+/// Returns the address range of argv as shown by `ps` (`/proc/self/stat` fields 48 and 49,
+/// proc(5)).
+fn argv_range() -> io::Result<(usize, usize)> {
     let text = std::fs::read_to_string("/proc/self/stat")?;
     let fields = text.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let mut ends = fields.split(' ').skip(45).take(2).filter_map(|field| field.parse().ok());
     let found = ends.next().zip(ends.next()).filter(|(start, end)| *start != 0 && start < end);
-    found.ok_or_else(|| io::Error::other("the kernel does not say where arguments are"))
+    found.ok_or_else(|| io::Error::other("no argv range in /proc/self/stat"))
 }
 
-/// Shows other arguments from now on, as many bytes as there is room for.
+/// Overwrites argv, truncating to the available space.
 ///
 /// # Safety
-/// `start` and `end` must be what [`own_arguments`] found, and nobody may read them through Rust.
-unsafe fn write_over((start, end): (usize, usize), argv: &[u8]) {
+/// The range must come from [`argv_range`], and Rust code must not read argv afterwards.
+unsafe fn overwrite_argv((start, end): (usize, usize), argv: &[u8]) {
     let room = end - start - 1;
     let shown = &argv[..argv.len().min(room)];
-    // SAFETY: the kernel put the arguments there for this process, which may write to them.
+    // SAFETY: the range is this process's writable argv area.
     unsafe {
         let place = start as *mut u8;
         place.write_bytes(0, end - start);

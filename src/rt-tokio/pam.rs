@@ -1,39 +1,39 @@
-//! Sessions by the machine's rules for logins: PAM, service `slurm` (`/etc/pam.d/slurm`, or `other`).
+//! PAM sessions for the service `slurm` (`/etc/pam.d/slurm`, or `other`).
 //!
-//! The modules of the service change the limits, keys and labels of the process and of the thread that
-//! calls them. So the thread that forks calls them, and all that it starts afterwards has them too.
-//! Source: pam(3), `_pam_types.h` of Linux-PAM, and `slurmstepd/pam_ses.c` for what is asked in which order.
-#![expect(unsafe_code, reason = "a library is called")]
+//! PAM modules change limits, keyrings and labels of the calling process and thread, so they run on
+//! the spawner thread, whose children inherit the changes. Sources: pam(3), Linux-PAM's
+//! `_pam_types.h`, and `slurmstepd/pam_ses.c` for the call order.
+#![expect(unsafe_code, reason = "FFI to libpam")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::io;
 use std::sync::{Mutex, PoisonError};
 
-use crate::library::Opened;
+use crate::library::SharedLibrary;
 use crate::spawner;
 
 const FILE: &CStr = c"libpam.so.0";
 const SERVICE: &CStr = c"slurm";
 const SUCCESS: c_int = 0;
 const CONVERSATION_ERROR: c_int = 19;
-/// What is known of a session (`PAM_RHOST`, `PAM_RUSER`).
+/// Item types `PAM_RHOST` and `PAM_RUSER`.
 const REMOTE_HOST: c_int = 4;
 const REMOTE_USER: c_int = 8;
 const ESTABLISH_CREDENTIALS: c_int = 2;
 const DELETE_CREDENTIALS: c_int = 4;
-/// Texts that want no answer (`PAM_ERROR_MSG`, `PAM_TEXT_INFO`).
+/// Message styles that need no response (`PAM_ERROR_MSG`, `PAM_TEXT_INFO`).
 const TEXTS: [c_int; 2] = [3, 4];
-/// Messages in one go (`PAM_MAX_NUM_MSG`).
+/// `PAM_MAX_NUM_MSG`.
 const MESSAGES_MAX: usize = 32;
 
-/// What a module says or asks (`struct pam_message`).
+/// `struct pam_message`.
 #[repr(C)]
-struct Said {
+struct Message {
     style: c_int,
     text: *const c_char,
 }
 
-/// An answer (`struct pam_response`).
+/// `struct pam_response`.
 #[repr(C)]
 struct Response {
     text: *mut c_char,
@@ -41,7 +41,7 @@ struct Response {
 }
 
 type Converse =
-    unsafe extern "C" fn(c_int, *const *const Said, *mut *mut Response, *mut c_void) -> c_int;
+    unsafe extern "C" fn(c_int, *const *const Message, *mut *mut Response, *mut c_void) -> c_int;
 
 #[repr(C)]
 struct Conversation {
@@ -49,10 +49,10 @@ struct Conversation {
     data: *mut c_void,
 }
 
-/// Nobody is there to answer a question; texts are taken.
+/// Non-interactive conversation function: discards informational messages and fails on prompts.
 unsafe extern "C" fn converse(
     count: c_int,
-    said: *const *const Said,
+    messages: *const *const Message,
     responses: *mut *mut Response,
     _data: *mut c_void,
 ) -> c_int {
@@ -60,10 +60,10 @@ unsafe extern "C" fn converse(
     if count == 0 || count > MESSAGES_MAX {
         return CONVERSATION_ERROR;
     }
-    // SAFETY: there are so many messages, each one's pointer beside the last, and a place for the answers,
-    // which the caller frees.
+    // SAFETY: `messages` points to `count` pointers and `responses` is writable. The caller frees
+    // the responses.
     unsafe {
-        if (0..count).any(|at| !TEXTS.contains(&(**said.add(at)).style)) {
+        if (0..count).any(|at| !TEXTS.contains(&(**messages.add(at)).style)) {
             return CONVERSATION_ERROR;
         }
         let answers = libc::calloc(count, size_of::<Response>());
@@ -93,11 +93,11 @@ struct Pam {
 }
 
 impl Pam {
-    #[expect(clippy::missing_transmute_annotations, reason = "the fields say what they are")]
+    #[expect(clippy::missing_transmute_annotations, reason = "the fields fix the types")]
     fn open() -> Result<Self, String> {
-        let library = Opened::open(FILE, libc::RTLD_NOW | libc::RTLD_GLOBAL)?;
+        let library = SharedLibrary::open(FILE, libc::RTLD_NOW | libc::RTLD_GLOBAL)?;
         let at = |name| library.at(name);
-        // SAFETY: the functions have these signatures in every release of the library's file name.
+        // SAFETY: these signatures are fixed for the soname.
         unsafe {
             Ok(Self {
                 start: std::mem::transmute::<*mut c_void, _>(at(c"pam_start")?),
@@ -115,7 +115,7 @@ impl Pam {
         if code == SUCCESS {
             return Ok(());
         }
-        // SAFETY: the text is the library's own and is copied at once.
+        // SAFETY: the library owns the string, which is copied immediately.
         let text = unsafe {
             let text = (self.describe)(handle, code);
             if text.is_null() { "?".into() } else { CStr::from_ptr(text).to_string_lossy() }
@@ -132,7 +132,7 @@ struct Session {
     _conversation: Box<Conversation>,
 }
 
-// SAFETY: only the thread that forks touches the handle.
+// SAFETY: only the spawner thread uses the handle.
 unsafe impl Send for Session {}
 
 static SESSION: Mutex<Option<Session>> = Mutex::new(None);
@@ -142,7 +142,7 @@ impl Session {
         let pam = Pam::open()?;
         let conversation = Box::new(Conversation { converse, data: std::ptr::null_mut() });
         let mut handle = std::ptr::null_mut();
-        // SAFETY: the texts are C strings that the library copies; the conversation lives with the handle.
+        // SAFETY: the library copies the C strings, and the conversation outlives the handle.
         let code = unsafe {
             (pam.start)(SERVICE.as_ptr(), user.as_ptr(), &raw const *conversation, &raw mut handle)
         };
@@ -151,7 +151,7 @@ impl Session {
         match session.begin(user, host) {
             Ok(()) => Ok(session),
             Err(text) => {
-                // SAFETY: the handle is open, and nobody uses it any more.
+                // SAFETY: the handle is open and is not used again.
                 unsafe { (session.pam.end)(session.handle, SUCCESS) };
                 Err(text)
             }
@@ -189,7 +189,7 @@ impl Session {
     }
 }
 
-/// Opens the session of this process, which has one at most.
+/// Opens the process's only PAM session.
 pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
     let (user, host) = (CString::new(user)?, CString::new(host)?);
     let opened = spawner::run(move || {
@@ -200,7 +200,7 @@ pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
     opened.await?.map_err(io::Error::other)
 }
 
-/// Closes it, if there is one.
+/// Closes the session, if any.
 pub(crate) async fn close_session() -> io::Result<()> {
     if SESSION.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
         return Ok(());

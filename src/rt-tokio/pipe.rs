@@ -11,19 +11,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe::{Receiver, Sender};
 
-use crate::child::OwnEnd;
+use crate::child::ParentEnd;
 use crate::terminal;
 
-/// The end of a pipe that a process reads from or writes to.
+/// The daemon's end of a stream to or from a child.
 #[derive(Debug)]
 pub enum SystemPipe {
-    /// What the process writes.
+    /// The child's stdout or stderr.
     Reader(Receiver),
-    /// What the process reads.
+    /// The child's stdin.
     Writer(Sender),
-    /// The other end of its terminal.
+    /// The pseudo-terminal master.
     Terminal(AsyncFd<OwnedFd>),
-    /// The other end of its channel, which goes both ways.
+    /// The bidirectional channel.
     Channel(UnixStream),
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// A pipe that the process reads from, or that it writes to.
+    /// Creates a pipe for the child's input or output.
     pub(crate) fn new(is_input: bool) -> io::Result<Self> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
         Ok(match is_input {
@@ -46,11 +46,11 @@ impl Pair {
 
 impl SystemPipe {
     /// The daemon's end, for the input or for an output of a process.
-    pub(crate) fn new(own: OwnEnd, is_input: bool) -> io::Result<Self> {
+    pub(crate) fn new(own: ParentEnd, is_input: bool) -> io::Result<Self> {
         match (own, is_input) {
-            (OwnEnd::Pipe(own), true) => Sender::from_owned_fd(own).map(Self::Writer),
-            (OwnEnd::Pipe(own), false) => Receiver::from_owned_fd(own).map(Self::Reader),
-            (OwnEnd::Terminal(own), _) => terminal::watched(own).map(Self::Terminal),
+            (ParentEnd::Pipe(own), true) => Sender::from_owned_fd(own).map(Self::Writer),
+            (ParentEnd::Pipe(own), false) => Receiver::from_owned_fd(own).map(Self::Reader),
+            (ParentEnd::Terminal(own), _) => terminal::watched(own).map(Self::Terminal),
         }
     }
 
@@ -63,7 +63,7 @@ impl SystemPipe {
 }
 
 fn wrong_way() -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, "the pipe goes the other way")
+    io::Error::new(io::ErrorKind::Unsupported, "wrong direction for this pipe")
 }
 
 impl AsyncRead for SystemPipe {

@@ -1,8 +1,8 @@
-//! The PMIx server of OpenPMIx, in a process of its own.
+//! [`PmixServer`] on OpenPMIx.
 //!
-//! The library has threads and state of its own, which no program can have twice; what it asks comes
-//! back as events.
-#![expect(unsafe_code, reason = "a library is called, and calls back")]
+//! The library has its own threads and global state, so each server needs a dedicated process. Its
+//! callbacks are turned into events.
+#![expect(unsafe_code, reason = "FFI to libpmix, with callbacks")]
 
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
@@ -14,24 +14,24 @@ use flurm_rt::{PmixEvent, PmixJob, PmixServer};
 use tokio::sync::mpsc;
 
 use crate::pmix_abi::{
-    ERROR, Info, Library, Module, OPERATION_SUCCEEDED, OnData, OnDone, Process, RANK_WILDCARD,
-    SUCCESS, Says,
+    ERROR, Info, InfoValue, Library, Module, OPERATION_SUCCEEDED, OnData, OnDone, Process,
+    RANK_WILDCARD, SUCCESS,
 };
 
-/// Events that wait to be taken; then the library waits.
+/// Capacity of the event queue. Callbacks block while it is full.
 const EVENTS_MAX: usize = 64;
 
-/// Where calls of the library go.
-static WANTS: OnceLock<Wants> = OnceLock::new();
+/// State shared with the library's callbacks.
+static STATE: OnceLock<CallbackState> = OnceLock::new();
 
-struct Wants {
+struct CallbackState {
     events: mpsc::Sender<PmixEvent>,
-    due: Mutex<Due>,
+    pending: Mutex<Pending>,
 }
 
-/// What the library waits for, by ticket.
+/// Unanswered requests from the library, by ticket.
 #[derive(Default)]
-struct Due {
+struct Pending {
     last: u64,
     calls: BTreeMap<u64, Call>,
 }
@@ -41,24 +41,23 @@ struct Call {
     context: *mut c_void,
 }
 
-// SAFETY: the pointer is the library's own and is only given back to it; it takes calls from any
-// thread.
+// SAFETY: the pointer is opaque and only passed back to the library, which is thread-safe.
 unsafe impl Send for Call {}
 
-impl Wants {
-    fn due(&self) -> MutexGuard<'_, Due> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+impl CallbackState {
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn enter(&self, on_data: OnData, context: *mut c_void) -> u64 {
-        let mut due = self.due();
-        due.last += 1;
-        let ticket = due.last;
-        due.calls.insert(ticket, Call { on_data, context });
+        let mut pending = self.pending();
+        pending.last += 1;
+        let ticket = pending.last;
+        pending.calls.insert(ticket, Call { on_data, context });
         ticket
     }
 
-    fn tell(&self, event: PmixEvent) -> c_int {
+    fn send(&self, event: PmixEvent) -> c_int {
         match self.events.blocking_send(event) {
             Ok(()) => SUCCESS,
             Err(_) => ERROR,
@@ -66,7 +65,7 @@ impl Wants {
     }
 }
 
-/// The server of this process: there can be one.
+/// An OpenPMIx server. A process can have only one.
 pub struct OpenPmix {
     library: Library,
     job: CString,
@@ -76,9 +75,9 @@ pub struct OpenPmix {
 impl PmixServer for OpenPmix {
     fn start(job: &PmixJob) -> Result<Self, String> {
         let library = Library::open()?;
-        let (tell, events) = mpsc::channel(EVENTS_MAX);
-        let wants = Wants { events: tell, due: Mutex::default() };
-        WANTS.set(wants).map_err(|_| "this process serves a job already".to_owned())?;
+        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let state = CallbackState { events: sender, pending: Mutex::default() };
+        STATE.set(state).map_err(|_| "a PMIx server is already running".to_owned())?;
         let server = Self { library, job: text(&job.name)?, events: events.into() };
         ignore_signals();
         server.init(job)?;
@@ -88,14 +87,14 @@ impl PmixServer for OpenPmix {
 
     fn environment(&self, rank: u32) -> Result<Vec<String>, String> {
         let process = Process::new(&self.job, rank);
-        // SAFETY: an empty list made by the C library, which the library lengthens as it likes; its
-        // texts are C strings, and a null ends it. It is left to the end of the process.
+        // SAFETY: the list comes from `calloc`, so the library may reallocate it. It stays a
+        // null-terminated array of C strings, and is leaked.
         unsafe {
             let mut list = libc::calloc(1, size_of::<*mut c_char>()).cast::<*mut c_char>();
             if list.is_null() {
-                return Err("no memory".to_owned());
+                return Err("out of memory".to_owned());
             }
-            done("PMIx_server_setup_fork", (self.library.setup_fork)(&process, &mut list))?;
+            check_status("PMIx_server_setup_fork", (self.library.setup_fork)(&process, &mut list))?;
             let mut variables = Vec::new();
             let mut at = list;
             while !(*at).is_null() {
@@ -109,20 +108,20 @@ impl PmixServer for OpenPmix {
     async fn event(&self) -> PmixEvent {
         match self.events.lock().await.recv().await {
             Some(event) => event,
-            // The other end is in a static.
+            // Unreachable in practice: the sender is in a static.
             None => std::future::pending().await,
         }
     }
 
     fn answer(&self, ticket: u64, data: Option<Vec<u8>>) {
-        let Some(call) = WANTS.get().and_then(|wants| wants.due().calls.remove(&ticket)) else {
+        let Some(call) = STATE.get().and_then(|state| state.pending().calls.remove(&ticket)) else {
             return;
         };
         let status = if data.is_some() { SUCCESS } else { ERROR };
         let data = Box::new(data.unwrap_or_default());
         let (bytes, length) = (data.as_ptr().cast(), data.len());
-        // SAFETY: the call was kept with its context and is made once. The bytes live until
-        // `release` is called, which happens once.
+        // SAFETY: the callback is invoked once, with its own context. The bytes live until the
+        // library calls `release`.
         unsafe {
             let own = Box::into_raw(data).cast();
             (call.on_data)(status, bytes, length, call.context, Some(release), own);
@@ -135,10 +134,10 @@ impl PmixServer for OpenPmix {
         // SAFETY: the process is copied; the context is a number that `on_found` gets back.
         let asked = unsafe { (self.library.find)(&process, on_found, context) };
         if asked != SUCCESS
-            && let Some(wants) = WANTS.get()
+            && let Some(state) = STATE.get()
         {
-            // Never full for long: this end takes events between two requests.
-            let _ = wants.events.try_send(PmixEvent::Found { ticket, data: None });
+            // The queue is drained between requests, so it is never full for long.
+            let _ = state.events.try_send(PmixEvent::Found { ticket, data: None });
         }
     }
 }
@@ -147,11 +146,11 @@ impl OpenPmix {
     fn init(&self, job: &PmixJob) -> Result<(), String> {
         let folder = CString::new(job.folder.as_os_str().as_bytes());
         let folder = folder.map_err(|error| error.to_string())?;
-        let node = job.nodes.get(job.node_id as usize).ok_or("the job has no such node")?;
+        let node = job.nodes.get(job.node_id as usize).ok_or("node index out of range")?;
         let about = vec![
-            Info::new("pmix.srvr.tmpdir", Says::Text(folder)),
-            // Node daemons may share a machine, whose name then says nothing.
-            Info::new("pmix.hname", Says::Text(text(&node.0)?)),
+            Info::new("pmix.srvr.tmpdir", InfoValue::Text(folder)),
+            // Use the node name: several node daemons may share a hostname.
+            Info::new("pmix.hname", InfoValue::Text(text(&node.0)?)),
         ];
         let module = Box::leak(Box::new(Module {
             connected: Some(on_client),
@@ -164,7 +163,7 @@ impl OpenPmix {
         let about = Vec::leak(about);
         // SAFETY: module and list live as long as the process.
         let rc = unsafe { (self.library.server_init)(module, about.as_ptr(), about.len()) };
-        done("PMIx_server_init", rc)
+        check_status("PMIx_server_init", rc)
     }
 
     fn register(&self, job: &PmixJob) -> Result<(), String> {
@@ -172,14 +171,13 @@ impl OpenPmix {
         let about = Vec::leak(self.describe(job)?);
         let name = Process::new(&self.job, 0);
         let count = c_int::try_from(own.len()).map_err(|error| error.to_string())?;
-        // SAFETY: the list lives as long as the process; without a function to call back the library
-        // returns when it is done.
+        // SAFETY: the list is leaked. Without a callback the call is synchronous.
         let rc = unsafe {
             let (list, length) = (about.as_ptr(), about.len());
             let job = name.job.as_ptr();
             (self.library.register_job)(job, count, list, length, None, ptr::null_mut())
         };
-        done("PMIx_server_register_nspace", rc)?;
+        check_status("PMIx_server_register_nspace", rc)?;
         for rank in own {
             let process = Process::new(&self.job, *rank);
             let none = ptr::null_mut();
@@ -187,12 +185,12 @@ impl OpenPmix {
             let rc = unsafe {
                 (self.library.register_client)(&process, job.uid, job.gid, none, None, none)
             };
-            done("PMIx_server_register_client", rc)?;
+            check_status("PMIx_server_register_client", rc)?;
         }
         Ok(())
     }
 
-    /// What tasks may ask of their job (PMIx standard, "job-level information").
+    /// Builds the "job-level information" of the PMIx standard.
     fn describe(&self, job: &PmixJob) -> Result<Vec<Info>, String> {
         let own = &job.nodes[job.node_id as usize].1;
         let count = |ranks: &Vec<u32>| u32::try_from(ranks.len()).unwrap_or(u32::MAX);
@@ -204,12 +202,12 @@ impl OpenPmix {
         let names: Vec<&str> = job.nodes.iter().map(|(name, _)| name.as_str()).collect();
         let ranks: Vec<String> = job.nodes.iter().map(|(_, ranks)| listed(ranks)).collect();
         let folder = job.folder.to_string_lossy();
-        let number = |key, value| Info::new(key, Says::Number(value));
+        let number = |key, value| Info::new(key, InfoValue::Number(value));
         let mut about = vec![
-            Info::new("pmix.jobid", Says::Text(self.job.clone())),
-            Info::new("pmix.spawned", Says::Flag(false)),
-            Info::new("pmix.tmpdir", Says::Text(text(&folder)?)),
-            Info::new("pmix.nsdir", Says::Text(text(&folder)?)),
+            Info::new("pmix.jobid", InfoValue::Text(self.job.clone())),
+            Info::new("pmix.spawned", InfoValue::Flag(false)),
+            Info::new("pmix.tmpdir", InfoValue::Text(text(&folder)?)),
+            Info::new("pmix.nsdir", InfoValue::Text(text(&folder)?)),
             number("pmix.univ.size", all),
             number("pmix.job.size", all),
             number("pmix.app.size", all),
@@ -217,8 +215,8 @@ impl OpenPmix {
             number("pmix.num.nodes", u32::try_from(names.len()).unwrap_or(u32::MAX)),
             number("pmix.local.size", count(own)),
             number("pmix.node.size", count(own)),
-            Info::new("pmix.lpeers", Says::Text(text(&listed(own))?)),
-            Info::new("pmix.lldr", Says::Rank(own.iter().min().copied().unwrap_or(0))),
+            Info::new("pmix.lpeers", InfoValue::Text(text(&listed(own))?)),
+            Info::new("pmix.lldr", InfoValue::Rank(own.iter().min().copied().unwrap_or(0))),
             Info::new("pmix.nmap", self.compressed(self.library.compress_names, &names.join(","))?),
             Info::new("pmix.pmap", self.compressed(self.library.compress_ranks, &ranks.join(";"))?),
         ];
@@ -226,16 +224,16 @@ impl OpenPmix {
             for (local, rank) in ranks.iter().enumerate() {
                 let local = u16::try_from(local).unwrap_or(u16::MAX);
                 let task = vec![
-                    Info::new("pmix.rank", Says::Rank(*rank)),
+                    Info::new("pmix.rank", InfoValue::Rank(*rank)),
                     number("pmix.appnum", 0),
                     number("pmix.grank", *rank),
                     number("pmix.apprank", *rank),
-                    Info::new("pmix.lrank", Says::Short(local)),
-                    Info::new("pmix.nrank", Says::Short(local)),
-                    Info::new("pmix.hname", Says::Text(text(name)?)),
+                    Info::new("pmix.lrank", InfoValue::Short(local)),
+                    Info::new("pmix.nrank", InfoValue::Short(local)),
+                    Info::new("pmix.hname", InfoValue::Text(text(name)?)),
                     number("pmix.nodeid", u32::try_from(node).unwrap_or(u32::MAX)),
                 ];
-                about.push(Info::new("pmix.pdata", Says::List(task)));
+                about.push(Info::new("pmix.pdata", InfoValue::List(task)));
             }
         }
         Ok(about)
@@ -245,16 +243,17 @@ impl OpenPmix {
         &self,
         compress: unsafe extern "C" fn(*const c_char, *mut *mut c_char) -> c_int,
         list: &str,
-    ) -> Result<Says, String> {
+    ) -> Result<InfoValue, String> {
         let list = text(list)?;
         let mut made = ptr::null_mut();
-        // SAFETY: the list is a C string; what is made is left to the end of the process.
-        done("PMIx_generate_regex", unsafe { compress(list.as_ptr(), &mut made) })?;
-        Ok(Says::Regex(made))
+        // SAFETY: the input is a C string; the output is leaked.
+        check_status("PMIx_generate_regex", unsafe { compress(list.as_ptr(), &mut made) })?;
+        Ok(InfoValue::Regex(made))
     }
 }
 
-/// Signals for the tasks reach the whole container. What cannot be ignored ends this process, too.
+/// Ignores signals meant for the tasks, which are sent to the whole container. SIGKILL still
+/// terminates this process.
 fn ignore_signals() {
     let signals = [
         libc::SIGHUP,
@@ -282,7 +281,7 @@ fn text(text: &str) -> Result<CString, String> {
     CString::new(text).map_err(|error| error.to_string())
 }
 
-fn done(what: &str, status: c_int) -> Result<(), String> {
+fn check_status(what: &str, status: c_int) -> Result<(), String> {
     match status {
         SUCCESS | OPERATION_SUCCEEDED => Ok(()),
         other => Err(format!("{what} failed: {other}")),
@@ -290,16 +289,16 @@ fn done(what: &str, status: c_int) -> Result<(), String> {
 }
 
 unsafe extern "C" fn release(data: *mut c_void) {
-    // SAFETY: made by `answer` from such a box, and given back once.
+    // SAFETY: `answer` created the pointer from such a box, and it is released once.
     drop(unsafe { Box::from_raw(data.cast::<Vec<u8>>()) });
 }
 
-/// A copy of bytes of the library.
+/// Copies a buffer that the library owns.
 unsafe fn copied(data: *const c_char, length: usize) -> Vec<u8> {
     if data.is_null() {
         return Vec::new();
     }
-    // SAFETY: the library says that so many bytes are there.
+    // SAFETY: the library guarantees `length` readable bytes.
     unsafe { std::slice::from_raw_parts(data.cast::<u8>(), length) }.to_vec()
 }
 
@@ -322,10 +321,10 @@ unsafe extern "C" fn on_abort(
     _: OnDone,
     _: *mut c_void,
 ) -> c_int {
-    let Some(wants) = WANTS.get() else { return ERROR };
-    // SAFETY: the library names a process.
+    let Some(state) = STATE.get() else { return ERROR };
+    // SAFETY: the library passes a valid `pmix_proc_t`.
     let rank = unsafe { (*process).rank };
-    match wants.tell(PmixEvent::Abort { rank, status }) {
+    match state.send(PmixEvent::Abort { rank, status }) {
         SUCCESS => OPERATION_SUCCEEDED,
         error => error,
     }
@@ -341,8 +340,8 @@ unsafe extern "C" fn on_fence(
     on_data: OnData,
     context: *mut c_void,
 ) -> c_int {
-    let Some(wants) = WANTS.get() else { return ERROR };
-    // SAFETY: the library names so many processes and bytes. The bytes are the server's to free.
+    let Some(state) = STATE.get() else { return ERROR };
+    // SAFETY: the library passes `count` processes and `length` bytes, which the server must free.
     let (mut ranks, own) = unsafe {
         let ranks = (0..count).map(|at| (*processes.add(at)).rank).collect::<Vec<u32>>();
         let own = copied(data, length);
@@ -352,8 +351,8 @@ unsafe extern "C" fn on_fence(
     if ranks.contains(&RANK_WILDCARD) {
         ranks.clear();
     }
-    let ticket = wants.enter(on_data, context);
-    wants.tell(PmixEvent::Fence { ticket, ranks, data: own })
+    let ticket = state.enter(on_data, context);
+    state.send(PmixEvent::Fence { ticket, ranks, data: own })
 }
 
 unsafe extern "C" fn on_fetch(
@@ -363,11 +362,11 @@ unsafe extern "C" fn on_fetch(
     on_data: OnData,
     context: *mut c_void,
 ) -> c_int {
-    let Some(wants) = WANTS.get() else { return ERROR };
-    // SAFETY: the library names a process.
+    let Some(state) = STATE.get() else { return ERROR };
+    // SAFETY: the library passes a valid `pmix_proc_t`.
     let rank = unsafe { (*process).rank };
-    let ticket = wants.enter(on_data, context);
-    wants.tell(PmixEvent::Fetch { ticket, rank })
+    let ticket = state.enter(on_data, context);
+    state.send(PmixEvent::Fetch { ticket, rank })
 }
 
 unsafe extern "C" fn on_found(
@@ -376,8 +375,8 @@ unsafe extern "C" fn on_found(
     length: usize,
     ticket: *mut c_void,
 ) {
-    let Some(wants) = WANTS.get() else { return };
-    // SAFETY: the library says that so many bytes are there, and frees them itself.
+    let Some(state) = STATE.get() else { return };
+    // SAFETY: the library passes `length` bytes and frees them itself.
     let data = (status == SUCCESS).then(|| unsafe { copied(data, length) });
-    wants.tell(PmixEvent::Found { ticket: ticket.addr() as u64, data });
+    state.send(PmixEvent::Found { ticket: ticket.addr() as u64, data });
 }

@@ -1,4 +1,4 @@
-//! Starting processes and knowing them again.
+//! [`Proc`] implementation: spawning and identifying processes.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -9,46 +9,46 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
 use crate::child::{Plan, REPORT_BYTES, Report};
-use crate::container::{Backing, Containment, Ledger, SystemContainer};
-use crate::nursery::Nurseries;
+use crate::container::{Backing, Containment, SystemContainer, UsageTable};
+use crate::nursery::ForkServerClient;
 use crate::procfs::Stat;
 use crate::wait::SystemChild;
 use crate::{cgroup, spawner, tree};
 
 /// The processes of this machine.
 ///
-/// A process that starts others into containers of the process-tree kind receives orphans and
-/// collects them, so it must start all its children through here.
+/// With process-tree containers the caller becomes a subreaper and reaps every unknown child, so it
+/// must spawn all its children through this type.
 #[derive(Debug)]
 pub struct Processes {
     containment: Containment,
     chosen: OnceLock<Backing>,
-    ledger: Ledger,
-    nurseries: Nurseries,
+    usages: UsageTable,
+    fork_server: ForkServerClient,
 }
 
 impl Processes {
     pub(crate) fn new(containment: Containment) -> Self {
-        let (ledger, nurseries) = (Ledger::default(), Nurseries::default());
-        Self { containment, chosen: OnceLock::new(), ledger, nurseries }
+        let (usages, fork_server) = (UsageTable::default(), ForkServerClient::default());
+        Self { containment, chosen: OnceLock::new(), usages, fork_server }
     }
 
-    /// Says in the log what contains jobs here, for a daemon that starts.
+    /// Logs the containment backend. Called at daemon startup.
     pub fn log_containment(&self) {
         match self.backing() {
             Backing::Cgroup(parent, controllers) => {
                 let place = parent.display();
-                let words = controllers.words();
-                tracing::info!("jobs are contained by cgroups (version 2) in {place}; {words}");
+                let limits = controllers.describe();
+                tracing::info!("jobs are contained by cgroup v2 in {place}; {limits}");
             }
             Backing::Tree => tracing::warn!(
-                "jobs are contained by process tree, since no cgroup (version 2) may be made here: \
-                 a process that hides well can escape"
+                "jobs are contained by process tree, because cgroup v2 is not writable: \
+                 a daemonized process can escape tracking"
             ),
         }
     }
 
-    /// Looks at what there is to contain jobs, so that copies of this process need not.
+    /// Detects the containment backend now, so that forked children inherit the result.
     pub fn look(&self) {
         self.backing();
     }
@@ -58,26 +58,26 @@ impl Processes {
         self.chosen.get_or_init(|| Backing::choose(self.containment))
     }
 
-    /// Lays out a start and prepares its container.
+    /// Builds the [`Plan`] for a spawn and prepares its container.
     fn plan(&self, spawn: &Spawn) -> Result<Plan, SpawnError> {
         let in_fork = |source| SpawnError { stage: SpawnStage::Fork, source };
         if spawn.detached && spawn.container.is_some() {
-            let text = "a detached process starts outside containers";
+            let text = "a detached process cannot start in a container";
             return Err(in_fork(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
         match (self.backing(), &spawn.container) {
             (Backing::Cgroup(parent, controllers), Some(name)) => {
-                let opened = SystemContainer::open(self.backing(), name, &self.ledger);
+                let opened = SystemContainer::open(self.backing(), name, &self.usages);
                 let groups = opened.and_then(|_| {
-                    let home = cgroup::Home::open(&parent.join(name))?;
+                    let home = cgroup::TargetCgroup::open(&parent.join(name))?;
                     Ok((controllers.enter(name)?, Some(home)))
                 });
                 Plan::new(spawn, groups.map_err(in_fork)?, None)
             }
             (Backing::Cgroup(..), None) => Plan::new(spawn, Default::default(), None),
             (Backing::Tree, Some(name)) => {
-                SystemContainer::open(self.backing(), name, &self.ledger)
-                    .and_then(|_| tree::become_reaper(name, &self.ledger))
+                SystemContainer::open(self.backing(), name, &self.usages)
+                    .and_then(|_| tree::become_reaper(name, &self.usages))
                     .map_err(in_fork)?;
                 Plan::new(spawn, Default::default(), Some((tree::MARK, name)))
             }
@@ -89,7 +89,7 @@ impl Processes {
 }
 
 impl Processes {
-    /// Starts a program anew.
+    /// Forks and execs a program, bypassing the fork server.
     pub(crate) async fn start(&self, spawn: Spawn) -> Result<SystemChild, SpawnError> {
         let in_fork = |source| SpawnError { stage: SpawnStage::Fork, source };
         let mut plan = self.plan(&spawn)?;
@@ -98,23 +98,23 @@ impl Processes {
         let own_channel = plan.own_channel.take();
         let mut forked = spawner::fork(plan).await.map_err(in_fork)?;
         let report = forked.report.take().expect("a fork comes with a report");
-        let told = told(report).await.map_err(in_fork)?;
+        let reported = read_reports(report).await.map_err(in_fork)?;
         let Some(pid) = forked.pid else {
-            let pid = told.map_err(|(stage, source)| SpawnError { stage, source })?;
-            let pid = pid.ok_or_else(|| in_fork(io::Error::other("the process said no id")))?;
+            let pid = reported.map_err(|(stage, source)| SpawnError { stage, source })?;
+            let pid = pid.ok_or_else(|| in_fork(io::Error::other("the child reported no PID")))?;
             return Ok(SystemChild::detached(pid));
         };
-        if let (Ok(_), Backing::Tree, Some(name)) = (&told, self.backing(), &spawn.container) {
+        if let (Ok(_), Backing::Tree, Some(name)) = (&reported, self.backing(), &spawn.container) {
             tree::add_root(name, pid).map_err(in_fork)?;
         }
-        let (ledger, name) = (self.ledger.clone(), spawn.container);
+        let (usages, name) = (self.usages.clone(), spawn.container);
         forked.handed_over = true;
         let child = SystemChild::collected(pid, forked.pidfd.take(), move |ended| {
             if let Some(name) = name {
-                ledger.add(&name, ended.usage);
+                usages.add(&name, ended.usage);
             }
         });
-        match told {
+        match reported {
             Ok(_) => child
                 .with_ends(own_ends, own_terminal)
                 .and_then(|child| child.with_channel(own_channel))
@@ -129,7 +129,7 @@ impl Proc for Processes {
     type Container = SystemContainer;
 
     async fn spawn(&self, spawn: Spawn) -> Result<SystemChild, SpawnError> {
-        match self.nurseries.start(self, &spawn).await {
+        match self.fork_server.start(self, &spawn).await {
             Some(Ok(pid)) => Ok(SystemChild::detached(pid)),
             Some(Err(source)) => Err(SpawnError { stage: SpawnStage::Fork, source }),
             None => self.start(spawn).await,
@@ -137,7 +137,7 @@ impl Proc for Processes {
     }
 
     async fn container(&self, name: &str) -> io::Result<SystemContainer> {
-        SystemContainer::open(self.backing(), name, &self.ledger)
+        SystemContainer::open(self.backing(), name, &self.usages)
     }
 
     fn alive(&self, pid: u32, started: u64) -> bool {
@@ -153,10 +153,10 @@ impl Proc for Processes {
     }
 }
 
-type Told = Result<Option<u32>, (SpawnStage, io::Error)>;
+type ExecResult = Result<Option<u32>, (SpawnStage, io::Error)>;
 
-/// Reads what the child reports until it has become its program, or has failed.
-async fn told(report: OwnedFd) -> io::Result<Told> {
+/// Reads the child's reports until it execs or fails.
+async fn read_reports(report: OwnedFd) -> io::Result<ExecResult> {
     let mut receiver = Receiver::from_owned_fd(report)?;
     let mut pid = None;
     loop {
@@ -167,7 +167,7 @@ async fn told(report: OwnedFd) -> io::Result<Told> {
             Err(error) => return Err(error),
         }
         match Report::read(bytes) {
-            Report::Pid(told) => pid = Some(told),
+            Report::Pid(reported) => pid = Some(reported),
             Report::Failed(stage, errno) => {
                 return Ok(Err((stage, io::Error::from_raw_os_error(errno))));
             }

@@ -1,20 +1,20 @@
-//! Reading `/proc`: which processes exist, who started them, what they used.
+//! Process information from `/proc`.
 //!
-//! A process may vanish between any two reads; that is `None`, never an error.
+//! A process may exit between any two reads; that yields `None` rather than an error.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
 use std::sync::OnceLock;
 
-/// Longest environment that is searched for a mark: the kernel's own bound on one exec is a quarter
-/// of the stack limit, which is 2 MiB by default.
+/// Maximum environment size searched for a marker. The kernel limits one exec to a quarter of the
+/// stack limit, 2 MiB by default.
 const ENVIRONMENT_BYTES_MAX: u64 = 8 << 20;
 
-/// Bits of a start stamp that hold clock ticks since boot; the rest tell one boot from another.
+/// Bits of a start stamp that hold clock ticks since boot; the rest identify the boot.
 const STAMP_TICK_BITS: u32 = 44;
 
-/// One line of `/proc/<pid>/stat`, as far as it matters here.
+/// Selected fields of `/proc/<pid>/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stat {
     pub(crate) pid: u32,
@@ -36,7 +36,7 @@ impl Stat {
         Self::parse(&text)
     }
 
-    /// True unless it has ended and only waits to be collected.
+    /// Returns false for a zombie or dead process.
     pub(crate) fn living(&self) -> bool {
         !matches!(self.state, b'Z' | b'X' | b'x')
     }
@@ -48,7 +48,7 @@ impl Stat {
     }
 
     fn parse(text: &[u8]) -> Option<Self> {
-        // The command name may hold blanks and brackets, so the fields count from the last ')'.
+        // The command name may contain spaces and parentheses, so count from the last ')'.
         let name_end = text.iter().rposition(|byte| *byte == b')')?;
         let pid_end = text.iter().position(|byte| *byte == b' ')?;
         let pid = std::str::from_utf8(&text[..pid_end]).ok()?.parse().ok()?;
@@ -71,11 +71,10 @@ impl Stat {
     }
 }
 
-/// Every process there is, by id.
+/// Returns all processes, by PID.
 pub(crate) fn all() -> BTreeMap<u32, Stat> {
-    let Ok(folder) = fs::read_dir("/proc") else { return BTreeMap::new() };
-    folder
-        .flatten()
+    let Ok(dir) = fs::read_dir("/proc") else { return BTreeMap::new() };
+    dir.flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
         .filter_map(|pid| Some((pid, Stat::of(pid)?)))
         .collect()
@@ -92,21 +91,21 @@ pub(crate) fn environment(pid: u32, name: &str) -> Option<String> {
     String::from_utf8(value).ok()
 }
 
-/// Whether a debugger holds a process.
+/// Returns whether the process is being ptraced.
 pub(crate) fn is_traced(pid: u32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));
     tracer.is_some_and(|tracer| tracer.trim() != "0")
 }
 
-/// The largest resident set a living process has had.
+/// Returns the peak RSS (`VmHWM`) of a live process.
 pub(crate) fn peak_rss_kib(pid: u32) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// Seconds since 1970 at which the machine booted.
+/// Returns the boot time in Unix seconds.
 pub(crate) fn boot_secs() -> Option<i64> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("btime "))?;
@@ -142,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_lines_are_no_process() {
+    fn truncated_lines_are_rejected() {
         let line = b"42 (sh) S 1 7 8 0 -1 4194304 1 2 3 4 10 20 30 40 20 0 1 0 999";
         assert!(Stat::parse(line).is_some());
         for end in 0..line.len() - 3 {

@@ -1,4 +1,4 @@
-//! Terminals for processes: a pair of a terminal and the end that the daemon keeps.
+//! Pseudo-terminals for child processes.
 #![expect(unsafe_code, reason = "watching a descriptor is a promise to keep it open")]
 
 use std::io;
@@ -14,27 +14,27 @@ use tokio::io::unix::AsyncFd;
 
 use crate::pipe::SystemPipe;
 
-/// Its owner reads and writes, and others may send it messages (what `grantpt` sets).
+/// Read-write for the owner and writable for the group, as set by `grantpt(3)`.
 const TERMINAL_MODE: Mode = Mode::from_raw_mode(0o620);
 
-/// A fresh terminal.
+/// A new pseudo-terminal.
 #[derive(Debug)]
 pub(crate) struct Pair {
-    /// What the process gets.
+    /// The slave side.
     pub(crate) child: OwnedFd,
-    /// The other end.
+    /// The master side.
     pub(crate) own: OwnedFd,
 }
 
 impl Pair {
-    /// A terminal of a size that belongs to a user, if one is named.
+    /// Opens a terminal of the given size, owned by `owner` if set.
     pub(crate) fn new(window: Window, owner: Option<u32>) -> io::Result<Self> {
         let pair = Self::open(owner)?;
         resize(&pair.own, window)?;
         Ok(pair)
     }
 
-    /// A terminal for output alone, which passes on every byte as it is.
+    /// Opens an output-only terminal with output processing disabled.
     pub(crate) fn raw(owner: Option<u32>) -> io::Result<Self> {
         let pair = Self::open(owner)?;
         let mut settings = tcgetattr(&pair.child)?;
@@ -57,14 +57,14 @@ impl Pair {
     }
 }
 
-/// The daemon's hold on the terminal of a process.
+/// The master side of a child's pseudo-terminal.
 #[derive(Debug)]
 pub struct SystemTerminal {
     end: OwnedFd,
 }
 
 impl SystemTerminal {
-    /// The hold on it, and its other end for input and for output.
+    /// Splits the master into a resize handle and the input and output streams.
     pub(crate) fn split(own: OwnedFd) -> io::Result<(Self, [SystemPipe; 2])> {
         let input = SystemPipe::Terminal(watched(own.try_clone()?)?);
         let output = SystemPipe::Terminal(watched(own.try_clone()?)?);
@@ -78,7 +78,7 @@ impl Terminal for SystemTerminal {
     }
 }
 
-/// A descriptor of which the runtime says when it is ready.
+/// Registers a descriptor with the reactor.
 pub(crate) fn watched(end: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: the descriptor is owned, moves into the `AsyncFd` and is closed only with it.
     unsafe { AsyncFd::register(end) }.map_err(|error| io::Error::other(error.to_string()))
@@ -89,7 +89,7 @@ fn resize(end: impl AsFd, window: Window) -> io::Result<()> {
     Ok(tcsetwinsize(end, size)?)
 }
 
-/// Reads what was written to the terminal. It ends when nobody has it open any more.
+/// Reads terminal output. Reaches EOF when the slave side is closed.
 pub(crate) fn poll_read(
     end: &AsyncFd<OwnedFd>,
     cx: &mut Context<'_>,
@@ -103,7 +103,7 @@ pub(crate) fn poll_read(
                 buf.advance(count);
                 return Poll::Ready(Ok(()));
             }
-            // What the kernel says once the last process has closed it.
+            // Linux returns EIO after the last slave descriptor is closed.
             Ok(Err(error)) if error.raw_os_error() == Some(libc::EIO) => {
                 return Poll::Ready(Ok(()));
             }
@@ -113,7 +113,7 @@ pub(crate) fn poll_read(
     }
 }
 
-/// Writes what the terminal's processes read.
+/// Writes terminal input.
 pub(crate) fn poll_write(
     end: &AsyncFd<OwnedFd>,
     cx: &mut Context<'_>,

@@ -1,14 +1,15 @@
-//! Containers without cgroups: a job's processes found through `/proc`.
+//! Containers for systems without cgroups, tracked by scanning `/proc`.
 //!
-//! A process belongs to a container when it carries the container's mark in the environment it was
-//! started with, or is in a session or group of a process started into the container, or descends
-//! from a member, or was orphaned onto the container's reaper: the process that started the
-//! container's first process and asked the kernel for its orphans. A record per container names
-//! reaper and first processes, so that another process opens the same container.
+//! A process is a member if any of these holds:
+//! - its initial environment has the container's marker;
+//! - it is in the session or process group of a root (a process spawned into the container);
+//! - it descends from a member;
+//! - it was reparented to the subreaper that spawned the first root.
 //!
-//! What escapes: a process that clears its environment, leaves its session *and* loses its parent
-//! after the reaper has died, or beside a second container of the same reaper. Cgroups have no
-//! such gap; this is for machines without them.
+//! A record file per container lists reapers and roots, so other processes can open it.
+//!
+//! Unlike with cgroups, a process can escape: it must clear its environment, leave its session, and
+//! be orphaned while the reaper is dead or serves a second container.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use flurm_rt::Usage;
 
-use crate::container::Ledger;
+use crate::container::UsageTable;
 use crate::procfs::{self, Stat};
 use crate::{spawner, wait};
 
@@ -28,23 +29,23 @@ use crate::{spawner, wait};
 pub(crate) const MARK: &str = "FLURM_CONTAINER";
 /// Mark of a process that a reaper starts outside every container.
 pub(crate) const MARK_OUTSIDE: &str = "-";
-/// How often a tree is stopped and killed before the rest is left to the caller.
+/// Maximum stop-and-kill rounds before survivors are left to the caller.
 const KILL_ROUNDS_MAX: u32 = 200;
-/// How often the tree is looked at for new processes while it is being stopped.
+/// Maximum scans for new processes while stopping the tree.
 const STOP_ROUNDS_MAX: u32 = 1_000;
 /// Pause between two rounds of killing.
 const KILL_PAUSE: Duration = Duration::from_millis(5);
-/// Pause of the thread that collects orphans.
+/// Polling interval of the thread that reaps orphans.
 const ORPHAN_PAUSE: Duration = Duration::from_millis(100);
 
-/// What was written down about a container: who receives its orphans, what was started into it.
+/// A container's record file: its subreapers and root processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Record {
     reapers: Vec<Stamped>,
     roots: Vec<Stamped>,
 }
 
-/// A process that cannot be mistaken for a later one with the same id.
+/// A PID with a start stamp that guards against reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Stamped {
     pid: u32,
@@ -54,14 +55,14 @@ struct Stamped {
 impl Stamped {
     fn own() -> io::Result<Self> {
         let pid = std::process::id();
-        let stat = Stat::of(pid).ok_or_else(|| io::Error::other("/proc does not show us"))?;
+        let stat = Stat::of(pid).ok_or_else(|| io::Error::other("own PID not in /proc"))?;
         Ok(Self { pid, stamp: stat.stamp() })
     }
 }
 
 impl Record {
     fn load(name: &str) -> Self {
-        let text = fs::read_to_string(folder().join(file_name(name))).unwrap_or_default();
+        let text = fs::read_to_string(record_dir().join(file_name(name))).unwrap_or_default();
         Self::parse(&text)
     }
 
@@ -82,23 +83,23 @@ impl Record {
     }
 
     fn add(name: &str, kind: &str, process: Stamped) -> io::Result<()> {
-        let folder = made_folder()?;
+        let dir = create_record_dir()?;
         let mut options = OpenOptions::new();
         options.create(true).append(true).mode(0o600);
-        let mut file = options.open(folder.join(file_name(name)))?;
+        let mut file = options.open(dir.join(file_name(name)))?;
         file.write_all(format!("{kind} {} {}\n", process.pid, process.stamp).as_bytes())
     }
 }
 
-/// What stands for the slash of a container's name in the name of its record; names do not have it.
+/// Replaces `/` in record file names. Container names cannot contain it.
 const SLASH: &str = "+";
 
 fn file_name(container: &str) -> String {
     container.replace('/', SLASH)
 }
 
-/// Where the records lie: gone after a reboot, like the processes.
-fn folder() -> PathBuf {
+/// Returns the directory of the record files, which is cleared on reboot.
+fn record_dir() -> PathBuf {
     let uid = rustix::process::geteuid().as_raw();
     match uid {
         0 => PathBuf::from("/run/flurm-containers"),
@@ -106,41 +107,41 @@ fn folder() -> PathBuf {
     }
 }
 
-fn made_folder() -> io::Result<PathBuf> {
-    let folder = folder();
-    match DirBuilder::new().mode(0o700).create(&folder) {
-        Ok(()) => return Ok(folder),
+fn create_record_dir() -> io::Result<PathBuf> {
+    let dir = record_dir();
+    match DirBuilder::new().mode(0o700).create(&dir) {
+        Ok(()) => return Ok(dir),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }
-    let metadata = fs::symlink_metadata(&folder)?;
+    let metadata = fs::symlink_metadata(&dir)?;
     let ours = metadata.uid() == rustix::process::geteuid().as_raw();
     if metadata.is_dir() && ours {
-        return Ok(folder);
+        return Ok(dir);
     }
-    let text = format!("{} belongs to somebody else", folder.display());
+    let text = format!("{} is not a directory owned by this user", dir.display());
     Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
 }
 
-/// Makes this process receive the orphans of the container, before the first start into it.
-pub(crate) fn become_reaper(name: &str, ledger: &Ledger) -> io::Result<()> {
+/// Makes this process the container's subreaper. Call before the first spawn.
+pub(crate) fn become_reaper(name: &str, usages: &UsageTable) -> io::Result<()> {
     let own = Stamped::own()?;
     if !Record::load(name).reapers.contains(&own) {
         Record::add(name, "reaper", own)?;
     }
     static REAPING: OnceLock<Result<(), i32>> = OnceLock::new();
-    let ledger = ledger.clone();
+    let usages = usages.clone();
     let reaping = REAPING.get_or_init(|| {
         let any = rustix::process::Pid::from_raw(1);
         rustix::process::set_child_subreaper(any).map_err(|errno| errno.raw_os_error())?;
         let builder = std::thread::Builder::new().name("flurm-orphans".to_owned());
-        let started = builder.spawn(move || collect_orphans(own, &ledger));
+        let started = builder.spawn(move || reap_orphans(own, &usages));
         started.map(|_| ()).map_err(|error| error.raw_os_error().unwrap_or(libc::EAGAIN))
     });
     reaping.map_err(io::Error::from_raw_os_error)
 }
 
-/// Writes down a process that was started into the container.
+/// Records `pid` as a root of the container.
 pub(crate) fn add_root(name: &str, pid: u32) -> io::Result<()> {
     match Stat::of(pid) {
         Some(stat) => Record::add(name, "root", Stamped { pid, stamp: stat.stamp() }),
@@ -148,8 +149,8 @@ pub(crate) fn add_root(name: &str, pid: u32) -> io::Result<()> {
     }
 }
 
-/// Collects processes that were orphaned onto this one, for ever.
-fn collect_orphans(own: Stamped, ledger: &Ledger) {
+/// Reaps orphans that were reparented to this process. Never returns.
+fn reap_orphans(own: Stamped, usages: &UsageTable) {
     loop {
         let orphans: Vec<u32> = {
             let all = procfs::all();
@@ -161,19 +162,19 @@ fn collect_orphans(own: Stamped, ledger: &Ledger) {
                 .collect()
         };
         for pid in orphans {
-            if let Ok(Some(ended)) = wait::collect_if_ended(pid)
+            if let Ok(Some(ended)) = wait::try_reap(pid)
                 && let [only] = containers_of(own).as_slice()
             {
-                ledger.add(only, ended.usage);
+                usages.add(only, ended.usage);
             }
         }
         std::thread::sleep(ORPHAN_PAUSE);
     }
 }
 
-/// The containers whose orphans a process receives.
+/// Returns the containers that have `reaper` as a subreaper.
 fn containers_of(reaper: Stamped) -> Vec<String> {
-    let Ok(entries) = fs::read_dir(folder()) else { return Vec::new() };
+    let Ok(entries) = fs::read_dir(record_dir()) else { return Vec::new() };
     let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let names = names.map(|name| name.replace(SLASH, "/"));
     names.filter(|name| Record::load(name).reapers.contains(&reaper)).collect()
@@ -204,7 +205,7 @@ pub(crate) fn members(name: &str) -> Vec<Stat> {
         Some(mark) if mark == name => true,
         Some(_) => false,
         None => {
-            // One that was taken in while it ran leads neither session nor group.
+            // An adopted root leads neither a session nor a group, so match its PID too.
             let ids = [stat.session, stat.group, stat.pid];
             let in_session = ids.iter().any(|id| sessions.contains(id));
             let orphaned = adopting.contains(&stat.parent) && !awaited.contains(&stat.pid);
@@ -215,7 +216,7 @@ pub(crate) fn members(name: &str) -> Vec<Stat> {
     let mut inside: BTreeSet<u32> =
         all.values().filter(|stat| belongs(stat)).map(|stat| stat.pid).collect();
     inside.retain(|pid| !outside(*pid));
-    // Children of members, their children, and so on; zombies keep their children until collected.
+    // Add all descendants. Zombies count as parents until they are reaped.
     loop {
         let before = inside.len();
         for stat in all.values() {
@@ -230,15 +231,14 @@ pub(crate) fn members(name: &str) -> Vec<Stat> {
     all.into_values().filter(|stat| inside.contains(&stat.pid) && stat.living()).collect()
 }
 
-/// Ids of sessions and groups led by processes started into the container. The kernel keeps such a
-/// number from being given to a new process while the session lasts, so a process that has the
-/// number but another stamp proves that the session is over.
+/// Returns the IDs of the sessions and groups that roots lead. The kernel does not reuse such an ID
+/// while the session exists, so the same PID with another stamp proves that it has ended.
 fn sessions(record: &Record, all: &BTreeMap<u32, Stat>) -> BTreeSet<u32> {
     let reused = |root: &Stamped| all.get(&root.pid).is_some_and(|s| s.stamp() != root.stamp);
     record.roots.iter().filter(|root| !reused(root)).map(|root| root.pid).collect()
 }
 
-/// Sends a signal to every member. True when there was one.
+/// Signals every member. Returns whether there were any.
 pub(crate) fn signal(name: &str, signal: i32) -> io::Result<bool> {
     let members = members(name);
     for member in &members {
@@ -247,8 +247,8 @@ pub(crate) fn signal(name: &str, signal: i32) -> io::Result<bool> {
     Ok(!members.is_empty())
 }
 
-/// Kills every member. Stops them all first, until nothing new appears: a stopped process forks no
-/// more, so a fork bomb is not chased but caught.
+/// Kills every member. First sends SIGSTOP until no new member appears, so that a fork bomb cannot
+/// outrun it.
 pub(crate) fn kill(name: &str) -> io::Result<bool> {
     let mut found = false;
     for _ in 0..KILL_ROUNDS_MAX {
@@ -274,11 +274,11 @@ pub(crate) fn kill(name: &str) -> io::Result<bool> {
         }
         std::thread::sleep(KILL_PAUSE);
     }
-    tracing::warn!(container = name, "processes are still there after they were killed");
+    tracing::warn!(container = name, "processes remain after SIGKILL");
     Ok(found)
 }
 
-/// Signals a process only while it is still the one that was seen.
+/// Signals `member` unless its PID has been reused.
 fn signal_same(member: &Stat, signal: i32) -> io::Result<()> {
     let same = Stat::of(member.pid).is_some_and(|stat| stat.start_ticks == member.start_ticks);
     if !same {
@@ -290,7 +290,7 @@ fn signal_same(member: &Stat, signal: i32) -> io::Result<()> {
     }
 }
 
-/// What the living members have used, with the children they waited for.
+/// Returns the resource usage of live members and the children that they reaped.
 pub(crate) fn usage(name: &str) -> Usage {
     let mut sum = Usage::default();
     for member in members(name) {
@@ -301,12 +301,12 @@ pub(crate) fn usage(name: &str) -> Usage {
     sum
 }
 
-/// Forgets an empty container.
+/// Removes the record of an empty container.
 pub(crate) fn remove(name: &str) -> io::Result<()> {
     if !members(name).is_empty() {
         return Err(io::ErrorKind::ResourceBusy.into());
     }
-    match fs::remove_file(folder().join(file_name(name))) {
+    match fs::remove_file(record_dir().join(file_name(name))) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -317,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_read_line_by_line_and_torn_lines_are_passed_over() {
+    fn torn_record_lines_are_skipped() {
         let record = Record::parse("reaper 7 70\nroot 8 80\nroot 9 90\nroot 1");
         assert_eq!(record.reapers, [Stamped { pid: 7, stamp: 70 }]);
         let roots = [Stamped { pid: 8, stamp: 80 }, Stamped { pid: 9, stamp: 90 }];
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_number_ends_the_session_it_named() {
+    fn a_reused_pid_ends_its_session() {
         let all = procfs::all();
         let own = all[&std::process::id()];
         let roots =

@@ -8,15 +8,15 @@ use flurm_rt::{Child, ExitStatus, Standard, Usage};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
-use crate::child::OwnEnd;
+use crate::child::ParentEnd;
 use crate::pipe::SystemPipe;
 use crate::spawner;
 use crate::terminal::SystemTerminal;
 
-/// Stack of a thread that only waits.
+/// Stack size of a waiter thread.
 const WAIT_STACK_BYTES: usize = 128 << 10;
 
-/// How a child ended and what it used, itself and the children it waited for.
+/// A child's exit status and resource usage, including the children that it reaped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
@@ -36,43 +36,43 @@ pub struct SystemChild {
 }
 
 impl SystemChild {
-    /// A process that is nobody's child.
+    /// Wraps a detached process, which cannot be waited for.
     pub(crate) fn detached(pid: u32) -> Self {
         Self { pid, status: None, pipes: [None, None, None], terminal: None, channel: None }
     }
 
-    /// A child that is collected from here on, whether or not anybody waits for it.
+    /// Wraps a child and reaps it in the background, even if `wait` is never called.
     pub(crate) fn collected(
         pid: u32,
         pidfd: Option<OwnedFd>,
         on_end: impl FnOnce(Ended) + Send + 'static,
     ) -> Self {
-        let (tell, status) = watch::channel(None);
+        let (sender, status) = watch::channel(None);
         let finish = move |ended: Ended| {
             on_end(ended);
-            // Nobody listens when the child was dropped.
-            let _ = tell.send(Some(ended.status));
+            // There is no receiver if the handle was dropped.
+            let _ = sender.send(Some(ended.status));
         };
         // SAFETY: the descriptor is owned, moves into the `AsyncFd` and is closed only with it.
         match pidfd.map(|pidfd| unsafe { AsyncFd::register(pidfd) }) {
             Some(Ok(pidfd)) => {
                 tokio::spawn(async move {
-                    match pidfd.readable().await.and_then(|_| collect_awaited(pid)) {
+                    match pidfd.readable().await.and_then(|_| reap_awaited(pid)) {
                         Ok(ended) => finish(ended),
                         Err(error) => lost(pid, &error),
                     }
                 });
             }
-            Some(Err(_)) | None => collect_in_thread(pid, finish),
+            Some(Err(_)) | None => reap_in_thread(pid, finish),
         }
         let status = Some(status);
         Self { pid, status, pipes: [None, None, None], terminal: None, channel: None }
     }
 
-    /// The same with the daemon's ends of pipes, or of a terminal.
+    /// Attaches the daemon's pipe ends or terminal master.
     pub(crate) fn with_ends(
         mut self,
-        ends: [Option<OwnEnd>; 3],
+        ends: [Option<ParentEnd>; 3],
         terminal: Option<OwnedFd>,
     ) -> io::Result<Self> {
         if let Some(own) = terminal {
@@ -87,7 +87,7 @@ impl SystemChild {
         Ok(self)
     }
 
-    /// The same with the daemon's end of its channel.
+    /// Attaches the daemon's end of the channel.
     pub(crate) fn with_channel(mut self, own: Option<OwnedFd>) -> io::Result<Self> {
         self.channel = own.map(SystemPipe::channel).transpose()?;
         Ok(self)
@@ -123,23 +123,23 @@ impl Child for SystemChild {
         let Some(status) = &mut self.status else {
             return Err(io::Error::new(
                 io::ErrorKind::Unsupported,
-                "a detached process is not waited for",
+                "cannot wait for a detached process",
             ));
         };
         let ended = status.wait_for(Option::is_some).await;
-        let ended = ended.map_err(|_| io::Error::other("the end of the process was not seen"))?;
-        Ok(ended.expect("waited until it is there"))
+        let ended = ended.map_err(|_| io::Error::other("the exit status was lost"))?;
+        Ok(ended.expect("wait_for checked that it is set"))
     }
 }
 
 fn lost(pid: u32, error: &io::Error) {
-    tracing::error!(pid, %error, "could not collect a child");
+    tracing::error!(pid, %error, "could not reap a child");
 }
 
-/// Collects a child from a thread of its own, for kernels without process descriptors.
-pub(crate) fn collect_in_thread(pid: u32, finish: impl FnOnce(Ended) + Send + 'static) {
+/// Reaps a child on a dedicated thread, for kernels without pidfds.
+pub(crate) fn reap_in_thread(pid: u32, finish: impl FnOnce(Ended) + Send + 'static) {
     let builder = std::thread::Builder::new().name(format!("wait-{pid}"));
-    let waiting = builder.stack_size(WAIT_STACK_BYTES).spawn(move || match collect_awaited(pid) {
+    let waiting = builder.stack_size(WAIT_STACK_BYTES).spawn(move || match reap_awaited(pid) {
         Ok(ended) => finish(ended),
         Err(error) => lost(pid, &error),
     });
@@ -148,20 +148,20 @@ pub(crate) fn collect_in_thread(pid: u32, finish: impl FnOnce(Ended) + Send + 's
     }
 }
 
-/// Waits for a child that is listed as awaited, and collects it.
-fn collect_awaited(pid: u32) -> io::Result<Ended> {
-    let ended = collect_now(pid);
+/// Reaps a child and removes it from the awaited set.
+fn reap_awaited(pid: u32) -> io::Result<Ended> {
+    let ended = reap(pid);
     spawner::awaited().remove(&pid);
     ended
 }
 
-/// Waits for a child and collects it.
-pub(crate) fn collect_now(pid: u32) -> io::Result<Ended> {
+/// Blocks until a child exits, and reaps it.
+pub(crate) fn reap(pid: u32) -> io::Result<Ended> {
     Ok(wait4(pid, 0)?.expect("without WNOHANG it waits for the end"))
 }
 
-/// Collects a child if it has ended.
-pub(crate) fn collect_if_ended(pid: u32) -> io::Result<Option<Ended>> {
+/// Reaps a child if it has exited.
+pub(crate) fn try_reap(pid: u32) -> io::Result<Option<Ended>> {
     wait4(pid, libc::WNOHANG)
 }
 
@@ -199,8 +199,8 @@ fn usage(used: &libc::rusage) -> Usage {
     }
 }
 
-/// Waits until a child that asked to be traced has become its program, and leaves it there, standing
-/// still. One that has ended before is for whoever collects it. Only for the thread that forked it.
+/// Waits for a `PTRACE_TRACEME` child to exec, then detaches and leaves it stopped. Does not reap a
+/// child that exited earlier. Must run on the thread that forked it.
 pub(crate) fn leave_stopped(pid: u32) -> io::Result<()> {
     let target = to_pid(pid)?;
     let what = libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT;
@@ -222,7 +222,7 @@ pub(crate) fn leave_stopped(pid: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// A descriptor of a child; `None` where the kernel has none.
+/// Opens a pidfd; `None` if the kernel does not support it.
 pub(crate) fn open_pidfd(pid: u32) -> Option<OwnedFd> {
     let pid = rustix::process::Pid::from_raw(to_pid(pid).ok()?)?;
     rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::NONBLOCK)
@@ -240,7 +240,7 @@ pub(crate) fn send_signal(pid: u32, signal: i32) -> io::Result<()> {
     Ok(())
 }
 
-/// A process id for the kernel. Zero and numbers that would turn negative mean groups there.
+/// Converts to `pid_t`. Rejects 0 and values that would be negative, which address process groups.
 fn to_pid(pid: u32) -> io::Result<libc::pid_t> {
     match libc::pid_t::try_from(pid) {
         Ok(target) if target > 0 => Ok(target),
@@ -253,16 +253,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_collects_where_there_are_no_process_descriptors() {
+    fn a_thread_reaps_without_a_pidfd() {
         let mut child = std::process::Command::new("sh").args(["-c", "exit 7"]).spawn().unwrap();
-        let (tell, told) = std::sync::mpsc::channel();
-        collect_in_thread(child.id(), move |ended| tell.send(ended.status).unwrap());
-        assert_eq!(told.recv().unwrap(), ExitStatus::exited(7));
+        let (sender, receiver) = std::sync::mpsc::channel();
+        reap_in_thread(child.id(), move |ended| sender.send(ended.status).unwrap());
+        assert_eq!(receiver.recv().unwrap(), ExitStatus::exited(7));
         assert!(child.wait().is_err(), "it was collected");
     }
 
     #[test]
-    fn numbers_that_name_groups_are_no_processes() {
+    fn process_group_ids_are_rejected() {
         for pid in [0, u32::MAX, 1 << 31] {
             let error = send_signal(pid, 0).unwrap_err();
             assert_eq!(error.raw_os_error(), Some(libc::ESRCH), "{pid}");

@@ -1,5 +1,5 @@
-//! Files with explicit durability: nothing survives a power loss that was not synced, and a new,
-//! renamed or removed name survives only after `sync_dir` of its folder.
+//! File I/O with explicit durability. Only synced data survives a power loss; a create, rename or
+//! remove is durable only after [`Fs::sync_dir`] on its directory.
 
 use std::future::Future;
 use std::io;
@@ -18,27 +18,27 @@ pub enum OpenMode {
     CreateNew,
 }
 
-/// A name in a folder.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// File name, without the folder.
+    /// File name, without the directory.
     pub name: String,
-    /// True for a folder.
+    /// Whether it is a directory.
     pub folder: bool,
-    /// Length in bytes (0 for a folder).
+    /// Length in bytes; 0 for a directory.
     pub len: u64,
 }
 
-/// Who may do what with a file.
+/// Owner and permissions of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// Its owner.
+    /// UID of the owner.
     pub uid: u32,
     /// Permission bits.
     pub unix_mode: u32,
 }
 
-/// The disk of one machine.
+/// The file system of one machine.
 pub trait Fs: Send + Sync + 'static {
     /// An open file.
     type File: File;
@@ -51,16 +51,16 @@ pub trait Fs: Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<Self::File>> + Send;
     /// Reads a whole file of at most `max` bytes; a longer one is an error.
     fn read(&self, path: &Path, max: usize) -> impl Future<Output = io::Result<Vec<u8>>> + Send;
-    /// Replaces a file whole: temporary file in the same folder, sync, rename, sync of the folder.
-    /// `unix_mode` are the permission bits.
+    /// Replaces a file atomically and durably: writes and syncs a temporary file in the same
+    /// directory, renames it, and syncs the directory. `unix_mode` holds the permission bits.
     fn replace(
         &self,
         path: &Path,
         bytes: &[u8],
         unix_mode: u32,
     ) -> impl Future<Output = io::Result<()>> + Send;
-    /// Replaces a file whole, for as long as the machine runs: a process that dies leaves the old one or the
-    /// new one, but after a loss of power the file may be damaged, older or gone. Waits for no disk.
+    /// Like [`Fs::replace`], but without syncing. Atomic if the process crashes; after a power loss
+    /// the file may be corrupt, stale or missing.
     fn put(
         &self,
         path: &Path,
@@ -73,27 +73,27 @@ pub trait Fs: Send + Sync + 'static {
     fn rename(&self, source: &Path, target: &Path) -> impl Future<Output = io::Result<()>> + Send;
     /// Removes a file. A missing one is an error of kind `NotFound`.
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send;
-    /// Removes a folder and all below it. A missing one is an error of kind `NotFound`.
+    /// Removes a directory recursively. Fails with `NotFound` if it does not exist.
     fn remove_tree(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send;
-    /// Creates a folder and its parents with these permission bits; existing ones are left alone.
+    /// Creates a directory and its missing parents with mode `unix_mode`.
     fn create_folder(
         &self,
         path: &Path,
         unix_mode: u32,
     ) -> impl Future<Output = io::Result<()>> + Send;
-    /// The names in a folder, in order.
+    /// Lists a directory, sorted by name.
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<Entry>>> + Send;
-    /// Makes the names in a folder durable.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + Send;
-    /// Owner and permissions of a file or folder; symbolic links are followed.
+    /// Returns the owner and permissions of a path, following symbolic links.
     fn access(&self, path: &Path) -> impl Future<Output = io::Result<Access>> + Send;
-    /// Where a symbolic link leads. Simulated folders have none.
+    /// Returns the target of a symbolic link. Unsupported in simulation.
     fn read_link(&self, _path: &Path) -> impl Future<Output = io::Result<PathBuf>> + Send {
         async { Err(io::ErrorKind::Unsupported.into()) }
     }
-    /// Sets the permission bits of a file, a folder, or a local socket.
+    /// Sets the permission bits of a file, directory or Unix socket.
     fn set_mode(&self, path: &Path, unix_mode: u32) -> impl Future<Output = io::Result<()>> + Send;
-    /// Gives a file or folder to a user and group.
+    /// Sets the owner and group of a file or directory.
     fn set_owner(
         &self,
         path: &Path,
@@ -111,7 +111,7 @@ pub trait File: Send + Sync + 'static {
     fn write_at(&self, offset: u64, bytes: Vec<u8>) -> impl Future<Output = io::Result<()>> + Send;
     /// Length in bytes.
     fn len(&self) -> impl Future<Output = io::Result<u64>> + Send;
-    /// Cuts or grows the file.
+    /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + Send;
     /// Makes the content durable.
     fn sync(&self) -> impl Future<Output = io::Result<()>> + Send;

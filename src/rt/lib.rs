@@ -1,11 +1,11 @@
-//! The abstract runtime: everything a component may ask of the world.
+//! Runtime abstraction: the traits through which components do all I/O.
 //!
-//! A component is generic over one [`Env`] and is bound to the operating system in `bin`, or to a
-//! simulated world in `sim`. Nothing in a component reaches around it: a lint refuses clocks, files,
-//! sockets, threads and the environment everywhere but in the crates that implement these traits.
+//! A component is generic over an [`Env`], which `bin` binds to the operating system and `sim` to a
+//! simulated world. A lint forbids direct use of clocks, files, sockets, threads and environment
+//! variables outside the crates that implement these traits.
 //!
-//! Tasks, sleeping, channels, select and Raft's randomness come from [`AsyncRuntime`], which is
-//! openraft's own abstraction, so Raft and FLURM's components share one runtime.
+//! Tasks, timers, channels, select and Raft's randomness come from openraft's [`AsyncRuntime`], so
+//! Raft and FLURM's components share one runtime.
 
 mod disk;
 mod net;
@@ -26,7 +26,7 @@ pub use process::{
 
 use flurm_base::{Span, Time};
 
-/// One bundle of everything outside. Cloning is cheap; every clone is the same machine.
+/// All external resources of one machine. Clones are cheap and refer to the same machine.
 pub trait Env: Clone + Send + Sync + 'static {
     /// Tasks, timers, channels.
     type Rt: AsyncRuntime;
@@ -38,7 +38,7 @@ pub trait Env: Clone + Send + Sync + 'static {
     type Clock: Clock;
     /// Processes of this machine.
     type Proc: Proc;
-    /// Users and groups as this machine knows them.
+    /// User and group lookups.
     type Ident: Ident;
 
     /// The network of this machine.
@@ -57,11 +57,11 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn hostname(&self) -> String;
 }
 
-/// Clocks. The wall clock may jump and be wrong; the monotonic one never goes back.
+/// Clocks. The wall clock may jump or be skewed; the monotonic clock never goes backwards.
 pub trait Clock: Send + Sync + 'static {
-    /// Time of day, for records and for what users see. Never for time-outs.
+    /// Wall-clock time, for records and display. Never use it for timeouts.
     fn wall(&self) -> Time;
-    /// Time since some fixed moment of this machine's run; only differences mean something.
+    /// Time since an arbitrary point in this boot; only differences are meaningful.
     fn monotonic(&self) -> Span;
     /// Wall time at which this machine booted (whole seconds are enough).
     fn boot(&self) -> Time;

@@ -1,4 +1,4 @@
-//! Sockets: TCP between machines, local (unix) sockets within one.
+//! TCP and Unix domain sockets.
 
 use std::future::Future;
 use std::io;
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::Handed;
 
-/// Where to listen or connect.
+/// A socket address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Addr {
     /// TCP.
@@ -18,7 +18,7 @@ pub enum Addr {
     Local(PathBuf),
 }
 
-/// What the kernel says about the process at the other end of a local socket.
+/// Credentials of the peer of a Unix socket (`SO_PEERCRED`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerCredential {
     /// Process id.
@@ -47,7 +47,7 @@ pub trait Net: Send + Sync + 'static {
 
     /// Starts to listen. A stale local socket file is replaced; a live one is an error.
     fn listen(&self, addr: &Addr) -> impl Future<Output = io::Result<Self::Listener>> + Send;
-    /// Connects. Bound the wait yourself: the network may never answer.
+    /// Connects to `addr`. May never complete, so the caller must apply a timeout.
     fn connect(&self, addr: &Addr) -> impl Future<Output = io::Result<Self::Stream>> + Send;
     /// Resolves a host name or literal address.
     fn resolve(
@@ -55,15 +55,15 @@ pub trait Net: Send + Sync + 'static {
         host: &str,
         port: u16,
     ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
-    /// Whether a program that is started can be given a connection.
+    /// Whether a connection can be passed to a spawned process.
     const HANDS_OVER: bool = false;
-    /// Takes a connection for a program that is started next ([`crate::Spawn::handed`]); `None` where that
-    /// cannot be done, and closes it.
+    /// Prepares `stream` for passing to a child as [`crate::Spawn::handed`]. Closes it and returns
+    /// `None` if it cannot be passed.
     fn hand(stream: Self::Stream) -> Option<Handed> {
         drop(stream);
         None
     }
-    /// The connection that this program was started with, once.
+    /// Takes the connection that this process inherited, if any.
     fn handed(&self) -> Option<Self::Stream> {
         None
     }
@@ -78,6 +78,6 @@ pub trait Listener: Send + 'static {
     type Stream;
     /// Waits for the next connection.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, Peer)>> + Send;
-    /// The bound address (the port chosen when 0 was asked for).
+    /// The bound address, with the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<Addr>;
 }

@@ -1,82 +1,80 @@
-//! A PMIx server: what MPI libraries ask for who starts their tasks, as a library of the machine
-//! speaks it.
+//! Interface to the system's PMIx server library, which MPI tasks use to bootstrap.
 
 use std::future::Future;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// A job as PMIx sees it, described on one of its nodes.
+/// Description of a job for the PMIx server on one of its nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PmixJob {
-    /// Its name.
+    /// PMIx namespace.
     pub name: String,
-    /// Its user.
+    /// UID of the tasks.
     pub uid: u32,
-    /// The user's group.
+    /// GID of the tasks.
     pub gid: u32,
     /// The nodes by name, each with the ranks of its tasks.
     pub nodes: Vec<(String, Vec<u32>)>,
-    /// Which of them this is.
+    /// Index of the local node in `nodes`.
     pub node_id: u32,
-    /// A folder of the user's for files of the library.
+    /// User-owned directory for the library's temporary files.
     pub folder: PathBuf,
 }
 
-/// What the library wants, or has found.
+/// A request or result from the PMIx library.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PmixEvent {
-    /// All tasks of the node that take part have come to a fence. Wants what all nodes have put,
-    /// joined.
+    /// All local participants have reached a fence. Answer with the concatenated data of all nodes.
     Fence {
-        /// To answer with.
+        /// Request ID for [`PmixServer::answer`].
         ticket: u64,
-        /// Who takes part; empty means all.
+        /// Participating ranks; empty means all.
         ranks: Vec<u32>,
-        /// What this node has put.
+        /// This node's contribution.
         #[serde(with = "flurm_base::codec::bytes")]
         data: Vec<u8>,
     },
-    /// Wants what a task of another node has put.
+    /// Requests the data that a task on another node has published (direct modex).
     Fetch {
-        /// To answer with.
+        /// Request ID for [`PmixServer::answer`].
         ticket: u64,
-        /// The task.
+        /// Rank of the remote task.
         rank: u32,
     },
     /// The answer to [`PmixServer::find`].
     Found {
-        /// What was asked.
+        /// Request ID passed to `find`.
         ticket: u64,
-        /// What the task has put, where there is something.
+        /// The task's published data, or `None` if the lookup failed.
         data: Option<Vec<u8>>,
     },
-    /// A task wants all to end.
+    /// A task called `PMIx_Abort`.
     Abort {
-        /// The task.
+        /// Rank of the task.
         rank: u32,
-        /// The exit code it asks for.
+        /// Requested exit code.
         status: i32,
     },
 }
 
-/// A PMIx server of one job on one node, in a process of its own, which is deaf to signals: they are
-/// for the tasks among which it runs.
+/// The PMIx server of one job on one node. It runs in a dedicated process in the tasks' container
+/// and ignores signals, which are meant for the tasks.
 pub trait PmixServer: Sized + Send + Sync + 'static {
-    /// Starts to serve.
+    /// Starts the server.
     ///
     /// # Errors
-    /// Why it cannot, in words.
+    /// The library could not be loaded or initialized.
     fn start(job: &PmixJob) -> Result<Self, String>;
-    /// What a task must find in its environment, as `NAME=value`.
+    /// Returns the `NAME=value` variables that the task with `rank` needs.
     ///
     /// # Errors
-    /// Why there is nothing, in words.
+    /// The library could not set up the task.
     fn environment(&self, rank: u32) -> Result<Vec<String>, String>;
-    /// The next event. Cancellation is harmless.
+    /// Waits for the next event. Cancel-safe.
     fn event(&self) -> impl Future<Output = PmixEvent> + Send;
     /// Answers a fence, or a fetch; `None` is a failure.
     fn answer(&self, ticket: u64, data: Option<Vec<u8>>);
-    /// Looks for what a task of this node has put, as soon as it is there.
+    /// Requests the data of a local task. [`PmixEvent::Found`] follows once it is published.
     fn find(&self, ticket: u64, rank: u32);
 }

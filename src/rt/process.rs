@@ -1,4 +1,4 @@
-//! Processes with an identity, and the containers that hold a job's whole process tree.
+//! Spawning processes, containers that track a job's process tree, and user lookups.
 
 use std::any::Any;
 use std::future::Future;
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use flurm_base::{BitSet, Bounds};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Where one of the three standard streams goes. Files are opened as the target user, after the
-/// identity and the working directory are set.
+/// Redirection of a standard stream. Files are opened as the target user, after the credentials and
+/// the working directory are set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// `/dev/null`.
@@ -26,10 +26,10 @@ pub enum Output {
     SameAsStdout,
     /// Inherited from the spawning process.
     Inherit,
-    /// A fresh pipe, whose other end is had with [`Child::take_pipe`].
+    /// A new pipe; [`Child::take_pipe`] returns the other end.
     Pipe,
-    /// The same as a terminal (stdout only), so that programs do not hold their output back. It
-    /// changes nothing of what is written, and controls nobody.
+    /// Like `Pipe`, but a pseudo-terminal (stdout only), so that programs do not buffer their
+    /// output. It does no output processing and is not a controlling terminal.
     RawTerminal,
 }
 
@@ -47,15 +47,15 @@ pub enum Standard {
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Lines.
+    /// Height.
     pub rows: u16,
-    /// Characters of a line.
+    /// Width.
     pub columns: u16,
 }
 
-/// The daemon's hold on the terminal of a process.
+/// The master side of a child's pseudo-terminal.
 pub trait Terminal: Send + Sync + 'static {
-    /// Gives it another size, of which the processes before it are told by SIGWINCH.
+    /// Sets the window size. The foreground process group receives SIGWINCH.
     fn resize(&self, window: Window) -> io::Result<()>;
 }
 
@@ -68,8 +68,7 @@ pub struct Limit {
     pub soft: u64,
 }
 
-/// A connection on its way to another program, as the runtime that took it knows it. Each is equal to itself
-/// alone.
+/// An opaque, runtime-specific connection to pass to a child process. Compares by identity.
 #[derive(Clone)]
 pub struct Handed(pub Arc<dyn Any + Send + Sync>);
 
@@ -87,17 +86,17 @@ impl PartialEq for Handed {
 
 impl Eq for Handed {}
 
-/// A process that makes itself ready for starts of its program, and becomes each of them as a copy: what all
-/// of them read and load, only it does.
+/// A process that initializes once and forks for each spawn of its program, so that the children
+/// skip loading and configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForkServer {
     /// Its arguments, `argv[0]` first.
     pub argv: Vec<String>,
-    /// Counts what it has read: one of another edition is replaced.
+    /// Generation of the configuration. A running server with a different value is replaced.
     pub edition: u64,
 }
 
-/// What to start.
+/// Specification of a process to spawn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spawn {
     /// Executable.
@@ -106,18 +105,17 @@ pub struct Spawn {
     pub argv: Vec<String>,
     /// The whole environment, `NAME=value`.
     pub environment: Vec<String>,
-    /// A variable to add to the environment that holds the process's own id.
+    /// Name of an environment variable to set to the child's PID.
     pub own_pid_variable: Option<String>,
     /// Working directory, entered as the target user.
     pub work_dir: PathBuf,
-    /// Identity to take; `None` keeps the daemon's own.
+    /// User to run as; `None` keeps the daemon's credentials.
     pub user: Option<User>,
     /// File creation mask; `None` keeps the daemon's own.
     pub umask: Option<u32>,
     /// Soft limits to set.
     pub limits: Vec<Limit>,
-    /// CPUs to run on, by the machine's numbers; empty for those that the daemon runs on. One that the
-    /// machine does not have is left out.
+    /// CPU affinity, as OS CPU IDs; empty inherits the daemon's. Nonexistent CPUs are ignored.
     pub cpus: BitSet,
     /// Standard input.
     pub stdin: Output,
@@ -125,29 +123,29 @@ pub struct Spawn {
     pub stdout: Output,
     /// Standard error.
     pub stderr: Output,
-    /// A fresh terminal in place of the three streams, which then are not looked at. It controls the
-    /// process and belongs to its user; [`Child::take_pipe`] gives the other end, for input and for
-    /// output.
+    /// Allocates a controlling terminal of this size, owned by the user. It overrides the three
+    /// streams; [`Child::take_pipe`] returns its master side for input and output.
     pub terminal: Option<Window>,
-    /// A variable to add to the environment that holds the number of a descriptor: one end of a fresh
-    /// stream of bytes in both directions, whose other end is had with [`Child::take_channel`].
+    /// Name of an environment variable to set to the descriptor number of one end of a new socket
+    /// pair. [`Child::take_channel`] returns the other end.
     pub channel_variable: Option<String>,
-    /// A connection that it finds with [`crate::Net::handed`].
+    /// A connection that the child obtains from [`crate::Net::handed`].
     pub handed: Option<Handed>,
     /// Container the process starts in, made by [`Proc::container`].
     pub container: Option<String>,
-    /// It stands still before its first instruction, so that a debugger can take it; SIGCONT lets it go.
+    /// Stops the child before its first instruction so that a debugger can attach. SIGCONT resumes
+    /// it.
     pub stopped: bool,
     /// True for a process that must outlive its parent: own session, not killed with the daemon,
     /// never waited for through [`Child`].
     pub detached: bool,
-    /// What it may be a copy of, where the runtime can do that. Only for a detached process that differs from
-    /// others of its program by [`Spawn::argv`] and [`Spawn::handed`] alone.
+    /// Fork server to use if the runtime supports it. Only for detached processes that differ from
+    /// each other in [`Spawn::argv`] and [`Spawn::handed`] alone.
     pub nursery: Option<ForkServer>,
 }
 
 impl Spawn {
-    /// A program as the daemon itself, in `/`, without environment, input, output or container.
+    /// Runs `program` as the daemon's user in `/`, with no environment, streams or container.
     pub fn new(program: impl Into<PathBuf>, argv: Vec<String>) -> Self {
         Self {
             program: program.into(),
@@ -173,12 +171,12 @@ impl Spawn {
     }
 }
 
-/// The stage at which a start failed.
+/// The stage at which a spawn failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpawnStage {
-    /// No process could be made.
+    /// The process could not be created.
     Fork,
-    /// The identity could not be taken.
+    /// The user and groups could not be set.
     Identity,
     /// The working directory could not be entered.
     WorkDir,
@@ -192,17 +190,17 @@ pub enum SpawnStage {
     Exec,
 }
 
-/// Why a start failed.
+/// A failed spawn.
 #[derive(Debug, thiserror::Error)]
 #[error("could not start the process ({stage:?}): {source}")]
 pub struct SpawnError {
     /// The stage at which it failed.
     pub stage: SpawnStage,
-    /// What the system said.
+    /// The underlying OS error.
     pub source: io::Error,
 }
 
-/// How a process ended, as `wait(2)` encodes it.
+/// A wait status, as encoded by `wait(2)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ExitStatus(pub u32);
 
@@ -222,13 +220,13 @@ impl ExitStatus {
         if self.0 & 0x7f == 0 { Some((self.0 >> 8) as u8) } else { None }
     }
 
-    /// Signal, when one ended it.
+    /// The terminating signal, if any.
     pub fn signal(self) -> Option<u8> {
         if self.0 & 0x7f == 0 { None } else { Some((self.0 & 0x7f) as u8) }
     }
 }
 
-/// What a container has used so far.
+/// Cumulative resource usage of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// User CPU time, microseconds.
@@ -243,45 +241,45 @@ pub struct Usage {
 pub trait Child: Send + 'static {
     /// The daemon's end of a pipe: to write to a process's input, or to read its output.
     type Pipe: AsyncRead + AsyncWrite + Unpin + Send + 'static;
-    /// The daemon's hold on a terminal.
+    /// The master side of a pseudo-terminal.
     type Terminal: Terminal;
 
-    /// The other end of a stream that was started as [`Output::Pipe`], once. Dropping it closes it.
+    /// Takes the daemon's end of an [`Output::Pipe`] stream. Dropping it closes the pipe.
     fn take_pipe(&mut self, which: Standard) -> Option<Self::Pipe>;
-    /// The other end of the stream of [`Spawn::channel_variable`], once. Dropping it closes it.
+    /// Takes the daemon's end of the [`Spawn::channel_variable`] socket. Dropping it closes it.
     fn take_channel(&mut self) -> Option<Self::Pipe>;
-    /// The terminal that it was started with, once.
+    /// Takes the terminal requested by [`Spawn::terminal`].
     fn take_terminal(&mut self) -> Option<Self::Terminal>;
     /// Process id.
     fn pid(&self) -> u32;
-    /// Waits for its end. Cancellation is harmless.
+    /// Waits for the process to exit. Cancel-safe.
     fn wait(&mut self) -> impl Future<Output = io::Result<ExitStatus>> + Send;
 }
 
-/// Holds every process a step starts, however it daemonises: a cgroup where there is one, else the
-/// process group and subreaper children of the step daemon.
+/// Tracks all processes of a step, including those that daemonize. Uses a cgroup if available,
+/// otherwise the process group and the step daemon as subreaper.
 pub trait Container: Send + Sync + 'static {
-    /// Sends a signal to every process inside. True when there was one.
+    /// Signals every process. Returns whether there were any.
     fn signal(&self, signal: i32) -> impl Future<Output = io::Result<bool>> + Send;
-    /// Lets every process inside go on that stands still, but for those that a debugger holds. True when
-    /// there was one.
+    /// Sends SIGCONT to every process that no debugger traces. Returns whether the container has
+    /// any processes.
     fn wake(&self) -> impl Future<Output = io::Result<bool>> + Send;
-    /// Sends a signal to the process that was started in it first. True when there was one.
+    /// Signals the oldest process. Returns whether there was one.
     fn signal_first(&self, signal: i32) -> impl Future<Output = io::Result<bool>> + Send;
-    /// Kills everything inside at once, whatever it forks meanwhile. True when there was one.
+    /// Kills every process, including those forked concurrently. Returns whether there were any.
     fn kill(&self) -> impl Future<Output = io::Result<bool>> + Send;
-    /// Takes a running process in, with what it starts from now on.
+    /// Adds a running process and its future descendants.
     fn adopt(&self, pid: u32) -> impl Future<Output = io::Result<()>> + Send;
-    /// Process ids inside.
+    /// Returns the PIDs of all processes.
     fn pids(&self) -> impl Future<Output = io::Result<Vec<u32>>> + Send;
-    /// Holds everything inside, from now on, to these bounds. What is started into it later is held too.
+    /// Applies resource limits to all current and future processes.
     ///
     /// # Errors
-    /// What could not be held, while the rest is.
+    /// Names the limits that could not be applied; the others are in effect.
     fn hold(&self, bounds: &Bounds) -> impl Future<Output = io::Result<()>> + Send;
-    /// How many processes inside were killed because memory had run out.
+    /// Returns the number of OOM kills.
     fn killed_for_memory(&self) -> impl Future<Output = io::Result<u64>> + Send;
-    /// What was used.
+    /// Returns the resource usage so far.
     fn usage(&self) -> impl Future<Output = io::Result<Usage>> + Send;
     /// Removes the empty container.
     fn remove(&self) -> impl Future<Output = io::Result<()>> + Send;
@@ -296,20 +294,22 @@ pub trait Proc: Send + Sync + 'static {
 
     /// Starts a process.
     fn spawn(&self, spawn: Spawn) -> impl Future<Output = Result<Self::Child, SpawnError>> + Send;
-    /// Makes or opens the container of this name (letters, digits, `_`, `.`, `-`). The same name
-    /// opens the same container from another process. One slash puts it into another container, whose
-    /// bounds hold for it too; nothing is started into that one.
+    /// Creates or opens a container. Names consist of letters, digits, `_`, `.` and `-`, and are
+    /// shared by all processes on the machine.
+    ///
+    /// `parent/child` nests one level deep. The parent's limits apply to the child, and no process
+    /// is spawned directly into the parent.
     fn container(&self, name: &str) -> impl Future<Output = io::Result<Self::Container>> + Send;
-    /// True while a process with this id that started at `started` (as [`Proc::started_at`] said)
-    /// exists; guards against reused ids.
+    /// Returns whether `pid` is alive and has the [`Proc::started_at`] stamp `started`, which
+    /// guards against PID reuse.
     fn alive(&self, pid: u32, started: u64) -> bool;
-    /// An opaque start stamp of a living process, `None` when there is no such process.
+    /// Returns an opaque start stamp, or `None` if `pid` is not alive.
     fn started_at(&self, pid: u32) -> Option<u64>;
     /// This process's own id.
     fn own_pid(&self) -> u32;
 }
 
-/// A user with all groups.
+/// A passwd entry with the user's groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// User id.
@@ -318,7 +318,7 @@ pub struct User {
     pub gid: u32,
     /// Login name.
     pub name: String,
-    /// What else is said of the user, the full name first.
+    /// GECOS field, which starts with the full name.
     pub gecos: String,
     /// Home directory.
     pub home: PathBuf,
@@ -328,11 +328,11 @@ pub struct User {
     pub groups: Vec<u32>,
 }
 
-/// Users and groups as this machine knows them.
+/// User and group lookups, and PAM sessions.
 pub trait Ident: Send + Sync + 'static {
     /// Looks a user up by id. `Ok(None)` when there is none.
     fn user_by_id(&self, uid: u32) -> impl Future<Output = io::Result<Option<User>>> + Send;
-    /// The same with the primary group only: to find the others may take long.
+    /// Like [`Ident::user_by_id`], but may skip the slow lookup of supplementary groups.
     fn user_alone(&self, uid: u32) -> impl Future<Output = io::Result<Option<User>>> + Send {
         self.user_by_id(uid)
     }
@@ -340,11 +340,10 @@ pub trait Ident: Send + Sync + 'static {
     fn user_by_name(&self, name: &str) -> impl Future<Output = io::Result<Option<User>>> + Send;
     /// The name of a group. `Ok(None)` when there is none.
     fn group_name(&self, gid: u32) -> impl Future<Output = io::Result<Option<String>>> + Send;
-    /// The number of a group. `Ok(None)` when there is none.
+    /// Looks up a GID by group name. `Ok(None)` when there is none.
     fn group_id(&self, name: &str) -> impl Future<Output = io::Result<Option<u32>>> + Send;
-    /// Opens a session for a user by the machine's rules for logins (PAM, service `slurm`). All that this
-    /// process starts afterwards has the limits that they set. Where machines have no such rules, nothing
-    /// happens.
+    /// Opens a PAM session (service `slurm`) for a user. Processes spawned afterwards inherit its
+    /// limits. Does nothing in runtimes without PAM.
     fn open_session(
         &self,
         _user: &str,
@@ -352,7 +351,7 @@ pub trait Ident: Send + Sync + 'static {
     ) -> impl Future<Output = io::Result<()>> + Send {
         async { Ok(()) }
     }
-    /// Closes it.
+    /// Closes the PAM session.
     fn close_session(&self) -> impl Future<Output = io::Result<()>> + Send {
         async { Ok(()) }
     }

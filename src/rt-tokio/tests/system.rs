@@ -1,8 +1,8 @@
-//! Checks of the runtime against the real system: every case in a process of its own, so that
-//! signals, orphans and limits of one do not reach another.
+//! Tests of the runtime against the real system. Each runs in its own process to isolate signals,
+//! orphans and limits.
 //!
-//! Cases that need root, cgroups or a tool are skipped where these are missing, by name and with a
-//! count. `cargo test -p flurm-rt-tokio --test system -- WORD` runs the cases whose name has WORD.
+//! Tests that need root, cgroups or a missing tool are reported as skipped. To filter by name:
+//! `cargo test -p flurm-rt-tokio --test system -- WORD`.
 
 #![expect(clippy::unwrap_used, reason = "a failed check ends its case")]
 

@@ -1,4 +1,4 @@
-//! The list of all cases, and what they share.
+//! The list of tests, and shared fixtures.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,8 +8,8 @@ use flurm_rt_tokio::{Containment, Tokio};
 
 use crate::harness::Case;
 
-/// How long a condition may take to come true.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Deadline for [`eventually`], generous enough for an overloaded machine.
+const DEADLINE: Duration = Duration::from_secs(120);
 
 pub(crate) fn all() -> Vec<Case> {
     let parts = [
@@ -34,15 +34,15 @@ pub(crate) fn machine(containment: Containment) -> Tokio {
     Tokio::contained_by(containment)
 }
 
-/// A folder of this case's own, open to every user, removed at the end.
-pub(crate) struct Folder(PathBuf);
+/// A world-writable temporary directory, removed on drop.
+pub(crate) struct TempDir(PathBuf);
 
-impl Folder {
+impl TempDir {
     pub(crate) fn new(word: &str) -> Self {
         use std::os::unix::fs::PermissionsExt;
         let name = format!("flurm-rt-{word}-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
-        // Of a daemon that was killed, when process numbers have come round again.
+        // Left by a killed process with the same PID.
         if path.exists() {
             std::fs::remove_dir_all(&path).unwrap();
         }
@@ -64,17 +64,17 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
-/// A shell that runs `script` in `folder` and writes to the files `out` and `err` there.
-pub(crate) fn shell(folder: &Folder, script: &str) -> Spawn {
+/// A shell that runs `script` in `dir` and writes to the files `out` and `err` there.
+pub(crate) fn shell(dir: &TempDir, script: &str) -> Spawn {
     Spawn {
         environment: vec!["PATH=/usr/bin:/bin:/usr/sbin:/sbin".to_owned()],
-        work_dir: folder.path().to_path_buf(),
+        work_dir: dir.path().to_path_buf(),
         stdout: Output::File { path: "out".into(), append: false },
         stderr: Output::File { path: "err".into(), append: false },
         ..Spawn::new("/bin/sh", ["sh", "-c", script].map(str::to_owned).to_vec())
@@ -85,11 +85,11 @@ pub(crate) async fn nobody(env: &Tokio) -> User {
     env.ident().user_by_name("nobody").await.unwrap().expect("every Linux has nobody")
 }
 
-/// Waits for a condition, and fails with its name when it does not come true.
+/// Polls until `condition` holds; panics at the deadline.
 pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let started = Instant::now();
     while !condition().await {
-        assert!(started.elapsed() < PATIENCE, "never came true: {what}");
+        assert!(started.elapsed() < DEADLINE, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -105,19 +105,19 @@ pub(crate) fn parent_of(pid: u32) -> u32 {
     stat_after_name(pid, 1)
 }
 
-/// The session a process is in: the process number of its first leader.
+/// Returns the session ID of a process.
 pub(crate) fn session_of(pid: u32) -> u32 {
     stat_after_name(pid, 3)
 }
 
-/// A number of `/proc/<pid>/stat`, counted from the state on (proc(5)).
+/// Returns a numeric field of `/proc/<pid>/stat`, where the state is field 0.
 fn stat_after_name(pid: u32, field: usize) -> u32 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let rest = text.rsplit(')').next().unwrap();
     rest.split_ascii_whitespace().nth(field).unwrap().parse().unwrap()
 }
 
-/// Sends SIGKILL through kill(1), for processes that are no children of ours.
+/// Sends SIGKILL with kill(1).
 pub(crate) fn kill(pid: u32) {
     let status = std::process::Command::new("kill").args(["-9", &pid.to_string()]).status();
     assert!(status.unwrap().success(), "no process {pid} to kill");

@@ -1,14 +1,14 @@
-//! Runs the cases one by one and counts them.
+//! Test harness: runs each case in a subprocess and counts the results.
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-/// Longest time one case may take.
+/// Time after which a case counts as hung.
 const CASE_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// What a case needs of the machine.
+/// A precondition of a case.
 #[derive(Clone, Copy)]
 pub(crate) enum Need {
     Nothing,
@@ -19,7 +19,7 @@ pub(crate) enum Need {
     Tool(&'static str),
 }
 
-/// One check.
+/// One test.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     pub(crate) need: Need,
@@ -31,8 +31,8 @@ pub(crate) fn is_root() -> bool {
 }
 
 fn tool(name: &str) -> bool {
-    let folders = ["/usr/bin", "/bin", "/usr/sbin", "/sbin", "/usr/local/bin"];
-    folders.iter().any(|folder| PathBuf::from(folder).join(name).exists())
+    let dirs = ["/usr/bin", "/bin", "/usr/sbin", "/sbin", "/usr/local/bin"];
+    dirs.iter().any(|dir| PathBuf::from(dir).join(name).exists())
 }
 
 fn missing(need: Need) -> Option<String> {
@@ -48,13 +48,13 @@ fn missing(need: Need) -> Option<String> {
     }
 }
 
-/// Whether containers are cgroups here, told by where a contained process finds itself.
+/// Returns whether containers are backed by cgroups on this machine.
 fn has_cgroups() -> bool {
     let output = role(&["report-cgroup"]).output().expect("this test starts itself");
     String::from_utf8_lossy(&output.stdout).contains("/flurm/")
 }
 
-/// This executable in another part.
+/// Returns a command that runs this executable in a helper role.
 pub(crate) fn role(args: &[&str]) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("this test knows its own path"));
     command.arg("--role").args(args).stdin(Stdio::null());
@@ -99,7 +99,7 @@ pub(crate) fn main() -> ExitCode {
     if !skipped.is_empty() {
         println!("skipped here: {}", skipped.join(", "));
     }
-    // The form in which cargo's own harness sums up, which scripts read.
+    // Scripts parse this summary, so it matches libtest's.
     let word = if failed.is_empty() { "ok" } else { "FAILED" };
     println!(
         "test result: {word}. {passed} passed; {} failed; {} ignored",

@@ -1,4 +1,4 @@
-//! A real munged answers over a local socket made by this runtime, and each end knows the other.
+//! Peer credentials on a Unix socket, tested in both directions against a real munged.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
@@ -7,39 +7,39 @@ use flurm_rt::{Addr, Env, Net};
 use flurm_rt_tokio::Tokio;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cases::{Folder, eventually, lives, run};
+use crate::cases::{TempDir, eventually, lives, run};
 use crate::harness::{Case, Need};
 
 /// First bytes of every munge message.
 const MAGIC: u32 = 0x0060_6D4B;
 /// Version of munge's protocol.
 const VERSION: u8 = 4;
-/// Asks for a credential.
+/// Message types for encoding a credential.
 const ENCODE_REQUEST: u8 = 2;
 const ENCODE_RESPONSE: u8 = 3;
-/// Asks what a credential says.
+/// Message types for decoding a credential.
 const DECODE_REQUEST: u8 = 4;
 const DECODE_RESPONSE: u8 = 5;
 /// Longest answer expected.
 const BODY_BYTES_MAX: u32 = 1 << 16;
 
 pub(crate) fn cases() -> Vec<Case> {
-    vec![Case { name: "munged_knows_us", need: Need::Tool("munged"), run: munged_knows_us }]
+    vec![Case { name: "munged_sees_our_uid", need: Need::Tool("munged"), run: munged_sees_our_uid }]
 }
 
-/// A munged of this test's own.
+/// A private munged instance.
 struct Munged {
     process: Child,
-    folder: Folder,
+    dir: TempDir,
 }
 
 impl Munged {
     fn start() -> Self {
-        let folder = Folder::new("munge");
-        std::fs::set_permissions(folder.path(), PermissionsExt::from_mode(0o755)).unwrap();
-        std::fs::write(folder.join("key"), [0x5a; 64]).unwrap();
-        std::fs::set_permissions(folder.join("key"), PermissionsExt::from_mode(0o600)).unwrap();
-        let file = |option: &str, name: &str| format!("--{option}={}", folder.join(name).display());
+        let dir = TempDir::new("munge");
+        std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).unwrap();
+        std::fs::write(dir.join("key"), [0x5a; 64]).unwrap();
+        std::fs::set_permissions(dir.join("key"), PermissionsExt::from_mode(0o600)).unwrap();
+        let file = |option: &str, name: &str| format!("--{option}={}", dir.join(name).display());
         let process = Command::new("munged")
             .args(["--foreground", "--num-threads=2"])
             .args([file("key-file", "key"), file("socket", "socket"), file("log-file", "log")])
@@ -47,7 +47,7 @@ impl Munged {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        Self { process, folder }
+        Self { process, dir }
     }
 }
 
@@ -58,24 +58,24 @@ impl Drop for Munged {
     }
 }
 
-fn munged_knows_us() {
+fn munged_sees_our_uid() {
     let mut munged = Munged::start();
     run(async {
         let env = Tokio::new();
-        let addr = Addr::Local(munged.folder.join("socket"));
+        let addr = Addr::Local(munged.dir.join("socket"));
         eventually("munged listens", async || env.net().connect(&addr).await.is_ok()).await;
         let stream = env.net().connect(&addr).await.unwrap();
         let peer = stream.credential().unwrap().expect("a local socket has a peer");
         assert_eq!(peer.pid, munged.process.id());
         assert_eq!(peer.uid, rustix::process::geteuid().as_raw());
-        // Munged in turn asks the kernel who we are, and writes it into the credential.
+        // munged reads our peer credentials and encodes them in the credential.
         let payload = b"payload";
         let mut request = vec![1, 1, 1, 0];
         request.extend(300u32.to_be_bytes());
         request.extend([0xff; 8]);
         request.extend(u32::try_from(payload.len()).unwrap().to_be_bytes());
         request.extend(payload);
-        let answer = ask(&env, &addr, (ENCODE_REQUEST, ENCODE_RESPONSE), &request).await;
+        let answer = call(&env, &addr, (ENCODE_REQUEST, ENCODE_RESPONSE), &request).await;
         // Error number, length and text of an error message, then length and credential.
         let credential = &answer[6 + usize::from(answer[1])..];
         assert_eq!(answer[0], 0, "munged refused: {answer:?}");
@@ -83,7 +83,7 @@ fn munged_knows_us() {
         assert!(text.starts_with("MUNGE:"), "{text}");
         let mut request = u32::try_from(credential.len()).unwrap().to_be_bytes().to_vec();
         request.extend(credential);
-        let answer = ask(&env, &addr, (DECODE_REQUEST, DECODE_RESPONSE), &request).await;
+        let answer = call(&env, &addr, (DECODE_REQUEST, DECODE_RESPONSE), &request).await;
         assert_eq!(answer[0], 0, "munged refused: {answer:?}");
         let own = rustix::process::geteuid().as_raw().to_be_bytes();
         assert!(answer.windows(4).any(|word| word == own), "our user id is in {answer:?}");
@@ -97,8 +97,8 @@ fn contains(text: &[u8], part: &[u8]) -> bool {
     text.windows(part.len()).any(|window| window == part)
 }
 
-/// One question and its answer, on a connection of its own, as munged wants it.
-async fn ask(env: &Tokio, addr: &Addr, kinds: (u8, u8), body: &[u8]) -> Vec<u8> {
+/// Sends one request and returns the response body. munged needs a connection per request.
+async fn call(env: &Tokio, addr: &Addr, kinds: (u8, u8), body: &[u8]) -> Vec<u8> {
     let mut stream = env.net().connect(addr).await.unwrap();
     let mut message = MAGIC.to_be_bytes().to_vec();
     message.extend([VERSION, kinds.0, 0]);

@@ -1,4 +1,4 @@
-//! Processes that are copies of one that is ready.
+//! Spawning through a fork server.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 use flurm_rt::{Child, Env, ForkServer, Proc, Spawn};
 use flurm_rt_tokio::{Containment, Tokio};
 
-use crate::cases::{Folder, eventually, lives, machine, parent_of, run, session_of};
+use crate::cases::{TempDir, eventually, lives, machine, parent_of, run, session_of};
 use crate::harness::{Case, Need};
 
 pub(crate) fn cases() -> Vec<Case> {
     let case = |name, run| Case { name, need: Need::Nothing, run };
     vec![
-        case("a_nursery_becomes_each_process_that_is_asked_for", copies),
-        case("another_edition_comes_from_another_nursery", editions),
-        case("without_a_nursery_processes_are_started_anew", without),
+        case("a_fork_server_forks_for_each_spawn", forks),
+        case("a_new_edition_restarts_the_fork_server", editions),
+        case("spawn_falls_back_to_exec", without),
     ]
 }
 
-/// The part of a nursery, and of its copies.
+/// Role of the fork server and its children.
 #[expect(clippy::disallowed_methods, reason = "a program reads its environment")]
 pub(crate) fn serve() {
     let channel = std::env::var(flurm_rt_tokio::NURSERY).unwrap();
@@ -27,7 +27,8 @@ pub(crate) fn serve() {
     }
 }
 
-/// Says into the file that is the last argument how a process began, and lives on for a moment.
+/// Records how the process started in the file named by the last argument, then runs until that
+/// file is removed.
 pub(crate) fn note(how: &str, argv: &[String]) {
     let shown = std::fs::read_to_string("/proc/self/cmdline").unwrap();
     let shown: Vec<&str> = shown.split('\0').filter(|word| !word.is_empty()).collect();
@@ -42,52 +43,46 @@ pub(crate) fn note(how: &str, argv: &[String]) {
     }
 }
 
-/// Starts a process that notes itself in a file, and says its number and what it noted.
-async fn start(
-    env: &Tokio,
-    folder: &Folder,
-    file: &str,
-    part: &str,
-    edition: u64,
-) -> (u32, String) {
+/// Spawns a process that calls [`note`]. Returns its PID and its record.
+async fn start(env: &Tokio, dir: &TempDir, file: &str, role: &str, edition: u64) -> (u32, String) {
     let program = std::env::current_exe().unwrap();
     let words = |words: [&str; 3]| words.map(str::to_owned).to_vec();
-    let path = folder.join(file);
+    let path = dir.join(file);
     let mut argv = words(["a-program", "--role", "note-start"]);
     argv.push(path.to_string_lossy().into_owned());
-    let nursery = Some(ForkServer { argv: words(["a-nursery", "--role", part]), edition });
+    let nursery = Some(ForkServer { argv: words(["a-fork-server", "--role", role]), edition });
     let spawn = Spawn { detached: true, nursery, ..Spawn::new(program, argv) };
     let child = env.proc().spawn(spawn).await.unwrap();
-    eventually("it has noted itself", async || path.exists()).await;
-    (child.pid(), folder.text(file))
+    eventually("the child writes its record", async || path.exists()).await;
+    (child.pid(), dir.text(file))
 }
 
-fn copies() {
+fn forks() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("copies"));
-        let (first, noted) = start(&env, &folder, "one", "nursery", 0).await;
-        let path = folder.join("one");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("copies"));
+        let (first, noted) = start(&env, &dir, "one", "fork-server", 0).await;
+        let path = dir.join("one");
         let shown = format!("copied a-copy a-program --role note-start {}", path.display());
         assert_eq!(noted, shown);
-        assert_eq!(session_of(first), first, "it is on its own");
-        let (second, noted) = start(&env, &folder, "other", "nursery", 0).await;
+        assert_eq!(session_of(first), first, "it leads its own session");
+        let (second, noted) = start(&env, &dir, "other", "fork-server", 0).await;
         assert!(noted.starts_with("copied "), "{noted}");
-        let nursery = parent_of(first);
-        assert_eq!(parent_of(second), nursery);
+        let server = parent_of(first);
+        assert_eq!(parent_of(second), server);
         drop(env);
-        eventually("the nursery has ended with its daemon", async || !lives(nursery)).await;
-        assert!(lives(second), "a copy lives on");
-        drop(folder);
+        eventually("the server exits with its daemon", async || !lives(server)).await;
+        assert!(lives(second), "the child survives");
+        drop(dir);
         eventually("the child exits", async || !lives(second)).await;
     });
 }
 
 fn editions() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("editions"));
-        let (first, _) = start(&env, &folder, "one", "nursery", 0).await;
+        let (env, dir) = (machine(Containment::Best), TempDir::new("editions"));
+        let (first, _) = start(&env, &dir, "one", "fork-server", 0).await;
         let before = parent_of(first);
-        let (second, noted) = start(&env, &folder, "other", "nursery", 1).await;
+        let (second, noted) = start(&env, &dir, "other", "fork-server", 1).await;
         assert!(noted.starts_with("copied "), "{noted}");
         assert_ne!(parent_of(second), before);
     });
@@ -95,8 +90,8 @@ fn editions() {
 
 fn without() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("anew"));
-        let (pid, noted) = start(&env, &folder, "one", "no-nursery", 0).await;
+        let (env, dir) = (machine(Containment::Best), TempDir::new("anew"));
+        let (pid, noted) = start(&env, &dir, "one", "no-fork-server", 0).await;
         assert!(noted.starts_with("started "), "{noted}");
         assert_eq!(session_of(pid), pid);
     });

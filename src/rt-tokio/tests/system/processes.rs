@@ -1,4 +1,4 @@
-//! Starting, ending and outliving.
+//! Spawning, reaping and detaching processes.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
@@ -9,7 +9,7 @@ use flurm_rt::{Child, Env, ExitStatus, Output, Proc, SpawnStage};
 use flurm_rt_tokio::Containment;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cases::{Folder, eventually, kill, lives, machine, parent_of, run, session_of, shell};
+use crate::cases::{TempDir, eventually, kill, lives, machine, parent_of, run, session_of, shell};
 use crate::harness::{Case, Need, role};
 
 pub(crate) fn cases() -> Vec<Case> {
@@ -20,17 +20,17 @@ pub(crate) fn cases() -> Vec<Case> {
         case("a_channel_goes_both_ways_and_ends_with_its_process", Need::Nothing, channel),
         case("signals_start_at_their_defaults", Need::Nothing, signals),
         case("a_program_leads_its_own_session", Need::Nothing, session),
-        case("exit_codes_and_signals_are_told_apart", Need::Nothing, exits),
-        case("a_crowd_starts_and_ends_and_leaves_nothing", Need::Nothing, crowd),
-        case("waiting_may_be_broken_off_and_taken_up", Need::Nothing, interrupted_wait),
+        case("exit_codes_and_signals_are_distinguished", Need::Nothing, exits),
+        case("concurrent_spawns_leak_nothing", Need::Nothing, concurrent),
+        case("wait_is_cancel_safe", Need::Nothing, interrupted_wait),
         case("failures_name_their_stage", Need::Nothing, stages),
         case("output_is_appended_or_truncated", Need::Nothing, append),
-        case("a_start_that_hangs_hinders_no_other_and_can_be_given_up", Need::Nothing, hanging),
+        case("a_hung_spawn_blocks_no_other_and_can_be_cancelled", Need::Nothing, hanging),
         case("children_die_with_their_daemon", Need::Nothing, die_with_parent),
         case("children_of_another_user_die_with_their_daemon", Need::Root, user_dies_with_parent),
         case("detached_processes_outlive_their_daemon", Need::Nothing, outlive),
         case("detached_processes_report_their_failures", Need::Nothing, detached_failure),
-        case("a_stamp_tells_a_process_from_its_successors", Need::Nothing, stamps),
+        case("start_stamps_detect_pid_reuse", Need::Nothing, stamps),
         case("a_daemon_detaches_when_it_is_ready", Need::Nothing, daemon_ready),
         case("a_daemon_that_fails_to_start_is_seen", Need::Nothing, daemon_fails),
     ]
@@ -38,15 +38,15 @@ pub(crate) fn cases() -> Vec<Case> {
 
 fn environment() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("env"));
-        let mut spawn = shell(&folder, "");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("env"));
+        let mut spawn = shell(&dir, "");
         spawn.program = "/usr/bin/env".into();
         spawn.argv = vec!["env".to_owned()];
         spawn.environment =
             ["A=1", "B=two words", "C=", "FLURM_CONTAINER=foreign"].map(str::to_owned).to_vec();
         let mut child = env.proc().spawn(spawn).await.unwrap();
         assert_eq!(child.wait().await.unwrap().code(), Some(0));
-        let mut lines: Vec<String> = folder.text("out").lines().map(str::to_owned).collect();
+        let mut lines: Vec<String> = dir.text("out").lines().map(str::to_owned).collect();
         lines.retain(|line| line != "FLURM_CONTAINER=-");
         assert_eq!(lines, ["A=1", "B=two words", "C="]);
     });
@@ -54,18 +54,18 @@ fn environment() {
 
 fn descriptors() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("fds"));
+        let (env, dir) = (machine(Containment::Best), TempDir::new("fds"));
         let careless = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::empty()).unwrap();
-        let mut spawn = shell(&folder, "");
+        let mut spawn = shell(&dir, "");
         spawn.program = "/bin/ls".into();
         spawn.argv = ["ls", "-l", "/proc/self/fd"].map(str::to_owned).to_vec();
         let mut child = env.proc().spawn(spawn).await.unwrap();
         assert_eq!(child.wait().await.unwrap().code(), Some(0));
         drop(careless);
-        let text = folder.text("out");
+        let text = dir.text("out");
         let open: Vec<&str> = text.lines().filter_map(|l| l.split(" -> ").nth(1)).collect();
-        let out = folder.join("out");
-        let err = folder.join("err");
+        let out = dir.join("out");
+        let err = dir.join("err");
         let expected = ["/dev/null", out.to_str().unwrap(), err.to_str().unwrap()];
         assert_eq!(open[..3], expected);
         assert_eq!(open.len(), 4, "the fourth is the listing itself: {text}");
@@ -74,14 +74,14 @@ fn descriptors() {
 
 fn channel() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("channel"));
-        let mut spawn = shell(&folder, "read -u $OWN_FD line && echo heard $line >&$OWN_FD");
-        // Other shells know descriptors of one digit only.
+        let (env, dir) = (machine(Containment::Best), TempDir::new("channel"));
+        let mut spawn = shell(&dir, "read -u $OWN_FD line && echo heard $line >&$OWN_FD");
+        // Other shells support only single-digit descriptors.
         spawn.program = "/bin/bash".into();
         spawn.channel_variable = Some("OWN_FD".to_owned());
         let mut child = env.proc().spawn(spawn).await.unwrap();
         let mut channel = child.take_channel().unwrap();
-        assert!(child.take_channel().is_none(), "there is one");
+        assert!(child.take_channel().is_none(), "it can be taken only once");
         channel.write_all(b"this\n").await.unwrap();
         let mut heard = String::new();
         channel.read_to_string(&mut heard).await.unwrap();
@@ -92,15 +92,15 @@ fn channel() {
 
 fn signals() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("signals"));
-        let mut spawn = shell(&folder, "");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("signals"));
+        let mut spawn = shell(&dir, "");
         spawn.program = "/bin/grep".into();
         spawn.argv =
             ["grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"].map(str::to_owned).to_vec();
         let mut child = env.proc().spawn(spawn).await.unwrap();
         child.wait().await.unwrap();
         assert_eq!(
-            folder.text("out"),
+            dir.text("out"),
             "SigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n",
             "this process itself ignores SIGPIPE, as all Rust programs do"
         );
@@ -109,18 +109,18 @@ fn signals() {
 
 fn session() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("session"));
-        let spawn = shell(&folder, "cut -d' ' -f1,5,6,7 /proc/$$/stat");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("session"));
+        let spawn = shell(&dir, "cut -d' ' -f1,5,6,7 /proc/$$/stat");
         let mut child = env.proc().spawn(spawn).await.unwrap();
         child.wait().await.unwrap();
         let pid = child.pid();
-        assert_eq!(folder.text("out"), format!("{pid} {pid} {pid} 0\n"));
+        assert_eq!(dir.text("out"), format!("{pid} {pid} {pid} 0\n"));
     });
 }
 
 fn exits() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("exits"));
+        let (env, dir) = (machine(Containment::Best), TempDir::new("exits"));
         for (script, expected) in [
             ("exit 0", ExitStatus::exited(0)),
             ("exit 7", ExitStatus::exited(7)),
@@ -128,7 +128,7 @@ fn exits() {
             ("kill -TERM $$", ExitStatus::signaled(15)),
             ("kill -KILL $$", ExitStatus::signaled(9)),
         ] {
-            let mut child = env.proc().spawn(shell(&folder, script)).await.unwrap();
+            let mut child = env.proc().spawn(shell(&dir, script)).await.unwrap();
             assert_eq!(child.wait().await.unwrap(), expected, "{script}");
             assert_eq!(child.wait().await.unwrap(), expected, "{script}, asked again");
             assert!(!lives(child.pid()));
@@ -136,16 +136,16 @@ fn exits() {
     });
 }
 
-fn crowd() {
+fn concurrent() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("crowd"));
+        let (env, dir) = (machine(Containment::Best), TempDir::new("crowd"));
         let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
-        let mut warm = env.proc().spawn(shell(&folder, "true")).await.unwrap();
+        let mut warm = env.proc().spawn(shell(&dir, "true")).await.unwrap();
         warm.wait().await.unwrap();
         let before = open();
         let mut starts = Vec::new();
         for number in 0..100u8 {
-            let (env, spawn) = (env.clone(), shell(&folder, &format!("exit {number}")));
+            let (env, spawn) = (env.clone(), shell(&dir, &format!("exit {number}")));
             starts.push(tokio::spawn(async move {
                 let mut child = env.proc().spawn(spawn).await.unwrap();
                 (number, child.wait().await.unwrap())
@@ -156,21 +156,21 @@ fn crowd() {
             assert_eq!(status.code(), Some(number));
         }
         assert!(children_of_own().is_empty());
-        // The first child's own descriptor may have been open still when they were counted.
+        // `before` may include the pidfd of the first child.
         eventually("every descriptor is closed", async || open() <= before).await;
     });
 }
 
 fn interrupted_wait() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("wait"));
+        let (env, dir) = (machine(Containment::Best), TempDir::new("wait"));
         let script = "until [ -e go ]; do sleep 0.02; done; exit 3";
-        let mut child = env.proc().spawn(shell(&folder, script)).await.unwrap();
+        let mut child = env.proc().spawn(shell(&dir, script)).await.unwrap();
         let soon = tokio::time::timeout(Duration::from_millis(20), child.wait()).await;
         assert!(soon.is_err());
-        std::fs::write(folder.join("go"), "").unwrap();
+        std::fs::write(dir.join("go"), "").unwrap();
         assert_eq!(child.wait().await.unwrap().code(), Some(3));
-        let dropped = env.proc().spawn(shell(&folder, "true")).await.unwrap();
+        let dropped = env.proc().spawn(shell(&dir, "true")).await.unwrap();
         let pid = dropped.pid();
         drop(dropped);
         let gone = format!("/proc/{pid}");
@@ -181,8 +181,8 @@ fn interrupted_wait() {
 
 fn stages() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("stages"));
-        // Nobody can make a folder there.
+        let (env, dir) = (machine(Containment::Best), TempDir::new("stages"));
+        // Even root cannot create a directory there.
         let missing = || Output::File { path: "/proc/none/file".into(), append: false };
         for stage in [
             SpawnStage::WorkDir,
@@ -191,19 +191,19 @@ fn stages() {
             SpawnStage::Stderr,
             SpawnStage::Exec,
         ] {
-            let mut spawn = shell(&folder, "true");
+            let mut spawn = shell(&dir, "true");
             match stage {
-                SpawnStage::WorkDir => spawn.work_dir = folder.join("none"),
+                SpawnStage::WorkDir => spawn.work_dir = dir.join("none"),
                 SpawnStage::Stdin => spawn.stdin = missing(),
                 SpawnStage::Stdout => spawn.stdout = missing(),
                 SpawnStage::Stderr => spawn.stderr = missing(),
-                _ => spawn.program = folder.join("none"),
+                _ => spawn.program = dir.join("none"),
             }
             let error = env.proc().spawn(spawn).await.unwrap_err();
             assert_eq!(error.stage, stage, "{error}");
             assert_eq!(error.source.raw_os_error(), Some(libc::ENOENT), "{error}");
         }
-        let mut spawn = shell(&folder, "true");
+        let mut spawn = shell(&dir, "true");
         spawn.environment.push("A=\0".to_owned());
         let error = env.proc().spawn(spawn).await.unwrap_err();
         assert_eq!(error.stage, SpawnStage::Exec);
@@ -212,32 +212,32 @@ fn stages() {
 
 fn append() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("append"));
-        std::fs::write(folder.join("out"), "old\n").unwrap();
+        let (env, dir) = (machine(Containment::Best), TempDir::new("append"));
+        std::fs::write(dir.join("out"), "old\n").unwrap();
         for (append, expected) in [(true, "old\na\nb\n"), (false, "a\nb\n")] {
-            let mut spawn = shell(&folder, "echo a; echo b >&2");
+            let mut spawn = shell(&dir, "echo a; echo b >&2");
             spawn.stdout = Output::File { path: "out".into(), append };
             spawn.stderr = Output::SameAsStdout;
             let mut child = env.proc().spawn(spawn).await.unwrap();
             child.wait().await.unwrap();
-            assert_eq!(folder.text("out"), expected);
+            assert_eq!(dir.text("out"), expected);
         }
     });
 }
 
 fn hanging() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("fifo"));
-        let fifo = folder.join("fifo");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("fifo"));
+        let fifo = dir.join("fifo");
         let mode = rustix::fs::Mode::from_raw_mode(0o666);
         let kind = rustix::fs::FileType::Fifo;
         rustix::fs::mknodat(rustix::fs::CWD, &fifo, kind, mode, 0).unwrap();
-        let mut spawn = shell(&folder, "true");
+        let mut spawn = shell(&dir, "true");
         spawn.stdout = Output::File { path: "fifo".into(), append: false };
         let hanging = env.proc().spawn(spawn);
         let beside = async {
             eventually("the first child is forked", async || !children_of_own().is_empty()).await;
-            let mut child = env.proc().spawn(shell(&folder, "exit 4")).await.unwrap();
+            let mut child = env.proc().spawn(shell(&dir, "exit 4")).await.unwrap();
             child.wait().await.unwrap()
         };
         tokio::select! {
@@ -269,7 +269,7 @@ fn daemon_with_child(kind: &str) -> (std::process::Child, u32) {
     let mut daemon = role(&[kind]).stdout(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
     BufReader::new(daemon.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    (daemon, line.trim().parse().expect("the daemon tells its child's id"))
+    (daemon, line.trim().parse().expect("the daemon prints its child's PID"))
 }
 
 fn die_with_parent() {
@@ -283,7 +283,7 @@ fn user_dies_with_parent() {
 fn dies_with_parent(kind: &str) {
     run(async {
         let (mut daemon, child) = daemon_with_child(kind);
-        // Long enough for idle threads of the daemon's runtime to end: that must not count.
+        // Let idle threads of the daemon exit, which must not trigger the parent-death signal.
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         assert!(lives(child));
         daemon.kill().unwrap();
@@ -308,13 +308,13 @@ fn outlive() {
 
 fn detached_failure() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("detached"));
-        let mut spawn = shell(&folder, "true");
+        let (env, dir) = (machine(Containment::Best), TempDir::new("detached"));
+        let mut spawn = shell(&dir, "true");
         spawn.detached = true;
         let mut child = env.proc().spawn(spawn.clone()).await.unwrap();
         let unsupported = child.wait().await.unwrap_err();
         assert_eq!(unsupported.kind(), std::io::ErrorKind::Unsupported);
-        spawn.program = folder.join("none");
+        spawn.program = dir.join("none");
         let error = env.proc().spawn(spawn).await.unwrap_err();
         assert_eq!(error.stage, SpawnStage::Exec);
         assert_eq!(error.source.raw_os_error(), Some(libc::ENOENT));
@@ -324,21 +324,21 @@ fn detached_failure() {
 
 fn stamps() {
     run(async {
-        let (env, folder) = (machine(Containment::Best), Folder::new("stamps"));
+        let (env, dir) = (machine(Containment::Best), TempDir::new("stamps"));
         let proc = env.proc();
         let own = proc.started_at(proc.own_pid()).unwrap();
         assert!(proc.alive(proc.own_pid(), own));
         assert!(!proc.alive(proc.own_pid(), own + 1));
         assert_eq!(proc.started_at(u32::MAX), None);
-        // Stamps count hundredths of a second.
+        // Stamps have a resolution of 10 ms.
         tokio::time::sleep(Duration::from_millis(30)).await;
-        let mut child = proc.spawn(shell(&folder, "exec sleep 1000")).await.unwrap();
+        let mut child = proc.spawn(shell(&dir, "exec sleep 1000")).await.unwrap();
         let stamp = proc.started_at(child.pid()).unwrap();
         assert_ne!(stamp, own);
         kill(child.pid());
         child.wait().await.unwrap();
         assert!(!proc.alive(child.pid(), stamp));
-        // A process that has ended but was not collected is not alive either.
+        // A zombie does not count as alive.
         let mut ended = std::process::Command::new("true").spawn().unwrap();
         eventually("a zombie is dead", async || proc.started_at(ended.id()).is_none()).await;
         ended.wait().unwrap();
@@ -347,17 +347,17 @@ fn stamps() {
 
 fn daemon_ready() {
     run(async {
-        let folder = Folder::new("daemon");
-        let note = folder.join("note");
+        let dir = TempDir::new("daemon");
+        let note = dir.join("note");
         let started = role(&["daemon", note.to_str().unwrap()]).status().unwrap();
         assert!(started.success());
-        // The starting command ends only when the daemon is ready, so the note is there.
-        let pid: u32 = folder.text("note").trim().parse().unwrap();
+        // The parent exits only once the daemon is ready, so the file exists.
+        let pid: u32 = dir.text("note").trim().parse().unwrap();
         assert!(lives(pid));
         assert_ne!(parent_of(pid), std::process::id());
         let session = session_of(pid);
         assert_ne!(session, pid, "a session leader could acquire a terminal");
-        // Ours may be 0: its leader may live outside of our namespace.
+        // Our session ID is 0 if its leader is outside our PID namespace.
         assert_ne!(session, session_of(std::process::id()));
         kill(pid);
     });

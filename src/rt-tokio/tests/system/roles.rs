@@ -1,4 +1,4 @@
-//! The parts this executable plays when a case starts it again.
+//! Helper roles in which tests re-execute this binary.
 
 use std::io::Write;
 use std::path::Path;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use flurm_rt::{Child, Container, Env, Proc};
 use flurm_rt_tokio::{Containment, Readiness, Tokio, detach};
 
-use crate::cases::{Folder, machine, nobody, run, shell};
+use crate::cases::{TempDir, machine, nobody, run, shell};
 
-/// Longest life of a part whose case has died.
+/// Maximum lifetime of a helper whose test has died.
 pub(crate) const LIFE: Duration = Duration::from_secs(600);
 
 pub(crate) fn play(args: &[String]) {
@@ -21,15 +21,15 @@ pub(crate) fn play(args: &[String]) {
         ["start-detached"] => run(start(true, false)),
         ["kill-container", kind, name] => run(kill_container(kind, name)),
         ["replace", path] => crate::files::replace_once(Path::new(path)),
-        ["nursery", _room] => crate::nurseries::serve(),
-        ["no-nursery", _room] => {}
+        ["fork-server", _padding] => crate::nurseries::serve(),
+        ["no-fork-server", _padding] => {}
         ["note-start", path] => crate::nurseries::note("started", &[(*path).to_owned()]),
         ["daemon", note] => daemon(Path::new(note)),
         ["daemon-that-fails"] => {
             let _readiness: Readiness = detach().unwrap();
             std::process::exit(0);
         }
-        _ => panic!("no such part: {args:?}"),
+        _ => panic!("unknown role: {args:?}"),
     }
 }
 
@@ -42,19 +42,19 @@ pub(crate) fn containment(kind: &str) -> Containment {
 }
 
 async fn report_cgroup() {
-    let (env, folder) = (Tokio::new(), Folder::new("probe"));
-    let mut spawn = shell(&folder, "cat /proc/self/cgroup");
+    let (env, dir) = (Tokio::new(), TempDir::new("probe"));
+    let mut spawn = shell(&dir, "cat /proc/self/cgroup");
     let name = format!("probe-{}", std::process::id());
     spawn.container = Some(name.clone());
     let mut child = env.proc().spawn(spawn).await.unwrap();
     child.wait().await.unwrap();
     env.proc().container(&name).await.unwrap().remove().await.unwrap();
-    println!("{}", folder.text("out"));
+    println!("{}", dir.text("out"));
 }
 
 async fn start(detached: bool, as_nobody: bool) {
-    let (env, folder) = (Tokio::new(), Folder::new("start"));
-    let mut spawn = shell(&folder, "exec sleep 1000");
+    let (env, dir) = (Tokio::new(), TempDir::new("start"));
+    let mut spawn = shell(&dir, "exec sleep 1000");
     spawn.detached = detached;
     if as_nobody {
         spawn.user = Some(nobody(&env).await);

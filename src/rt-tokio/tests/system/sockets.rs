@@ -1,4 +1,4 @@
-//! Sockets between and within machines.
+//! TCP and Unix sockets.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use flurm_rt::{Addr, Env, Listener, Net};
 use flurm_rt_tokio::{Network, Stream, Tokio};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cases::{Folder, eventually, run};
+use crate::cases::{TempDir, eventually, run};
 use crate::harness::{Case, Need};
 
 pub(crate) fn cases() -> Vec<Case> {
@@ -20,9 +20,9 @@ pub(crate) fn cases() -> Vec<Case> {
         case("local_sockets_know_both_ends", Need::Nothing, credentials),
         case("a_stale_socket_file_is_replaced", Need::Nothing, stale),
         case("a_live_socket_is_left_alone", Need::Nothing, live),
-        case("of_many_that_want_a_path_one_listens", Need::Nothing, wanted),
-        case("a_file_that_is_no_socket_is_left_alone", Need::Nothing, not_a_socket),
-        case("a_socket_may_lie_deep", Need::Nothing, deep),
+        case("one_of_several_racing_listeners_wins", Need::Nothing, racing_listeners),
+        case("a_regular_file_is_left_alone", Need::Nothing, not_a_socket),
+        case("long_socket_paths_work", Need::Nothing, deep),
         case("a_full_queue_is_waited_for", Need::Nothing, full_queue),
         case("names_are_resolved", Need::Nothing, resolve),
         case("a_refused_connection_is_an_error", Need::Nothing, refused),
@@ -63,8 +63,8 @@ fn tcp() {
 
 fn hung_up(tcp: bool) {
     run(async {
-        let folder = Folder::new("hung-up");
-        let addr = if tcp { any_port() } else { Addr::Local(folder.join("sock")) };
+        let dir = TempDir::new("hung-up");
+        let addr = if tcp { any_port() } else { Addr::Local(dir.join("sock")) };
         let (mut near, mut far) = pair(&addr).await;
         assert!(!Network::hung_up(&far));
         near.write_all(b"ab").await.unwrap();
@@ -102,27 +102,27 @@ fn reset() {
 
 fn credentials() {
     run(async {
-        let (env, folder) = (Tokio::new(), Folder::new("credentials"));
-        let addr = Addr::Local(folder.join("sock"));
+        let (env, dir) = (Tokio::new(), TempDir::new("credentials"));
+        let addr = Addr::Local(dir.join("sock"));
         let mut listener = env.net().listen(&addr).await.unwrap();
         let (near, far) = tokio::join!(env.net().connect(&addr), listener.accept());
         let (far, peer) = far.unwrap();
-        let told = peer.credential.expect("the kernel tells who it is");
-        assert_eq!(told.pid, std::process::id());
-        assert_eq!(told.uid, rustix::process::geteuid().as_raw());
-        assert_eq!(told.gid, rustix::process::getegid().as_raw());
+        let credential = peer.credential.expect("a Unix socket has peer credentials");
+        assert_eq!(credential.pid, std::process::id());
+        assert_eq!(credential.uid, rustix::process::geteuid().as_raw());
+        assert_eq!(credential.gid, rustix::process::getegid().as_raw());
         assert_eq!(peer.addr, addr);
-        assert_eq!(near.unwrap().credential().unwrap(), Some(told));
-        assert_eq!(far.credential().unwrap(), Some(told));
+        assert_eq!(near.unwrap().credential().unwrap(), Some(credential));
+        assert_eq!(far.credential().unwrap(), Some(credential));
     });
 }
 
 fn stale() {
     run(async {
-        let (env, folder) = (Tokio::new(), Folder::new("stale"));
-        let addr = Addr::Local(folder.join("sock"));
+        let (env, dir) = (Tokio::new(), TempDir::new("stale"));
+        let addr = Addr::Local(dir.join("sock"));
         drop(env.net().listen(&addr).await.unwrap());
-        assert!(folder.join("sock").exists(), "a dead daemon leaves its file");
+        assert!(dir.join("sock").exists(), "a dead daemon leaves its file");
         let refused = env.net().connect(&addr).await.unwrap_err();
         assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
         let (_near, _far) = pair(&addr).await;
@@ -131,25 +131,25 @@ fn stale() {
 
 fn live() {
     run(async {
-        let (env, folder) = (Tokio::new(), Folder::new("live"));
-        let addr = Addr::Local(folder.join("sock"));
+        let (env, dir) = (Tokio::new(), TempDir::new("live"));
+        let addr = Addr::Local(dir.join("sock"));
         let mut listener = env.net().listen(&addr).await.unwrap();
         let error = env.net().listen(&addr).await.unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::AddrInUse);
-        // The attempt knocked once; after it the first listener still answers.
+        // The failed `listen` probed with one connection. The first listener still works after it.
         listener.accept().await.unwrap();
         let (near, far) = tokio::join!(env.net().connect(&addr), listener.accept());
         assert!(near.is_ok() && far.is_ok());
     });
 }
 
-/// Daemons that start together, over a leftover and over nothing.
-fn wanted() {
+/// Races several listeners for one path, with and without a stale socket file.
+fn racing_listeners() {
     const DAEMONS: usize = 8;
     const ROUNDS: usize = 50;
-    let folder = Folder::new("wanted");
+    let dir = TempDir::new("wanted");
     for round in 0..ROUNDS {
-        let path = folder.join(&format!("sock-{round}"));
+        let path = dir.join(&format!("sock-{round}"));
         if round % 2 == 0 {
             drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         }
@@ -177,18 +177,18 @@ fn wanted() {
 
 fn not_a_socket() {
     run(async {
-        let (env, folder) = (Tokio::new(), Folder::new("file"));
-        std::fs::write(folder.join("sock"), "precious").unwrap();
-        let error = env.net().listen(&Addr::Local(folder.join("sock"))).await.unwrap_err();
+        let (env, dir) = (Tokio::new(), TempDir::new("file"));
+        std::fs::write(dir.join("sock"), "precious").unwrap();
+        let error = env.net().listen(&Addr::Local(dir.join("sock"))).await.unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::AlreadyExists);
-        assert_eq!(folder.text("sock"), "precious");
+        assert_eq!(dir.text("sock"), "precious");
     });
 }
 
 fn deep() {
     run(async {
-        let folder = Folder::new("deep");
-        let below = folder.join(&"d".repeat(100)).join("e".repeat(100));
+        let dir = TempDir::new("deep");
+        let below = dir.join(&"d".repeat(100)).join("e".repeat(100));
         std::fs::create_dir_all(&below).unwrap();
         let addr = Addr::Local(below.join("sock"));
         let (mut near, mut far) = pair(&addr).await;
@@ -202,11 +202,11 @@ fn deep() {
 fn full_queue() {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketType, bind, listen, socket};
     run(async {
-        let (env, folder) = (Tokio::new(), Folder::new("queue"));
+        let (env, dir) = (Tokio::new(), TempDir::new("queue"));
         let listener = socket(AddressFamily::UNIX, SocketType::STREAM, None).unwrap();
-        bind(&listener, &SocketAddrUnix::new(folder.join("sock")).unwrap()).unwrap();
+        bind(&listener, &SocketAddrUnix::new(dir.join("sock")).unwrap()).unwrap();
         listen(&listener, 0).unwrap();
-        let addr = Addr::Local(folder.join("sock"));
+        let addr = Addr::Local(dir.join("sock"));
         let _first = env.net().connect(&addr).await.unwrap();
         let second = env.net().connect(&addr);
         tokio::pin!(second);

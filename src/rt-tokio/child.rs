@@ -14,7 +14,7 @@ use std::path::Path;
 use std::ptr;
 
 use crate::cgroup::TargetCgroup;
-use crate::handed;
+use crate::fd_passing;
 use crate::pipe::Pair;
 use crate::terminal;
 use flurm_base::BitSet;
@@ -145,7 +145,7 @@ impl Plan {
             None => Ok((None, None)),
         }
         .map_err(at(SpawnStage::Fork))?;
-        let given = spawn.handed.as_ref().map(handed::copy).transpose();
+        let given = spawn.handed.as_ref().map(fd_passing::copy).transpose();
         let given = given.map_err(at(SpawnStage::Fork))?;
         let mut environment = environment(&spawn.environment, mark);
         // Drop a stale value inherited from the submitter's environment.
@@ -153,7 +153,7 @@ impl Plan {
             environment.retain(|variable| variable.split('=').next() != Some(own));
         }
         if let Some(end) = &given {
-            environment.push(format!("{}={}", handed::HANDED, end.as_raw_fd()));
+            environment.push(format!("{}={}", fd_passing::HANDED, end.as_raw_fd()));
         }
         if let (Some(name), Some(end)) = (&spawn.channel_variable, &channel) {
             // Descriptor numbers are the same in the child.

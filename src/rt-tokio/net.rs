@@ -14,7 +14,7 @@ use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use crate::handed;
+use crate::fd_passing;
 
 /// Listen backlog, sized so that a burst of clients waits instead of failing.
 const BACKLOG: u32 = 4_096;
@@ -116,11 +116,11 @@ impl Net for Network {
 
     fn hand(stream: Stream) -> Option<Handed> {
         let Stream::Tcp(stream) = stream else { return None };
-        stream.into_std().ok().map(handed::give)
+        stream.into_std().ok().map(fd_passing::give)
     }
 
     fn handed(&self) -> Option<Stream> {
-        TcpStream::from_std(handed::take()?).ok().map(Stream::Tcp)
+        TcpStream::from_std(fd_passing::take()?).ok().map(Stream::Tcp)
     }
 
     fn hung_up(stream: &Stream) -> bool {

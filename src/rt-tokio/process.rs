@@ -10,7 +10,7 @@ use tokio::net::unix::pipe::Receiver;
 
 use crate::child::{Plan, REPORT_BYTES, Report};
 use crate::container::{Backing, Containment, SystemContainer, UsageTable};
-use crate::nursery::ForkServerClient;
+use crate::fork_server::ForkServerClient;
 use crate::procfs::Stat;
 use crate::wait::SystemChild;
 use crate::{cgroup, spawner, tree};

@@ -12,14 +12,14 @@ mod cases;
 mod containers;
 #[path = "system/files.rs"]
 mod files;
+#[path = "system/fork_server.rs"]
+mod fork_server;
 #[path = "system/harness.rs"]
 mod harness;
 #[path = "system/identity.rs"]
 mod identity;
 #[path = "system/munge.rs"]
 mod munge;
-#[path = "system/nurseries.rs"]
-mod nurseries;
 #[path = "system/processes.rs"]
 mod processes;
 #[path = "system/roles.rs"]

@@ -15,7 +15,7 @@ pub(crate) fn all() -> Vec<Case> {
     let parts = [
         crate::identity::cases(),
         crate::processes::cases(),
-        crate::nurseries::cases(),
+        crate::fork_server::cases(),
         crate::containers::cases(),
         crate::sockets::cases(),
         crate::files::cases(),

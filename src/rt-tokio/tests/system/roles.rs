@@ -21,9 +21,9 @@ pub(crate) fn play(args: &[String]) {
         ["start-detached"] => run(start(true, false)),
         ["kill-container", kind, name] => run(kill_container(kind, name)),
         ["replace", path] => crate::files::replace_once(Path::new(path)),
-        ["fork-server", _padding] => crate::nurseries::serve(),
+        ["fork-server", _padding] => crate::fork_server::serve(),
         ["no-fork-server", _padding] => {}
-        ["note-start", path] => crate::nurseries::note("started", &[(*path).to_owned()]),
+        ["note-start", path] => crate::fork_server::note("started", &[(*path).to_owned()]),
         ["daemon", note] => daemon(Path::new(note)),
         ["daemon-that-fails"] => {
             let _readiness: Readiness = detach().unwrap();

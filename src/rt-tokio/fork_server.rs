@@ -19,7 +19,7 @@ use rustix::net::{
 use tokio::io::{AsyncReadExt, Interest};
 use tokio::sync::Mutex;
 
-use crate::handed;
+use crate::fd_passing;
 use crate::pipe::SystemPipe;
 use crate::process::Processes;
 
@@ -130,7 +130,7 @@ async fn read_reply(channel: &mut tokio::net::UnixStream) -> io::Result<i32> {
 impl Running {
     /// Requests a fork. An error means that no child is running.
     async fn request_fork(&mut self, argv: &[u8], spawn: &Spawn) -> io::Result<i32> {
-        let handed = spawn.handed.as_ref().map(handed::copy).transpose()?;
+        let handed = spawn.handed.as_ref().map(fd_passing::copy).transpose()?;
         let given: Vec<_> = handed.iter().map(AsFd::as_fd).collect();
         let send = || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -186,7 +186,7 @@ pub fn serve_as_nursery(channel: &str, name: &std::ffi::CStr) -> io::Result<Opti
             }
             0 => {
                 detach_child(channel, name)?;
-                given.into_iter().for_each(handed::keep);
+                given.into_iter().for_each(fd_passing::keep);
                 // SAFETY: argv is not read again.
                 unsafe { overwrite_argv(arguments, &argv) };
                 return Ok(Some(words(&argv)));

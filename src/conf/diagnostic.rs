@@ -1,41 +1,41 @@
-//! Messages about a configuration file, with the place they are about.
+//! Configuration errors and warnings with source locations.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Where in which file.
+/// A span in a configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
-    /// The file, as it was asked for.
+    /// Path, as passed to the loader.
     pub file: String,
     /// Line, from 1; 0 when the message is about the file as a whole.
     pub line: u32,
     /// Column in characters, from 1.
     pub column: u32,
-    /// How many characters it is about.
+    /// Length in characters.
     pub length: u32,
 }
 
-/// How bad it is.
+/// Severity of a [`Diagnostic`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
     /// The configuration cannot be used.
     Error,
-    /// It is used, but perhaps not as its author meant.
+    /// The configuration is usable but may not behave as intended.
     Warning,
 }
 
-/// One message.
+/// An error or warning.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Diagnostic {
-    /// Where.
+    /// Source location.
     pub place: Place,
-    /// How bad.
+    /// Error or warning.
     pub severity: Severity,
-    /// The key it is about, if it is about one.
+    /// The key concerned, if any.
     pub key: Option<String>,
-    /// What is wrong and what is allowed.
+    /// The problem and, where possible, the accepted values.
     pub message: String,
 }
 
@@ -56,7 +56,7 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Collects messages, up to a bound, after which further ones are only counted.
+/// Collects diagnostics. Beyond a limit, errors are only counted.
 #[derive(Default)]
 pub(crate) struct Report {
     pub(crate) messages: Vec<Diagnostic>,
@@ -64,7 +64,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// The most messages that are kept.
+    /// Maximum number of diagnostics kept.
     const MESSAGES_MAX: usize = 1000;
 
     pub(crate) fn error(&mut self, place: &Place, key: Option<&str>, message: impl Into<String>) {
@@ -76,8 +76,8 @@ impl Report {
         self.push(Severity::Warning, place, Some(key), message.into());
     }
 
-    /// The warnings when nothing was an error, else everything.
-    pub(crate) fn verdict(self) -> Result<Vec<Diagnostic>, Vec<Diagnostic>> {
+    /// Returns all diagnostics, as `Err` if any of them is an error.
+    pub(crate) fn into_result(self) -> Result<Vec<Diagnostic>, Vec<Diagnostic>> {
         if self.errors_count == 0 { Ok(self.messages) } else { Err(self.messages) }
     }
 

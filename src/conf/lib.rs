@@ -1,7 +1,7 @@
-//! slurm.conf and flurm.conf: from text to typed settings, with messages that name file and line.
+//! Parses slurm.conf, flurm.conf and related files into typed settings, with diagnostics that name
+//! file and line.
 //!
-//! Pure: texts come from a function that the caller gives, and what a key means to a daemon is not
-//! known here.
+//! The crate is pure: the caller supplies file contents through a [`Loader`].
 
 mod diagnostic;
 mod files;

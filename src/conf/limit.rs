@@ -1,4 +1,4 @@
-//! Limits: on counts, on time, on memory.
+//! Count, time and memory limits, and their wire encodings.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,25 +6,25 @@ use serde::{Deserialize, Serialize};
 pub const INFINITE: u32 = 0xffff_ffff;
 /// Slurm's `NO_VAL`: not set, in 32 bits.
 pub const NO_VAL: u32 = 0xffff_fffe;
-/// Slurm's `MEM_PER_CPU`: the mark of a memory size that is meant for each CPU.
+/// Slurm's `MEM_PER_CPU`: flags a memory size as per-CPU.
 pub const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
 
-/// A count, or minutes, or seconds, that may be without limit. `Unlimited` is the largest.
+/// An optional upper bound on a count or time. `Unlimited` compares greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Limit {
     /// At most this many.
     At(u32),
-    /// As many as one likes.
+    /// No limit.
     Unlimited,
 }
 
 impl Limit {
-    /// From Slurm's number, where `INFINITE` means no limit.
+    /// Decodes the wire value, in which `INFINITE` means unlimited.
     pub const fn from_wire(number: u32) -> Self {
         if number == INFINITE { Self::Unlimited } else { Self::At(number) }
     }
 
-    /// As Slurm's number.
+    /// Returns the wire value.
     pub const fn wire(self) -> u32 {
         match self {
             Self::At(number) => number,
@@ -32,7 +32,7 @@ impl Limit {
         }
     }
 
-    /// As Slurm's 16-bit number, where everything above 65,534 is no limit.
+    /// Returns the 16-bit wire value. Anything above 65,534 becomes unlimited.
     pub fn wire16(self) -> u16 {
         match self {
             Self::At(number) => u16::try_from(number).unwrap_or(u16::MAX),
@@ -40,7 +40,7 @@ impl Limit {
         }
     }
 
-    /// The number, when there is a limit.
+    /// Returns the bound, or `None` if unlimited.
     pub const fn at(self) -> Option<u32> {
         match self {
             Self::At(number) => Some(number),
@@ -73,7 +73,7 @@ pub enum Memory {
 }
 
 impl Memory {
-    /// From Slurm's number; `None` for 0, which stands for no limit or all the memory.
+    /// Decodes the wire value. Returns `None` for 0, which means no limit or all memory.
     pub const fn from_wire(number: u64) -> Option<Self> {
         match (number & MEM_PER_CPU, number & !MEM_PER_CPU) {
             (_, 0) => None,
@@ -82,7 +82,7 @@ impl Memory {
         }
     }
 
-    /// As Slurm's number.
+    /// Returns the wire value.
     pub const fn wire(self) -> u64 {
         match self {
             Self::PerNode(mib) => mib & !MEM_PER_CPU,

@@ -1,6 +1,6 @@
-//! The releases of Slurm whose configuration is understood.
+//! Slurm releases whose configuration is supported.
 
-/// A release.
+/// A Slurm release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "each variant is a release's own number")]
 pub enum Release {
@@ -15,12 +15,12 @@ pub enum Release {
 }
 
 impl Release {
-    /// The oldest that is understood.
+    /// The oldest supported release.
     pub const FIRST: Self = Self::V22_05;
-    /// The newest that is understood: its defaults are FLURM's.
+    /// The newest supported release, whose defaults FLURM uses.
     pub const LAST: Self = Self::V26_05;
 
-    /// The release of a name such as "24.11".
+    /// Parses a name such as "24.11".
     pub fn named(name: &str) -> Option<Self> {
         use Release::{V22_05, V23_02, V23_11, V24_05, V24_11, V25_05, V25_11, V26_05};
         let all = [V22_05, V23_02, V23_11, V24_05, V24_11, V25_05, V25_11, V26_05];

@@ -1,4 +1,4 @@
-//! Cases of whole files: what is understood and what is refused, with the words of the message.
+//! Tests of complete files, including the text of diagnostics.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ fn parse_files(files: &[(&str, &str)]) -> Result<Conf, Vec<Diagnostic>> {
     parse(&load, ROOT)
 }
 
-/// A file that starts with what every cluster needs, on its first two lines.
+/// Prepends the two mandatory lines.
 fn with(rest: &str) -> String {
     format!("ClusterName=c\nSlurmctldHost=h1\n{rest}")
 }
@@ -58,7 +58,7 @@ fn the_smallest_file_has_slurms_defaults() {
 }
 
 #[test]
-fn what_a_cluster_must_have_is_asked_for() {
+fn mandatory_keys_are_required() {
     let messages = parse_files(&[(ROOT, "")]).unwrap_err();
     let expected = "slurm.conf: error: ClusterName: must be set\n\
                     slurm.conf: error: SlurmctldHost: must be set, once for each controller";
@@ -69,7 +69,7 @@ fn what_a_cluster_must_have_is_asked_for() {
 fn keys_are_found_in_any_case_and_the_last_value_counts() {
     let conf = good("killwait=5\nKILLWAIT=7");
     assert_eq!(conf.times.kill_wait.as_secs(), 7);
-    let expected = "slurm.conf:4:10: warning: KillWait: is set again; line 3 no longer counts";
+    let expected = "slurm.conf:4:10: warning: KillWait: is set again, overriding line 3";
     assert_eq!(show(&conf.warnings), expected);
 }
 
@@ -138,8 +138,8 @@ fn ill_typed_values_are_refused_with_what_is_allowed() {
 }
 
 #[test]
-fn what_is_left_of_a_line_is_refused() {
-    let expected = "slurm.conf:3:12: error: KillOnBadExit: starts on a line of its own (quote \
+fn trailing_text_is_rejected() {
+    let expected = "slurm.conf:3:12: error: KillOnBadExit: must be on its own line (quote \
                     values with spaces)";
     assert_eq!(errors("KillWait=5 KillOnBadExit=1"), expected);
     assert_eq!(errors("rubbish"), "slurm.conf:3:1: error: `rubbish` is not a `key=value`");
@@ -147,9 +147,9 @@ fn what_is_left_of_a_line_is_refused() {
 }
 
 #[test]
-fn what_would_be_worse_to_ignore_is_refused_and_the_rest_is_warned_about() {
+fn unsupported_values_cause_errors_or_warnings() {
     let text = errors("JobSubmitPlugins=lua,throttle");
-    assert!(text.contains("JobSubmitPlugins: `throttle` is not there"), "{text}");
+    assert!(text.contains("JobSubmitPlugins: `throttle` is not supported"), "{text}");
     assert_eq!(warnings("JobSubmitPlugins=job_submit/lua,partition"), "");
     assert_eq!(warnings("EioTimeout=60\nMailDomain=none\nSwitchType=switch/none"), "");
     let expected = "slurm.conf:4:13: warning: VSizeFactor: `50` is accepted but has no effect yet";
@@ -157,7 +157,7 @@ fn what_would_be_worse_to_ignore_is_refused_and_the_rest_is_warned_about() {
     let text = warnings("PrivateData=jobs,cloud");
     assert!(text.contains("PrivateData: `cloud` is not known and has no effect"), "{text}");
     let text = errors("PartitionName=p AllocNodes=login1");
-    assert!(text.ends_with("`login1` is refused: from which host a job comes is not verified"));
+    assert!(text.ends_with("`login1` is refused: the submit host is not verified"));
     let expected = "slurm.conf:3:18: warning: SlurmdParameters: `l3cache_as_socket` is accepted but has \
                     no effect yet";
     assert_eq!(warnings("SlurmdParameters=config_overrides,l3cache_as_socket"), expected);
@@ -181,7 +181,7 @@ fn controllers_have_names_and_addresses() {
 }
 
 #[test]
-fn included_files_are_read_from_the_same_folder() {
+fn includes_are_relative_to_the_root_file() {
     let conf = parse_files(&[
         (ROOT, "ClusterName=Big\nInclude nodes-%c.conf\ninclude /else/where"),
         ("/etc/slurm/nodes-big.conf", "NodeName=n[1-2]\n"),
@@ -194,12 +194,12 @@ fn included_files_are_read_from_the_same_folder() {
 }
 
 #[test]
-fn includes_that_cannot_be_followed_are_refused_where_they_stand() {
+fn invalid_includes_are_rejected() {
     assert_eq!(
         errors("Include gone.conf"),
         "slurm.conf:3:9: error: could not read gone.conf: no such file"
     );
-    assert!(errors("Include slurm.conf").contains("include each other more than 16 deep"));
+    assert!(errors("Include slurm.conf").contains("nested more than 16 deep"));
     assert!(errors("Include *.conf").contains("name each file"));
     let early = parse_files(&[(ROOT, "Include %c.conf\nClusterName=c\nSlurmctldHost=h")]);
     assert!(show(&early.unwrap_err()).contains("%c needs ClusterName"));
@@ -229,12 +229,12 @@ fn nodes_are_in_natural_order_of_their_names() {
 }
 
 #[test]
-fn node_lines_that_make_no_sense_are_refused() {
+fn invalid_node_lines_are_rejected() {
     let rows = [
         ("NodeName=n[1-2] NodeAddr=a[1-3]", "NodeAddr: has 3 hosts for 2 nodes; expected 1 or 2"),
         ("NodeName=n[1-2] Port=[1-3]", "Port: has 3 ports for 2 nodes; expected 1 or 2"),
         ("NodeName=n1 Port=0", "Port: `0` is not a port from 1 to 65535 or a range of them"),
-        ("NodeName=n1\nNodeName=n[1-2]", "NodeName: node n1 is described twice"),
+        ("NodeName=n1\nNodeName=n[1-2]", "NodeName: node n1 is defined twice"),
         ("NodeName=n[1-", "NodeName: unbalanced brackets in host list `n[1-`"),
         ("NodeName=ALL", "NodeName: `ALL` is a reserved word"),
         ("NodeName=n[0-65536]", "NodeName: host list has more than 65536 hosts"),
@@ -245,9 +245,9 @@ fn node_lines_that_make_no_sense_are_refused() {
         ("NodeName=DEFAULT NodeAddr=a", "NodeAddr: is not allowed with NodeName=DEFAULT"),
         (
             "NodeName=n1 Sockets=1000 CoresPerSocket=1000",
-            "NodeName: the line gives 1000000 CPUs, but at most 65535 fit",
+            "NodeName: the line defines 1000000 CPUs; the maximum is 65535",
         ),
-        ("DownNodes=n1", "DownNodes: there is no node n1"),
+        ("DownNodes=n1", "DownNodes: unknown node n1"),
     ];
     for (text, expected) in rows {
         let errors = errors(text);
@@ -277,10 +277,10 @@ fn partitions_take_nodes_by_name_set_and_all() {
 }
 
 #[test]
-fn partition_lines_that_make_no_sense_are_refused() {
+fn invalid_partition_lines_are_rejected() {
     let rows = [
-        ("PartitionName=p Nodes=n9", "Nodes: there is no node n9"),
-        ("PartitionName=p\nPartitionName=p", "PartitionName: partition p is described twice"),
+        ("PartitionName=p Nodes=n9", "Nodes: unknown node n9"),
+        ("PartitionName=p\nPartitionName=p", "PartitionName: partition p is defined twice"),
         (
             "PartitionName=p MaxTime=soon",
             "MaxTime: `soon` is not a time: expected minutes, minutes:seconds, hours:minutes:seconds, days-hours[:minutes[:seconds]] or UNLIMITED",
@@ -291,7 +291,7 @@ fn partition_lines_that_make_no_sense_are_refused() {
             "OverSubscribe: `x` is not NO, EXCLUSIVE, YES[:n] or FORCE[:n]",
         ),
         ("PartitionName=p Exclusive=x", "Exclusive: `x` is not one of NO, NODE, USER, TOPO"),
-        ("NodeName=n1\nNodeSet=n1", "NodeSet: a node is named n1 too"),
+        ("NodeName=n1\nNodeSet=n1", "NodeSet: n1 is already a node name"),
     ];
     for (text, expected) in rows {
         let errors = errors(text);
@@ -323,7 +323,7 @@ fn programs_may_be_listed_by_repeating_the_key() {
 }
 
 #[test]
-fn limits_are_passed_on_but_for_exceptions() {
+fn excepted_rlimits_are_not_propagated() {
     let conf = good("PropagateResourceLimitsExcept=MEMLOCK,STACK");
     let limits = conf.propagate_limits;
     assert!(limits.contains("NOFILE") && !limits.contains("MEMLOCK") && !limits.contains("STACK"));
@@ -340,7 +340,7 @@ fn the_check_sum_is_slurms() {
     assert_eq!(parse(&load, "/a/slurm.conf").unwrap().hash, HASH);
 }
 
-/// What Slurm's own routine gives for these bytes in this order.
+/// The result of Slurm's own hash function for these files.
 const HASH: u32 = 2633810812;
 
 fn flurm(text: &str) -> Result<FlurmConf, String> {
@@ -360,7 +360,7 @@ fn without_flurm_conf_the_peers_follow_from_slurm_conf() {
 }
 
 #[test]
-fn flurm_conf_deviates_where_it_says_so() {
+fn flurm_conf_overrides_the_defaults() {
     let text = "RaftPort=9000\nPeer=h2 Addr=10.1.0.2 Port=9001 Id=7\nDataDir=/d/%h\n\
                 HeartbeatInterval=50ms\nListenAddr=10.0.0.1,10.1.0.1";
     let flurm = flurm(text).unwrap();
@@ -371,9 +371,9 @@ fn flurm_conf_deviates_where_it_says_so() {
 }
 
 #[test]
-fn flurm_conf_that_makes_no_sense_is_refused() {
+fn invalid_flurm_conf_is_rejected() {
     let rows = [
-        ("Peer=h3", "Peer: h3 is no SlurmctldHost; those are h1, h2"),
+        ("Peer=h3", "Peer: h3 is not a SlurmctldHost; expected one of h1, h2"),
         ("Peer=h2 Id=1", "Peer: two controllers have the same Id"),
         ("Raftport=x", "RaftPort: `x` is not a whole number from 0 to 65535 or UNLIMITED"),
         ("RaftPorts=1", "RaftPorts: is not a known key; did you mean RaftPort?"),
@@ -395,7 +395,7 @@ fn a_configuration_survives_being_stored() {
     assert_eq!(serde_json::from_str::<Conf>(&stored).unwrap(), conf);
 }
 
-/// Text made of pieces that mean something, so that a random file goes deep.
+/// Generates files from meaningful tokens, to get past the lexer.
 fn any_file() -> impl Strategy<Value = String> {
     let words = [
         "NodeName",
@@ -448,7 +448,7 @@ proptest! {
         }
     }
 
-    /// What is shown as the effective value can be written into a file again and means the same.
+    /// Displayed values parse back to the same settings.
     #[test]
     fn shown_settings_read_back_the_same(
         kill_wait in 0u16..65_535, memory in 1u64..1_000_000, root: bool, flags in 0usize..8,

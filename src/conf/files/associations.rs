@@ -1,9 +1,8 @@
-//! associations.conf: accounts, users, their shares and limits, and qualities of service.
+//! associations.conf: accounts, users, shares, limits and QOS.
 //!
-//! The file is what `sacctmgr dump` writes (sacctmgr(1), "flat file dump and load"), with one more kind
-//! of line, `QOS - name:…`, whose options are those of `sacctmgr add qos`. So what a site's database
-//! holds can be taken over as it is. Likewise `Resource - name:…` with the options of `sacctmgr add
-//! resource`, which no dump holds.
+//! The format is that of `sacctmgr dump` (sacctmgr(1), "flat file dump and load"), so a site can
+//! export its database directly. Two line types are added: `QOS - name:…` takes the options of
+//! `sacctmgr add qos`, and `Resource - name:…` those of `sacctmgr add resource`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::diagnostic::{Diagnostic, Place, Report};
 use crate::syntax::source::Loader;
 
-/// Lines of one file, at most.
+/// Maximum number of lines read.
 const LINES_MAX: usize = 1_000_000;
-/// The account at the top.
+/// Name of the root account.
 pub const ROOT: &str = "root";
 /// `Fairshare=parent` as a number (slurmdb.h, `SLURMDB_FS_USE_PARENT`).
 pub const USE_PARENT: u32 = 0x7fff_ffff;
@@ -22,63 +21,65 @@ pub const USE_PARENT: u32 = 0x7fff_ffff;
 /// Counts of trackable resources by name, such as `cpu` or `gres/gpu`; memory in MB.
 pub type Tres = Vec<(String, u64)>;
 
-/// What an association or a quality of service allows. `None` and empty lists allow all.
+/// Limits of an association or QOS. `None` and empty lists mean unlimited.
+///
+/// `Grp` limits apply to the sum over all jobs of the association's subtree or of the QOS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// `GrpJobs`: running at once, together.
+    /// `GrpJobs`: running jobs.
     pub grp_jobs: Option<u32>,
-    /// `GrpSubmitJobs`: waiting and running at once, together.
+    /// `GrpSubmitJobs`: pending and running jobs.
     pub grp_submit: Option<u32>,
-    /// `GrpTRES`: held at once, together.
+    /// `GrpTRES`: allocated TRES.
     pub grp_tres: Tres,
-    /// `GrpTRESMins`: used ever, together, in minutes.
+    /// `GrpTRESMins`: accumulated TRES-minutes.
     pub grp_tres_mins: Tres,
-    /// `GrpTRESRunMins`: what running jobs may still use, together, in minutes.
+    /// `GrpTRESRunMins`: remaining TRES-minutes of running jobs.
     pub grp_tres_run_mins: Tres,
-    /// `GrpWall`: time run ever, together, in minutes.
+    /// `GrpWall`: accumulated wall time, in minutes.
     pub grp_wall_min: Option<u32>,
-    /// `MaxJobs`, `MaxJobsPerUser`: running at once, of one user.
+    /// `MaxJobs`, `MaxJobsPerUser`: running jobs per user.
     pub max_jobs: Option<u32>,
-    /// `MaxJobsPerAccount`, of a quality of service.
+    /// `MaxJobsPerAccount` (QOS only).
     pub max_jobs_per_account: Option<u32>,
-    /// `MaxSubmitJobs`, `MaxSubmitJobsPerUser`: waiting and running at once, of one user.
+    /// `MaxSubmitJobs`, `MaxSubmitJobsPerUser`: pending and running jobs per user.
     pub max_submit: Option<u32>,
-    /// `MaxSubmitJobsPerAccount`, of a quality of service.
+    /// `MaxSubmitJobsPerAccount` (QOS only).
     pub max_submit_per_account: Option<u32>,
     /// `MaxTRESPerJob`.
     pub max_tres_per_job: Tres,
     /// `MaxTRESPerNode`.
     pub max_tres_per_node: Tres,
-    /// `MaxTRESPerUser`, of a quality of service: held at once.
+    /// `MaxTRESPerUser`: allocated TRES (QOS only).
     pub max_tres_per_user: Tres,
-    /// `MaxTRESPerAccount`, of a quality of service: held at once.
+    /// `MaxTRESPerAccount`: allocated TRES (QOS only).
     pub max_tres_per_account: Tres,
     /// `MaxTRESMinsPerJob`, in minutes.
     pub max_tres_mins_per_job: Tres,
-    /// `MinTRESPerJob`, of a quality of service.
+    /// `MinTRESPerJob` (QOS only).
     pub min_tres_per_job: Tres,
     /// `MaxWallDurationPerJob`, in minutes.
     pub max_wall_min: Option<u32>,
 }
 
-/// A user in an account, or the account itself.
+/// A user or account association.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Association {
     /// The account.
     pub account: String,
-    /// The account above it; empty at the top. Of a user's association: its own account.
+    /// Parent account; empty for the root. Equals `account` in a user association.
     pub parent: String,
     /// The user; empty for the account itself.
     pub user: String,
-    /// The partition that it is for; empty for all.
+    /// Partition to which it applies; empty for all.
     pub partition: String,
     /// `Fairshare`, or [`USE_PARENT`].
     pub shares: u32,
     /// `Priority`.
     pub priority: u32,
-    /// What it allows.
+    /// Resource limits.
     pub limits: Limits,
-    /// `QOS`: what may be used; empty takes the account's.
+    /// `QOS`: the allowed QOS; empty inherits the account's.
     pub qos: Vec<String>,
     /// `DefaultQOS`.
     pub qos_default: Option<String>,
@@ -93,9 +94,9 @@ pub struct Qos {
     pub priority: u32,
     /// `UsageFactor` in thousandths.
     pub usage_thousandths: u32,
-    /// What it allows.
+    /// Resource limits.
     pub limits: Limits,
-    /// `Preempt`: whose jobs have to make room.
+    /// `Preempt`: the QOS whose jobs this one can preempt.
     pub preempts: Vec<String>,
     /// `PreemptMode`, in lower case; empty takes the cluster's.
     pub preempt_mode: String,
@@ -107,43 +108,44 @@ pub struct Qos {
     pub flags: Vec<String>,
 }
 
-/// `AdminLevel`: what a user may do beyond his own jobs. Each may do what the one before may.
+/// `AdminLevel`. Each level includes the privileges of the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AdminLevel {
-    /// Sees and changes all jobs, and makes reservations.
+    /// Can view and modify all jobs, and create reservations.
     Operator,
-    /// Changes nodes and partitions too.
+    /// Can also modify nodes and partitions.
     Administrator,
 }
 
-/// Who may do more than others.
+/// Privileged users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
     /// Users with an `AdminLevel`.
     pub admins: BTreeMap<String, AdminLevel>,
-    /// `Coordinator`: of an account, who may act for its jobs. Those of the accounts above are among them.
+    /// `Coordinator`: users who can manage an account's jobs, by account. Includes the coordinators
+    /// of its ancestors.
     pub coordinators: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Everything in the file.
+/// The contents of associations.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Associations {
-    /// Accounts, each before those below it, and users.
+    /// Account and user associations, parents first.
     pub list: Vec<Association>,
-    /// Qualities of service, in their order.
+    /// QOS definitions, in file order.
     pub qos: Vec<Qos>,
     /// Each user's default account.
     pub default_accounts: BTreeMap<String, String>,
-    /// Who may do more than others.
+    /// Privileged users.
     #[serde(skip)]
     pub rights: Rights,
-    /// Licences that a server outside of the cluster gives: `name@server`, and how many of them are for
-    /// this cluster. They join those of slurm.conf.
+    /// Remote licenses as `name@server`, with this cluster's count. They are added to slurm.conf's
+    /// `Licenses`.
     #[serde(skip)]
     pub resources: Vec<(String, u32)>,
 }
 
-/// A file's content with what its author should know.
+/// A parsed file and its warnings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parsed {
     /// The content.
@@ -152,10 +154,10 @@ pub struct Parsed {
     pub warnings: Vec<Diagnostic>,
 }
 
-/// Reads associations.conf at `path`.
+/// Parses associations.conf at `path`.
 ///
 /// # Errors
-/// What is wrong with it, line by line.
+/// All diagnostics, if any is an error.
 pub fn parse(load: Loader<'_>, path: &str) -> Result<Parsed, Vec<Diagnostic>> {
     let mut report = Report::default();
     let whole = Place { file: path.to_owned(), ..Place::default() };
@@ -182,7 +184,7 @@ struct Reader {
 }
 
 /// One `name=value` of a line, the name in lower case.
-struct Option_ {
+struct LineOption {
     name: String,
     value: String,
 }
@@ -221,13 +223,13 @@ impl Reader {
                 continue;
             };
             let name = name.trim().trim_end_matches(['+', '-']).to_ascii_lowercase();
-            options.push(Option_ { name, value: unquoted(value.trim()).to_owned() });
+            options.push(LineOption { name, value: unquoted(value.trim()).to_owned() });
         }
         match kind.as_str() {
             "cluster" => self.account(ROOT, "", &options, &place),
             "parent" if self.has_account(&name) => self.parent = name,
             "parent" => {
-                let text = format!("there is no account {name} yet");
+                let text = format!("account {name} must be defined on an earlier line");
                 self.report.error(&place, Some("Parent"), text);
             }
             "account" => {
@@ -237,7 +239,7 @@ impl Reader {
             "user" => self.user(&name, &options, &place),
             "qos" => self.qos(name, &options, &place),
             "resource" => self.resource(&name, &options, &place),
-            other => self.report.error(&place, None, format!("`{other}` is no kind of line")),
+            other => self.report.error(&place, None, format!("unknown line type `{other}`")),
         }
     }
 
@@ -245,7 +247,7 @@ impl Reader {
         name == ROOT || self.accounts.contains(name)
     }
 
-    fn account(&mut self, name: &str, parent: &str, options: &[Option_], place: &Place) {
+    fn account(&mut self, name: &str, parent: &str, options: &[LineOption], place: &Place) {
         let entry = Association {
             account: name.to_owned(),
             parent: parent.to_owned(),
@@ -253,13 +255,13 @@ impl Reader {
         };
         if let Some(entry) = self.association(entry, options, place) {
             self.accounts.insert(name.to_owned());
-            // The top comes first wherever its line stands.
+            // The root comes first, regardless of its line's position.
             let at = if name == ROOT { 0 } else { self.found.list.len() };
             self.found.list.insert(at, entry);
         }
     }
 
-    fn user(&mut self, name: &str, options: &[Option_], place: &Place) {
+    fn user(&mut self, name: &str, options: &[LineOption], place: &Place) {
         let value = |wanted: &str| {
             options.iter().find(|option| option.name == wanted).map(|option| option.value.clone())
         };
@@ -298,12 +300,12 @@ impl Reader {
     fn association(
         &mut self,
         mut entry: Association,
-        options: &[Option_],
+        options: &[LineOption],
         place: &Place,
     ) -> Option<Association> {
         let key = (entry.account.clone(), entry.user.clone(), entry.partition.clone());
         if !self.keys.insert(key) {
-            self.report.error(place, None, "it is defined twice");
+            self.report.error(place, None, "duplicate definition");
             return None;
         }
         for option in options {
@@ -317,7 +319,7 @@ impl Reader {
     fn set(
         &mut self,
         entry: &mut Association,
-        option: &Option_,
+        option: &LineOption,
         place: &Place,
     ) -> Result<(), String> {
         let value = option.value.as_str();
@@ -337,15 +339,15 @@ impl Reader {
             "partition" | "defaultaccount" | "description" | "organization" | "adminlevel"
             | "coordinator" | "wckeys" | "defaultwckey" | "classification" => {}
             "maxjobsperuser" | "maxjobsperaccount" | "maxtresperuser" | "maxtresperaccount"
-            | "mintresperjob" => return Err("only a QOS has it".to_owned()),
+            | "mintresperjob" => return Err("is only valid for a QOS".to_owned()),
             name => return set_limit(&mut entry.limits, name, value),
         }
         Ok(())
     }
 
-    fn qos(&mut self, name: String, options: &[Option_], place: &Place) {
+    fn qos(&mut self, name: String, options: &[LineOption], place: &Place) {
         if self.found.qos.iter().any(|qos| qos.name == name) {
-            return self.report.error(place, None, "it is defined twice");
+            return self.report.error(place, None, "duplicate definition");
         }
         let mut qos = Qos::named(&name);
         for option in options {
@@ -356,9 +358,9 @@ impl Reader {
         self.found.qos.push(qos);
     }
 
-    /// A licence of `sacctmgr add resource`: `Count` of all, of which `Allowed` percent are for this
-    /// cluster, or so many with `Flags=Absolute`.
-    fn resource(&mut self, name: &str, options: &[Option_], place: &Place) {
+    /// Parses a remote license. This cluster gets `Allowed` percent of `Count`, or `Allowed`
+    /// licenses with `Flags=Absolute`.
+    fn resource(&mut self, name: &str, options: &[LineOption], place: &Place) {
         let (mut server, mut count, mut allowed, mut absolute) = (None, 0, 100, false);
         for option in options {
             let value = option.value.as_str();
@@ -376,21 +378,21 @@ impl Reader {
                     Ok(())
                 }
                 "servertype" | "type" | "cluster" | "description" => Ok(()),
-                _ => Err("is no option of sacctmgr that is known here".to_owned()),
+                _ => Err("is not a supported sacctmgr option".to_owned()),
             };
             if let Err(text) = set {
                 self.report.error(place, Some(&option.name), text);
             }
         }
         let Some(server) = server.filter(|server| !server.is_empty()) else {
-            return self.report.error(place, Some("Server"), "it is of no server".to_owned());
+            return self.report.error(place, Some("Server"), "must be set".to_owned());
         };
         let part = u64::from(count) * u64::from(allowed.min(100)) / 100;
         let own = if absolute { allowed.min(count) } else { u32::try_from(part).unwrap_or(count) };
         self.found.resources.push((format!("{name}@{server}"), own));
     }
 
-    fn set_qos(&mut self, qos: &mut Qos, option: &Option_, place: &Place) -> Result<(), String> {
+    fn set_qos(&mut self, qos: &mut Qos, option: &LineOption, place: &Place) -> Result<(), String> {
         let value = option.value.as_str();
         match option.name.as_str() {
             "priority" => qos.priority = number(value)?.unwrap_or(0),
@@ -411,7 +413,7 @@ impl Reader {
                 let known = ["cluster", "cancel", "requeue", "within", "priority"];
                 if !mode.split(',').all(|word| known.contains(&word)) {
                     let known = known.join(", ");
-                    return Err(format!("`{value}` is not made of {known}"));
+                    return Err(format!("`{value}` may contain only {known}"));
                 }
                 qos.preempt_mode = mode;
             }
@@ -435,26 +437,26 @@ impl Reader {
         }
         for (place, name) in std::mem::take(&mut self.qos_places) {
             if !self.found.qos.iter().any(|qos| qos.name == name) {
-                let text = format!("there is no QOS {name}");
+                let text = format!("unknown QOS {name}");
                 self.report.error(&place, Some("QOS"), text);
             }
         }
-        self.check_circles(whole);
-        self.spread_coordinators(whole);
-        let warnings = self.report.verdict()?;
+        self.check_preempt_cycles(whole);
+        self.inherit_coordinators(whole);
+        let warnings = self.report.into_result()?;
         Ok(Parsed { associations: self.found, warnings })
     }
 
-    /// Who coordinates an account coordinates those below it.
-    fn spread_coordinators(&mut self, whole: &Place) {
+    /// Propagates coordinators to descendant accounts.
+    fn inherit_coordinators(&mut self, whole: &Place) {
         let known: BTreeSet<&String> = self.found.list.iter().map(|one| &one.account).collect();
         let unknown =
             self.found.rights.coordinators.keys().find(|account| !known.contains(account));
         if let Some(account) = unknown {
-            let text = format!("there is no account {account}");
+            let text = format!("unknown account {account}");
             self.report.error(whole, Some("Coordinator"), text);
         }
-        // Each account comes after the one above it.
+        // Parents precede their children in the list.
         for account in self.found.list.iter().filter(|one| one.user.is_empty()) {
             if let Some(above) = self.found.rights.coordinators.get(&account.parent).cloned() {
                 self.found
@@ -467,8 +469,8 @@ impl Reader {
         }
     }
 
-    /// Jobs of a QOS that comes after itself would make room for each other for ever.
-    fn check_circles(&mut self, whole: &Place) {
+    /// Rejects `Preempt` cycles, whose jobs would preempt each other forever.
+    fn check_preempt_cycles(&mut self, whole: &Place) {
         for qos in &self.found.qos {
             let (mut open, mut seen) = (vec![qos], BTreeSet::new());
             while let Some(next) = open.pop() {
@@ -476,7 +478,7 @@ impl Reader {
                 open.extend(listed.filter(|one| seen.insert(&one.name)));
             }
             if seen.contains(&qos.name) {
-                let text = format!("{} preempts itself, maybe by way of others", qos.name);
+                let text = format!("{} preempts itself, directly or indirectly", qos.name);
                 self.report.error(whole, Some("Preempt"), text);
             }
         }
@@ -515,7 +517,7 @@ impl Qos {
     }
 }
 
-/// The options that limit something, with the shorter names that sacctmgr takes too.
+/// Sets a limit by any of the names that sacctmgr accepts.
 fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), String> {
     match name {
         "grpjobs" => limits.grp_jobs = number(value)?,
@@ -552,12 +554,12 @@ fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), String>
         "maxcpumins" | "maxcpuminsperjob" => add(&mut limits.max_tres_mins_per_job, "cpu", value)?,
         "mintres" | "mintresperjob" | "mintrespj" => limits.min_tres_per_job = tres(value)?,
         "maxwall" | "maxwalldurationperjob" | "maxwallpj" => limits.max_wall_min = minutes(value)?,
-        _ => return Err("is no option of sacctmgr that is known here".to_owned()),
+        _ => return Err("is not a supported sacctmgr option".to_owned()),
     }
     Ok(())
 }
 
-/// Pieces between colons that stand outside of quotes and values of times; the first is the name.
+/// Splits at colons outside quotes. The first part is the name.
 fn split(text: &str) -> Vec<String> {
     let mut pieces = vec![String::new()];
     let mut quote = None;
@@ -569,7 +571,7 @@ fn split(text: &str) -> Vec<String> {
             _ => {}
         }
         if quote.is_some() || letter != ':' {
-            pieces.last_mut().expect("it begins with one").push(letter);
+            pieces.last_mut().expect("never empty").push(letter);
         }
     }
     pieces
@@ -590,7 +592,7 @@ fn not_number(value: &str) -> String {
     format!("`{value}` is not a number")
 }
 
-/// A number; -1 for none.
+/// Parses a number; -1 means unset.
 fn number(value: &str) -> Result<Option<u32>, String> {
     match value {
         "-1" => Ok(None),
@@ -598,7 +600,7 @@ fn number(value: &str) -> Result<Option<u32>, String> {
     }
 }
 
-/// A time in minutes, in Slurm's ways of writing times; -1 for none.
+/// Parses a Slurm time string into minutes, rounding up; -1 means unset.
 fn minutes(value: &str) -> Result<Option<u32>, String> {
     Ok(seconds(value)?.map(|seconds| seconds.div_ceil(60)))
 }
@@ -612,7 +614,7 @@ fn seconds(value: &str) -> Result<Option<u32>, String> {
     Ok(u32::try_from(seconds).ok().filter(|seconds| *seconds != u32::MAX))
 }
 
-/// `cpu=10,mem=4G,gres/gpu=2`, or with colons for the equal signs; -1 takes a limit away.
+/// Parses a list such as `cpu=10,mem=4G,gres/gpu=2`. A count of -1 clears a limit.
 fn tres(value: &str) -> Result<Tres, String> {
     let mut all = Tres::new();
     for part in value.split(',').map(str::trim).filter(|part| !part.is_empty()) {

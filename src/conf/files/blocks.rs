@@ -1,5 +1,5 @@
-//! The blocks of topology.conf (`TopologyPlugin=topology/block`), which are kept as switches: blocks that
-//! stand next to each other make a larger one, for as long as `BlockSizes` says.
+//! Blocks in topology.conf (`TopologyPlugin=topology/block`), represented as switches. Adjacent
+//! blocks are aggregated into one level per entry of `BlockSizes`.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::files::topology::SwitchConf;
 use crate::syntax::fields::Fields;
 use crate::syntax::source::Source;
 
-/// The blocks of a file, and how many nodes count as one. Nothing without any.
+/// Returns all blocks and the base block size, which is 0 if there are no blocks.
 pub(crate) fn blocks(source: &Source, report: &mut Report) -> (Vec<SwitchConf>, u32) {
     let none = std::collections::BTreeMap::new();
     let mut blocks: Vec<SwitchConf> = Vec::new();
@@ -18,7 +18,11 @@ pub(crate) fn blocks(source: &Source, report: &mut Report) -> (Vec<SwitchConf>, 
     for record in source.records.iter().filter(|record| record.key == "BlockName") {
         let fields = Fields::new(record, &none);
         if !seen.insert(&record.name) {
-            report.error(&record.place, Some("BlockName"), format!("{} stands twice", record.name));
+            report.error(
+                &record.place,
+                Some("BlockName"),
+                format!("{} is defined twice", record.name),
+            );
         }
         match Hostlist::parse(fields.text("Nodes").unwrap_or_default()) {
             Ok(nodes) if !nodes.is_empty() => {
@@ -59,7 +63,7 @@ pub(crate) fn blocks(source: &Source, report: &mut Report) -> (Vec<SwitchConf>, 
     (blocks, base)
 }
 
-/// `BlockSizes`: the first is that of a block, each other one a power of two times as much.
+/// Parses `BlockSizes`: the base size, then increasing power-of-two multiples of it.
 fn sizes(source: &Source, smallest: u32, report: &mut Report) -> Vec<u32> {
     let Some(written) = source.settings.get("BlockSizes").and_then(|values| values.last()) else {
         return vec![smallest];
@@ -72,7 +76,7 @@ fn sizes(source: &Source, smallest: u32, report: &mut Report) -> Vec<u32> {
     let grows = sizes.windows(2).all(|pair| pair[0] < pair[1]);
     if base == 0 || base > smallest || !grows || !sizes.iter().all(doubles) {
         let text = format!(
-            "expected a size of up to {smallest} nodes, the smallest block, and powers of two times that"
+            "expected a base size of 1 to {smallest} nodes (the smallest block), then that size times increasing powers of two"
         );
         report.error(&written.place, Some("BlockSizes"), text);
         return vec![smallest];
@@ -80,13 +84,13 @@ fn sizes(source: &Source, smallest: u32, report: &mut Report) -> Vec<u32> {
     sizes
 }
 
-/// How many of the lowest blocks one consists of.
+/// Counts the base blocks under block `at`.
 fn count_of(blocks: &[SwitchConf], at: usize) -> usize {
     let below = blocks.iter().enumerate().filter(|(_, block)| block.parent == Some(at));
     below.map(|(below, _)| count_of(blocks, below)).sum::<usize>().max(1)
 }
 
-/// The names of the lowest blocks below one.
+/// Returns the names of the base blocks under block `above`.
 fn leaves(blocks: &[SwitchConf], count: usize, above: usize) -> Vec<String> {
     let is_below = |mut at: usize| {
         while let Some(parent) = blocks.get(at).and_then(|block| block.parent) {

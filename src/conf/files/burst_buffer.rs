@@ -1,5 +1,4 @@
-//! burst_buffer.conf: who may have burst buffers, how they are asked for, and how long the site's
-//! functions may take (burst_buffer.conf(5)).
+//! burst_buffer.conf: access, directive and timeouts of burst buffers (burst_buffer.conf(5)).
 
 use crate::diagnostic::{Diagnostic, Report};
 use crate::keys::key;
@@ -7,18 +6,19 @@ use crate::keys::table;
 use crate::syntax::source::{self, Loader, Source};
 use crate::syntax::value;
 
-/// The settings of burst_buffer.conf, as far as `burst_buffer/lua` has a use for them.
+/// The settings of burst_buffer.conf that `burst_buffer/lua` uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BurstConf {
-    /// `AllowUsers`: names or numbers; empty for all.
+    /// `AllowUsers`: names or UIDs; empty for all.
     pub allow_users: Vec<String>,
     /// `DenyUsers`.
     pub deny_users: Vec<String>,
-    /// `Directive`: what stands behind `#` in a script's lines about them.
+    /// `Directive`: the word after `#` that marks burst buffer lines in a batch script.
     pub directive: String,
-    /// `Flags=TeardownFailure`: what could not be brought in or out is not kept for the administrator.
+    /// `Flags=TeardownFailure`: tear down after a failed stage-in or stage-out, instead of keeping
+    /// the buffer for inspection.
     pub tears_down_failures: bool,
-    /// `Flags=PrivateData`: users see their own only.
+    /// `Flags=PrivateData`: users see only their own buffers.
     pub is_private: bool,
     /// `StageInTimeout`, seconds.
     pub stage_in_s: u32,
@@ -26,19 +26,19 @@ pub struct BurstConf {
     pub stage_out_s: u32,
     /// `OtherTimeout`, seconds.
     pub other_s: u32,
-    /// What an administrator should know about the file.
+    /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
 
 impl BurstConf {
-    /// Reads burst_buffer.conf at `path`.
+    /// Parses burst_buffer.conf at `path`.
     ///
     /// # Errors
-    /// What is wrong, with file and line.
+    /// All diagnostics, if any is an error.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let source = source::read(table::BURST, load, path, &mut report);
-        let warnings = report.verdict()?;
+        let warnings = report.into_result()?;
         Ok(Self { warnings, ..Self::of(&source) })
     }
 
@@ -78,7 +78,7 @@ impl BurstConf {
 }
 
 impl Default for BurstConf {
-    /// What holds without a burst_buffer.conf.
+    /// The settings when there is no burst_buffer.conf.
     fn default() -> Self {
         Self::of(&Source::default())
     }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_file_does_not_say_is_as_slurm_has_it() {
+    fn unset_keys_have_slurms_defaults() {
         let text = "AllowUsers=ann,1001\nDirective=DATA\nFlags=TeardownFailure,PrivateData\n\
                     StageInTimeout=60\n";
         let conf = BurstConf::parse(&|_| Ok(text.to_owned()), "burst_buffer.conf").unwrap();

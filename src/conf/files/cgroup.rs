@@ -1,4 +1,4 @@
-//! cgroup.conf: what the processes of a job are held to on its nodes (cgroup.conf(5)).
+//! cgroup.conf: resource constraints on job processes (cgroup.conf(5)).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::diagnostic::{Diagnostic, Report};
 use crate::keys::key;
 use crate::keys::key::Key;
 use crate::keys::table;
-use crate::syntax::source::{self, Loader, Source, Written};
+use crate::syntax::source::{self, Loader, LocatedValue, Source};
 use crate::syntax::value;
 
 /// Bytes of a megabyte.
@@ -23,7 +23,7 @@ const HIDDEN: [&str; 6] = [
     "SignalChildrenProcesses",
     "TaskAffinity",
 ];
-/// A whole in tenths of a percent.
+/// 100%, in tenths of a percent.
 const WHOLE: u64 = 1_000;
 
 /// The settings of cgroup.conf.
@@ -37,19 +37,19 @@ pub struct CgroupConf {
     pub constrain_ram: bool,
     /// `ConstrainSwapSpace`.
     pub constrain_swap: bool,
-    /// `AllowedRAMSpace`, tenths of a percent of what was allocated.
+    /// `AllowedRAMSpace`, in tenths of a percent of the allocated memory.
     pub allowed_ram: u64,
-    /// `AllowedSwapSpace`, tenths of a percent of what was allocated.
+    /// `AllowedSwapSpace`, in tenths of a percent of the allocated memory.
     pub allowed_swap: u64,
-    /// `MaxRAMPercent`, tenths of a percent of what the node has.
+    /// `MaxRAMPercent`, in tenths of a percent of the node's memory.
     pub max_ram: u64,
-    /// `MaxSwapPercent`, tenths of a percent of what the node has, on top of `MaxRAMPercent`.
+    /// `MaxSwapPercent`, in tenths of a percent of the node's memory, on top of `MaxRAMPercent`.
     pub max_swap: u64,
     /// `MinRAMSpace`, MB.
     pub min_ram_mb: u64,
-    /// The values of the file, as they are shown; `None` without a file.
+    /// The file's values in display form; `None` if there is no file.
     settings: Option<BTreeMap<&'static str, String>>,
-    /// What an administrator should know about the file.
+    /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
 
@@ -58,7 +58,7 @@ impl CgroupConf {
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let source = source::read(table::CGROUP, load, path, &mut report);
-        let warnings = report.verdict()?;
+        let warnings = report.into_result()?;
         Ok(Self { warnings, ..Self::of(&source) })
     }
 
@@ -71,7 +71,7 @@ impl CgroupConf {
             };
             written(name).and_then(|written| written.value.number).or_else(usual).unwrap_or(0)
         };
-        let text = |(key, values): (&&'static str, &Vec<Written>)| {
+        let text = |(key, values): (&&'static str, &Vec<LocatedValue>)| {
             Some((*key, values.last()?.value.text.clone()))
         };
         Self {
@@ -89,8 +89,8 @@ impl CgroupConf {
         }
     }
 
-    /// What `scontrol show config` of a release has of it, by name; nothing without a file
-    /// (`cgroup_get_conf_list`).
+    /// Returns the sorted entries for `scontrol show config` of `release` (`cgroup_get_conf_list`).
+    /// Empty if there is no file.
     pub fn shown(&self, release: Release) -> Vec<(&'static str, String)> {
         let Some(settings) = &self.settings else { return Vec::new() };
         let hidden = |key: &&Key| HIDDEN.contains(&key.name);
@@ -111,8 +111,8 @@ impl CgroupConf {
         all
     }
 
-    /// Holds what has `allocated_mb` of memory on a node that has `node_mb` (0: all of it) to that, as
-    /// far as the site wants that (`task_cgroup_memory.c`).
+    /// Sets the configured memory limits for an allocation of `allocated_mb` (0 means all memory)
+    /// on a node with `node_mb` (`task_cgroup_memory.c`).
     pub fn hold_memory(&self, bounds: &mut Bounds, allocated_mb: u64, node_mb: u64) {
         if !self.constrain_ram && !self.constrain_swap {
             return;
@@ -135,7 +135,7 @@ impl CgroupConf {
 }
 
 impl Default for CgroupConf {
-    /// What holds without a cgroup.conf. Then there is nothing to show.
+    /// The settings when there is no cgroup.conf.
     fn default() -> Self {
         Self { settings: None, ..Self::of(&Source::default()) }
     }
@@ -149,29 +149,29 @@ mod tests {
         CgroupConf::parse(&|_| Ok(text.to_owned()), "cgroup.conf").expect(text)
     }
 
-    fn held(text: &str, allocated_mb: u64) -> (Option<u64>, Option<u64>) {
+    fn limits(text: &str, allocated_mb: u64) -> (Option<u64>, Option<u64>) {
         let mut bounds = Bounds::default();
         parse(text).hold_memory(&mut bounds, allocated_mb, 1_000);
         (bounds.memory.map(|b| b / MB), bounds.memory_and_swap.map(|b| b / MB))
     }
 
     #[test]
-    fn memory_is_held_as_the_manual_says() {
-        assert_eq!(held("", 100), (None, None));
-        assert_eq!(held("ConstrainRAMSpace=yes", 100), (Some(100), None));
-        assert_eq!(held("ConstrainRAMSpace=yes", 0), (Some(1_000), None));
-        assert_eq!(held("ConstrainRAMSpace=yes\nAllowedRAMSpace=110.5", 100), (Some(110), None));
-        assert_eq!(held("ConstrainRAMSpace=yes\nMaxRAMPercent=20", 500), (Some(200), None));
-        // Slurm's own least, so that the step daemon lives.
-        assert_eq!(held("ConstrainRAMSpace=yes", 3), (Some(30), None));
+    fn memory_limits_follow_the_man_page() {
+        assert_eq!(limits("", 100), (None, None));
+        assert_eq!(limits("ConstrainRAMSpace=yes", 100), (Some(100), None));
+        assert_eq!(limits("ConstrainRAMSpace=yes", 0), (Some(1_000), None));
+        assert_eq!(limits("ConstrainRAMSpace=yes\nAllowedRAMSpace=110.5", 100), (Some(110), None));
+        assert_eq!(limits("ConstrainRAMSpace=yes\nMaxRAMPercent=20", 500), (Some(200), None));
+        // Slurm's default `MinRAMSpace`, which leaves room for the step daemon.
+        assert_eq!(limits("ConstrainRAMSpace=yes", 3), (Some(30), None));
         let both = "ConstrainRAMSpace=yes\nConstrainSwapSpace=yes\nAllowedSwapSpace=10";
-        assert_eq!(held(both, 100), (Some(100), Some(110)));
+        assert_eq!(limits(both, 100), (Some(100), Some(110)));
         let swap = "ConstrainSwapSpace=yes\nAllowedSwapSpace=10";
-        assert_eq!(held(swap, 100), (Some(110), Some(110)));
+        assert_eq!(limits(swap, 100), (Some(110), Some(110)));
     }
 
     #[test]
-    fn what_is_shown_has_slurms_form() {
+    fn values_are_formatted_like_slurm() {
         let conf = parse("ConstrainCores=yes\nAllowedSwapSpace=2.25");
         let of = |name: &str, release| {
             let mut shown = conf.shown(release).into_iter();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_their_place() {
+    fn errors_have_a_location() {
         let wrong =
             CgroupConf::parse(&|_| Ok("ConstrainRAMSpace=perhaps".to_owned()), "cgroup.conf");
         assert!(wrong.unwrap_err()[0].to_string().contains("cgroup.conf:1:"));

@@ -13,11 +13,11 @@ use crate::syntax::fields::Fields;
 use crate::syntax::source::{self, Loader, Source};
 use crate::syntax::value;
 
-/// How far the Raft port lies above the first `SlurmctldPort` when flurm.conf names none. Slurm's own
-/// ports of one host (6817, 6818, 6819, and 6820 of slurmrestd) stay clear of it.
+/// Default offset of the Raft port from the first `SlurmctldPort`. Avoids Slurm's ports 6817 to
+/// 6819 and slurmrestd's 6820.
 const RAFT_PORT_OFFSET: u16 = 13;
 
-/// `RunDir` where none is set. Memory on most systems, and there until the machine loses its power.
+/// Default `RunDir`. On most systems a tmpfs, which lasts until reboot.
 pub(crate) const RUN_DIR: &str = "/run/flurm";
 
 /// FLURM's own settings.
@@ -25,44 +25,44 @@ pub(crate) const RUN_DIR: &str = "/run/flurm";
 pub struct FlurmConf {
     /// One for each `SlurmctldHost`, in their order.
     pub peers: Vec<Peer>,
-    /// `DataDir`, where `%h` stands for a controller's name.
+    /// `DataDir`, where `%h` expands to the controller's name.
     pub data_dir_pattern: String,
     /// `ListenAddr`: addresses to listen on; empty for all.
     pub listen_addrs: Vec<String>,
-    /// `SackSocket`: where tokens of auth/slurm are made for programs; `None` for Slurm's own places.
+    /// `SackSocket`: the socket that issues auth/slurm tokens; `None` for Slurm's default paths.
     pub sack_socket: Option<String>,
-    /// `EnergyCounters`: the folder in which the kernel counts the energy of processors.
+    /// `EnergyCounters`: the sysfs directory of the RAPL counters.
     pub energy_counters: String,
-    /// `RunDir`: where nodes keep what may go with the machine's power.
+    /// `RunDir`: directory for node state that need not survive a reboot.
     pub run_dir: String,
-    /// `HeartbeatInterval`: how often a leader shows that it lives.
+    /// `HeartbeatInterval`: time between Raft heartbeats.
     pub heartbeat_interval: Span,
-    /// `ElectionTimeoutMin`: how long at least a follower waits before it stands for election, once the
-    /// leader was silent for `ElectionTimeoutMax`.
+    /// `ElectionTimeoutMin`: minimum delay before a follower starts an election, after
+    /// `ElectionTimeoutMax` has passed without a heartbeat.
     pub election_timeout_min: Span,
-    /// `ElectionTimeoutMax`: how long at most; also the silence after which a leader counts as gone.
+    /// `ElectionTimeoutMax`: the maximum of that delay, and the duration of the leader lease.
     pub election_timeout_max: Span,
     /// `GroupCommitDelay`: how long a commit may wait for others to share its disk sync.
     pub group_commit_delay: Span,
-    /// `HoldTime`: how long a request waits for a leader before the client is sent away.
+    /// `HoldTime`: how long a request waits for a leader before it is rejected.
     pub hold_time: Span,
     /// `SnapshotEvery`: log entries between two snapshots.
     pub snapshot_every: u64,
-    /// `ExplainInQueue`: squeue shows what exactly is missing, not only Slurm's word for it.
+    /// `ExplainInQueue`: squeue shows a detailed explanation after Slurm's pending reason.
     pub explain_in_queue: bool,
-    /// What an administrator should know about the file.
+    /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
 
-/// One controller as the others reach it.
+/// A controller's Raft identity and address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// Its number in the Raft cluster, from 1. It belongs to the controller's data for good: give it
-    /// an `Id` when the order of the `SlurmctldHost` lines changes.
+    /// Raft node ID, from 1. It is permanently tied to the controller's data, so set `Id`
+    /// explicitly before reordering the `SlurmctldHost` lines.
     pub id: u64,
     /// Its name in `SlurmctldHost`.
     pub name: String,
-    /// Where its Raft port is reached.
+    /// Hostname or address for Raft traffic.
     pub addr: String,
     /// Its Raft port.
     pub port: u16,
@@ -71,23 +71,23 @@ pub struct Peer {
 impl FlurmConf {
     /// The settings when there is no flurm.conf.
     pub fn without_file(conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
-        settle(&Source::default(), "flurm.conf", conf, Report::default())
+        resolve(&Source::default(), "flurm.conf", conf, Report::default())
     }
 
     /// Reads flurm.conf at `path`, for the cluster that `conf` describes.
     pub fn parse(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let source = source::read(table::FLURM, load, path, &mut report);
-        settle(&source, path, conf, report)
+        resolve(&source, path, conf, report)
     }
 
-    /// The data folder of one controller.
+    /// Returns the data directory of a controller.
     pub fn data_dir(&self, controller: &str) -> String {
         self.data_dir_pattern.replace("%h", controller)
     }
 }
 
-fn settle(
+fn resolve(
     source: &Source,
     path: &str,
     conf: &Conf,
@@ -120,13 +120,13 @@ fn settle(
         report.error(place(key), Some(key), message);
     }
     if span("HoldTime") >= conf.times.message_timeout {
-        let text = "is not below MessageTimeout: clients give up before they are answered";
+        let text = "is not below MessageTimeout: clients time out before they get a reply";
         report.warning(place("HoldTime"), "HoldTime", text);
     }
     let default_port = conf.slurmctld_ports.first.checked_add(RAFT_PORT_OFFSET);
     let port = number("RaftPort").and_then(|port| u16::try_from(port).ok()).or(default_port);
     if port.is_none() {
-        let text = "must be set, because SlurmctldPort leaves no room above it";
+        let text = "must be set, because SlurmctldPort + 13 exceeds 65535";
         report.error(&whole_file, Some("RaftPort"), text);
     }
     let peers = peers(source, conf, port.unwrap_or(0), &mut report);
@@ -151,7 +151,7 @@ fn settle(
         explain_in_queue: number("ExplainInQueue") == Some(1),
         warnings: Vec::new(),
     };
-    let warnings = report.verdict()?;
+    let warnings = report.into_result()?;
     Ok(FlurmConf { warnings, ..flurm })
 }
 
@@ -173,8 +173,11 @@ fn peers(source: &Source, conf: &Conf, port: u16, report: &mut Report) -> Vec<Pe
         let fields = Fields::new(record, &none);
         let Some(peer) = peers.iter_mut().find(|peer| peer.name == record.name) else {
             let names: Vec<&str> = conf.controllers.iter().map(|host| host.name.as_str()).collect();
-            let text =
-                format!("{} is no SlurmctldHost; those are {}", record.name, names.join(", "));
+            let text = format!(
+                "{} is not a SlurmctldHost; expected one of {}",
+                record.name,
+                names.join(", ")
+            );
             report.error(&record.place, Some("Peer"), text);
             continue;
         };

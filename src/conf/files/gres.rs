@@ -1,19 +1,19 @@
-//! gres.conf: which devices of which generic resource a node has (gres.conf(5)).
+//! gres.conf: the generic resources (GRES) and devices of each node (gres.conf(5)).
 
 use flurm_base::{Hostlist, count};
 
 use crate::diagnostic::{Diagnostic, Report};
 use crate::keys::table;
 use crate::syntax::fields::Fields;
-use crate::syntax::source::{self, Loader, Record, Written};
+use crate::syntax::source::{self, Loader, LocatedValue, Record};
 
-/// The most devices that one line may name.
+/// Maximum number of devices per line.
 const DEVICES_MAX: usize = 1024;
 
 /// A line of gres.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GresLine {
-    /// The nodes it is about, expanded; `None` for whichever node reads it.
+    /// `NodeName`, expanded; `None` applies to all nodes.
     pub nodes: Option<Vec<String>>,
     /// `Name`.
     pub name: String,
@@ -21,11 +21,11 @@ pub struct GresLine {
     pub kind: Option<String>,
     /// `File`, expanded.
     pub files: Vec<String>,
-    /// How many: `Count`, or as many as there are files.
+    /// `Count`; defaults to the number of files.
     pub count: u64,
-    /// `Cores`: those that are near, as `0-3,8`.
+    /// `Cores`: the core affinity, such as `0-3,8`.
     pub cores: Option<String>,
-    /// `Links`: how well it is connected with each device of its name, as `-1,2,0`.
+    /// `Links`: number of links to each device of the same GRES, such as `-1,2,0`.
     pub links: Option<String>,
     /// `Flags`.
     pub flags: Vec<String>,
@@ -38,26 +38,26 @@ impl GresLine {
     }
 }
 
-/// `AutoDetect`: whom a node asks for its GPUs.
+/// `AutoDetect`: the GPU detection mechanism.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detect {
-    /// Nobody.
+    /// No detection.
     #[default]
     Off,
     /// NVIDIA's management library.
     Nvml,
-    /// What NVIDIA's driver says in `/proc`.
+    /// The NVIDIA driver's files in `/proc`.
     Nvidia,
-    /// What the driver of AMD says in `/sys`.
+    /// The AMD driver's files in `/sys`.
     Rsmi,
 }
 
-/// All lines of gres.conf, and what may not be meant as it is written.
+/// The contents of gres.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GresConf {
-    /// In their order.
+    /// Lines in file order.
     pub lines: Vec<GresLine>,
-    /// Whom nodes ask for their GPUs; later ones count.
+    /// `AutoDetect` settings with their nodes; the last match wins.
     detect: Vec<(Option<Vec<String>>, Detect)>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
@@ -77,11 +77,11 @@ impl GresConf {
             detect.extend(nodes.map(|nodes| (Some(nodes), detect_of(written, &mut report))));
         }
         let lines = source.records.iter().filter_map(|record| line(record, &mut report)).collect();
-        let warnings = report.verdict()?;
+        let warnings = report.into_result()?;
         Ok(Self { lines, detect, warnings })
     }
 
-    /// Whom a node asks for its GPUs.
+    /// Returns the `AutoDetect` setting of a node.
     pub fn detect_on(&self, node: &str) -> Detect {
         let about = |nodes: &Option<Vec<String>>| {
             nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|name| name == node))
@@ -90,7 +90,7 @@ impl GresConf {
         last.map_or(Detect::Off, |(_, detect)| *detect)
     }
 
-    /// The lines that are about a node.
+    /// Returns the lines that apply to a node.
     pub fn of_node(&self, node: &str) -> impl Iterator<Item = &GresLine> {
         let about = move |line: &&GresLine| {
             line.nodes.as_ref().is_none_or(|nodes| nodes.iter().any(|name| name == node))
@@ -99,7 +99,7 @@ impl GresConf {
     }
 }
 
-fn detect_of(written: &Written, report: &mut Report) -> Detect {
+fn detect_of(written: &LocatedValue, report: &mut Report) -> Detect {
     let text = written.value.text.to_ascii_lowercase();
     match text.as_str() {
         "nvml" => Detect::Nvml,
@@ -107,8 +107,8 @@ fn detect_of(written: &Written, report: &mut Report) -> Detect {
         "rsmi" => Detect::Rsmi,
         "" | "off" => Detect::Off,
         other => {
-            let said = format!("{other:?} finds nothing here; it can be nvml, nvidia, rsmi or off");
-            report.warning(&written.place, "AutoDetect", said);
+            let message = format!("{other:?} is not supported; expected nvml, nvidia, rsmi or off");
+            report.warning(&written.place, "AutoDetect", message);
             Detect::Off
         }
     }
@@ -120,7 +120,7 @@ fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
     let by_node = record.key == "NodeName";
     let name = if by_node { fields.some_text("Name") } else { Some(record.name.clone()) };
     let Some(name) = name.filter(|name| !name.is_empty()) else {
-        // A line that only says `AutoDetect=off` for some nodes.
+        // A line may set only `AutoDetect` for some nodes.
         if fields.get("AutoDetect").is_none() {
             report.error(&record.place, Some("Name"), "is missing");
         }
@@ -138,7 +138,8 @@ fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
     let several = key == "MultipleFiles";
     let count = match (fields.text("Count").map(count::parse), files.len()) {
         (Some(None), _) => {
-            let text = format!("{:?} is no count", fields.text("Count").unwrap_or_default());
+            let text =
+                format!("{:?} is not a valid count", fields.text("Count").unwrap_or_default());
             report.error(fields.place("Count"), Some("Count"), text);
             return None;
         }
@@ -147,7 +148,7 @@ fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
         (None, _) if several => 1,
         (None, files) => files as u64,
     };
-    // Each device can be shared by many.
+    // Shared GRES have several units per device.
     let is_shared = ["mps", "shard"].contains(&name.as_str());
     if !several && !is_shared && !files.is_empty() && count != files.len() as u64 {
         let text = format!("is {count}, but {} files are named", files.len());
@@ -170,7 +171,7 @@ fn expanded(text: &str, key: &str, record: &Record, report: &mut Report) -> Opti
     match Hostlist::parse(text) {
         Ok(list) if list.len() <= DEVICES_MAX || key == "NodeName" => Some(list.iter().collect()),
         Ok(list) => {
-            let wrong = format!("names {}; at most {DEVICES_MAX} are taken", list.len());
+            let wrong = format!("lists {} devices; the maximum is {DEVICES_MAX}", list.len());
             report.error(&record.place, Some(key), wrong);
             None
         }
@@ -208,20 +209,20 @@ mod tests {
     }
 
     #[test]
-    fn what_contradicts_itself_is_refused_with_its_place() {
-        let said = |text: &str| parse(text).unwrap_err()[0].to_string();
-        assert!(said("Name=gpu File=/dev/nvidia[0-1] Count=3").contains("2 files are named"));
+    fn invalid_lines_are_rejected_with_a_location() {
+        let message = |text: &str| parse(text).unwrap_err()[0].to_string();
+        assert!(message("Name=gpu File=/dev/nvidia[0-1] Count=3").contains("2 files are named"));
         assert!(
-            said("Name=gpu Count=many").contains("gres.conf:1:"),
+            message("Name=gpu Count=many").contains("gres.conf:1:"),
             "{}",
-            said("Name=gpu Count=many")
+            message("Name=gpu Count=many")
         );
-        assert!(said("NodeName=n1 Type=tesla").contains("Name"));
-        assert!(said("Name=gpu Colour=blue").contains("Colour"));
+        assert!(message("NodeName=n1 Type=tesla").contains("Name"));
+        assert!(message("Name=gpu Colour=blue").contains("Colour"));
     }
 
     #[test]
-    fn nodes_are_told_whom_to_ask_for_their_gpus() {
+    fn autodetect_can_be_set_per_node() {
         let conf = parse("AutoDetect=nvml\nNodeName=n[2-3] AutoDetect=RSMI\n").unwrap();
         let found = ["n1", "n2"].map(|node| conf.detect_on(node));
         assert_eq!((found, conf.warnings.len()), ([Detect::Nvml, Detect::Rsmi], 0));

@@ -1,22 +1,22 @@
-//! oci.conf: what runs containers, and how (oci.conf(5)).
+//! oci.conf: the OCI container runtime (oci.conf(5)).
 
 use crate::diagnostic::{Diagnostic, Place, Report};
 use crate::keys::table;
 use crate::syntax::source::{self, Loader, Source};
 
-/// How variables stand in the file that a runtime reads them from (`CreateEnvFile`).
+/// `CreateEnvFile`: format of the environment file for the runtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EnvFile {
-    /// There is none.
+    /// No file.
     #[default]
     None,
-    /// A zero byte ends each.
+    /// NUL-terminated variables.
     Zeros,
-    /// Each has a line; those of several lines are left out.
+    /// One variable per line; multi-line values are omitted.
     Lines,
 }
 
-/// The settings of oci.conf. Commands are patterns for a shell.
+/// The settings of oci.conf. Commands are shell templates with `%` patterns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OciConf {
     /// `ContainerPath`.
@@ -47,15 +47,15 @@ pub struct OciConf {
     pub run: Option<String>,
     /// `RunTimeStart`.
     pub start: Option<String>,
-    /// What an administrator should know about the file.
+    /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
 
 impl OciConf {
-    /// Reads oci.conf at `path`.
+    /// Parses oci.conf at `path`.
     ///
     /// # Errors
-    /// What is wrong, with file and line: also commands that do not belong together (`get_oci_conf`).
+    /// All diagnostics, if the syntax or the combination of commands is invalid (`get_oci_conf`).
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let source = source::read(table::OCI, load, path, &mut report);
@@ -68,9 +68,13 @@ impl OciConf {
             "" | "disabled" | "false" | "no" | "n" | "0" => {}
             "null" | "true" | "yes" | "y" | "1" => conf.env_file = EnvFile::Zeros,
             "newline" => conf.env_file = EnvFile::Lines,
-            other => report.error(&place, Some("CreateEnvFile"), format!("there is no `{other}`")),
+            other => report.error(
+                &place,
+                Some("CreateEnvFile"),
+                format!("`{other}` is not one of null, newline, disabled"),
+            ),
         }
-        conf.warnings = report.verdict()?;
+        conf.warnings = report.into_result()?;
         Ok(conf)
     }
 
@@ -102,7 +106,7 @@ impl OciConf {
 
     fn contradiction(&self) -> Option<&'static str> {
         if self.run.is_some() && (self.create.is_some() || self.start.is_some()) {
-            return Some("RunTimeRun does what RunTimeCreate and RunTimeStart do: only one can be");
+            return Some("RunTimeRun cannot be combined with RunTimeCreate or RunTimeStart");
         }
         if self.run.is_some() {
             let ends = self.ignores_config || self.kill.is_some() && self.delete.is_some();
@@ -129,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_read_as_they_stand() {
+    fn commands_are_kept_verbatim() {
         let text = "RunTimeRun=\"runc --rootless=true run %n.%u.%j.%s.%t -b %b\"\n\
             RunTimeKill=\"runc kill -a %n.%u.%j.%s.%t\"\nRunTimeDelete=\"runc delete %j\"\n\
             CreateEnvFile=newline\nDisableHooks=prestart,poststop\n";
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_do_not_belong_together_are_refused() {
+    fn invalid_command_combinations_are_rejected() {
         for text in [
             "",
             "RunTimeRun=run",

@@ -1,4 +1,4 @@
-//! topology.conf: the switches that connect nodes, or the blocks that they stand in (topology.conf(5)).
+//! topology.conf: the switch tree or the blocks of a cluster (topology.conf(5)).
 
 use std::collections::BTreeSet;
 
@@ -9,44 +9,43 @@ use crate::keys::table;
 use crate::syntax::fields::Fields;
 use crate::syntax::source::{self, Loader, Record};
 
-/// The most levels of switches above each other.
+/// Maximum height of the switch tree.
 const LEVELS_MAX: u16 = 20;
 
-/// A switch, its place in the tree settled.
+/// A switch and its position in the tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SwitchConf {
     /// `SwitchName`.
     pub name: String,
-    /// `LinkSpeed`, which is only shown.
+    /// `LinkSpeed`, for display only.
     pub link_speed: u32,
-    /// 0 where nodes are connected, one more than those below otherwise.
+    /// 0 for a leaf switch, otherwise one more than its highest child.
     pub level: u16,
-    /// The switch above, by its place in the list.
+    /// Index of the parent switch.
     pub parent: Option<usize>,
     /// `Switches`, as written.
     pub children: String,
-    /// The nodes right there.
+    /// Directly attached nodes.
     pub nodes: Vec<String>,
 }
 
-/// The tree of switches, and what may not be meant as it is written.
+/// The contents of topology.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopologyConf {
     /// In the file's order.
     pub switches: Vec<SwitchConf>,
-    /// Nodes of a block, where the file has blocks instead: each is a switch here, as are those that
-    /// several blocks make together.
+    /// Nodes per base block, or 0 for a tree topology. Base and aggregated blocks are listed in
+    /// `switches`.
     pub block_size: u32,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
 }
 
 impl TopologyConf {
-    /// Reads topology.conf at `path`.
+    /// Parses topology.conf at `path`.
     ///
     /// # Errors
-    /// What is wrong, with file and line: a switch that connects nothing or what is not there, or a
-    /// circle.
+    /// All diagnostics, if any is an error, such as an empty switch, an unknown child or a cycle.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let source = source::read(table::TOPOLOGY, load, path, &mut report);
@@ -61,17 +60,17 @@ impl TopologyConf {
             }
         }
         connect(&mut switches, &below, &mut report);
-        settle_levels(&mut switches, &below, &mut report);
+        compute_levels(&mut switches, &below, &mut report);
         if let Some((record, _)) = below.first().filter(|_| block_size > 0) {
-            report.error(&record.place, Some("SwitchName"), "there are blocks too");
+            report.error(&record.place, Some("SwitchName"), "cannot be combined with BlockName");
         }
-        let warnings = report.verdict()?;
+        let warnings = report.into_result()?;
         let switches = if block_size > 0 { blocks } else { switches };
         Ok(Self { switches, block_size, warnings })
     }
 }
 
-/// What a line says of a switch, and the names of the switches below it.
+/// Parses a `SwitchName` line into the switch and the names of its children.
 fn switch(record: &Record, report: &mut Report) -> Option<(SwitchConf, Vec<String>)> {
     let none = std::collections::BTreeMap::new();
     let fields = Fields::new(record, &none);
@@ -98,23 +97,27 @@ fn switch(record: &Record, report: &mut Report) -> Option<(SwitchConf, Vec<Strin
     Some((switch, children))
 }
 
-/// Finds what is above each switch.
+/// Sets the parent of each switch.
 fn connect(switches: &mut [SwitchConf], below: &[(&Record, Vec<String>)], report: &mut Report) {
     let names: Vec<String> = switches.iter().map(|switch| switch.name.clone()).collect();
     let mut seen = BTreeSet::new();
     for (at, (record, children)) in below.iter().enumerate() {
         if !seen.insert(&names[at]) {
-            report.error(&record.place, Some("SwitchName"), format!("{} stands twice", names[at]));
+            report.error(
+                &record.place,
+                Some("SwitchName"),
+                format!("{} is defined twice", names[at]),
+            );
         }
         for child in children {
             let found = names.iter().position(|name| name == child).filter(|found| *found != at);
             match found {
                 None => {
-                    let text = format!("there is no other switch {child}");
+                    let text = format!("invalid child switch {child}");
                     report.error(&record.place, Some("Switches"), text);
                 }
                 Some(found) if switches[found].parent.is_some() => {
-                    let text = format!("{child} is below another switch too");
+                    let text = format!("{child} is already a child of another switch");
                     report.error(&record.place, Some("Switches"), text);
                 }
                 Some(found) => switches[found].parent = Some(at),
@@ -123,8 +126,8 @@ fn connect(switches: &mut [SwitchConf], below: &[(&Record, Vec<String>)], report
     }
 }
 
-/// A switch is one level above the highest of those below it.
-fn settle_levels(
+/// Sets the level of each switch and detects cycles.
+fn compute_levels(
     switches: &mut [SwitchConf],
     below: &[(&Record, Vec<String>)],
     report: &mut Report,
@@ -134,7 +137,7 @@ fn settle_levels(
         while let Some(above) = next {
             level += 1;
             if level > LEVELS_MAX {
-                let text = format!("has more than {LEVELS_MAX} levels above it, or a circle");
+                let text = format!("has more than {LEVELS_MAX} levels above it, or is in a cycle");
                 return report.error(&below[at].0.place, Some("SwitchName"), text);
             }
             switches[above].level = switches[above].level.max(level);
@@ -169,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_that_stand_together_make_larger_ones() {
+    fn adjacent_blocks_are_aggregated() {
         let text = "BlockName=b1 Nodes=n[1-4]\nBlockName=b2 Nodes=n[5-8]\n\
             BlockName=b3 Nodes=n[9-12]\nBlockSizes=4,8\n";
         let conf = parse(text).unwrap();
@@ -184,13 +187,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_tree_is_refused_with_its_place() {
-        let said = |text: &str| parse(text).unwrap_err()[0].to_string();
-        assert!(said("SwitchName=a").contains("topology.conf:1:"));
-        assert!(said("SwitchName=a Switches=b").contains("no other switch b"));
-        assert!(said("SwitchName=a Nodes=n1\nSwitchName=a Nodes=n2").contains("twice"));
-        assert!(said("SwitchName=a Switches=b\nSwitchName=b Switches=a").contains("circle"));
+    fn invalid_trees_are_rejected_with_a_location() {
+        let message = |text: &str| parse(text).unwrap_err()[0].to_string();
+        assert!(message("SwitchName=a").contains("topology.conf:1:"));
+        assert!(message("SwitchName=a Switches=b").contains("invalid child switch b"));
+        assert!(message("SwitchName=a Nodes=n1\nSwitchName=a Nodes=n2").contains("twice"));
+        assert!(message("SwitchName=a Switches=b\nSwitchName=b Switches=a").contains("cycle"));
         let shared = "SwitchName=a Nodes=n1\nSwitchName=b Switches=a\nSwitchName=c Switches=a";
-        assert!(said(shared).contains("another switch"));
+        assert!(message(shared).contains("another switch"));
     }
 }

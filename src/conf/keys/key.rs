@@ -1,85 +1,84 @@
-//! The shape of a key: its name, what values it takes, its default, and what FLURM does with it.
+//! Declaration of a configuration key: name, value type, default and support status.
 
 use crate::Release;
 
-/// Values a key takes.
+/// The value type of a key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// Any text.
     Text,
-    /// Any text; the key may be repeated, every value counts.
+    /// Any text. The key is repeatable and all values are kept.
     Each,
-    /// A whole number up to a maximum, which `INFINITE` and `UNLIMITED` stand for. Above 16 bits a
-    /// `K` multiplies by 1024.
+    /// An integer up to this maximum, which `INFINITE` and `UNLIMITED` denote. Types wider than 16
+    /// bits accept a `K` suffix (1024).
     Number(u64),
     /// Yes or no.
     Flag,
     /// A time: `minutes`, `minutes:seconds`, `hours:minutes:seconds`, `days-hours`, … or no limit.
     Time,
-    /// A short time with a unit: `500us`, `100ms`, `8s`. Only FLURM's own keys have these.
+    /// A duration with a unit: `500us`, `100ms`, `8s`. Used only in flurm.conf.
     Span,
-    /// A part of something, such as `99.5`, in percent. It is counted in tenths.
+    /// A percentage such as `99.5`, stored in tenths.
     Percent,
     /// One port or a range of them.
     Ports,
-    /// One of some words, in any case, each with the number Slurm has for it.
+    /// One case-insensitive keyword, mapped to Slurm's numeric value.
     OneOf(&'static [(&'static str, u64)]),
-    /// Some of these words with commas between, each with the bits Slurm has for it.
+    /// Comma-separated keywords, mapped to Slurm's bits.
     Flags(&'static [(&'static str, u64)]),
-    /// Like `Flags`, but Slurm skips a word that it does not know.
+    /// Like `Flags`, but unknown keywords are skipped, as in Slurm.
     LooseFlags(&'static [(&'static str, u64)]),
-    /// The key starts a line of its own with these further keys.
+    /// The key starts a record line with these fields.
     Line(&'static [Key]),
 }
 
-/// The maximum of 16-bit numbers.
+/// A 16-bit unsigned integer.
 pub const U16: Kind = Kind::Number(0xffff);
-/// The maximum of 32-bit numbers.
+/// A 32-bit unsigned integer.
 pub const U32: Kind = Kind::Number(0xffff_ffff);
-/// The maximum of 64-bit numbers.
+/// A 64-bit unsigned integer.
 pub const U64: Kind = Kind::Number(u64::MAX);
 
-/// What FLURM does with a key.
+/// FLURM's level of support for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// It has the effect Slurm's manual describes.
     Honoured,
-    /// These of its words have the effect Slurm's manual describes; the others are only shown.
+    /// Only these options have their documented effect; others are just displayed.
     Partly(&'static [&'static str]),
-    /// Slurm's own commands read it, and it has the effect that the manual describes.
+    /// Implemented by Slurm's client commands.
     ByClients,
-    /// There is nothing to set, and why: what it is about is always so.
+    /// Not applicable to FLURM, for this reason.
     Given(&'static str),
-    /// It is checked and shown, but changes nothing yet. Setting it to something else than its
-    /// default gives a warning.
+    /// Validated and displayed, but not implemented. A non-default value causes a warning.
     Accepted,
-    /// Any value but the default is refused, because to ignore it would be worse.
+    /// A non-default value is an error, because ignoring it would be harmful.
     Refused(&'static str),
-    /// Slurm itself has stopped to look at it.
+    /// Obsolete in Slurm itself.
     Defunct(&'static str),
 }
 
-/// One key.
+/// A configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Key {
-    /// Its name; case does not matter in a file.
+    /// Canonical name; matching is case-insensitive.
     pub name: &'static str,
-    /// What values it takes.
+    /// Value type.
     pub kind: Kind,
-    /// The value it has when it is not set; empty when it then has none.
+    /// Default value; empty if there is none.
     pub default: &'static str,
-    /// What FLURM does with it.
+    /// Level of support.
     pub status: Status,
-    /// The first release that knows it.
+    /// First Slurm release with this key.
     pub since: Release,
-    /// The last release that knows it.
+    /// Last Slurm release with this key.
     pub until: Release,
     /// The newer name of the same setting.
     pub renamed: Option<&'static str>,
 }
 
 impl Key {
-    /// A key of every release that is accepted and has no default.
+    /// Declares a key for all releases, with [`Status::Accepted`] and no default.
     pub const fn new(name: &'static str, kind: Kind) -> Self {
         Self {
             name,
@@ -92,87 +91,87 @@ impl Key {
         }
     }
 
-    /// With a default.
+    /// Sets the default value.
     pub const fn default(mut self, default: &'static str) -> Self {
         self.default = default;
         self
     }
 
-    /// Honoured.
+    /// Sets [`Status::Honoured`].
     pub const fn honoured(mut self) -> Self {
         self.status = Status::Honoured;
         self
     }
 
-    /// Honoured by Slurm's own commands.
+    /// Sets [`Status::ByClients`].
     pub const fn by_clients(mut self) -> Self {
         self.status = Status::ByClients;
         self
     }
 
-    /// Nothing to set, and why.
+    /// Sets [`Status::Given`].
     pub const fn given(mut self, reason: &'static str) -> Self {
         self.status = Status::Given(reason);
         self
     }
 
-    /// Honoured as far as some words go.
+    /// Sets [`Status::Partly`].
     pub const fn partly(mut self, words: &'static [&'static str]) -> Self {
         self.status = Status::Partly(words);
         self
     }
 
-    /// Refused, and why.
+    /// Sets [`Status::Refused`].
     pub const fn refused(mut self, reason: &'static str) -> Self {
         self.status = Status::Refused(reason);
         self
     }
 
-    /// Defunct in Slurm.
+    /// Sets [`Status::Defunct`].
     pub const fn defunct(mut self, reason: &'static str) -> Self {
         self.status = Status::Defunct(reason);
         self
     }
 
-    /// Known since a later release.
+    /// Sets the first release with this key.
     pub const fn since(mut self, release: Release) -> Self {
         self.since = release;
         self
     }
 
-    /// Known up to an earlier release.
+    /// Sets the last release with this key.
     pub const fn until(mut self, release: Release) -> Self {
         self.until = release;
         self
     }
 
-    /// The old name of another key.
+    /// Marks the key as a former name of `name`.
     pub const fn renamed(mut self, name: &'static str) -> Self {
         self.renamed = Some(name);
         self
     }
 }
 
-/// Finds a key of `table` by name, in any case.
+/// Looks up a key, ignoring case.
 pub fn find(table: &'static [Key], name: &str) -> Option<&'static Key> {
     table.iter().find(|key| key.name.eq_ignore_ascii_case(name))
 }
 
-/// The name among `names` that `text` probably means.
+/// Returns the name of which `text` is most likely a misspelling.
 pub fn nearest<'a>(names: impl Iterator<Item = &'a str>, text: &str) -> Option<&'a str> {
-    /// Longer names are not compared: they are no typing slip.
+    /// Longer input is not treated as a typo.
     const LETTERS_MAX: usize = 64;
     if text.chars().count() > LETTERS_MAX {
         return None;
     }
     let wanted = text.to_ascii_lowercase();
-    let distances = names.map(|name| (edits(&name.to_ascii_lowercase(), &wanted), name));
+    let distances = names.map(|name| (edit_distance(&name.to_ascii_lowercase(), &wanted), name));
     let (distance, name) = distances.min()?;
     (distance <= 1 + wanted.len() / 4).then_some(name)
 }
 
-/// How many letters must be added, dropped or replaced to turn one text into the other.
-fn edits(left: &str, right: &str) -> usize {
+/// Returns the Levenshtein distance.
+fn edit_distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (index, letter) in left.chars().enumerate() {
@@ -192,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_of_the_finger_is_recognised() {
+    fn typos_get_a_suggestion() {
         let names = ["KillWait", "MinJobAge", "NodeAddr"];
         let nearest = |text| nearest(names.into_iter(), text);
         assert_eq!(nearest("kilwait"), Some("KillWait"));
@@ -203,8 +202,8 @@ mod tests {
 
     #[test]
     fn edits_are_counted() {
-        assert_eq!(edits("", "abc"), 3);
-        assert_eq!(edits("kitten", "sitting"), 3);
-        assert_eq!(edits("same", "same"), 0);
+        assert_eq!(edit_distance("", "abc"), 3);
+        assert_eq!(edit_distance("kitten", "sitting"), 3);
+        assert_eq!(edit_distance("same", "same"), 0);
     }
 }

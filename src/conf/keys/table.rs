@@ -1,5 +1,5 @@
-//! Every key of slurm.conf that a release from 22.05 to 26.05 knows: the one place that says what it
-//! takes, what it defaults to and what FLURM does with it.
+//! The type, default and support status of every configuration key of Slurm 22.05 to 26.05, and of
+//! flurm.conf. Run `ci/docs` after a change to regenerate the reference.
 
 use crate::Release::{V22_05, V23_02, V23_11, V24_05, V24_11, V25_05, V25_11, V26_05};
 use crate::keys::key::{Key, Kind, U16, U32, U64};
@@ -11,12 +11,12 @@ const fn key(name: &'static str, kind: Kind) -> Key {
     Key::new(name, kind)
 }
 
-const GONE: &str = "Slurm has removed it";
+const REMOVED: &str = "removed from Slurm";
 
-/// What looks at the memory of tasks.
+/// Supported values of `JobAcctGatherType`.
 const GATHERERS: &[&str] = &["jobacct_gather/none", "jobacct_gather/linux", "none", "linux"];
 
-/// What the planner hands out.
+/// Supported `SelectTypeParameters`.
 const CONSUMABLES: &[&str] = &[
     "CR_CPU",
     "CR_CPU_Memory",
@@ -31,17 +31,17 @@ const CONSUMABLES: &[&str] = &[
     "CR_PACK_NODES",
 ];
 
-/// `PreemptParameters` that have an effect.
+/// Supported `PreemptParameters`.
 const PREEMPT_PARAMETERS: &[&str] = &["send_user_signal", "youngest_first"];
 
-/// What `AuthAltParameters` says about tokens of auth/jwt.
+/// Supported `AuthAltParameters`, all for auth/jwt.
 const JWT_OPTIONS: &[&str] =
     &["disable_token_creation", "jwks", "jwt_key", "max_token_lifespan", "userclaimfield"];
 
-/// What is billed by `TRESBillingWeights`.
+/// TRES supported in `TRESBillingWeights`.
 const BILLED: &[&str] = &["CPU", "Mem", "Node"];
 
-/// What FLURM does of `PriorityFlags`.
+/// Supported `PriorityFlags`.
 const PRIORITY_FLAGS_HONOURED: &[&str] = &[
     "ACCRUE_ALWAYS",
     "CALCULATE_RUNNING",
@@ -56,14 +56,14 @@ const PRIORITY_FLAGS_HONOURED: &[&str] = &[
     "SMALL_RELATIVE_TO_TIME",
 ];
 
-/// How connections are made and believed. The two `block_` options are always on.
+/// Supported `CommunicationParameters`. The two `block_` options are always on.
 const COMMUNICATION: &[&str] =
     &["block_null_hash", "block_zero_hash", "NoCtldInAddrAny", "NoInAddrAny"];
 
-/// What is enforced of accounts.
+/// Supported values of `AccountingStorageEnforce`.
 const ENFORCED: &[&str] = &["0", "1", "2", "associations", "limits", "none", "qos", "safe"];
 
-/// The keys that stand alone.
+/// The top-level keys of slurm.conf.
 pub const GLOBAL: &[Key] = &[
     key("AccountingStorageBackupHost", Text),
     key("AccountingStorageEnforce", Flags(words::ACCOUNTING_ENFORCE))
@@ -71,13 +71,13 @@ pub const GLOBAL: &[Key] = &[
         .partly(ENFORCED),
     key("AccountingStorageExternalHost", Text),
     key("AccountingStorageHost", Text).default("localhost"),
-    key("AccountingStorageLoc", Text).until(V25_05).defunct(GONE),
+    key("AccountingStorageLoc", Text).until(V25_05).defunct(REMOVED),
     key("AccountingStorageParameters", Text),
     key("AccountingStoragePass", Text),
     key("AccountingStoragePort", U16).default("0"),
     key("AccountingStorageTRES", Text).default("cpu,mem,energy,node,billing,fs/disk,vmem,pages"),
     key("AccountingStorageType", Text),
-    key("AccountingStorageUser", Text).defunct(GONE),
+    key("AccountingStorageUser", Text).defunct(REMOVED),
     key("AccountingStoreFlags", LooseFlags(words::ACCOUNTING_STORE)),
     key("AccountingStoreJobComment", Flag).refused("use AccountingStoreFlags=job_comment"),
     key("AcctGatherEnergyType", Text).partly(&["acct_gather_energy/rapl"]),
@@ -95,7 +95,7 @@ pub const GLOBAL: &[Key] = &[
     key("BackupController", Text).honoured(),
     key("BatchStartTimeout", U16)
         .default("10")
-        .given("a launch is confirmed by its node, or repeated"),
+        .given("a launch is retried until the node acknowledges it"),
     key("BcastExclude", Text).default("/lib,/usr/lib,/lib64,/usr/lib64").by_clients(),
     key("BcastParameters", Text).by_clients(),
     key("BurstBufferParameters", Text),
@@ -111,7 +111,7 @@ pub const GLOBAL: &[Key] = &[
     key("CompleteWait", U16).default("0"),
     key("ControlAddr", Text).honoured(),
     key("ControlMachine", Text).honoured(),
-    key("CoreSpecPlugin", Text).defunct(GONE),
+    key("CoreSpecPlugin", Text).defunct(REMOVED),
     key("CpuFreqDef", Text),
     key("CpuFreqGovernors", Text).default("OnDemand,Performance,UserSpace"),
     key("CredType", Text).default("cred/munge").honoured(),
@@ -127,20 +127,22 @@ pub const GLOBAL: &[Key] = &[
     key("EioTimeout", U16).default("60").by_clients(),
     key("EnforcePartLimits", OneOf(words::ENFORCE_PART_LIMITS)).default("NO").honoured(),
     key("Epilog", Each).honoured(),
-    key("EpilogMsgTime", U32).default("2000").given("nodes need not spread what they report"),
+    key("EpilogMsgTime", U32).default("2000").given("epilog messages need no staggering"),
     key("EpilogSlurmctld", Each).honoured(),
     key("EpilogTimeout", U16).since(V25_05).honoured(),
-    key("ExtSensorsFreq", U16).default("0").defunct(GONE),
-    key("ExtSensorsType", Text).defunct(GONE),
+    key("ExtSensorsFreq", U16).default("0").defunct(REMOVED),
+    key("ExtSensorsType", Text).defunct(REMOVED),
     key("FairShareDampeningFactor", U16).default("1").honoured(),
-    key("FastSchedule", U16).default("1").refused("use SlurmdParameters=config_overrides for 2"),
+    key("FastSchedule", U16)
+        .default("1")
+        .refused("use SlurmdParameters=config_overrides instead of FastSchedule=2"),
     key("FederationParameters", Text),
     key("FirstJobId", U32).default("1").honoured(),
-    key("GetEnvTimeout", U16).defunct(GONE),
+    key("GetEnvTimeout", U16).defunct(REMOVED),
     key("GpuFreqDef", Text),
     key("GresTypes", Text).honoured(),
-    key("GroupUpdateForce", U16).default("1").given("groups are looked up anew for each request"),
-    key("GroupUpdateTime", U16).default("600").given("groups are looked up anew for each request"),
+    key("GroupUpdateForce", U16).default("1").given("groups are looked up for each request"),
+    key("GroupUpdateTime", U16).default("600").given("groups are looked up for each request"),
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("HealthCheckInterval", U16).default("0").honoured(),
     key("HealthCheckNodeState", Flags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
@@ -163,8 +165,8 @@ pub const GLOBAL: &[Key] = &[
     key("JobCompType", Text),
     key("JobCompUser", Text).default("root"),
     key("JobContainerType", Text).renamed("NamespaceType"),
-    key("JobCredentialPrivateKey", Text).defunct(GONE),
-    key("JobCredentialPublicCertificate", Text).defunct(GONE),
+    key("JobCredentialPrivateKey", Text).defunct(REMOVED),
+    key("JobCredentialPublicCertificate", Text).defunct(REMOVED),
     key("JobFileAppend", U16).default("0").honoured(),
     key("JobRequeue", U16).default("1").honoured(),
     key("JobSubmitPlugins", Text).honoured(),
@@ -172,7 +174,7 @@ pub const GLOBAL: &[Key] = &[
     key("KillOnBadExit", U16).default("0").by_clients(),
     key("KillWait", U16).default("30").honoured(),
     key("LaunchParameters", Text),
-    key("LaunchType", Text).defunct(GONE),
+    key("LaunchType", Text).defunct(REMOVED),
     key("LicenseParameters", Text).since(V26_05),
     key("Licenses", Text).honoured(),
     key("LogTimeFormat", OneOf(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
@@ -202,8 +204,8 @@ pub const GLOBAL: &[Key] = &[
     key("OverTimeLimit", U16).default("0").honoured(),
     key("PlugStackConfig", Text),
     key("PluginDir", Text).default("/usr/lib/slurm").by_clients(),
-    key("PowerParameters", Text).defunct(GONE),
-    key("PowerPlugin", Text).defunct(GONE),
+    key("PowerParameters", Text).defunct(REMOVED),
+    key("PowerPlugin", Text).defunct(REMOVED),
     key("PrEpParameters", Text),
     key("PrEpPlugins", Text).default("prep/script"),
     key("PreemptExemptTime", Time).honoured(),
@@ -230,7 +232,7 @@ pub const GLOBAL: &[Key] = &[
     key("PrivateData", LooseFlags(words::PRIVATE_DATA)).default("none").honoured(),
     key("ProctrackType", Text)
         .default("proctrack/cgroup")
-        .given("jobs are contained by cgroups, or by their session where there are none"),
+        .given("processes are tracked by cgroup if available, otherwise by session"),
     key("Prolog", Each).honoured(),
     key("PrologEpilogTimeout", U16).honoured(),
     key("PrologFlags", Flags(words::PROLOG_FLAGS)).honoured(),
@@ -254,7 +256,7 @@ pub const GLOBAL: &[Key] = &[
     key("RoutePlugin", Text),
     key("SallocDefaultCommand", Text).refused("use LaunchParameters=use_interactive_step"),
     key("SbcastParameters", Text).renamed("BcastParameters"),
-    key("SchedulerAuth", Text).until(V23_11).defunct(GONE),
+    key("SchedulerAuth", Text).until(V23_11).defunct(REMOVED),
     key("SchedulerParameters", Text).partly(&[
         "bf_max_job_test",
         "enable_user_top",
@@ -278,12 +280,12 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmctldLogFile", Text).honoured(),
     key("SlurmctldParameters", Text).partly(&["enable_configless", "idle_on_node_suspend"]),
     key("SlurmctldPidFile", Text).default("/var/run/slurmctld.pid").honoured(),
-    key("SlurmctldPlugstack", Text).until(V22_05).defunct(GONE),
+    key("SlurmctldPlugstack", Text).until(V22_05).defunct(REMOVED),
     key("SlurmctldPort", Ports).default("6817").honoured(),
     key("SlurmctldPrimaryOffProg", Text).honoured(),
     key("SlurmctldPrimaryOnProg", Text).honoured(),
     key("SlurmctldSyslogDebug", OneOf(words::LOG_LEVELS)),
-    key("SlurmctldTimeout", U16).default("120").given("another controller leads within a second"),
+    key("SlurmctldTimeout", U16).default("120").given("Raft elects a new leader within a second"),
     key("SlurmdDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("SlurmdHttpAuthParameters", Text).since(V26_05),
     key("SlurmdLogFile", Text).honoured(),
@@ -396,7 +398,7 @@ pub const NODE: &[Key] = &[
 
 /// The keys of a `PartitionName=` line.
 pub const PARTITION: &[Key] = &[
-    key("AllocNodes", Text).default("ALL").refused("from which host a job comes is not verified"),
+    key("AllocNodes", Text).default("ALL").refused("the submit host is not verified"),
     key("AllowAccounts", Text).honoured(),
     key("AllowGroups", Text).honoured(),
     key("AllowQos", Text).honoured(),
@@ -530,16 +532,16 @@ pub const CGROUP: &[Key] = &[
     key("MemorySwappiness", U64),
     key("SignalChildrenProcesses", Flag).default("no").since(V23_11),
     key("SystemdTimeout", U64).default("1000").since(V24_05),
-    key("AllowedDevicesFile", Text).defunct(GONE),
-    key("AllowedKmemSpace", Text).until(V23_02).defunct(GONE),
-    key("CgroupAutomount", Flag).default("no").until(V23_02).defunct(GONE),
-    key("CgroupReleaseAgentDir", Text).defunct(GONE),
-    key("ConstrainKmemSpace", Flag).default("no").until(V23_02).defunct(GONE),
-    key("MaxKmemPercent", Percent).default("100").until(V23_02).defunct(GONE),
-    key("MemoryLimitEnforcement", Flag).defunct(GONE),
-    key("MemoryLimitThreshold", Text).defunct(GONE),
-    key("MinKmemSpace", U64).default("30").until(V23_02).defunct(GONE),
-    key("TaskAffinity", Flag).defunct(GONE),
+    key("AllowedDevicesFile", Text).defunct(REMOVED),
+    key("AllowedKmemSpace", Text).until(V23_02).defunct(REMOVED),
+    key("CgroupAutomount", Flag).default("no").until(V23_02).defunct(REMOVED),
+    key("CgroupReleaseAgentDir", Text).defunct(REMOVED),
+    key("ConstrainKmemSpace", Flag).default("no").until(V23_02).defunct(REMOVED),
+    key("MaxKmemPercent", Percent).default("100").until(V23_02).defunct(REMOVED),
+    key("MemoryLimitEnforcement", Flag).defunct(REMOVED),
+    key("MemoryLimitThreshold", Text).defunct(REMOVED),
+    key("MinKmemSpace", U64).default("30").until(V23_02).defunct(REMOVED),
+    key("TaskAffinity", Flag).defunct(REMOVED),
 ];
 
 /// The keys of oci.conf.
@@ -590,7 +592,7 @@ pub const BURST: &[Key] = &[
     key("ValidateTimeout", U32),
 ];
 
-/// The keys of flurm.conf, which stands beside slurm.conf and may be absent.
+/// The keys of the optional flurm.conf.
 pub const FLURM: &[Key] = &[
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),

@@ -1,5 +1,5 @@
-//! `docs/reference/configuration.md` is written from the tables: `UPDATE=1 cargo test -p flurm-conf` rewrites
-//! its generated part, and without that the test fails when it is out of date.
+//! Generates the key tables in `docs/reference/configuration.md`. The test fails if they are out of
+//! date; `ci/docs` runs it with `UPDATE=1` to rewrite them.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use crate::Release;
 use crate::keys::key::{Key, Kind, Status};
 use crate::keys::table;
 
-const START: &str = "<!-- generated from src/conf/keys/table.rs -->\n";
+const START: &str = "<!-- generated from src/conf/keys/table.rs by ci/docs; do not edit -->\n";
 
 fn values(key: &Key) -> String {
     let words = |words: &[(&str, u64)]| {
@@ -16,7 +16,7 @@ fn values(key: &Key) -> String {
     match key.kind {
         Kind::Text => "text".to_owned(),
         Kind::Each => "text, repeatable".to_owned(),
-        Kind::Number(max) => format!("number to {max}"),
+        Kind::Number(max) => format!("integer up to {max}"),
         Kind::Flag => "YES or NO".to_owned(),
         Kind::Time => "time".to_owned(),
         Kind::Span => "`500us`, `100ms`, `8s`".to_owned(),
@@ -24,7 +24,7 @@ fn values(key: &Key) -> String {
         Kind::Ports => "port or range".to_owned(),
         Kind::OneOf(list) => words(list),
         Kind::Flags(list) | Kind::LooseFlags(list) => format!("any of {}", words(list)),
-        Kind::Line(_) => "a line of its own".to_owned(),
+        Kind::Line(_) => "record line".to_owned(),
     }
 }
 
@@ -39,7 +39,7 @@ fn effect(key: &Key) -> String {
             format!("**honoured** for {}, else accepted", list.join(" "))
         }
         Status::ByClients => "**honoured** by Slurm's commands".to_owned(),
-        Status::Given(reason) => format!("nothing to set: {reason}"),
+        Status::Given(reason) => format!("not applicable: {reason}"),
         Status::Accepted => "accepted, no effect yet".to_owned(),
         Status::Refused(reason) => format!("refused unless default: {reason}"),
         Status::Defunct(reason) => format!("no effect: {reason}"),
@@ -99,12 +99,11 @@ fn manual() -> String {
 fn the_manual_lists_every_key() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let text = std::fs::read_to_string(path).unwrap();
-    let (written, generated) = text.split_at(text.find(START).expect("the generated part starts"));
+    let (written, generated) = text.split_at(text.find(START).expect("the marker is present"));
     if std::env::var("UPDATE").is_ok_and(|update| update == "1") {
         std::fs::write(path, format!("{written}{}", manual())).unwrap();
         return;
     }
-    let outdated =
-        "docs/reference/configuration.md is out of date: run `UPDATE=1 cargo test -p flurm-conf`";
+    let outdated = "docs/reference/configuration.md is out of date: run `ci/docs`";
     assert!(generated == manual(), "{outdated}");
 }

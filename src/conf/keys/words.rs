@@ -1,10 +1,10 @@
-//! The words that some keys take, with the numbers Slurm 26.05 has for them on the wire. Words that
-//! only older releases know have no bit left and stand for 0.
+//! Keywords of enumerated keys, with their wire values in Slurm 26.05. Keywords that exist only in
+//! older releases map to 0.
 
-/// A word and its number.
+/// Keywords and their numeric values.
 pub type Words = &'static [(&'static str, u64)];
 
-/// Levels of a log.
+/// Log levels.
 pub const LOG_LEVELS: Words = &[
     ("quiet", 0),
     ("fatal", 1),
@@ -216,7 +216,7 @@ pub const CPU_BINDINGS: Words = &[
     ("verbose", 1),
 ];
 
-/// `OOMKillStep` among the words of `TaskPluginParam`.
+/// The bit of `TaskPluginParam=OOMKillStep`.
 pub(crate) const OOM_KILL_STEP: u64 = 0x10_0000;
 
 /// `TaskPluginParam`.
@@ -235,7 +235,7 @@ pub const TASK_PARAMETERS: Words = &[
     ("SlurmdSpecOverride", 0x20_0000),
 ];
 
-/// `PropagateResourceLimits` and its opposite, one bit for each limit.
+/// `PropagateResourceLimits` and `PropagateResourceLimitsExcept`, one bit per rlimit.
 pub const RESOURCE_LIMITS: Words = &[
     ("ALL", 0x7ff),
     ("NONE", 0),
@@ -252,7 +252,7 @@ pub const RESOURCE_LIMITS: Words = &[
     ("OFILE", 1 << 10),
 ];
 
-/// `SchedulerType`; the numbers are ours.
+/// `SchedulerType`; the values are FLURM's own.
 pub const SCHEDULER_TYPES: Words =
     &[("sched/backfill", 0), ("sched/builtin", 1), ("backfill", 0), ("builtin", 1)];
 

@@ -9,7 +9,7 @@ use crate::diagnostic::Diagnostic;
 use crate::keys::words;
 use crate::{Limit, Memory, NodeConf, Parameters, PartitionConf};
 
-/// Everything slurm.conf says, with Slurm's defaults for what it does not say.
+/// The contents of slurm.conf, with Slurm's defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conf {
     /// `ClusterName`, in lower case.
@@ -18,9 +18,9 @@ pub struct Conf {
     pub controllers: Vec<ControllerHost>,
     /// `SlurmctldPort`.
     pub slurmctld_ports: PortRange,
-    /// `MpiParams=ports=`: ports that steps may have for MPI.
+    /// `MpiParams=ports=`: ports that steps can reserve for MPI.
     pub mpi_ports: Option<PortRange>,
-    /// `SlurmdPort`, of nodes that have none of their own.
+    /// `SlurmdPort`, for nodes without a `Port`.
     pub slurmd_port: u16,
     /// `SlurmUser`.
     pub slurm_user: String,
@@ -36,11 +36,11 @@ pub struct Conf {
     pub auth_info: Parameters,
     /// `CredType`.
     pub cred_type: String,
-    /// Folders, files and programs.
+    /// Directories, files and programs.
     pub paths: Paths,
-    /// How long things may take.
+    /// Timeouts and intervals.
     pub times: Times,
-    /// What jobs get and how many there may be.
+    /// Job defaults and limits.
     pub jobs: JobRules,
     /// `ReturnToService`.
     pub return_to_service: ReturnToService,
@@ -76,7 +76,7 @@ pub struct Conf {
     pub prolog_flags: u16,
     /// `PrivateData` as Slurm's bits.
     pub private_data: u16,
-    /// `PropagateResourceLimits` or its opposite.
+    /// `PropagateResourceLimits` or `PropagateResourceLimitsExcept`.
     pub propagate_limits: PropagateLimits,
     /// `LaunchParameters`.
     pub launch_parameters: Parameters,
@@ -96,35 +96,35 @@ pub struct Conf {
     pub nodes: Vec<NodeConf>,
     /// The partitions, in the order of their lines.
     pub partitions: Vec<PartitionConf>,
-    /// Every key that stands alone, with its effective value.
+    /// The effective value of every top-level key.
     pub settings: BTreeMap<String, Setting>,
     /// The files that were read, slurm.conf first.
     pub files: Vec<String>,
-    /// Slurm's check sum of the files.
+    /// Slurm's configuration hash.
     pub hash: u32,
-    /// What an administrator should know about the files.
+    /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
 
 impl Conf {
-    /// The effective value of a key as text: empty when it has none. `key` is a name of the table in
-    /// its own spelling.
+    /// Returns the effective value of `key`, or "" if it has none. `key` is case-sensitive and must
+    /// match the key table.
     pub fn text(&self, key: &str) -> &str {
         self.settings.get(key).map_or("", |setting| setting.text.as_str())
     }
 
-    /// The effective value of a key as a number: of a flag 0 or 1, of a time its seconds, of words
-    /// their bits.
+    /// Returns the effective numeric value: 0 or 1 for a flag, seconds for a time, bits for
+    /// keywords.
     pub fn number(&self, key: &str) -> Option<u64> {
         self.settings.get(key).and_then(|setting| setting.number)
     }
 
-    /// Whether a task without memory ends its whole step (`TaskPluginParam=OOMKillStep`).
+    /// Whether an OOM kill of one task terminates its step (`TaskPluginParam=OOMKillStep`).
     pub fn oom_kills_step(&self) -> bool {
         self.number("TaskPluginParam").is_some_and(|bits| bits & words::OOM_KILL_STEP != 0)
     }
 
-    /// Whether jobs run in sessions of PAM (`UsePAM`).
+    /// Whether jobs run in PAM sessions (`UsePAM`).
     pub fn uses_pam(&self) -> bool {
         self.number("UsePAM") == Some(1)
     }
@@ -134,7 +134,7 @@ impl Conf {
         self.settings.get(key).is_some_and(|setting| setting.set)
     }
 
-    /// Where the controller `name` stands in the list.
+    /// Returns the index of the controller `name`.
     pub fn controller(&self, name: &str) -> Option<usize> {
         self.controllers.iter().position(|host| host.name == name)
     }
@@ -149,7 +149,7 @@ impl Conf {
         self.partitions.iter().find(|partition| partition.name == name)
     }
 
-    /// Where munge's socket is, when `AuthInfo` says.
+    /// Returns the MUNGE socket path from `AuthInfo`, if set.
     pub fn munge_socket(&self) -> Option<&str> {
         self.auth_info.value("socket")
     }
@@ -158,9 +158,9 @@ impl Conf {
 /// The effective value of one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
-    /// As text, in the manual's spelling.
+    /// Canonical text form.
     pub text: String,
-    /// As a number, where its kind has one.
+    /// Numeric form, if the key's type has one.
     pub number: Option<u64>,
     /// Whether a file sets it.
     pub set: bool,
@@ -171,11 +171,11 @@ pub struct Setting {
 pub struct ControllerHost {
     /// Its host name.
     pub name: String,
-    /// Where it is reached: the name unless `name(address)` is written.
+    /// The address from `name(address)`; defaults to the name.
     pub addr: String,
 }
 
-/// Ports in a row.
+/// An inclusive range of ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortRange {
     /// The first.
@@ -191,7 +191,7 @@ impl PortRange {
     }
 }
 
-/// Folders, files and programs. An empty text means none.
+/// Directories, files and programs. An empty string means unset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Paths {
     /// `StateSaveLocation`.
@@ -229,7 +229,7 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// The spool folder of one node.
+    /// Returns the spool directory of a node.
     pub fn slurmd_spool_dir(&self, node: &NodeConf) -> String {
         Self::for_node(&self.slurmd_spool_pattern, node)
     }
@@ -241,14 +241,14 @@ impl Paths {
     }
 }
 
-/// How long things may take.
+/// Timeouts and intervals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Times {
     /// `KillWait`: from SIGTERM to SIGKILL.
     pub kill_wait: Span,
     /// `MinJobAge`: how long a finished job stays listed.
     pub min_job_age: Span,
-    /// `SlurmdTimeout`: a node that is silent for so long is down. `None` means never.
+    /// `SlurmdTimeout`: time until an unresponsive node is set DOWN. `None` means never.
     pub slurmd_timeout: Option<Span>,
     /// `SlurmctldTimeout`.
     pub slurmctld_timeout: Span,
@@ -256,7 +256,7 @@ pub struct Times {
     pub message_timeout: Span,
     /// `TCPTimeout`.
     pub tcp_timeout: Span,
-    /// `InactiveLimit`. `None` means none.
+    /// `InactiveLimit`. `None` means no limit.
     pub inactive_limit: Option<Span>,
     /// `BatchStartTimeout`.
     pub batch_start_timeout: Span,
@@ -278,7 +278,7 @@ pub struct Times {
     pub suspend_time_s: Limit,
 }
 
-/// What jobs get and how many there may be.
+/// Job defaults and limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRules {
     /// `MaxJobCount`.
@@ -287,7 +287,7 @@ pub struct JobRules {
     pub first_id: u32,
     /// `MaxJobId`.
     pub last_id: u32,
-    /// `MaxArraySize`: task numbers are below it.
+    /// `MaxArraySize`: exclusive upper bound on array task IDs.
     pub array_size_max: u32,
     /// `MaxStepCount`.
     pub steps_max: u32,
@@ -301,9 +301,9 @@ pub struct JobRules {
     pub max_memory: Option<Memory>,
     /// `EnforcePartLimits`.
     pub enforce_part_limits: EnforcePartLimits,
-    /// `JobRequeue`: whether a job is put back into the queue when its node fails, unless it says.
+    /// `JobRequeue`: whether jobs are requeued after a node failure by default.
     pub requeue: bool,
-    /// `JobFileAppend`: whether output files are appended to, unless the job says.
+    /// `JobFileAppend`: whether output files are opened in append mode by default.
     pub file_append: bool,
     /// `DisableRootJobs`.
     pub root_disabled: bool,
@@ -322,7 +322,7 @@ pub struct JobRules {
 /// Whether a submission beyond a partition's limits is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnforcePartLimits {
-    /// It waits.
+    /// The job is accepted and stays pending.
     No,
     /// It is refused unless all its partitions allow it.
     All,
@@ -330,18 +330,18 @@ pub enum EnforcePartLimits {
     Any,
 }
 
-/// When a node that was down is used again.
+/// `ReturnToService`: when a DOWN node becomes available again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReturnToService {
-    /// When an operator says so.
+    /// Only when an operator resumes it (0).
     Never,
-    /// When it registers and was down for silence only.
+    /// On registration, if it was DOWN for not responding (1).
     AfterSilence,
-    /// When it registers, whatever the reason.
+    /// On registration, whatever the reason (2).
     Always,
 }
 
-/// Which limits of the submitting process a job gets.
+/// The rlimits that a job inherits from the submitting process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PropagateLimits {
     /// A bit for each limit: see [`crate::keys::words::RESOURCE_LIMITS`].
@@ -349,7 +349,7 @@ pub struct PropagateLimits {
 }
 
 impl PropagateLimits {
-    /// Whether the limit named as in `PropagateResourceLimits` is passed on.
+    /// Whether the rlimit `name`, spelled as in `PropagateResourceLimits`, is propagated.
     pub fn contains(self, name: &str) -> bool {
         let words = crate::keys::words::RESOURCE_LIMITS.iter();
         let bit = words.filter(|(word, _)| *word == name).map(|(_, bit)| *bit).next();

@@ -1,7 +1,8 @@
-//! How often tasks are looked at.
+//! The sampling interval of task accounting.
 
-/// Seconds between two looks at what tasks use, in `JobAcctGatherFrequency` and `--acctg-freq`: `30` or
-/// `task=30,energy=5`; 0 for never, `None` where nothing is said of it (`acct_gather_parse_freq`).
+/// Parses the task sampling interval in seconds from `JobAcctGatherFrequency` or `--acctg-freq`,
+/// such as `30` or `task=30,energy=5` (`acct_gather_parse_freq`). 0 disables sampling; `None` means
+/// unspecified.
 pub fn task_frequency_s(text: &str) -> Option<u64> {
     let mut words = text.split(',').map(str::trim);
     let named = words

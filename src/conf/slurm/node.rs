@@ -1,22 +1,21 @@
-//! What slurm.conf says about one node.
+//! The configuration of a node.
 
 use serde::{Deserialize, Serialize};
 
-/// One node of a `NodeName=` line, with every default applied and sizes made consistent as Slurm
-/// makes them.
+/// One node of a `NodeName=` line, with defaults applied and CPU counts reconciled as in Slurm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeConf {
     /// `NodeName`: the name users see.
     pub name: String,
-    /// `NodeHostname`: what `hostname -s` prints there.
+    /// `NodeHostname`: the output of `hostname -s` on the node.
     pub hostname: String,
-    /// `NodeAddr`: where its daemon is reached.
+    /// `NodeAddr`: address of the node daemon.
     pub addr: String,
-    /// `BcastAddr`: another address for broadcast, if any.
+    /// `BcastAddr`: alternate address for sbcast.
     pub bcast_addr: Option<String>,
     /// `Port` of its daemon.
     pub port: u16,
-    /// `CPUs`: what a job can be given on the node.
+    /// `CPUs`: number of allocatable CPUs.
     pub cpus: u16,
     /// `Boards`.
     pub boards: u16,
@@ -40,15 +39,15 @@ pub struct NodeConf {
     pub state: NodeState,
     /// `Reason` of a state that takes the node out of service.
     pub reason: Option<String>,
-    /// `CoreSpecCount`: cores kept for the system.
+    /// `CoreSpecCount`: cores reserved for system use.
     pub core_spec_count: u16,
-    /// `CpuSpecList`: CPUs kept for the system, as written.
+    /// `CpuSpecList`: CPUs reserved for system use, as written.
     pub cpu_spec_list: Option<String>,
-    /// `MemSpecLimit`: MiB kept for the system.
+    /// `MemSpecLimit`: MiB reserved for system use.
     pub mem_spec_limit_mib: u64,
     /// `RestrictedCoresPerGPU`.
     pub restricted_cores_per_gpu: u16,
-    /// `CpuBind` as Slurm's bits; 0 binds as the cluster says.
+    /// `CpuBind` as Slurm's bits; 0 uses the cluster default.
     pub cpu_bind: u32,
     /// `TRESWeights`, as written.
     pub tres_weights: Option<String>,
@@ -64,7 +63,7 @@ impl NodeConf {
         u32::from(self.sockets) * u32::from(self.cores_per_socket)
     }
 
-    /// CPUs that jobs may use: all but those kept for the system by `CoreSpecCount`.
+    /// CPUs available to jobs, excluding those reserved by `CoreSpecCount`.
     pub fn cpus_effective(&self) -> u16 {
         let per_core = u32::from(self.cpus) / self.cores().max(1);
         let kept = u32::from(self.core_spec_count) * per_core.max(1);
@@ -77,7 +76,7 @@ impl NodeConf {
     }
 }
 
-/// In what state a node starts its life.
+/// The initial state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum NodeState {
     /// Not known before its daemon registers; the ordinary case.
@@ -91,16 +90,16 @@ pub enum NodeState {
     Drain,
     /// Expected to fail: no new jobs.
     Fail,
-    /// Described but absent; becomes real when its daemon registers.
+    /// Defined for future use; becomes available when its daemon registers.
     Future,
     /// Started on demand in a cloud.
     Cloud,
-    /// Managed by something else than Slurm.
+    /// Managed outside Slurm.
     External,
 }
 
 impl NodeState {
-    /// Each state with the text that names it.
+    /// The name of each state.
     pub const NAMES: &[(&str, Self)] = &[
         ("UNKNOWN", Self::Unknown),
         ("DOWN", Self::Down),
@@ -112,8 +111,8 @@ impl NodeState {
         ("EXTERNAL", Self::External),
     ];
 
-    /// Reads a state as Slurm does: in any case, and by its beginning where Slurm looks no further
-    /// (`DRAINING`, `FAILING`).
+    /// Parses a state as Slurm does: case-insensitively, and by prefix for some states (`DRAINING`,
+    /// `FAILING`).
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_uppercase();
         let exact = Self::NAMES.iter().find(|(name, _)| *name == text);
@@ -125,7 +124,7 @@ impl NodeState {
         exact.or_else(by_start).map(|(_, state)| *state)
     }
 
-    /// The text that names it.
+    /// Returns the name of the state.
     pub fn name(self) -> &'static str {
         let named = Self::NAMES.iter().find(|(_, state)| *state == self);
         named.expect("every state has a name").0

@@ -1,4 +1,4 @@
-//! `NodeName=` and `DownNodes=` lines to nodes, with sizes made consistent as Slurm makes them.
+//! Builds nodes from `NodeName=` and `DownNodes=` lines.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use flurm_base::{BitSet, Hostlist, natural};
 
 use crate::diagnostic::{Place, Report};
 use crate::syntax::fields::Fields;
-use crate::syntax::source::{Record, Written};
+use crate::syntax::source::{LocatedValue, Record};
 use crate::{INFINITE, NodeConf, NodeState};
 
 /// The nodes of all lines, in natural order of their names, as Slurm keeps them.
 pub(crate) fn nodes(records: &[Record], slurmd_port: u16, report: &mut Report) -> Vec<NodeConf> {
     let mut builder = Builder { slurmd_port, report, nodes: Vec::new(), seen: BTreeMap::new() };
-    let mut defaults: BTreeMap<&'static str, Written> = BTreeMap::new();
+    let mut defaults: BTreeMap<&'static str, LocatedValue> = BTreeMap::new();
     for record in records.iter().filter(|record| record.key == "NodeName") {
         if record.name.eq_ignore_ascii_case("DEFAULT") {
             builder.check_default(record);
@@ -59,14 +59,14 @@ impl Builder<'_> {
             let text = format!("there are more than {HOSTS_MAX} nodes");
             return self.report.error(&record.place, Some("NodeName"), text);
         }
-        let model = self.sizes(fields);
+        let model = self.template(fields);
         let hostnames = self.parallel("NodeHostname", fields, count);
         let addrs = self.parallel("NodeAddr", fields, count);
         let bcast = self.parallel("BcastAddr", fields, count);
         let ports = self.ports(fields, count);
         for (index, name) in names.into_iter().enumerate() {
             if self.seen.insert(name.clone(), self.nodes.len()).is_some() {
-                let text = format!("node {name} is described twice");
+                let text = format!("node {name} is defined twice");
                 self.report.error(&record.place, Some("NodeName"), text);
                 continue;
             }
@@ -85,7 +85,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The hosts of an expression, if it has any.
+    /// Expands a hostlist. Reports an error if it is invalid or empty.
     fn hosts(&mut self, key: &str, text: &str, place: &Place) -> Option<Vec<String>> {
         match Hostlist::parse(text) {
             Ok(list) if list.is_empty() => {
@@ -100,7 +100,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Hosts of a key that has one of them, or as many as the line has nodes; empty when not set.
+    /// Expands a key that lists either one host or one per node. Empty if the key is unset.
     fn parallel(&mut self, key: &str, fields: &Fields<'_>, count: usize) -> Vec<String> {
         let Some(text) = fields.own(key).map(|written| written.value.text.clone()) else {
             return Vec::new();
@@ -137,8 +137,8 @@ impl Builder<'_> {
         ports
     }
 
-    /// A node of this line, but for its names.
-    fn sizes(&mut self, fields: &Fields<'_>) -> NodeConf {
+    /// Builds the settings that all nodes of a line share.
+    fn template(&mut self, fields: &Fields<'_>) -> NodeConf {
         let features = if fields.own("Features").is_some() && fields.own("Feature").is_none() {
             fields.list("Features")
         } else if fields.get("Feature").is_some() {
@@ -174,14 +174,13 @@ impl Builder<'_> {
             topology: fields.some_text("Topology"),
             parameters: fields.some_text("Parameters"),
         };
-        self.settle_cpus(fields, &mut node);
-        self.settle_reserves(fields, &mut node);
+        self.resolve_cpus(fields, &mut node);
+        self.resolve_specialization(fields, &mut node);
         node
     }
 
-    /// Infers CPUs, sockets and boards from each other where some are not set, and puts right what
-    /// contradicts itself.
-    fn settle_cpus(&mut self, fields: &Fields<'_>, node: &mut NodeConf) {
+    /// Infers unset CPU, socket and board counts, and corrects inconsistent ones as Slurm does.
+    fn resolve_cpus(&mut self, fields: &Fields<'_>, node: &mut NodeConf) {
         let cpus_key = if fields.get("CPUs").is_some() { "CPUs" } else { "Procs" };
         let cpus = fields.get(cpus_key).map(|_| self.at_least_one(fields, cpus_key));
         let mut sockets = fields.get("Sockets").map(|_| self.at_least_one(fields, "Sockets"));
@@ -203,20 +202,20 @@ impl Builder<'_> {
         let threads = sockets.saturating_mul(socket_cpus);
         let cores = sockets.saturating_mul(u32::from(node.cores_per_socket));
         let Ok(all) = u16::try_from(threads) else {
-            let text = format!("the line gives {threads} CPUs, but at most {} fit", u16::MAX);
+            let text = format!("the line defines {threads} CPUs; the maximum is {}", u16::MAX);
             return self.report.error(fields.place("CoresPerSocket"), Some("NodeName"), text);
         };
         node.sockets = u16::try_from(sockets).unwrap_or(u16::MAX);
         node.cpus = cpus.unwrap_or(all);
         if node.sockets < node.boards {
-            let text = "is more than there are sockets; 1 is used";
+            let text = "exceeds the number of sockets; 1 is used";
             self.report.warning(fields.place("Boards"), "Boards", text);
             node.boards = 1;
         }
         let consistent = [sockets, cores, threads].contains(&u32::from(node.cpus));
         if !consistent {
             let text = format!(
-                "{} is neither the {sockets} sockets, the {cores} cores nor the {threads} threads; \
+                "{} matches neither the {sockets} sockets, the {cores} cores nor the {threads} threads; \
                  {threads} is used",
                 node.cpus
             );
@@ -225,8 +224,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Puts right what is kept for the system where it would leave nothing for jobs.
-    fn settle_reserves(&mut self, fields: &Fields<'_>, node: &mut NodeConf) {
+    /// Corrects core and memory specialization that would leave nothing for jobs.
+    fn resolve_specialization(&mut self, fields: &Fields<'_>, node: &mut NodeConf) {
         if u32::from(node.core_spec_count) >= node.cores() && node.core_spec_count > 0 {
             let text = format!("is not below the {} cores; 1 is used", node.cores());
             self.report.warning(fields.place("CoreSpecCount"), "CoreSpecCount", text);
@@ -252,7 +251,7 @@ impl Builder<'_> {
     fn at_least_one(&mut self, fields: &Fields<'_>, key: &str) -> u16 {
         let number = fields.small(key, 1);
         if number == 0 {
-            self.report.warning(fields.place(key), key, "0 makes no sense; 1 is used");
+            self.report.warning(fields.place(key), key, "must be at least 1; 1 is used");
         }
         number.max(1)
     }
@@ -284,7 +283,7 @@ impl Builder<'_> {
                     node.reason = Some(reason.clone());
                 }
                 None => {
-                    let text = format!("there is no node {name}");
+                    let text = format!("unknown node {name}");
                     self.report.error(&record.place, Some("DownNodes"), text);
                 }
             }

@@ -1,4 +1,4 @@
-//! What slurm.conf says about one partition.
+//! The configuration of a partition.
 
 use flurm_base::Hostlist;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub struct PartitionConf {
     pub state: PartitionState,
     /// `Default`: used by jobs that name no partition. At most one partition is.
     pub default: bool,
-    /// `Hidden` from listings of those who may not use it.
+    /// `Hidden`: omitted from default listings.
     pub hidden: bool,
     /// `RootOnly`.
     pub root_only: bool,
@@ -58,7 +58,7 @@ pub struct PartitionConf {
     pub default_cpus_per_gpu: Option<u64>,
     /// `DefMemPerGPU` in MiB.
     pub default_memory_per_gpu_mib: Option<u64>,
-    /// `PriorityTier`: partitions of a higher tier are served first.
+    /// `PriorityTier`: partitions of a higher tier are scheduled first.
     pub priority_tier: u16,
     /// `PriorityJobFactor`.
     pub priority_job_factor: u16,
@@ -84,7 +84,7 @@ pub struct PartitionConf {
     pub qos: Option<String>,
     /// `TRESBillingWeights`, as written.
     pub tres_billing_weights: Option<String>,
-    /// `CpuBind` as Slurm's bits; 0 binds as the cluster says.
+    /// `CpuBind` as Slurm's bits; 0 uses the cluster default.
     pub cpu_bind: u32,
     /// `SelectTypeParameters` of the partition as Slurm's bits; 0 means the cluster's.
     pub select_type_parameters: u16,
@@ -98,22 +98,22 @@ pub struct PartitionConf {
     pub topology: Option<String>,
 }
 
-/// Whether a partition takes and starts jobs.
+/// Whether a partition accepts and schedules jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PartitionState {
-    /// Takes jobs and starts them.
+    /// Accepts and schedules jobs.
     #[default]
     Up,
-    /// Takes jobs, starts none.
+    /// Accepts jobs but does not schedule them.
     Down,
-    /// Takes no jobs, starts those it has.
+    /// Rejects new jobs but schedules pending ones.
     Drain,
-    /// Neither.
+    /// Neither accepts nor schedules jobs.
     Inactive,
 }
 
 impl PartitionState {
-    /// Slurm's number, a sum of "takes jobs" (1) and "starts jobs" (2).
+    /// Returns the wire value: `PARTITION_SUBMIT` (1) and `PARTITION_SCHED` (2).
     pub const fn wire(self) -> u16 {
         match self {
             Self::Inactive => 0,
@@ -123,7 +123,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether new jobs are taken.
+    /// Whether new jobs are accepted.
     pub const fn takes_jobs(self) -> bool {
         matches!(self, Self::Up | Self::Down)
     }
@@ -133,7 +133,7 @@ impl PartitionState {
         matches!(self, Self::Up | Self::Drain)
     }
 
-    /// Reads a state as Slurm does: in any case, by its beginning.
+    /// Parses a state as Slurm does: case-insensitively, by prefix.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_uppercase();
         let names = [
@@ -146,7 +146,7 @@ impl PartitionState {
     }
 }
 
-/// How jobs share the resources of a partition.
+/// The `OverSubscribe` policy of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Sharing {
     /// Whole nodes only.
@@ -185,7 +185,7 @@ impl Sharing {
 
     /// Reads `NO`, `EXCLUSIVE`, `YES`, `YES:n`, `FORCE`, `FORCE:n`.
     pub fn parse(text: &str) -> Option<Self> {
-        /// Jobs to a CPU where none is written.
+        /// Default number of jobs per CPU.
         const JOBS: u16 = 4;
         let text = text.to_ascii_uppercase();
         let count = |number: &str, least: u16| {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_state_says_what_it_allows() {
+    fn partition_states_control_submission_and_scheduling() {
         let rows = [
             ("up", true, true),
             ("down", true, false),

@@ -1,4 +1,4 @@
-//! `PartitionName=` and `NodeSet=` lines to partitions.
+//! Builds partitions from `PartitionName=` and `NodeSet=` lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use flurm_base::Hostlist;
 
 use crate::diagnostic::{Place, Report};
 use crate::syntax::fields::Fields;
-use crate::syntax::source::{Record, Written};
+use crate::syntax::source::{LocatedValue, Record};
 use crate::syntax::value;
 use crate::{Limit, Memory, NodeConf, PartitionConf, PartitionState, Sharing};
 
@@ -29,7 +29,7 @@ pub(crate) fn partitions(
     for record in records.iter().filter(|record| record.key == "NodeSet") {
         builder.node_set(record);
     }
-    let mut defaults: BTreeMap<&'static str, Written> = BTreeMap::new();
+    let mut defaults: BTreeMap<&'static str, LocatedValue> = BTreeMap::new();
     let mut partitions: Vec<PartitionConf> = Vec::new();
     for record in records.iter().filter(|record| record.key == "PartitionName") {
         if record.name.eq_ignore_ascii_case("DEFAULT") {
@@ -37,14 +37,14 @@ pub(crate) fn partitions(
             continue;
         }
         if partitions.iter().any(|partition| partition.name == record.name) {
-            let text = format!("partition {} is described twice", record.name);
+            let text = format!("partition {} is defined twice", record.name);
             builder.report.error(&record.place, Some("PartitionName"), text);
             continue;
         }
         let partition = builder.partition(record, &Fields::new(record, &defaults));
         let earlier = partitions.iter_mut().find(|earlier| partition.default && earlier.default);
         if let Some(earlier) = earlier {
-            let text = format!("takes the place of partition {}", earlier.name);
+            let text = format!("replaces {} as the default partition", earlier.name);
             builder.report.warning(&record.place, "Default", text);
             earlier.default = false;
         }
@@ -53,7 +53,7 @@ pub(crate) fn partitions(
     partitions
 }
 
-/// Names of node sets that are made by a feature, with the feature.
+/// Returns the name and feature of each feature-based node set.
 pub(crate) fn sets_by_feature(records: &[Record]) -> Vec<(String, String)> {
     let none = BTreeMap::new();
     let set = |record: &Record| {
@@ -67,7 +67,7 @@ struct Builder<'a> {
     nodes: &'a [NodeConf],
     names: BTreeSet<&'a str>,
     sets: BTreeMap<String, Hostlist>,
-    /// Expressions that were expanded without an error: many partitions share theirs.
+    /// Cache of valid expansions, since many partitions use the same expression.
     expanded: BTreeMap<String, Hostlist>,
     root_jobs_disabled: bool,
     report: &'a mut Report,
@@ -78,7 +78,7 @@ impl Builder<'_> {
         let none = BTreeMap::new();
         let fields = Fields::new(record, &none);
         if self.names.contains(record.name.as_str()) {
-            let text = format!("a node is named {} too", record.name);
+            let text = format!("{} is already a node name", record.name);
             return self.report.error(&record.place, Some("NodeSet"), text);
         }
         let written = fields.text("Nodes").unwrap_or_default();
@@ -91,12 +91,12 @@ impl Builder<'_> {
         }
         self.expanded.clear();
         if self.sets.insert(record.name.clone(), list).is_some() {
-            let text = format!("node set {} is described twice", record.name);
+            let text = format!("node set {} is defined twice", record.name);
             self.report.error(&record.place, Some("NodeSet"), text);
         }
     }
 
-    /// The nodes of an expression with `ALL` and names of node sets, each once.
+    /// Expands a hostlist that may contain `ALL` and node sets, removing duplicates.
     fn expand(&mut self, key: &str, text: &str, place: &Place) -> Hostlist {
         if let Some(list) = self.expanded.get(text) {
             return list.clone();
@@ -118,7 +118,7 @@ impl Builder<'_> {
             } else if self.names.contains(name.as_str()) {
                 chosen.insert(name);
             } else {
-                self.report.error(place, Some(key), format!("there is no node {name}"));
+                self.report.error(place, Some(key), format!("unknown node {name}"));
                 complete = false;
             }
         }
@@ -185,8 +185,8 @@ impl Builder<'_> {
             resume_timeout_s: fields.number("ResumeTimeout").and_then(|n| u16::try_from(n).ok()),
             topology: fields.some_text("Topology"),
         };
-        self.settle_sharing(fields, &mut partition);
-        self.settle_rest(fields, &mut partition);
+        self.resolve_sharing(fields, &mut partition);
+        self.resolve_conflicts(fields, &mut partition);
         partition
     }
 
@@ -217,7 +217,7 @@ impl Builder<'_> {
         const GANG: u16 = 0x8000;
         let mode = fields.number("PreemptMode").and_then(|bits| u16::try_from(bits).ok())?;
         if mode & GANG != 0 {
-            let text = "GANG is a matter of the whole cluster and ignored here";
+            let text = "GANG is a cluster-wide option and is ignored for a partition";
             self.report.warning(fields.place("PreemptMode"), "PreemptMode", text);
         }
         Some(mode & !GANG)
@@ -233,8 +233,8 @@ impl Builder<'_> {
         time
     }
 
-    /// `OverSubscribe` and the kinds of exclusive use, which touch each other.
-    fn settle_sharing(&mut self, fields: &Fields<'_>, partition: &mut PartitionConf) {
+    /// Resolves the interdependent `OverSubscribe` and `Exclusive*` keys.
+    fn resolve_sharing(&mut self, fields: &Fields<'_>, partition: &mut PartitionConf) {
         if partition.exclusive_user && partition.exclusive_topo {
             let text = "is ignored because ExclusiveTopo is set too";
             self.report.warning(fields.place("ExclusiveUser"), "ExclusiveUser", text);
@@ -269,7 +269,7 @@ impl Builder<'_> {
         }
     }
 
-    fn settle_rest(&mut self, fields: &Fields<'_>, partition: &mut PartitionConf) {
+    fn resolve_conflicts(&mut self, fields: &Fields<'_>, partition: &mut PartitionConf) {
         if partition.default_time_min.is_some_and(|time| time > partition.max_time_min) {
             let text = format!("is above MaxTime {} and ignored", partition.max_time_min);
             self.report.warning(fields.place("DefaultTime"), "DefaultTime", text);
@@ -281,7 +281,7 @@ impl Builder<'_> {
         ];
         for (allowed, denied, key) in pairs {
             if !allowed.is_empty() && !denied.is_empty() {
-                let text = "is ignored because the allowed ones are listed";
+                let text = "is ignored because the corresponding Allow list is set too";
                 self.report.warning(fields.place(key), key, text);
                 denied.clear();
             }
@@ -293,13 +293,13 @@ impl Builder<'_> {
 fn host_list(names: &BTreeSet<String>) -> Hostlist {
     let mut list = Hostlist::new();
     for name in names {
-        list.push_host(name).expect("there are no more nodes than a host list holds");
+        list.push_host(name).expect("the node count is at most HOSTS_MAX");
     }
     list.uniq();
     list
 }
 
-/// `SuspendTime`: seconds, or never.
+/// Parses `SuspendTime`: seconds, or unlimited.
 pub(crate) fn suspend_time(text: &str) -> Option<Limit> {
     let never = ["NONE", "INFINITE", "UNLIMITED", "-1"];
     if never.iter().any(|word| word.eq_ignore_ascii_case(text)) {
@@ -317,7 +317,7 @@ fn lower(names: Vec<String>) -> Vec<String> {
     names.iter().map(|name| name.to_ascii_lowercase()).collect()
 }
 
-/// Nothing where the one name is `ALL`.
+/// Maps the list `ALL` to an empty list.
 fn all_is_empty(names: Vec<String>) -> Vec<String> {
     let all = names.len() == 1 && names[0].eq_ignore_ascii_case("ALL");
     if all { Vec::new() } else { names }

@@ -1,4 +1,4 @@
-//! From what the files say to a [`Conf`]: defaults, rules between keys, types.
+//! Builds a [`Conf`] from parsed files: defaults, cross-key validation and type conversion.
 
 use std::collections::BTreeMap;
 
@@ -18,21 +18,21 @@ use crate::syntax::source::{self, Loader, Source};
 use crate::syntax::value;
 use crate::{Limit, Memory, Parameters};
 
-/// Reads slurm.conf at `root` and what it includes. An error leaves no configuration; warnings come
-/// with it.
+/// Parses slurm.conf at `root` and its includes. Returns all diagnostics if any is an error;
+/// otherwise warnings are in [`Conf::warnings`].
 pub fn parse(load: Loader<'_>, root: &str) -> Result<Conf, Vec<Diagnostic>> {
     let mut report = Report::default();
     let source = source::read(table::GLOBAL, load, root, &mut report);
-    let mut settler = Settler { settings: settings(&source), source: &source, root, report };
-    settler.rename();
-    settler.derive();
-    settler.check();
-    let conf = settler.conf();
-    let warnings = settler.report.verdict()?;
+    let mut resolver = Resolver { settings: settings(&source), source: &source, root, report };
+    resolver.rename();
+    resolver.derive();
+    resolver.check();
+    let conf = resolver.conf();
+    let warnings = resolver.report.into_result()?;
     Ok(Conf { warnings, ..conf })
 }
 
-/// Every key that stands alone with its value or default.
+/// Returns the value or default of every top-level key.
 fn settings(source: &Source) -> BTreeMap<String, Setting> {
     let alone = table::GLOBAL.iter().filter(|key| !matches!(key.kind, Kind::Line(_)));
     alone.map(|key| (key.name.to_owned(), setting(source, key))).collect()
@@ -50,15 +50,15 @@ fn setting(source: &Source, key: &Key) -> Setting {
     Setting { text: texts.join(","), number, set: true }
 }
 
-struct Settler<'a> {
+struct Resolver<'a> {
     settings: BTreeMap<String, Setting>,
     source: &'a Source,
     root: &'a str,
     report: Report,
 }
 
-impl Settler<'_> {
-    /// Gives the value of an old name to the new one, unless that is set itself.
+impl Resolver<'_> {
+    /// Copies the value of each renamed key to its new name, unless that is set too.
     fn rename(&mut self) {
         for key in table::GLOBAL {
             let Some(new) = key.renamed.filter(|_| self.is_set(key.name)) else { continue };
@@ -74,7 +74,7 @@ impl Settler<'_> {
 
     /// Defaults that depend on other keys, and values that Slurm rewrites.
     fn derive(&mut self) {
-        /// Plugins of which `none` means that there is no plugin.
+        /// Plugin keys for which `none` is normalized to an empty value.
         const PLUGINS: &[&str] = &[
             "AccountingStorageType",
             "AcctGatherEnergyType",
@@ -127,7 +127,7 @@ impl Settler<'_> {
         self.put("TaskPlugin", &task_plugins, None);
     }
 
-    /// Rules that Slurm refuses to start without, and those it corrects.
+    /// Rejects the values that Slurm rejects, and corrects those that it corrects.
     fn check(&mut self) {
         if self.text("ClusterName").is_empty() {
             self.error("ClusterName", "must be set");
@@ -172,7 +172,7 @@ impl Settler<'_> {
             self.error("SlurmSchedLogLevel", "needs SlurmSchedLogFile");
         }
         if self.number("MessageTimeout") > 100 {
-            self.warning("MessageTimeout", "above 100 delays the reaction to faults");
+            self.warning("MessageTimeout", "values above 100 delay failure detection");
         }
         let port = self.number("SlurmdPort");
         if port == 0 || port > u64::from(u16::MAX) {
@@ -184,7 +184,7 @@ impl Settler<'_> {
     }
 
     fn check_plugins(&mut self) {
-        /// The choice of one of these is made by several words at once.
+        /// Mutually exclusive `SelectTypeParameters`.
         const CONSUMABLES: [&str; 7] = [
             "CR_CPU",
             "CR_CPU_Memory",
@@ -196,17 +196,17 @@ impl Settler<'_> {
         ];
         let bursts = self.text("BurstBufferType");
         if !["", "none", "lua"].contains(&bursts.trim_start_matches("burst_buffer/")) {
-            self.error("BurstBufferType", "there is burst_buffer/lua only");
+            self.error("BurstBufferType", "only burst_buffer/lua is supported");
         }
         let labels = self.text("MCSPlugin");
         let known = ["", "none", "user", "group", "account", "label"];
         if !known.contains(&labels.trim_start_matches("mcs/")) {
-            self.error("MCSPlugin", "there are mcs/none, user, group, account and label");
+            self.error("MCSPlugin", "expected mcs/none, user, group, account or label");
         }
         if self.text("MpiParams").contains("ports=") && self.mpi_ports().is_none() {
             self.error("MpiParams", "`ports=` is not followed by a range such as 12000-12999");
         }
-        self.check_job_rules();
+        self.check_job_submit_plugins();
         let chosen = fields::list(self.text("SelectTypeParameters"));
         let count = chosen.iter().filter(|word| CONSUMABLES.contains(&word.as_str())).count();
         if count > 1 {
@@ -231,19 +231,20 @@ impl Settler<'_> {
         self.check_authentication();
     }
 
-    /// Rules for jobs that are not applied would be worse than a daemon that does not start.
-    fn check_job_rules(&mut self) {
+    /// Rejects unsupported `JobSubmitPlugins`, because skipping them would bypass site policy.
+    fn check_job_submit_plugins(&mut self) {
         const KNOWN: [&str; 6] =
             ["all_partitions", "defaults", "logging", "lua", "partition", "require_timelimit"];
         for name in fields::list(self.text("JobSubmitPlugins")) {
             if !KNOWN.contains(&name.trim_start_matches("job_submit/")) {
-                let text = format!("`{name}` is not there; there are {}", KNOWN.join(", "));
+                let text =
+                    format!("`{name}` is not supported; expected one of {}", KNOWN.join(", "));
                 self.error("JobSubmitPlugins", &text);
             }
         }
     }
 
-    /// Kinds of proof. Slurm takes their names with and without what stands before the slash.
+    /// Validates the authentication plugins. As in Slurm, the type prefix is optional.
     fn check_authentication(&mut self) {
         let kinds: [(&str, &[&str]); 4] = [
             ("AuthType", &["auth/munge", "auth/slurm", "auth/none"]),
@@ -443,7 +444,8 @@ impl Settler<'_> {
         PortRange { first, last }
     }
 
-    /// The `SlurmctldHost` lines, or the keys that came before them.
+    /// Returns the controllers from `SlurmctldHost`, or from the legacy `ControlMachine` and
+    /// `BackupController`.
     fn controllers(&mut self) -> Vec<ControllerHost> {
         let source = self.source;
         let lines: Vec<_> = source.records.iter().filter(|r| r.key == "SlurmctldHost").collect();
@@ -490,7 +492,7 @@ impl Settler<'_> {
         }
     }
 
-    /// Puts `instead` where the value is out of a range, with a warning, as Slurm does.
+    /// Replaces an out-of-range value with `instead` and warns, as Slurm does.
     fn correct(&mut self, key: &str, low: u64, high: u64, instead: u64) {
         if !(low..=high).contains(&self.number(key)) {
             self.warning(key, &format!("is out of range; {instead} is used"));
@@ -512,7 +514,7 @@ impl Settler<'_> {
         self.settings[key].number.unwrap_or(0)
     }
 
-    /// The number of a key whose kind or rule keeps it small.
+    /// Returns a value whose type or validation guarantees that it fits `T`.
     fn small<T: TryFrom<u64> + Default>(&self, key: &str) -> T {
         T::try_from(self.number(key)).unwrap_or_default()
     }
@@ -541,7 +543,7 @@ impl Settler<'_> {
         self.report.warning(&place, key, text);
     }
 
-    /// Where a key is set, or the file when it is not.
+    /// Returns the location of a key, or the whole file if it is unset.
     fn place(&self, key: &str) -> Place {
         let written = self.source.settings.get(key).and_then(|values| values.last());
         written.map_or_else(|| self.whole_file(), |written| written.place.clone())

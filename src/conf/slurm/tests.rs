@@ -1,7 +1,7 @@
-//! What Slurm 22.05.8 made of `cases/slurm_22_05.conf`, as its `scontrol show` printed it, against
-//! what this crate makes of it. To record anew: start `slurmctld -D -f` on the file with its paths
-//! changed to a scratch folder, and store the lines of `scontrol show config`, `show node -o` and
-//! `show partition -a -o`.
+//! Compares the parse of `cases/slurm_22_05.conf` with recorded output of Slurm 22.05.8.
+//!
+//! To record again, point the file's paths at a scratch directory, start `slurmctld -D -f` on it,
+//! and save `scontrol show config`, `show node -o` and `show partition -a -o`.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,7 @@ fn node_words(node: &NodeConf) -> Vec<(&'static str, String)> {
 #[test]
 fn nodes_are_as_slurm_sees_them() {
     let conf = conf();
-    // Slurm lists no node that has yet to appear.
+    // Slurm does not list FUTURE nodes.
     let listed: Vec<_> = conf.nodes.iter().filter(|n| n.state != NodeState::Future).collect();
     let lines = recorded(include_str!("../cases/slurm_22_05.nodes"));
     let names: Vec<&str> = lines.iter().map(|line| line["NodeName"].as_str()).collect();
@@ -168,10 +168,10 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("JobCompLoc", "has no default any more"),
     ("LaunchType", "removed"),
     ("MaxNodeCount", "22.05 shows how many nodes there are"),
-    ("PluginDir", "a matter of the build"),
+    ("PluginDir", "depends on the build"),
     ("PriorityType", "priority/multifactor is the default since 23.02"),
     ("RoutePlugin", "removed"),
-    ("SlurmdPidFile", "a matter of the build"),
+    ("SlurmdPidFile", "depends on the build"),
     ("TopologyPlugin", "topology/flat is the default since 25.05"),
     ("TreeWidth", "16 is the default since 23.11"),
 ];
@@ -206,12 +206,12 @@ fn settings_are_as_slurm_sees_them() {
     assert!(compared_count > 150, "{compared_count} keys are too few");
 }
 
-/// Lines that Slurm takes and we refuse, or the other way round.
-const JUDGED_DIFFERENTLY: &[(&str, &str)] = &[
+/// Lines that only one of Slurm and FLURM accepts.
+const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("ReconfigFlags=x", "Slurm logs an error and drops all flags"),
     ("ReturnToService=7", "Slurm takes every number above 1 for 2 in some places only"),
     ("PartitionName=p OverSubscribe=YES:0", "Slurm logs an error and uses NO"),
-    ("DownNodes=n1 State=DOWN", "only the controller looks whether there is such a node"),
+    ("DownNodes=n1 State=DOWN", "only the controller checks that the node exists"),
     ("Include nothere.conf", "Slurm waits a minute for the file to appear, and then refuses"),
     ("HealthCheckNodeState=SLEEPY", "Slurm logs an error and runs no checks"),
     ("MaxArraySize=5000000", "Slurm logs an error and runs out of memory later"),
@@ -220,7 +220,7 @@ const JUDGED_DIFFERENTLY: &[(&str, &str)] = &[
 #[test]
 fn files_are_accepted_and_refused_as_slurm_does() {
     let lines = include_str!("../cases/slurm_22_05.verdicts").lines();
-    let mut judged_count = 0;
+    let mut checked_count = 0;
     for line in lines.filter(|line| !line.starts_with('#')) {
         let (verdict, written) = line.split_once(' ').unwrap();
         let text = written.replace("\\n", "\n").replace("\\\\", "\\");
@@ -231,9 +231,9 @@ fn files_are_accepted_and_refused_as_slurm_does() {
         };
         let result = parse(&load, "slurm.conf");
         let same = result.is_ok() == (verdict == "accept");
-        let explained = JUDGED_DIFFERENTLY.iter().any(|(line, _)| *line == written);
+        let explained = KNOWN_DIFFERENCES.iter().any(|(line, _)| *line == written);
         assert_eq!(same, !explained, "{written}: Slurm would {verdict} it; {result:?}");
-        judged_count += 1;
+        checked_count += 1;
     }
-    assert!(judged_count > 100, "{judged_count} lines are too few");
+    assert!(checked_count > 100, "{checked_count} lines are too few");
 }

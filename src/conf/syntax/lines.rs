@@ -1,10 +1,10 @@
-//! The lexical rules that slurm.conf and flurm.conf share: comments, continuation, escapes, quotes.
+//! Lexer for configuration files: comments, continuations, escapes and quotes.
 //!
-//! Follows Slurm's parser: `#` starts a comment unless escaped, a line that ends in an odd number of
-//! backslashes goes on in the next one, `\x` stands for `x` everywhere (before quotes are looked at),
-//! and a value is quoted, or ends at white space.
+//! Follows Slurm's parser. An unescaped `#` starts a comment. An odd number of trailing backslashes
+//! continues the line. `\x` is unescaped to `x` before quotes are processed. An unquoted value ends
+//! at whitespace.
 
-/// One character of a logical line and where it stands in the file.
+/// A character and its source position.
 #[derive(Clone, Copy)]
 struct Cell {
     letter: char,
@@ -16,13 +16,13 @@ struct Cell {
 pub(crate) struct Logical {
     cells: Vec<Cell>,
     first_line: u32,
-    /// Where it ends in the text of the file, in bytes, its newline included.
+    /// Byte offset of the end of the line in the file, including the newline.
     pub(crate) bytes_end: usize,
 }
 
-/// A piece of a logical line.
+/// A token and its source position.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Piece {
+pub(crate) struct Token {
     pub(crate) text: String,
     pub(crate) line: u32,
     pub(crate) column: u32,
@@ -32,18 +32,18 @@ pub(crate) struct Piece {
 /// One `key=value`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RawPair {
-    pub(crate) key: Piece,
+    pub(crate) key: Token,
     /// The `+` of `+=` and the like.
     pub(crate) operator: Option<char>,
-    pub(crate) value: Piece,
+    pub(crate) value: Token,
 }
 
-/// What a logical line holds.
+/// A parsed logical line.
 pub(crate) enum Content {
     /// `Include` with the name that follows.
-    Include(Piece),
-    /// Pairs, and the part at the end that is none.
-    Pairs(Vec<RawPair>, Option<Piece>),
+    Include(Token),
+    /// Key-value pairs, and any unparsable remainder.
+    Pairs(Vec<RawPair>, Option<Token>),
 }
 
 /// The logical lines of a file's text.
@@ -58,12 +58,12 @@ pub(crate) fn logical_lines(text: &str) -> Vec<Logical> {
             physical.chars().zip(1..).map(|(letter, column)| Cell { letter, line: number, column });
         let mut cells: Vec<Cell> = cells.collect();
         cells.truncate(comment_start(&cells));
-        let goes_on = cut_continuation(&mut cells);
+        let continues = cut_continuation(&mut cells);
         let empty = || Logical { cells: Vec::new(), first_line: number, bytes_end };
         let line = open.get_or_insert_with(empty);
         line.cells.append(&mut cells);
         line.bytes_end = bytes_end;
-        if !goes_on {
+        if !continues {
             lines.extend(open.take());
         }
     }
@@ -87,16 +87,16 @@ fn comment_start(cells: &[Cell]) -> usize {
     cells.len()
 }
 
-/// Drops the backslash that joins the next line, if there is one.
+/// Removes a continuation backslash. Returns whether there was one.
 fn cut_continuation(cells: &mut Vec<Cell>) -> bool {
     let space_count = cells.iter().rev().take_while(|cell| cell.letter.is_whitespace()).count();
     let end = cells.len() - space_count;
     let slashes_count = cells[..end].iter().rev().take_while(|cell| cell.letter == '\\').count();
-    let goes_on = slashes_count % 2 == 1;
-    if goes_on {
+    let continues = slashes_count % 2 == 1;
+    if continues {
         cells.truncate(end - 1);
     }
-    goes_on
+    continues
 }
 
 fn without_escapes(cells: &[Cell]) -> Vec<Cell> {
@@ -109,7 +109,7 @@ fn without_escapes(cells: &[Cell]) -> Vec<Cell> {
 }
 
 impl Logical {
-    /// What the line says.
+    /// Parses the line.
     pub(crate) fn content(&self) -> Content {
         if let Some(name) = self.include() {
             return Content::Include(name);
@@ -121,12 +121,12 @@ impl Logical {
             at = next;
         }
         let start = self.skip_space(at);
-        let rest = (start < self.cells.len()).then(|| self.piece(start, self.trimmed_end()));
+        let rest = (start < self.cells.len()).then(|| self.token(start, self.trimmed_end()));
         Content::Pairs(pairs, rest)
     }
 
-    /// The name after `Include`, which must stand at the very start of the line.
-    fn include(&self) -> Option<Piece> {
+    /// Parses an `Include` directive, which must start in the first column.
+    fn include(&self) -> Option<Token> {
         const WORD: &str = "include";
         let start: String = self.cells.iter().take(WORD.len()).map(|cell| cell.letter).collect();
         let follows = self.cells.get(WORD.len()).is_some_and(|cell| cell.letter.is_whitespace());
@@ -135,12 +135,12 @@ impl Logical {
         }
         let from = self.skip_space(WORD.len());
         let to = self.skip_while(from, |letter| !letter.is_whitespace());
-        // Anything after the name would be ignored without a word: it belongs to the name.
+        // Keep trailing text in the name so that it is reported instead of ignored.
         let whole = if self.skip_space(to) < self.cells.len() { self.trimmed_end() } else { to };
-        Some(self.piece(from, whole))
+        Some(self.token(from, whole))
     }
 
-    /// The pair that starts at `at` and where the next one may start.
+    /// Parses the pair at `at`. Also returns the index after it.
     fn pair(&self, at: usize) -> Option<(RawPair, usize)> {
         let key_from = self.skip_space(at);
         let is_key = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '.');
@@ -156,11 +156,11 @@ impl Logical {
         }
         let from = self.skip_space(at + 1);
         let (value, next) = self.quoted(from).or_else(|| self.bare(from))?;
-        let key = self.piece(key_from, key_to);
+        let key = self.token(key_from, key_to);
         Some((RawPair { key, operator, value }, next))
     }
 
-    fn quoted(&self, from: usize) -> Option<(Piece, usize)> {
+    fn quoted(&self, from: usize) -> Option<(Token, usize)> {
         if self.letter(from) != Some('"') {
             return None;
         }
@@ -168,12 +168,12 @@ impl Logical {
         let closed = self.letter(to) == Some('"');
         let ended = self.letter(to + 1).is_none_or(char::is_whitespace);
         let whole = closed && ended;
-        whole.then(|| (self.piece(from + 1, to), to + 1))
+        whole.then(|| (self.token(from + 1, to), to + 1))
     }
 
-    fn bare(&self, from: usize) -> Option<(Piece, usize)> {
+    fn bare(&self, from: usize) -> Option<(Token, usize)> {
         let to = self.skip_while(from, |letter| !letter.is_whitespace());
-        (to > from).then(|| (self.piece(from, to), to))
+        (to > from).then(|| (self.token(from, to), to))
     }
 
     fn letter(&self, at: usize) -> Option<char> {
@@ -194,11 +194,11 @@ impl Logical {
         self.cells.len() - space.count()
     }
 
-    fn piece(&self, from: usize, to: usize) -> Piece {
+    fn token(&self, from: usize, to: usize) -> Token {
         let to = to.max(from);
         let text: String = self.cells[from..to].iter().map(|cell| cell.letter).collect();
         let place = self.cells.get(from).or(self.cells.last());
-        Piece {
+        Token {
             length: u32::try_from(to - from).unwrap_or(u32::MAX),
             line: place.map_or(self.first_line, |cell| cell.line),
             column: place.map_or(1, |cell| cell.column),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_end_in_an_odd_number_of_backslashes_go_on() {
+    fn an_odd_number_of_backslashes_continues_a_line() {
         assert_eq!(read("A=1,\\\n2\nB=3"), ["A = \"1,2\" @1:3", "B = \"3\" @3:3"]);
         assert_eq!(read("A=1 \\  \n B=2"), ["A = \"1\" @1:3", "B = \"2\" @2:4"]);
         assert_eq!(read("A=1\\\\\nB=2"), ["A = \"1\\\\\" @1:3", "B = \"2\" @2:3"]);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pair_is_left_over() {
+    fn unparsable_text_is_returned() {
         assert_eq!(read("A=1 nonsense here "), ["A = \"1\" @1:3", "rest \"nonsense here\" @5"]);
         assert_eq!(read("A="), ["rest \"A=\" @1"]);
         assert_eq!(read("=1"), ["rest \"=1\" @1"]);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn include_stands_first_on_its_line() {
+    fn include_must_start_the_line() {
         assert_eq!(read("INCLUDE  x.conf \n"), ["include x.conf"]);
         assert_eq!(read("include a b"), ["include a b"]);
         assert_eq!(read(" include x"), ["rest \"include x\" @2"]);

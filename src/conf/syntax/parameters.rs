@@ -12,7 +12,7 @@ impl Parameters {
         &self.0
     }
 
-    /// Whether the option is there, with or without a value. Case does not matter.
+    /// Whether the option is present, with or without a value. Ignores case.
     pub fn has(&self, name: &str) -> bool {
         self.parts().any(|(part, _)| part.eq_ignore_ascii_case(name))
     }

@@ -1,26 +1,26 @@
-//! Files to settings: follows `Include`, looks every key up in its table and checks its value.
+//! Reads configuration files: follows `Include`, looks up each key and validates its value.
 
 use std::collections::BTreeMap;
 
 use crate::Release;
 use crate::diagnostic::{Place, Report};
 use crate::keys::key::{self, Key, Kind, Status};
-use crate::syntax::lines::{self, Content, Piece, RawPair};
+use crate::syntax::lines::{self, Content, RawPair, Token};
 use crate::syntax::value::{self, Value};
 
-/// The largest file, in bytes.
+/// Maximum file size, in bytes.
 pub const FILE_BYTES_MAX: usize = 16 << 20;
-/// How deep files may include each other.
+/// Maximum `Include` depth.
 pub const INCLUDE_DEPTH_MAX: usize = 16;
-/// How many files may be read in all.
+/// Maximum total number of files.
 pub const FILES_MAX: usize = 1024;
 
-/// Gives the text of a file, or says why it cannot.
+/// Returns the contents of the file at a path, or an error message.
 pub type Loader<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
-/// A value somebody wrote, and where.
+/// A value and its source location.
 #[derive(Clone, Debug)]
-pub(crate) struct Written {
+pub(crate) struct LocatedValue {
     pub(crate) value: Value,
     pub(crate) place: Place,
 }
@@ -31,19 +31,19 @@ pub(crate) struct Record {
     pub(crate) key: &'static str,
     pub(crate) name: String,
     pub(crate) place: Place,
-    pub(crate) fields: BTreeMap<&'static str, Written>,
+    pub(crate) fields: BTreeMap<&'static str, LocatedValue>,
 }
 
-/// Everything that the files say.
+/// The parsed contents of a file and its includes.
 #[derive(Default)]
 pub(crate) struct Source {
-    /// Keys that stand alone; a repeatable one has several values.
-    pub(crate) settings: BTreeMap<&'static str, Vec<Written>>,
-    /// Lines of several keys, in order.
+    /// Top-level keys; a repeatable key may have several values.
+    pub(crate) settings: BTreeMap<&'static str, Vec<LocatedValue>>,
+    /// Record lines, in order.
     pub(crate) records: Vec<Record>,
     /// The files that were read, in order.
     pub(crate) files: Vec<String>,
-    /// Slurm's check sum over all their bytes, by which nodes notice that their files differ.
+    /// Slurm's hash over all files, used to detect nodes with a different configuration.
     pub(crate) hash: u32,
 }
 
@@ -54,8 +54,8 @@ pub(crate) fn read(
     root: &str,
     report: &mut Report,
 ) -> Source {
-    let folder = root.rfind('/').map_or("", |end| &root[..=end]).to_owned();
-    let mut reader = Reader { table, load, folder, source: Source::default(), report };
+    let dir = root.rfind('/').map_or("", |end| &root[..=end]).to_owned();
+    let mut reader = Reader { table, load, dir, source: Source::default(), report };
     reader.file(root, &Place { file: root.to_owned(), ..Place::default() }, 0);
     reader.source
 }
@@ -63,17 +63,17 @@ pub(crate) fn read(
 struct Reader<'a> {
     table: &'static [Key],
     load: Loader<'a>,
-    /// Where relative names start, with a slash at its end.
-    folder: String,
+    /// Base directory of relative includes, with a trailing slash.
+    dir: String,
     source: Source,
     report: &'a mut Report,
 }
 
 impl Reader<'_> {
-    fn file(&mut self, path: &str, asked_at: &Place, depth: usize) {
-        let error = |report: &mut Report, text: String| report.error(asked_at, None, text);
+    fn file(&mut self, path: &str, included_at: &Place, depth: usize) {
+        let error = |report: &mut Report, text: String| report.error(included_at, None, text);
         if depth >= INCLUDE_DEPTH_MAX {
-            let text = format!("files include each other more than {INCLUDE_DEPTH_MAX} deep");
+            let text = format!("includes are nested more than {INCLUDE_DEPTH_MAX} deep");
             return error(self.report, text);
         }
         if self.source.files.len() >= FILES_MAX {
@@ -92,7 +92,7 @@ impl Reader<'_> {
         let mut summed = 0;
         for line in &lines::logical_lines(&text) {
             let bytes = &text.as_bytes()[summed..line.bytes_end];
-            self.source.hash = check_sum(self.source.hash, bytes);
+            self.source.hash = checksum(self.source.hash, bytes);
             summed = line.bytes_end;
             match line.content() {
                 Content::Include(name) => self.include(path, &name, depth),
@@ -101,14 +101,14 @@ impl Reader<'_> {
         }
     }
 
-    fn include(&mut self, path: &str, name: &Piece, depth: usize) {
+    fn include(&mut self, path: &str, name: &Token, depth: usize) {
         let place = place(path, name);
         let mut file = name.text.clone();
         if file.is_empty() || file.contains(char::is_whitespace) {
             return self.report.error(&place, Some("Include"), "expected one file name");
         }
         if file.contains('*') {
-            let text = "patterns are not supported by Slurm either: name each file";
+            let text = "wildcards are not supported: name each file";
             return self.report.error(&place, Some("Include"), text);
         }
         if file.contains("%c") {
@@ -119,11 +119,11 @@ impl Reader<'_> {
             };
             file = file.replace("%c", &cluster.value.text.to_ascii_lowercase());
         }
-        let full = if file.starts_with('/') { file } else { format!("{}{file}", self.folder) };
+        let full = if file.starts_with('/') { file } else { format!("{}{file}", self.dir) };
         self.file(&full, &place, depth + 1);
     }
 
-    fn line(&mut self, path: &str, pairs: &[RawPair], rest: Option<&Piece>) {
+    fn line(&mut self, path: &str, pairs: &[RawPair], rest: Option<&Token>) {
         let found = pairs.first().map(|pair| (pair, key::find(self.table, &pair.key.text)));
         match found {
             Some((pair, Some(key))) => match key.kind {
@@ -132,7 +132,7 @@ impl Reader<'_> {
                     self.setting(path, key, pair);
                     if let Some(next) = pairs.get(1) {
                         let place = place(path, &next.key);
-                        let text = "starts on a line of its own (quote values with spaces)";
+                        let text = "must be on its own line (quote values with spaces)";
                         self.report.error(&place, Some(&next.key.text), text);
                     }
                 }
@@ -150,7 +150,7 @@ impl Reader<'_> {
         let Some(written) = self.check(path, key, pair) else { return };
         let values = self.source.settings.entry(key.name).or_default();
         if key.kind != Kind::Each && !values.is_empty() {
-            let text = format!("is set again; line {} no longer counts", values[0].place.line);
+            let text = format!("is set again, overriding line {}", values[0].place.line);
             self.report.warning(&written.place, key.name, text);
             values.clear();
         }
@@ -160,7 +160,7 @@ impl Reader<'_> {
     fn record(&mut self, path: &str, key: &'static Key, fields: &'static [Key], pairs: &[RawPair]) {
         let Some((head, pairs)) = pairs.split_first() else { return };
         let place = place(path, &head.value);
-        self.judge(key, &head.value.text, &place);
+        self.check_status(key, &head.value.text, &place);
         let mut record =
             Record { key: key.name, name: head.value.text.clone(), place, fields: BTreeMap::new() };
         for pair in pairs {
@@ -171,18 +171,18 @@ impl Reader<'_> {
             let Some(written) = self.check(path, field, pair) else { continue };
             let place = written.place.clone();
             if record.fields.insert(field.name, written).is_some() {
-                let text = "is set twice on this line; the latter counts";
+                let text = "is set twice on this line; the last value is used";
                 self.report.warning(&place, field.name, text);
             }
         }
         self.source.records.push(record);
     }
 
-    /// The value of a pair when its key allows it.
-    fn check(&mut self, path: &str, key: &'static Key, pair: &RawPair) -> Option<Written> {
+    /// Parses and validates the value of a pair.
+    fn check(&mut self, path: &str, key: &'static Key, pair: &RawPair) -> Option<LocatedValue> {
         let place = place(path, &pair.value);
         if let Some(operator) = pair.operator {
-            let text = format!("`{operator}=` means the same as `=` here");
+            let text = format!("`{operator}=` is treated as `=`");
             self.report.warning(&place, key.name, text);
         }
         match value::read(key.kind, &pair.value.text) {
@@ -191,8 +191,8 @@ impl Reader<'_> {
                     let text = format!("`{word}` is not known and has no effect");
                     self.report.warning(&place, key.name, text);
                 }
-                self.judge(key, &value.text, &place);
-                Some(Written { value, place })
+                self.check_status(key, &value.text, &place);
+                Some(LocatedValue { value, place })
             }
             Err(message) => {
                 self.report.error(&place, Some(key.name), message);
@@ -201,8 +201,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Says what comes of a value by the status of its key.
-    fn judge(&mut self, key: &Key, shown: &str, place: &Place) {
+    /// Reports a value that is unsupported, or a key that is obsolete or renamed.
+    fn check_status(&mut self, key: &Key, shown: &str, place: &Place) {
         let usual = is_default(key, shown);
         match key.status {
             Status::Honoured | Status::ByClients | Status::Given(_) => {}
@@ -232,19 +232,19 @@ impl Reader<'_> {
         if let Some(name) = key.renamed {
             self.report.warning(place, key.name, format!("is the old name of {name}"));
         } else if key.until < Release::LAST {
-            let text = format!("is not known to Slurm after release {}", key.until);
+            let text = format!("was removed from Slurm after release {}", key.until);
             self.report.warning(place, key.name, text);
         }
     }
 
-    fn unknown(&mut self, path: &str, table: &'static [Key], line: Option<&str>, key: &Piece) {
+    fn unknown(&mut self, path: &str, table: &'static [Key], line: Option<&str>, key: &Token) {
         let near = key::nearest(table.iter().map(|known| known.name), &key.text);
         let of = line.map(|line| format!(" of {line}")).unwrap_or_default();
         let text = match near {
             Some(near) => format!("is not a known key{of}; did you mean {near}?"),
             None if line.is_some() => {
                 let names: Vec<&str> = table.iter().map(|known| known.name).collect();
-                format!("is not a known key{of}; known are {}", names.join(", "))
+                format!("is not a known key{of}; expected one of {}", names.join(", "))
             }
             None => "is not a known key".to_owned(),
         };
@@ -252,7 +252,8 @@ impl Reader<'_> {
     }
 }
 
-/// Whether a value is what the key is without being set; `…/none` plugins and empty text are.
+/// Returns whether a value equals the key's default. For a key without one, `…/none` and the empty
+/// string count.
 fn is_default(key: &Key, shown: &str) -> bool {
     let default = value::read(key.kind, key.default).map(|value| value.text);
     let none = shown.is_empty() || shown.eq_ignore_ascii_case("none") || shown.ends_with("/none");
@@ -264,12 +265,12 @@ fn is_default(key: &Key, shown: &str) -> bool {
     }
 }
 
-fn place(file: &str, piece: &Piece) -> Place {
+fn place(file: &str, token: &Token) -> Place {
     let file = file.to_owned();
-    Place { file, line: piece.line, column: piece.column, length: piece.length }
+    Place { file, line: token.line, column: token.column, length: token.length }
 }
 
-/// The beginning of a text that may be very long.
+/// Truncates text for a diagnostic.
 fn shorten(text: &str) -> String {
     const LETTERS_MAX: usize = 80;
     match text.char_indices().nth(LETTERS_MAX) {
@@ -278,8 +279,8 @@ fn shorten(text: &str) -> String {
     }
 }
 
-/// Slurm's check sum of configuration files.
-fn check_sum(start: u32, bytes: &[u8]) -> u32 {
+/// Slurm's configuration hash.
+fn checksum(start: u32, bytes: &[u8]) -> u32 {
     const POLYNOMIAL: u32 = 4129;
     let mut sum = start;
     for byte in bytes {

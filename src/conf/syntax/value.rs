@@ -1,24 +1,24 @@
-//! Values: text to numbers, flags, times and words, as Slurm reads them.
+//! Parses numbers, flags, times and keywords by Slurm's rules.
 
 use flurm_base::BitSet;
 
 use crate::keys::key::Kind;
 
-/// A value that its kind allows.
+/// A validated value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// The value as it is shown: numbers in decimal, words as the manual spells them.
+    /// Canonical form: decimal numbers, and keywords spelled as in the man page.
     pub text: String,
-    /// The number it stands for: of a flag 0 or 1, of a time its seconds, of words their bits.
+    /// Numeric form: 0 or 1 for a flag, seconds for a time, bits for keywords.
     pub number: Option<u64>,
-    /// Words that are skipped.
+    /// Unknown keywords that were skipped.
     pub skipped: Vec<String>,
 }
 
-/// Seconds that stand for no limit.
+/// Sentinel for an unlimited time, in seconds.
 pub const NO_LIMIT: u64 = u64::MAX;
 
-/// Reads `text` as a value of a kind; the message says what is allowed.
+/// Parses `text` as `kind`. The error lists the accepted values.
 pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
     let plain = |text: String, number| Value { text, number, skipped: Vec::new() };
     match kind {
@@ -45,7 +45,7 @@ pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
             Ok(plain(show_span(micros), Some(micros)))
         }
         Kind::Percent => {
-            let tenths = percent(text).ok_or_else(|| format!("`{text}` is no percentage"))?;
+            let tenths = percent(text).ok_or_else(|| format!("`{text}` is not a percentage"))?;
             Ok(plain(format!("{}.{}%", tenths / 10, tenths % 10), Some(tenths)))
         }
         Kind::Ports => {
@@ -88,10 +88,10 @@ fn list(words: &[(&str, u64)]) -> String {
     words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ")
 }
 
-/// A whole number as C's `strtoul` with base 0 reads it: `0x` starts a hexadecimal and `0` an octal
-/// one. `K` multiplies by 1024 where the maximum is above 16 bits.
+/// Parses an integer like `strtoul` with base 0 (`0x` is hexadecimal, `0` octal). A `K` suffix
+/// multiplies by 1024 if `max` exceeds 16 bits.
 pub fn number(text: &str, max: u64) -> Result<u64, String> {
-    /// The maximum of the kind that has no unit.
+    /// Types up to this maximum take no suffix.
     const SHORT_MAX: u64 = 0xffff;
     if ["UNLIMITED", "INFINITE"].iter().any(|word| word.eq_ignore_ascii_case(text)) {
         return Ok(max);
@@ -115,7 +115,7 @@ pub fn number(text: &str, max: u64) -> Result<u64, String> {
     number.filter(|number| *number <= max).ok_or_else(wrong)
 }
 
-/// Tenths of a percent; what is finer is left out.
+/// Parses a percentage into tenths, truncating further digits.
 fn percent(text: &str) -> Option<u64> {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     if !part.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -125,7 +125,7 @@ fn percent(text: &str) -> Option<u64> {
     count(whole)?.checked_mul(10)?.checked_add(tenth)
 }
 
-/// Yes or no.
+/// Parses a boolean.
 pub fn flag(text: &str) -> Result<bool, String> {
     let any = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     if any(&["yes", "up", "true", "1"]) {
@@ -158,14 +158,14 @@ pub fn time(text: &str) -> Option<u64> {
     Some(days.unwrap_or(0) * 86_400 + hours * 3_600 + minutes * 60 + seconds)
 }
 
-/// A number of a time, small enough that no sum of a few of them overflows.
+/// Parses a time component. The 32-bit limit keeps sums from overflowing.
 fn count(text: &str) -> Option<u64> {
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let number: u32 = plain.then(|| text.parse().ok()).flatten()?;
     Some(u64::from(number))
 }
 
-/// Minutes of a time in seconds, begun ones counted whole, as Slurm's partitions keep them.
+/// Converts seconds to minutes, rounding up as Slurm does for partition limits.
 pub fn minutes(seconds: u64) -> crate::Limit {
     let minutes = u32::try_from(seconds.div_ceil(60)).ok().filter(|m| *m < crate::NO_VAL);
     minutes.map_or(crate::Limit::Unlimited, crate::Limit::At)
@@ -181,7 +181,7 @@ pub fn show_time(seconds: u64) -> String {
     if days > 0 { format!("{days}-{clock}") } else { clock }
 }
 
-/// Microseconds of a short time with a unit.
+/// Parses a duration with a unit into microseconds.
 pub fn span(text: &str) -> Option<u64> {
     let unit_start = text.find(|c: char| !c.is_ascii_digit())?;
     let (digits, unit) = text.split_at(unit_start);
@@ -194,7 +194,7 @@ pub fn span(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// A short time with the largest unit that leaves it whole.
+/// Formats a duration in the largest unit that divides it.
 fn show_span(micros: u64) -> String {
     match micros {
         micros if micros % 1_000_000 == 0 => format!("{}s", micros / 1_000_000),
@@ -208,7 +208,7 @@ pub fn exit_codes(text: &str) -> Option<BitSet> {
     BitSet::parse(text, usize::from(u8::MAX))
 }
 
-/// A port or a range of them with a start below its end.
+/// Parses a port, or a range `first-last` with `first < last`.
 pub fn ports(text: &str) -> Option<(u16, u16)> {
     let port = |text: &str| text.trim().parse().ok().filter(|port| *port > 0);
     match text.split_once('-') {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn short_times_need_a_unit() {
+    fn durations_need_a_unit() {
         let rows = [
             ("500us", Some(500)),
             ("100ms", Some(100_000)),

@@ -4,11 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The largest member is below this: a set stays under 2 MiB.
+/// Exclusive upper bound on members, which limits a set to 2 MiB.
 pub const BITS_MAX: usize = 1 << 24;
 
-/// A set of numbers below [`BITS_MAX`]. Grows by itself; equal sets compare equal however they came
-/// to be.
+/// A growable set of integers below [`BITS_MAX`]. Equality ignores capacity.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "Vec<u64>", into = "Vec<u64>")]
 pub struct BitSet {
@@ -37,7 +36,7 @@ impl BitSet {
         Self { words: Vec::new() }
     }
 
-    /// The numbers below `count`.
+    /// Returns the set `0..count`.
     pub fn full(count: usize) -> Self {
         assert!(count <= BITS_MAX, "the set is too large");
         let mut words = vec![u64::MAX; count / 64];
@@ -47,7 +46,7 @@ impl BitSet {
         Self { words }
     }
 
-    /// Adds a number; `true` when it was not there.
+    /// Adds a number. Returns whether it was absent.
     pub fn insert(&mut self, number: usize) -> bool {
         assert!(number < BITS_MAX, "the number is too large for a bit set");
         let (word, bit) = (number / 64, 1 << (number % 64));
@@ -59,7 +58,7 @@ impl BitSet {
         absent
     }
 
-    /// Removes a number; `true` when it was there.
+    /// Removes a number. Returns whether it was present.
     pub fn remove(&mut self, number: usize) -> bool {
         let present = self.contains(number);
         if present {
@@ -74,12 +73,12 @@ impl BitSet {
         self.words.get(number / 64).is_some_and(|word| word & (1 << (number % 64)) != 0)
     }
 
-    /// How many numbers the set has.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.words.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether the set has no number.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.words.is_empty()
     }
@@ -106,7 +105,7 @@ impl BitSet {
         })
     }
 
-    /// Adds everything of `other`.
+    /// Adds the members of `other`.
     pub fn union_with(&mut self, other: &Self) {
         if self.words.len() < other.words.len() {
             self.words.resize(other.words.len(), 0);
@@ -116,7 +115,7 @@ impl BitSet {
         }
     }
 
-    /// Keeps only what `other` has too.
+    /// Keeps only the members that are also in `other`.
     pub fn intersect_with(&mut self, other: &Self) {
         self.words.truncate(other.words.len());
         for (mine, theirs) in self.words.iter_mut().zip(&other.words) {
@@ -125,7 +124,7 @@ impl BitSet {
         self.trim();
     }
 
-    /// Removes everything of `other`.
+    /// Removes the members of `other`.
     pub fn subtract(&mut self, other: &Self) {
         for (mine, theirs) in self.words.iter_mut().zip(&other.words) {
             *mine &= !theirs;
@@ -138,7 +137,7 @@ impl BitSet {
         self.words.iter().zip(&other.words).any(|(mine, theirs)| mine & theirs != 0)
     }
 
-    /// Whether everything here is in `other` too.
+    /// Returns whether every member is also in `other`.
     pub fn is_subset(&self, other: &Self) -> bool {
         let inside = self.words.iter().zip(&other.words).all(|(mine, theirs)| mine & !theirs == 0);
         inside && self.words.len() <= other.words.len()
@@ -167,15 +166,15 @@ impl Extend<usize> for BitSet {
     }
 }
 
-/// `3` or `0-3`.
+/// Parses `3` or `0-3` as an inclusive range.
 fn run(text: &str) -> Option<(usize, usize)> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     Some((first.trim().parse().ok()?, last.trim().parse().ok()?))
 }
 
 impl BitSet {
-    /// Reads a list such as `0-3,7`, the notation of Slurm and Linux. `None` where it is anything else, or
-    /// where a number is above `most`.
+    /// Parses a Slurm or Linux list such as `0-3,7`. Returns `None` if it is malformed or a number
+    /// exceeds `most`.
     pub fn parse(text: &str, most: usize) -> Option<Self> {
         let mut set = Self::new();
         for part in text.split(',').filter(|part| !part.trim().is_empty()) {
@@ -185,7 +184,7 @@ impl BitSet {
         Some(set)
     }
 
-    /// The same of what somebody reports: what cannot be read, or is above `most`, is left out.
+    /// Like [`BitSet::parse`], but skips malformed items and numbers above `most`.
     pub fn parse_known(text: &str, most: usize) -> Self {
         let mut set = Self::new();
         for (first, last) in text.split(',').filter_map(run) {

@@ -1,34 +1,34 @@
-//! What a container of processes is held to.
+//! Resource limits of process containers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::BitSet;
 
-/// What the processes of a container may use together. What is not said is not held.
+/// Limits shared by all processes of a container. Unset fields are unconstrained.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
-    /// CPUs by the machine's numbers; empty for all.
+    /// Allowed OS CPU IDs; empty for all.
     pub cpus: BitSet,
     /// Memory, bytes.
     pub memory: Option<u64>,
     /// Memory and swap together, bytes.
     pub memory_and_swap: Option<u64>,
-    /// Device files that are closed to them.
+    /// Paths of denied devices.
     pub closed_devices: Vec<String>,
 }
 
 impl Bounds {
-    /// Whether nothing is held.
+    /// Returns whether no limit is set.
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What a part of a job, its script or a step, is held to on a node, and the job as a whole.
+/// The nested cgroup limits of a batch script or step on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CgroupLimits {
-    /// The whole job.
+    /// Limits of the job's cgroup.
     pub job: Bounds,
-    /// The part.
+    /// Limits of the script's or step's cgroup.
     pub part: Bounds,
 }

@@ -1,11 +1,11 @@
-//! Times as people read and write them: UTC, `2026-01-05T12:00:00.000000`.
+//! Gregorian calendar arithmetic and UTC timestamps such as `2026-01-05T12:00:00.000000`.
 
 use jiff::SignedDuration;
 use jiff::civil::{self, Date};
 
 use crate::Time;
 
-/// Seconds of a day.
+/// Seconds per day.
 pub const DAY_S: i64 = 86_400;
 const MICROS: i64 = 1_000_000;
 const EPOCH: Date = civil::date(1970, 1, 1);
@@ -44,7 +44,7 @@ fn date_in_cycle(days_since: i64) -> Date {
     EPOCH.saturating_add(SignedDuration::from_secs(days_since.rem_euclid(CYCLE_DAYS) * DAY_S))
 }
 
-/// Writes a time.
+/// Formats a time in UTC with microseconds.
 pub fn text(time: Time) -> String {
     let (seconds, micros) = (time.0.div_euclid(MICROS), time.0.rem_euclid(MICROS));
     let (year, month, day) = date(seconds.div_euclid(DAY_S));
@@ -53,7 +53,9 @@ pub fn text(time: Time) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micros:06}")
 }
 
-/// Reads a time: a date, with or without a time of day, with or without a fraction.
+/// Parses `YYYY-MM-DD[THH:MM:SS[.ffffff][Z]]` as UTC, for the years 1970 to 9999.
+///
+/// More lenient than `jiff`'s parser: zero padding is optional, and days up to 31 carry over.
 pub fn parse(text: &str) -> Option<Time> {
     let (day, time) = text.trim_end_matches('Z').split_once('T').unwrap_or((text, "00:00:00"));
     let numbers = |text: &str, by: char| -> Option<[i64; 3]> {

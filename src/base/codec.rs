@@ -1,24 +1,23 @@
-//! Bytes of stored and forwarded values: the one place that knows bincode.
+//! Serialization of stored and forwarded values; the only module that uses bincode.
 //!
-//! Configuration, written down because stored bytes depend on it: bincode 2, little endian, variable
-//! width integers, no trailing bytes. Upstream is no longer maintained; replacing it touches this file
-//! and the golden bytes of its tests.
+//! The stored format is bincode 2 with little-endian, variable-width integers and no trailing
+//! bytes. bincode is unmaintained; a replacement affects only this file and its golden bytes.
 
 use serde::{Deserialize, Serialize};
 
-/// No value is larger: what decoding may allocate, in bytes.
+/// Allocation limit for decoding one value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 34;
 
-/// The bytes of a value.
+/// Serializes a value.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bincode::serde::encode_to_vec(value, bincode::config::standard())
         .expect("writing to memory cannot fail and stored types are serialisable")
 }
 
-/// Reads what [`encode`] wrote. Damage, and bytes left over, are an error in words.
+/// Deserializes the output of [`encode`]. Fails on corrupt input or trailing bytes.
 ///
-/// A `String` or `Vec<u8>` reserves the length that the bytes claim before it is known to be there;
-/// a type that is read from a peer borrows instead (`deserialize_str`, `deserialize_bytes`).
+/// `String` and `Vec<u8>` allocate their claimed length before validating it, so types received
+/// from a peer must borrow instead (`deserialize_str`, `deserialize_bytes`).
 pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, String> {
     let config = bincode::config::standard().with_limit::<VALUE_BYTES_MAX>();
     let (value, read) = bincode::serde::borrow_decode_from_slice(bytes, config)
@@ -29,8 +28,8 @@ pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, String> {
     Ok(value)
 }
 
-/// A `Vec<u8>` field as one run of bytes, `#[serde(with = "flurm_base::codec::bytes")]`: the same
-/// encoding as a sequence, without a step for each byte.
+/// Bulk serialization of a `Vec<u8>` field: `#[serde(with = "flurm_base::codec::bytes")]`. Same
+/// encoding as a sequence, without the per-byte overhead.
 pub mod bytes {
     use serde::de::{Deserializer, Error, Visitor};
     use serde::ser::Serializer;
@@ -40,7 +39,7 @@ pub mod bytes {
         serializer.serialize_bytes(bytes)
     }
 
-    /// Reads the bytes; a length alone reserves nothing.
+    /// Reads the bytes without allocating for an unvalidated length.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
         struct Run;
 
@@ -69,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_configuration_gives_these_bytes_for_ever() {
+    fn the_encoding_is_stable() {
         let value = (1u32, 300u64, Some("ab".to_owned()), vec![-1i32]);
         let bytes = encode(&value);
         assert_eq!(bytes, [1, 251, 44, 1, 1, 2, 97, 98, 1, 1]);
@@ -89,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_left_over_are_damage() {
+    fn trailing_bytes_are_rejected() {
         assert_eq!(decode::<u8>(&[1, 2]), Err("1 bytes too many".to_owned()));
     }
 }

@@ -1,7 +1,7 @@
-//! Counts of generic resources, as `gres.conf` and `--gres` write them.
+//! GRES counts in `gres.conf` and `--gres`.
 
-/// A count with one of Slurm's suffixes `K`, `M`, `G`, `T`, `P`, each 1,024 times the one before it, in
-/// either case; `None` for what is no count or too large. Source: `--gres` in sbatch(1).
+/// Parses a count with an optional, case-insensitive `K`, `M`, `G`, `T` or `P` suffix (powers of
+/// 1024; sbatch(1) `--gres`). Returns `None` if it is malformed or overflows.
 pub fn parse(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let power = match text[digits.len()..].to_ascii_lowercase().as_str() {
@@ -30,7 +30,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_count_is_refused() {
+    fn invalid_counts_are_rejected() {
         for text in ["", "k", "-1", "1x", "1kk", "1.5", "16385P", "99999999999999999999"] {
             assert_eq!(parse(text), None, "{text}");
         }

@@ -1,11 +1,11 @@
-//! Digests that stay the same for ever, unlike those of the standard library.
+//! Hash functions that, unlike the standard library's, are stable across releases.
 //!
-//! The long ones are made here and not where they are used: this crate is optimized in every build.
+//! The cryptographic ones are instantiated here because this crate is optimized in every profile.
 
 use k12::{CustomRefKt128, ExtendableOutput, Update, XofReader};
 use sha3::{Digest, Sha3_256};
 
-/// KangarooTwelve (RFC 9861: KT128) of a message with a customization, 32 bytes of it.
+/// Returns 32 bytes of KangarooTwelve (KT128, RFC 9861) with a customization string.
 pub fn kangaroo_twelve(message: &[u8], customization: &[u8]) -> [u8; 32] {
     let mut hasher = CustomRefKt128::new_customized(customization);
     hasher.update(message);
@@ -14,14 +14,14 @@ pub fn kangaroo_twelve(message: &[u8], customization: &[u8]) -> [u8; 32] {
     digest
 }
 
-/// SHA3-256 (FIPS 202) of parts, one behind the other.
+/// Returns SHA3-256 (FIPS 202) of the concatenated parts.
 pub fn sha3_256(parts: &[&[u8]]) -> [u8; 32] {
     let mut hasher = Sha3_256::new();
     parts.iter().for_each(|part| Digest::update(&mut hasher, part));
     hasher.finalize().into()
 }
 
-/// FNV-1a of 32 bits (Fowler, Noll, Vo). Tells things apart that nobody makes alike on purpose.
+/// Returns the 32-bit FNV-1a hash, which is not collision-resistant.
 pub fn fnv1a(bytes: impl IntoIterator<Item = u8>) -> u32 {
     let digest = |digest: u32, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     bytes.into_iter().fold(0x811c_9dc5, digest)
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_digests_are_those_of_the_standard() {
+    fn digests_match_the_test_vectors() {
         assert_eq!(fnv1a(*b""), 0x811c_9dc5);
         assert_eq!(fnv1a(*b"a"), 0xe40c_292c);
         assert_eq!(fnv1a(*b"foobar"), 0xbf9c_f968);

@@ -15,7 +15,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_and_bytes_agree_both_ways() {
+    fn hex_round_trips() {
         let every: Vec<u8> = (0..=255).collect();
         assert_eq!(decode(&encode(&every)), Some(every));
         assert_eq!(encode(&[0x0a, 0xf0]), "0af0");
@@ -23,7 +23,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_hexadecimal_is_refused() {
+    fn invalid_hex_is_rejected() {
         for text in ["0", "0g", "+1", "é", " 0", "0af"] {
             assert_eq!(decode(text), None, "{text:?}");
         }

@@ -1,4 +1,4 @@
-//! Identities of jobs, of their attempts to run, and of requests.
+//! Identifiers of jobs, attempts and requests.
 
 use std::str::FromStr;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::hex;
 
-/// A job's number, as users see it. Never 0.
+/// A job ID. Never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobId(pub u32);
 
@@ -16,8 +16,8 @@ impl std::fmt::Display for JobId {
     }
 }
 
-/// One attempt of one job to run: Slurm's SLUID, new at submission and at every requeue. Grows over
-/// the life of a cluster, so the larger of two attempts of one job is the newer.
+/// Identifies one attempt to run a job: Slurm's SLUID, assigned at submission and on each requeue.
+/// IDs increase monotonically within a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AttemptId(pub u64);
 
@@ -27,11 +27,11 @@ impl std::fmt::Display for AttemptId {
     }
 }
 
-/// Identity of one client request, so that a repeated request is recognised and not done twice.
+/// Idempotency key of a client request, used to detect retries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestKey(pub [u8; 16]);
 
-/// Digits where people read, so that it can be a key of a map there; bytes where it is stored.
+/// Hexadecimal in human-readable formats, where map keys must be strings; raw bytes otherwise.
 impl Serialize for RequestKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
@@ -66,17 +66,17 @@ impl std::fmt::Debug for RequestKey {
 }
 
 impl FromStr for RequestKey {
-    type Err = NotAKey;
-    fn from_str(text: &str) -> Result<Self, NotAKey> {
+    type Err = ParseRequestKeyError;
+    fn from_str(text: &str) -> Result<Self, ParseRequestKeyError> {
         let bytes = hex::decode(text).and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or(NotAKey)
+        bytes.map(Self).ok_or(ParseRequestKeyError)
     }
 }
 
-/// A text that is not 32 hexadecimal digits.
+/// The error from parsing a [`RequestKey`] that is not 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid request key: expected 32 hexadecimal digits")]
-pub struct NotAKey;
+pub struct ParseRequestKeyError;
 
 #[cfg(test)]
 mod tests {
@@ -87,6 +87,6 @@ mod tests {
         let key = RequestKey(std::array::from_fn(|i| i as u8 * 16));
         assert_eq!(key.to_string(), "00102030405060708090a0b0c0d0e0f0");
         assert_eq!(key.to_string().parse(), Ok(key));
-        assert_eq!("00".parse::<RequestKey>(), Err(NotAKey));
+        assert_eq!("00".parse::<RequestKey>(), Err(ParseRequestKeyError));
     }
 }

@@ -1,7 +1,7 @@
-//! Knobs: limits and time-outs with a default and a range in which every value is legal.
+//! Knobs: limits and timeouts with a default and a valid range.
 //!
-//! A product runs with the defaults. A simulation may draw them from its seed, a thread at a time, so
-//! that what only happens under a small limit or a short wait happens.
+//! Production uses the defaults. The simulator draws per-thread values from its seed, to exercise
+//! paths that only small limits or short timeouts reach.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,11 +12,11 @@ use crate::{Rng, Span};
 /// Probability that a knob keeps its default when knobs are drawn.
 const KEPT: f64 = 0.5;
 
-/// A value that a knob can have.
+/// A type that a knob can hold.
 pub trait Setting: Copy {
-    /// As a number.
+    /// Converts to an integer.
     fn number(self) -> u64;
-    /// From a number.
+    /// Converts from an integer, saturating.
     fn of(number: u64) -> Self;
 }
 
@@ -91,12 +91,12 @@ thread_local! {
 }
 
 impl<T: Setting> Knob<T> {
-    /// A knob. `name` is its own alone; anything from `least` to `most` is legal.
+    /// Declares a knob with a unique `name` and the valid range `least..=most`.
     pub const fn new(name: &'static str, default: T, least: T, most: T) -> Self {
         Self { name, default, least, most }
     }
 
-    /// Its value.
+    /// Returns the drawn value in simulation, otherwise the default.
     #[inline]
     pub fn get(&self) -> T {
         if ACTIVE.get() { self.draw() } else { self.default }
@@ -112,7 +112,7 @@ impl<T: Setting> Knob<T> {
                 let value = if rng.chance(KEPT) {
                     self.default.number()
                 } else {
-                    even_over_magnitudes(&mut rng, least, most)
+                    log_uniform(&mut rng, least, most)
                 };
                 assert!(least <= value, "a knob is below its legal range");
                 assert!(value <= most, "a knob is above its legal range");
@@ -123,8 +123,8 @@ impl<T: Setting> Knob<T> {
     }
 }
 
-/// Each power of two between two numbers is equally likely to be the value's.
-fn even_over_magnitudes(rng: &mut Rng, least: u64, most: u64) -> u64 {
+/// Draws from `least..=most` so that each power-of-two interval is equally likely.
+fn log_uniform(rng: &mut Rng, least: u64, most: u64) -> u64 {
     let doublings = most.max(1).ilog2() - least.max(1).ilog2();
     let by = rng.range(0..=u64::from(doublings));
     let low = least.max(least.max(1) << by);
@@ -138,7 +138,7 @@ pub fn start_drawing(rng: Rng) {
     ACTIVE.set(true);
 }
 
-/// Gives the knobs of this thread their defaults again; what those that were used had been.
+/// Restores the defaults on this thread. Returns the values of the knobs that were read.
 pub fn stop_drawing() -> BTreeMap<&'static str, u64> {
     ACTIVE.set(false);
     DRAWING.take().map(|drawing| drawing.drawn).unwrap_or_default()

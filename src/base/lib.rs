@@ -1,6 +1,6 @@
-//! The smallest shared things: ids, time, host lists, bit sets, seeded randomness.
+//! Shared primitives: IDs, time, hostlists, bit sets and seeded randomness.
 //!
-//! Knows nothing of clocks, files or the network.
+//! Does no I/O and reads no clock.
 
 pub mod bitset;
 mod bounds;
@@ -26,7 +26,7 @@ pub use bitset::BitSet;
 pub use bounds::{Bounds, CgroupLimits};
 pub use digest::{fnv1a, kangaroo_twelve, sha3_256};
 pub use hostlist::Hostlist;
-pub use ids::{AttemptId, JobId, NotAKey, RequestKey};
+pub use ids::{AttemptId, JobId, ParseRequestKeyError, RequestKey};
 pub use rng::Rng;
 pub use shared::Shared;
 pub use time::{Span, Time};
@@ -35,3 +35,5 @@ pub use zone::Zone;
 // Released names.
 #[doc(hidden)]
 pub use self::CgroupLimits as Holds;
+#[doc(hidden)]
+pub use self::ParseRequestKeyError as NotAKey;

@@ -1,19 +1,19 @@
-//! Lists of licences, as `Licenses=` and `--licenses` write them.
+//! License lists in `Licenses=` and `--licenses`.
 
-/// Kinds of licences that one list names at most.
+/// Maximum number of distinct licenses per list.
 pub const LICENSES_MAX: usize = 1_000;
 
-/// `name[:count]`, separated by `,` or `;` where all are meant, or by `|` where one of them is.
+/// A list of `name[:count]`, joined by `,` or `;` (AND) or by `|` (OR).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LicenseList {
-    /// One of them is enough.
+    /// Whether the items are alternatives (OR).
     pub any: bool,
     /// Names and counts, each name once, in the order given.
     pub items: Vec<(String, u32)>,
 }
 
 impl LicenseList {
-    /// Reads a list; `None` for one that means nothing (`_build_license_list` in slurmctld).
+    /// Parses a list; `None` if it is invalid (`_build_license_list` in slurmctld).
     pub fn parse(text: &str) -> Option<Self> {
         let any = text.contains('|');
         let ands = text.contains([',', ';']);
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> String {
-        let Some(list) = LicenseList::parse(text) else { return "nonsense".to_owned() };
+        let Some(list) = LicenseList::parse(text) else { return "invalid".to_owned() };
         let items: Vec<String> =
             list.items.iter().map(|(name, count)| format!("{name}={count}")).collect();
         format!("{} {}", if list.any { "any" } else { "all" }, items.join(" "))
@@ -55,12 +55,12 @@ mod tests {
             ("a", "all a=1"),
             ("a:2,b@s:3;a", "all a=3 b@s=3"),
             ("a|b:2", "any a=1 b=2"),
-            ("a|b,c", "nonsense"),
-            ("a: 2", "nonsense"),
-            ("a:x", "nonsense"),
-            ("a:-1", "nonsense"),
-            ("a:4294967295", "nonsense"),
-            (":3", "nonsense"),
+            ("a|b,c", "invalid"),
+            ("a: 2", "invalid"),
+            ("a:x", "invalid"),
+            ("a:-1", "invalid"),
+            ("a:4294967295", "invalid"),
+            (":3", "invalid"),
         ] {
             assert_eq!(read(text), meaning, "{text}");
         }

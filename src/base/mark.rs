@@ -1,7 +1,7 @@
-//! Marks of rare paths: [`sometimes!`](crate::sometimes) says that a run went through here.
+//! Coverage marks: [`sometimes!`](crate::sometimes) records that a rare path was reached.
 //!
-//! A simulator records them to know whether its seeds reach what they should; without a recorder a
-//! mark costs one look at a thread-local flag.
+//! The simulator uses them to check the coverage of its seeds. When not recording, a mark costs one
+//! read of a thread-local flag.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ macro_rules! sometimes {
     };
 }
 
-/// Notes that the place named `text` was reached. Called through `sometimes!`.
+/// Records a hit of the mark `text`. Called through `sometimes!`.
 #[inline]
 pub fn hit(text: &'static str) {
     if RECORDING.get() {
@@ -38,13 +38,13 @@ fn record(text: &'static str) {
     COUNTS.with_borrow_mut(|counts| *counts.entry(text).or_insert(0) += 1);
 }
 
-/// Starts to record on this thread, from nothing.
+/// Clears the counts and starts recording on this thread.
 pub fn start_recording() {
     COUNTS.with_borrow_mut(BTreeMap::clear);
     RECORDING.set(true);
 }
 
-/// Stops recording on this thread; how often each mark was reached since the start.
+/// Stops recording on this thread and returns the hit count of each mark.
 pub fn stop_recording() -> BTreeMap<&'static str, u64> {
     RECORDING.set(false);
     COUNTS.take()

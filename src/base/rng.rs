@@ -8,9 +8,8 @@ use rand_chacha::rand_core::{Rng as _, SeedableRng, TryRng};
 
 use crate::Span;
 
-/// A seeded source of numbers. Children made with [`child`](Self::child) depend on the seed and the
-/// label only, never on how many numbers were drawn before, so that one more draw in one place does
-/// not change what every other place sees.
+/// A seeded random number generator. A [`child`](Self::child) depends only on the seed and its
+/// label, so an extra draw in one component does not perturb the others.
 #[derive(Clone, Debug)]
 pub struct Rng {
     seed: [u8; 32],
@@ -18,36 +17,36 @@ pub struct Rng {
 }
 
 impl Rng {
-    /// From a number, as a user names a seed.
+    /// Creates a generator from a numeric seed.
     pub fn from_seed(seed: u64) -> Self {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&seed.to_le_bytes());
         Self::from_bytes(absorb(bytes, b"seed"))
     }
 
-    /// From 32 bytes, as drawn from the operating system.
+    /// Creates a generator from 32 bytes of entropy.
     pub fn from_bytes(seed: [u8; 32]) -> Self {
         Self { seed, stream: ChaCha8Rng::from_seed(seed) }
     }
 
-    /// An independent source for the purpose named by `label`.
+    /// Derives an independent generator for `label`.
     pub fn child(&self, label: &str) -> Self {
         Self::from_bytes(absorb(self.seed, label.as_bytes()))
     }
 
-    /// An independent source for the `index`th thing of a kind.
+    /// Derives an independent generator for `label` and `index`.
     pub fn child_at(&self, label: &str, index: u64) -> Self {
         Self::from_bytes(absorb(self.child(label).seed, &index.to_le_bytes()))
     }
 
-    /// Any 64-bit number.
+    /// Returns a uniform 64-bit integer.
     pub fn next_u64(&mut self) -> u64 {
         self.stream.next_u64()
     }
 
-    /// A number below `limit`, each equally likely. `limit` must not be 0.
+    /// Returns a uniform integer in `0..limit`. Panics if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
-        assert!(limit > 0, "nothing lies below zero");
+        assert!(limit > 0, "the limit must be positive");
         let reject_below = limit.wrapping_neg() % limit;
         loop {
             let wide = u128::from(self.next_u64()) * u128::from(limit);
@@ -58,7 +57,7 @@ impl Rng {
         }
     }
 
-    /// A number of a range that is not empty.
+    /// Returns a uniform integer in a non-empty range.
     pub fn range(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (low, high) = (*range.start(), *range.end());
         assert!(low <= high, "the range is empty");
@@ -68,19 +67,19 @@ impl Rng {
         }
     }
 
-    /// An index of a range that is not empty.
+    /// Returns a uniform index in a non-empty range.
     pub fn index(&mut self, range: Range<usize>) -> usize {
         assert!(range.start < range.end, "the range is empty");
         let width = range.end - range.start;
         range.start + self.below(width as u64) as usize
     }
 
-    /// A span between two others, both possible.
+    /// Returns a uniform duration in a non-empty range.
     pub fn span(&mut self, range: RangeInclusive<Span>) -> Span {
         Span(self.range(range.start().0..=range.end().0))
     }
 
-    /// A number from 0 up to but not including 1.
+    /// Returns a uniform float in `0.0..1.0`.
     pub fn unit(&mut self) -> f64 {
         const STEPS: u64 = 1 << 53;
         (self.next_u64() >> 11) as f64 / STEPS as f64
@@ -91,12 +90,12 @@ impl Rng {
         self.unit() < probability
     }
 
-    /// One of `items`; `None` when there is none.
+    /// Returns a random item, or `None` if `items` is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         if items.is_empty() { None } else { items.get(self.index(0..items.len())) }
     }
 
-    /// Puts `items` into an order, each order equally likely.
+    /// Shuffles `items` uniformly (Fisher-Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.index(0..last + 1));
@@ -109,7 +108,7 @@ impl Rng {
     }
 }
 
-/// Serves libraries that take a `rand` generator.
+/// Adapter for libraries that take a `rand` generator.
 impl TryRng for Rng {
     type Error = Infallible;
 
@@ -127,8 +126,8 @@ impl TryRng for Rng {
     }
 }
 
-/// Mixes `input` into `seed`: each block is added to the state, and the cipher keyed with the sum
-/// gives the next state. The length goes last, so that no input is the beginning of another.
+/// Mixes `input` into `seed`: XORs each block into the state and rekeys the cipher with it. The
+/// length is absorbed last, to distinguish inputs with a common prefix.
 fn absorb(mut seed: [u8; 32], input: &[u8]) -> [u8; 32] {
     let length = (input.len() as u64).to_le_bytes();
     for block in input.chunks(seed.len()).chain([length.as_slice()]) {
@@ -146,7 +145,7 @@ mod tests {
     use proptest::prelude::{any, prop_assert, proptest};
 
     #[test]
-    fn a_seed_means_the_same_numbers_for_ever() {
+    fn the_sequence_of_a_seed_is_stable() {
         let mut rng = Rng::from_seed(7);
         let first = [rng.next_u64(), rng.below(1000), rng.range(5..=9)];
         let mut child = rng.child("disk");
@@ -167,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn chance_keeps_its_promise_at_the_ends_and_roughly_between() {
+    fn chance_matches_its_probability() {
         let mut rng = Rng::from_seed(2);
         let count = |rng: &mut Rng, p| (0..10_000).filter(|_| rng.chance(p)).count();
         assert_eq!(count(&mut rng, 0.0), 0);
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_can_be_picked_from_nothing() {
+    fn picking_from_an_empty_slice_gives_none() {
         assert_eq!(Rng::from_seed(0).pick::<u8>(&[]), None);
     }
 

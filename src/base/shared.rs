@@ -1,17 +1,17 @@
-//! A value that others may have too.
+//! Copy-on-write values that can be deduplicated.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A value of which equal ones may be kept once. It reads, changes and travels like the value itself: a
-/// change copies it first where others have it too.
+/// A copy-on-write `T`. It dereferences and serializes like `T`; mutation clones it if it is
+/// shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Shared<T>(Arc<T>);
 
 impl<T: PartialEq> Shared<T> {
-    /// Becomes one with the other if they are equal. Whether they are.
+    /// Shares the allocation of `other` if the values are equal. Returns whether they are.
     pub fn join(&mut self, other: &Self) -> bool {
         let same = Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0;
         if same {
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_values_become_one_and_part_when_one_changes() {
+    fn equal_values_are_shared_until_modified() {
         let one = Shared::from(vec![1, 2]);
         let mut other = Shared::from(vec![1, 2]);
         assert!(!Arc::ptr_eq(&one.0, &other.0));

@@ -1,18 +1,18 @@
-//! Numbers of steps.
+//! Internal IDs of heterogeneous step components.
 //!
-//! Components of a heterogeneous step within a job of one kind share the step's number. What FLURM keeps of
-//! them is told apart by a number of their own, which Slurm's clients see as the step and its component.
+//! In a non-heterogeneous job, the components of a step share its step ID. FLURM packs the step ID
+//! and component index into one integer, and unpacks it for Slurm's clients.
 
-/// Components that a step may have (Slurm has as many, `MAX_HET_JOB_COMPONENTS`).
+/// Maximum components per step (Slurm's `MAX_HET_JOB_COMPONENTS`).
 pub const COMPONENTS_MAX: u32 = 128;
-/// Steps of a job that may have components: below this number.
+/// Exclusive upper bound on the ID of a step with components.
 pub const WITH_COMPONENTS: u32 = 1 << COMPONENT_SHIFT;
 
 const COMPONENT_SHIFT: u32 = 22;
 const FIRST: u32 = 1 << 31;
 const LAST: u32 = FIRST + COMPONENTS_MAX * WITH_COMPONENTS - 1;
 
-/// The number of a component of a step; beyond the bounds that of the last there can be.
+/// Packs a step ID and component index, clamping both to their range.
 pub const fn of_component(step: u32, component: u32) -> u32 {
     let last = COMPONENTS_MAX - 1;
     let component = if component > last { last } else { component };
@@ -20,7 +20,7 @@ pub const fn of_component(step: u32, component: u32) -> u32 {
     FIRST + (component << COMPONENT_SHIFT) + step
 }
 
-/// The step that a number stands for, and which component of it.
+/// Unpacks the step ID and, for a component, its index.
 pub const fn split(number: u32) -> (u32, Option<u32>) {
     match number {
         FIRST..=LAST => {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_component_is_told_from_others_and_from_plain_steps() {
+    fn packed_ids_round_trip() {
         for (step, component) in [(0, 0), (7, 3), (WITH_COMPONENTS - 1, COMPONENTS_MAX - 1)] {
             assert_eq!(split(of_component(step, component)), (step, Some(component)));
         }

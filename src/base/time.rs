@@ -1,11 +1,11 @@
-//! Points in time and spans of it, both in microseconds.
+//! Timestamps and durations in microseconds.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Time of day: microseconds since 1970-01-01 UTC.
+/// Wall-clock time in microseconds since the Unix epoch.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -17,7 +17,7 @@ impl Time {
         Self(secs.saturating_mul(1_000_000))
     }
 
-    /// Whole seconds since 1970, rounded down: what Slurm's `time_t` fields carry.
+    /// Unix seconds, rounded down, as in Slurm's `time_t` fields.
     pub const fn secs(self) -> i64 {
         self.0.div_euclid(1_000_000)
     }
@@ -42,7 +42,7 @@ impl Sub<Span> for Time {
     }
 }
 
-/// A length of time in microseconds.
+/// A duration in microseconds.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -69,7 +69,7 @@ impl Span {
         self.0 / 1_000
     }
 
-    /// As the standard library's type.
+    /// Converts to a [`Duration`].
     pub const fn duration(self) -> Duration {
         Duration::from_micros(self.0)
     }

@@ -1,6 +1,7 @@
-//! Local time, as the time zone database writes it (tzfile(5)).
+//! Time zones from TZif files (tzfile(5)).
 //!
-//! A zone is a value like any other: what follows from it is the same on every machine.
+//! A [`Zone`] is stored in the replicated state as a plain transition table, so conversions do not
+//! depend on a replica's tzdata or `jiff` version.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -13,13 +14,13 @@ const SINCE_S: i64 = 1_577_836_800;
 const SINCE: Timestamp = Timestamp::constant(SINCE_S, 0);
 /// A recurring rule is expanded up to this time: 2061-01-01, in Unix seconds.
 const RULE_UNTIL_S: i64 = 2_871_763_200;
-/// Changes that a zone may have.
+/// Maximum number of table entries.
 const CHANGES_MAX: usize = 200;
 
-/// How far local time is from UTC. The default is UTC itself.
+/// The UTC offsets of a time zone. The default is UTC.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Zone {
-    /// Since when, in seconds since 1970, and how many seconds east; in order.
+    /// Sorted transitions: Unix seconds, and the offset from then on in seconds east.
     changes: Vec<(i64, i32)>,
 }
 
@@ -29,12 +30,13 @@ impl Zone {
         before.or(self.changes.first()).map_or(0, |(_, east)| i64::from(*east))
     }
 
-    /// Seconds since 1970 that the clocks on the walls would show.
+    /// Converts to local seconds since 1970-01-01.
     pub fn local(&self, time: Time) -> i64 {
         time.secs() + self.offset_at(time.secs())
     }
 
-    /// When the clocks show that; what they leave out comes as much later.
+    /// Inverse of [`Zone::local`]. A local time in a DST gap moves forward by the length of the
+    /// gap.
     pub fn time(&self, local: i64) -> Time {
         let one = local - self.offset_at(local);
         let other = local - self.offset_at(one);
@@ -42,7 +44,7 @@ impl Zone {
         Time::from_secs(if exists { other } else { one.max(other) })
     }
 
-    /// Reads a file of the time zone database. `None` for anything else.
+    /// Parses a TZif file. Returns `None` if it is invalid.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         // Explicit transitions are kept beyond `RULE_UNTIL_S`, so the rule is parsed separately.
         let (table, rule) = split_rule(bytes)?;
@@ -94,7 +96,7 @@ mod tests {
     use super::*;
     use crate::calendar;
 
-    /// A file as short as the database makes it: the rule says it all.
+    /// Builds a slim TZif file with only a POSIX rule.
     fn slim(footer: &str) -> Vec<u8> {
         let head = |kinds: u8, names: u8| {
             let mut head = b"TZif2".to_vec();
@@ -142,7 +144,7 @@ mod tests {
         assert_eq!(shown("2026-03-29T01:00:00"), "2026-03-29T03:00");
         assert_eq!(shown("2026-07-10T12:00:00"), "2026-07-10T14:00");
         assert_eq!(shown("2026-10-25T02:00:00"), "2026-10-25T03:00");
-        // Half past two does not exist that night.
+        // 02:30 falls into the DST gap.
         let skipped = calendar::parse("2026-03-29T02:30:00").unwrap().secs();
         assert_eq!(berlin.time(skipped), calendar::parse("2026-03-29T01:30:00").unwrap());
     }

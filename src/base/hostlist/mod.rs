@@ -1,7 +1,7 @@
-//! Slurm's host list expressions: `n[1-4,7,010-012],login,r[1-2]s[1-8]`.
+//! Slurm hostlist expressions: `n[1-4,7,010-012],login,r[1-2]s[1-8]`.
 //!
-//! Order and spelling follow Slurm's `hostlist_*` functions, including how neighbouring ranges of
-//! different zero padding join or stay apart, so that lists print as its own tools print them.
+//! Ordering and formatting match Slurm's `hostlist_*` functions, including when adjacent ranges
+//! with different zero padding are merged.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,19 +11,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::natural;
 
-/// The most hosts that one list holds: Slurm's own bound for a cluster.
+/// Maximum hosts per list, equal to Slurm's limit for a cluster.
 pub const HOSTS_MAX: usize = 64 * 1024;
-/// The most bracket groups in one name.
+/// Maximum bracket groups per name.
 pub const DIMENSIONS_MAX: usize = 8;
-/// The longest expression that is read, in bytes.
+/// Maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 4 << 20;
-/// A number in a host name has at most this many digits, else it is ordinary text.
+/// Maximum digits of a numeric suffix. Longer ones are treated as text.
 const DIGITS_MAX: usize = 18;
 
-/// Why an expression could not be read.
+/// An invalid hostlist expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// `[` without `]`, or the other way round.
+    /// Unbalanced brackets.
     #[error("unbalanced brackets in host list `{0}`")]
     Brackets(String),
     /// A range that is not `n` or `n-m` with `n` not above `m`.
@@ -40,11 +40,11 @@ pub enum Error {
     TooLong,
 }
 
-/// Hosts that share a prefix and are numbered in a row, or one host without a number.
+/// Consecutively numbered hosts with a common prefix, or one unnumbered host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Run {
     prefix: String,
-    /// `None` for a host whose name ends in no number.
+    /// `None` for a name without a numeric suffix.
     numbers: Option<Numbers>,
 }
 
@@ -70,14 +70,14 @@ impl Hostlist {
         Self { runs: Vec::new(), hosts_count: 0 }
     }
 
-    /// Reads an expression. Hosts are separated by commas or white space.
+    /// Parses an expression. Hosts are separated by commas or whitespace.
     pub fn parse(expression: &str) -> Result<Self, Error> {
         let mut list = Self::new();
         list.push(expression)?;
         Ok(list)
     }
 
-    /// Appends the hosts of an expression. On an error the list holds a part of them.
+    /// Appends the hosts of an expression. On error, some may already have been appended.
     pub fn push(&mut self, expression: &str) -> Result<(), Error> {
         if expression.len() > EXPRESSION_BYTES_MAX {
             return Err(Error::TooLong);
@@ -93,12 +93,12 @@ impl Hostlist {
         self.push_run(Run::of_name(name))
     }
 
-    /// How many names the list has.
+    /// Returns the number of hosts, including duplicates.
     pub fn len(&self) -> usize {
         self.hosts_count
     }
 
-    /// Whether the list has no name.
+    /// Returns whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.hosts_count == 0
     }
@@ -115,7 +115,7 @@ impl Hostlist {
         None
     }
 
-    /// Where `name` first is.
+    /// Returns the index of the first occurrence of `name`.
     pub fn find(&self, name: &str) -> Option<usize> {
         let mut before = 0;
         for run in &self.runs {
@@ -265,7 +265,7 @@ impl Run {
         natural::order(&self.prefix, &other.prefix).then(rank(self).cmp(&rank(other)))
     }
 
-    /// Whether `next` starts right after the end and its padding looks the same.
+    /// Returns whether `next` directly follows this run with compatible padding.
     fn continues_with(&self, next: &Self) -> bool {
         match (self.numbers, next.numbers) {
             (Some(mine), Some(theirs)) => {
@@ -284,7 +284,7 @@ impl Run {
         }
     }
 
-    /// Whether this run, whose piece of the sorting order comes first, touches or overlaps `next`.
+    /// Returns whether this run adjoins or overlaps `next`, which sorts after it.
     fn meets(&self, next: &Self) -> bool {
         match (self.numbers, next.numbers) {
             (Some(mine), Some(theirs)) => {
@@ -297,7 +297,7 @@ impl Run {
         }
     }
 
-    /// Cuts the run where its numbers grow by a digit, so that every piece has one spelled length.
+    /// Splits the run into runs whose numbers have the same formatted width.
     fn by_length(self) -> Vec<Self> {
         let Some(Numbers { mut low, high, width }) = self.numbers else { return vec![self] };
         let mut pieces = Vec::new();
@@ -375,8 +375,7 @@ impl From<Hostlist> for String {
     }
 }
 
-/// The compressed, sorted expression of some host names, each once. Names that do not fit into one
-/// list are left out.
+/// Returns the sorted, deduplicated expression for `names`. Names beyond [`HOSTS_MAX`] are dropped.
 pub fn compress<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let mut list = Hostlist::new();
     for name in names {
@@ -427,7 +426,7 @@ fn number(text: &str) -> Option<u64> {
     plain.then(|| text.parse().ok()).flatten()
 }
 
-/// The padding width that spells both ranges as they are, if one does.
+/// Returns a padding width that formats both ranges unchanged, if one exists.
 fn common_width(left: Numbers, right: Numbers) -> Option<usize> {
     let padding = |number: u64, width: usize| width.saturating_sub(digits_count(number));
     let left_same = padding(left.low, left.width) == padding(left.low, right.width);

@@ -1,4 +1,4 @@
-//! Host lists against what Slurm prints, and their laws.
+//! Hostlist property tests and comparisons with Slurm's output.
 
 use super::*;
 use proptest::prelude::*;
@@ -37,7 +37,7 @@ fn brackets_combine_in_slurms_order() {
 }
 
 #[test]
-fn what_is_not_a_host_list_is_refused() {
+fn invalid_expressions_are_rejected() {
     assert_eq!(Hostlist::parse("n[1-2"), Err(Error::Brackets("n[1-2".into())));
     assert_eq!(Hostlist::parse("n1]"), Err(Error::Brackets("n1]".into())));
     for bad in ["n[]", "n[a]", "n[2-1]", "n[1-]", "n[-1]", "n[1--2]", "n[1,]", "n[+1]", "n[1-2-3]"]
@@ -52,8 +52,8 @@ fn what_is_not_a_host_list_is_refused() {
     assert_eq!(Hostlist::parse(&deep), Err(Error::TooManyDimensions(deep.clone())));
 }
 
-/// Each row was printed by `scontrol show hostlist` and `scontrol show hostlistsorted` of 22.05.8;
-/// the latter keeps repeated names, so it says nothing about lists that have them.
+/// The rows come from `scontrol show hostlist` and `hostlistsorted` of 22.05.8. The latter keeps
+/// duplicates, so it is compared only for lists without any.
 #[test]
 fn ranged_strings_are_slurms() {
     let rows = include_str!("cases.txt").lines().filter(|line| !line.starts_with('#'));
@@ -73,7 +73,7 @@ fn ranged_strings_are_slurms() {
 }
 
 #[test]
-fn names_are_found_where_they_are() {
+fn find_and_nth_agree() {
     let list = Hostlist::parse("n[1-3],login,n010,r1s[08-11]").unwrap();
     for (index, name) in list.iter().enumerate() {
         assert_eq!(list.find(&name), Some(index));

@@ -91,33 +91,33 @@ impl Getopt {
     }
 }
 
-/// An option a program knows.
+/// An option declaration for [`read`], the table-driven wrapper around [`Getopt`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// Its letter. Options without one take a letter no user types, such as a capital Greek one.
+    /// Short name, which is also the option's key in [`Given`].
     pub letter: char,
-    /// Its long name, without dashes.
+    /// Long name, without dashes.
     pub long: Option<&'static str>,
     /// Whether a value follows.
     pub takes_value: bool,
 }
 
-/// A known option without a value.
+/// Declares an option without a value.
 pub const fn flag(letter: char, long: Option<&'static str>) -> Known {
     Known { letter, long, takes_value: false }
 }
 
-/// A known option with a value.
+/// Declares an option with a value.
 pub const fn value(letter: char, long: Option<&'static str>) -> Known {
     Known { letter, long, takes_value: true }
 }
 
-/// What was given, in order.
+/// The result of [`read`], in command-line order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given {
     /// Options by letter, with their values.
     pub options: Vec<(char, Option<String>)>,
-    /// Words that are no options.
+    /// Positional arguments.
     pub words: Vec<String>,
 }
 
@@ -133,7 +133,7 @@ impl Given {
         values.find_map(|(_, value)| value.as_deref())
     }
 
-    /// Refuses words, for programs that take only options.
+    /// Fails if there are positional arguments.
     pub fn without_words(self) -> Result<Self, String> {
         match self.words.first() {
             Some(word) => Err(UsageError::UnexpectedOperand(word.clone()).to_string()),
@@ -142,7 +142,7 @@ impl Given {
     }
 }
 
-/// Reads arguments (without the program's name).
+/// Parses `args`, which excludes the program name.
 pub fn read(known: &[Known], args: impl IntoIterator<Item = String>) -> Result<Given, String> {
     collect(known, Getopt::new(args)).map_err(|error| error.to_string())
 }
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_may_be_joined_and_values_stand_beside_or_behind() {
+    fn short_options_cluster_and_values_may_be_attached() {
         for args in [&["-Dvvf", "x"][..], &["-D", "-vv", "-fx"], &["-v", "-D", "--conf=x", "-v"]] {
             let given = of(args).unwrap();
             assert_eq!(given.count('D'), 1, "{args:?}");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn words_end_nothing_but_two_dashes_do() {
+    fn only_a_double_dash_ends_the_options() {
         let given = of(&["a", "-v", "-", "--", "-v"]).unwrap();
         assert_eq!(given.words, ["a", "-", "-v"]);
         assert_eq!(given.count('v'), 1);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_as_getopt_names_them() {
+    fn errors_match_getopt() {
         for (args, message) in [
             (&["-x"][..], "invalid option -- 'x'"),
             (&["-vx"], "invalid option -- 'x'"),

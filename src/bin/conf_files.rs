@@ -1,4 +1,4 @@
-//! Reading configuration files from the disk, before any runtime exists.
+//! Synchronous loading of configuration files, before the runtime starts.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use flurm_conf::{Conf, Diagnostic, FILE_BYTES_MAX, FlurmConf, Severity};
 
-/// Gives the text of a file to the parser.
+/// The [`flurm_conf::Loader`] for the real file system.
 pub fn load(path: &str) -> Result<String, String> {
     let file = File::open(path).map_err(|error| error.to_string())?;
     let mut bytes = Vec::new();
@@ -18,7 +18,7 @@ pub fn load(path: &str) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|error| format!("not UTF-8: {error}"))
 }
 
-/// Where flurm.conf is: beside slurm.conf.
+/// Returns the path of flurm.conf, in the directory of slurm.conf.
 pub fn flurm_conf_path(slurm_conf: &Path) -> PathBuf {
     slurm_conf.with_file_name("flurm.conf")
 }
@@ -38,7 +38,7 @@ pub fn flurm_conf(slurm_conf: &Path, conf: &Conf) -> Result<FlurmConf, Vec<Diagn
     }
 }
 
-/// The errors among messages, one a line, for a daemon that cannot start with them.
+/// Formats the errors among `diagnostics`, one per line.
 pub fn errors(diagnostics: &[Diagnostic]) -> String {
     let errors = diagnostics.iter().filter(|each| each.severity == Severity::Error);
     errors.map(ToString::to_string).collect::<Vec<_>>().join("\n")

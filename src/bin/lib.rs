@@ -1,6 +1,7 @@
-//! What the executables share: arguments, configuration files, logs, and life as a daemon.
+//! Code shared by the executables: command lines, configuration loading, logging and the daemon
+//! lifecycle.
 //!
-//! Decides nothing about jobs. The components of `flurm_host` do, and are started here.
+//! This crate starts the components of `flurm_host` and contains no job policy.
 
 pub mod arguments;
 pub mod cli;

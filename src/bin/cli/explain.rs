@@ -1,4 +1,4 @@
-//! `flurm explain`: why a job waits, when it is expected to start, and with what it would start now.
+//! `flurm explain`: why a job is pending, its expected start, and changes that would start it now.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,30 +14,29 @@ use flurm_wire::{Errno, JobRef, Message};
 
 use crate::daemon::startup;
 
-/// Where daemons make tokens of auth/slurm, in the order in which Slurm's commands look
-/// (`src/common/sack_api.c`).
+/// SACK socket paths, in the search order of Slurm's clients (`src/common/sack_api.c`).
 const SOCKETS: [&str; 3] =
     ["/run/slurm/sack.socket", "/run/slurmctld/sack.socket", "/run/slurmdbd/sack.socket"];
-/// Slurm's number of the state of jobs that wait (slurm.h, `JOB_PENDING`).
+/// `JOB_PENDING` in slurm.h.
 const PENDING: u32 = 0;
-/// The part of a state that is not a flag (slurm.h, `JOB_STATE_BASE`).
+/// `JOB_STATE_BASE` in slurm.h: masks out the state flags.
 const STATE_BASE: u32 = 0xff;
 
-/// Explains a job by its number.
+/// Prints the explanation for the job with ID `job`.
 ///
 /// # Errors
-/// What is wrong with the number, the configuration, or the controllers' answer.
+/// The job ID or configuration is invalid, or the request failed.
 pub fn run(conf: &Path, job: &str) -> Result<ExitCode, String> {
-    let number: u32 = job.parse().map_err(|_| format!("{job} is no job's number"))?;
+    let number: u32 = job.parse().map_err(|_| format!("invalid job ID: {job}"))?;
     let builder = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = builder.map_err(|error| error.to_string())?;
     let ask = JobQuery { job: JobRef::job(number), show_flags: SHOW_FINDINGS };
     let message = Message::RequestJobInfoSingle(ask);
-    let reply = runtime.block_on(inquiry::ask(Tokio::new(), conf, &asker(), &message))?;
+    let reply = runtime.block_on(inquiry::ask(Tokio::new(), conf, &caller(), &message))?;
     match reply {
         Message::ResponseJobInfo(answer) => match answer.jobs.first() {
             Some(info) => {
-                print!("{}", told(info, SystemClock.wall().secs()));
+                print!("{}", render(info, SystemClock.wall().secs()));
                 Ok(ExitCode::SUCCESS)
             }
             None => Err(refusal(Errno::ESLURM_INVALID_JOB_ID)),
@@ -48,7 +47,7 @@ pub fn run(conf: &Path, job: &str) -> Result<ExitCode, String> {
     }
 }
 
-/// The words that users know from Slurm's commands, where that is a likely answer.
+/// Formats an errno, using Slurm's text for an unknown job.
 fn refusal(errno: Errno) -> String {
     match errno {
         Errno::ESLURM_INVALID_JOB_ID => String::from("Invalid job id specified"),
@@ -56,7 +55,7 @@ fn refusal(errno: Errno) -> String {
     }
 }
 
-fn asker() -> Caller {
+fn caller() -> Caller {
     let named = std::env::var_os("SLURM_SACK_SOCKET").map(PathBuf::from);
     Caller {
         own: startup::own(),
@@ -65,8 +64,8 @@ fn asker() -> Caller {
     }
 }
 
-/// All lines about a job. `now` is in seconds since 1970.
-fn told(info: &JobInfo, now: i64) -> String {
+/// Renders the explanation. `now` is in Unix seconds.
+fn render(info: &JobInfo, now: i64) -> String {
     let text =
         |text: &Option<flurm_wire::Text>| text.as_ref().map_or("", |text| text.as_str()).to_owned();
     let (name, partition) = (text(&info.name), text(&info.partition));
@@ -81,7 +80,7 @@ fn told(info: &JobInfo, now: i64) -> String {
     };
     let obstacles = of(OBSTACLE);
     if obstacles.is_empty() {
-        lines.push(String::from("  nothing keeps it back: it is about to start"));
+        lines.push(String::from("  nothing blocks it: it is about to start"));
     }
     lines.extend(obstacles.into_iter().map(|line| format!("  {line}")));
     let start = info.start_time.0;
@@ -94,10 +93,10 @@ fn told(info: &JobInfo, now: i64) -> String {
         let at = at.split('.').next().unwrap_or_default();
         lines.push(format!("It is expected to start in {ahead}, at {at}{on}."));
     }
-    let ways = of(WAY_OUT);
-    if !ways.is_empty() {
+    let suggestions = of(WAY_OUT);
+    if !suggestions.is_empty() {
         lines.push(String::from("It would start now with any of:"));
-        lines.extend(ways.into_iter().map(|line| format!("  {line}")));
+        lines.extend(suggestions.into_iter().map(|line| format!("  {line}")));
     }
     lines.push(String::new());
     lines.join("\n")

@@ -1,4 +1,4 @@
-//! What `DebugFlags` add to a daemon's log: everything that some of its parts say.
+//! Maps `DebugFlags` to the log targets that they enable at trace level.
 
 use flurm_conf::words::DEBUG_FLAGS;
 use flurm_host::log_target::{
@@ -7,7 +7,7 @@ use flurm_host::log_target::{
 };
 use tracing::level_filters::LevelFilter;
 
-/// The parts behind each word. Words that are not here add nothing.
+/// Log targets of each flag. Unlisted flags have no effect.
 const SOURCES: &[(&str, &[&str])] = &[
     ("Agent", &[AGENT, NODE_PING, HEALTH_CHECK, COMPLETION_REPORT]),
     ("AuditRPCs", &[CONTROLLER_RPC]),
@@ -24,7 +24,7 @@ const SOURCES: &[(&str, &[&str])] = &[
     ("Triggers", &[TRIGGER]),
 ];
 
-/// What these flags add.
+/// Returns the log filters enabled by `flags`.
 pub fn sources(flags: u64) -> Vec<(&'static str, LevelFilter)> {
     let bits = |word: &str| {
         let found = DEBUG_FLAGS.iter().find(|(name, _)| *name == word);
@@ -34,7 +34,7 @@ pub fn sources(flags: u64) -> Vec<(&'static str, LevelFilter)> {
     on.flat_map(|(_, parts)| parts.iter().map(|part| (*part, LevelFilter::TRACE))).collect()
 }
 
-/// What the scheduler's own log holds.
+/// Returns the filter for `SlurmSchedLogFile`.
 pub fn scheduler() -> [(&'static str, LevelFilter); 1] {
     [(SCHEDULER, LevelFilter::TRACE)]
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_with_a_source_is_one_of_slurms() {
+    fn every_mapped_flag_exists() {
         for (word, parts) in SOURCES {
             let bits = DEBUG_FLAGS.iter().find(|(name, _)| name == word).map(|(_, bits)| *bits);
             let found = sources(bits.expect(word));

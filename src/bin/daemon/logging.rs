@@ -1,8 +1,7 @@
-//! Where log lines go and how they look.
+//! Log destinations and format.
 //!
-//! A daemon writes to its log file, in the foreground also to standard error, and to the system's
-//! log when it has neither. A panic is written like any error, and ends the process at once: a
-//! daemon that has met a bug stops, and its peers take over.
+//! A daemon logs to its log file, also to stderr in the foreground, and to syslog if it has
+//! neither. A panic is logged and aborts the process, so that its peers take over.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -24,14 +23,14 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::daemon::debug_flags;
 
-/// Socket of the system's log.
+/// The syslog socket.
 const SYSLOG: &str = "/dev/log";
 /// Facility "daemon" in a syslog priority.
 const FACILITY_DAEMON: u8 = 3 << 3;
 /// Permission bits of a log file.
 const FILE_MODE: u32 = 0o640;
 
-/// A level by Slurm's numbers: 0 quiet, 1 fatal, 2 error, 3 info, 4 verbose, 5–9 debug to debug5.
+/// A Slurm log level: 0 quiet, 1 fatal, 2 error, 3 info, 4 verbose, 5–9 debug to debug5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Verbosity(pub u8);
 
@@ -53,13 +52,13 @@ impl Verbosity {
         u8::try_from(position).ok().map(Self)
     }
 
-    /// Raised by so many `-v`.
+    /// Raises the level by the number of `-v` options.
     pub fn raised(self, times: usize) -> Self {
         let times = u8::try_from(times).unwrap_or(u8::MAX);
         Self(self.0.saturating_add(times)).min(Self::MAX)
     }
 
-    /// Our own lines at this level, those of libraries from two steps less.
+    /// Filters FLURM's targets at this level, and libraries two levels lower.
     fn targets(self) -> Targets {
         let libraries = Self(self.0.saturating_sub(2));
         Targets::new().with_default(libraries.filter()).with_target("flurm", self.filter())
@@ -76,36 +75,36 @@ impl Verbosity {
     }
 }
 
-/// What to log where.
+/// Logging configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The program's name, for the system's log.
+    /// Program name, used as the syslog tag.
     pub program: &'static str,
     /// Log file.
     pub file: Option<PathBuf>,
-    /// A file for what the scheduler decides (`SlurmSchedLogFile`).
+    /// `SlurmSchedLogFile`.
     pub scheduler_file: Option<PathBuf>,
     /// Also to standard error.
     pub stderr: bool,
-    /// How much.
+    /// Configured level.
     pub verbosity: Verbosity,
-    /// How much more the command line asks for.
+    /// Number of `-v` options.
     pub raised: usize,
 }
 
-/// The open log. Clones are the same log.
+/// A shared handle to the open log.
 #[derive(Clone)]
 pub struct Log {
-    main: Sheet,
-    scheduler: Option<Sheet>,
+    main: LogWriter,
+    scheduler: Option<LogWriter>,
     raised: usize,
-    /// Sets what the log and the scheduler's log hold.
+    /// Replaces the filters of the main and scheduler logs.
     select: Arc<dyn Fn(Targets, Targets) + Send + Sync>,
 }
 
-/// What lines are written to.
+/// The destinations of one log.
 #[derive(Clone)]
-struct Sheet(Arc<Sinks>);
+struct LogWriter(Arc<Sinks>);
 
 struct Sinks {
     program: &'static str,
@@ -116,11 +115,11 @@ struct Sinks {
 }
 
 impl Log {
-    /// Opens the log, sends all events to it and arms the panic hook.
+    /// Opens the log and installs the global subscriber and the panic hook.
     pub fn start(settings: Settings) -> io::Result<Self> {
         let Settings { program, file, scheduler_file, stderr, verbosity, raised } = settings;
-        let main = Sheet::open(program, file, stderr)?;
-        let scheduler = scheduler_file.map(|file| Sheet::open(program, Some(file), false));
+        let main = LogWriter::open(program, file, stderr)?;
+        let scheduler = scheduler_file.map(|file| LogWriter::open(program, Some(file), false));
         let scheduler = scheduler.transpose()?;
         let (wanted, of_main) = reload::Layer::new(verbosity.raised(raised).targets());
         let layer = tracing_subscriber::fmt::layer()
@@ -129,11 +128,11 @@ impl Log {
             .with_writer(main.clone())
             .with_filter(wanted);
         let (wanted, of_scheduler) = reload::Layer::new(Targets::new());
-        let second = scheduler.clone().map(|sheet| {
+        let second = scheduler.clone().map(|writer| {
             tracing_subscriber::fmt::layer()
                 .with_ansi(false)
                 .event_format(SlurmFormat)
-                .with_writer(sheet)
+                .with_writer(writer)
                 .with_filter(wanted)
         });
         let registry = tracing_subscriber::registry().with(layer).with(second);
@@ -144,25 +143,25 @@ impl Log {
             std::process::abort();
         }));
         let select = move |main, scheduler| {
-            // They fail only when the log is gone, and with it whom to tell.
+            // Reloading fails only if the layer is gone, which leaves nowhere to report it.
             let _ = of_main.reload(main);
             let _ = of_scheduler.reload(scheduler);
         };
         Ok(Self { main, scheduler, raised, select: Arc::new(select) })
     }
 
-    /// Opens the log files anew, after a rotation has moved the old ones away.
+    /// Reopens the log files after rotation.
     pub fn reopen(&self) -> io::Result<()> {
-        self.scheduler.iter().try_for_each(Sheet::reopen)?;
+        self.scheduler.iter().try_for_each(LogWriter::reopen)?;
         self.main.reopen()
     }
 
-    /// Holds from now on what the daemon says.
-    pub fn obey(&self, loudness: LogLevels) {
-        let raised = if loudness.by_hand { 0 } else { self.raised };
-        let main = Verbosity(loudness.level).raised(raised).targets();
-        let main = main.with_targets(debug_flags::sources(loudness.flags));
-        let scheduler = match loudness.scheduler {
+    /// Applies new log levels and debug flags.
+    pub fn obey(&self, levels: LogLevels) {
+        let raised = if levels.by_hand { 0 } else { self.raised };
+        let main = Verbosity(levels.level).raised(raised).targets();
+        let main = main.with_targets(debug_flags::sources(levels.flags));
+        let scheduler = match levels.scheduler {
             true => Targets::new().with_targets(debug_flags::scheduler()),
             false => Targets::new(),
         };
@@ -170,12 +169,12 @@ impl Log {
     }
 }
 
-impl Sheet {
+impl LogWriter {
     fn open(program: &'static str, path: Option<PathBuf>, stderr: bool) -> io::Result<Self> {
         let file = path.as_deref().map(open).transpose()?;
         let system = if file.is_none() && !stderr { system_log() } else { None };
         if file.is_none() && !stderr && system.is_none() {
-            eprintln!("{program}: no log file is set and no system log listens");
+            eprintln!("{program}: no log file is set and syslog is unavailable");
         }
         let file = Mutex::new(file);
         Ok(Self(Arc::new(Sinks { program, stderr, path, file, system })))
@@ -204,7 +203,7 @@ fn system_log() -> Option<UnixDatagram> {
     Some(socket)
 }
 
-/// Collects one line and writes it everywhere at once.
+/// Buffers one line and writes it to all destinations on drop.
 pub struct Line<'a> {
     sinks: &'a Sinks,
     severity: u8,
@@ -223,7 +222,7 @@ impl Write for Line<'_> {
 }
 
 impl Drop for Line<'_> {
-    /// A log that cannot be written has nobody to be told to.
+    /// Ignores write errors, since there is nowhere to report them.
     fn drop(&mut self) {
         if self.sinks.stderr {
             let _ = io::stderr().write_all(&self.text);
@@ -241,7 +240,7 @@ impl Drop for Line<'_> {
     }
 }
 
-impl<'a> MakeWriter<'a> for Sheet {
+impl<'a> MakeWriter<'a> for LogWriter {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
@@ -262,7 +261,7 @@ fn severity(level: Level) -> u8 {
     }
 }
 
-/// Slurm's look: `[2026-11-23T15:22:29.123] error: text`.
+/// Slurm's log format: `[2026-11-23T15:22:29.123] error: text`.
 struct SlurmFormat;
 
 impl<S, N> FormatEvent<S, N> for SlurmFormat
@@ -304,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn raising_ends_at_the_loudest() {
+    fn raising_saturates() {
         assert_eq!(Verbosity::INFO.raised(2), Verbosity(5));
         assert_eq!(Verbosity::INFO.raised(1_000), Verbosity::MAX);
     }
@@ -320,7 +319,7 @@ mod tests {
         assert!(!targets.would_enable("openraft::core", &Level::DEBUG));
     }
 
-    /// Plays two parts: the test, and the daemon that it starts and that panics.
+    /// Re-executes itself as the panicking daemon.
     #[test]
     fn a_panic_is_logged_and_ends_the_process() {
         const PART: &str = "FLURM_TEST_PANIC_LOG";
@@ -335,8 +334,8 @@ mod tests {
                 raised: 0,
             };
             let _log = Log::start(settings).unwrap();
-            let _ = std::thread::spawn(|| panic!("a bug was met")).join();
-            unreachable!("a panicking thread takes the process along");
+            let _ = std::thread::spawn(|| panic!("test panic")).join();
+            unreachable!("a panicking thread aborts the process");
         }
         let path = std::env::temp_dir().join(format!("flurm-panic-{}", std::process::id()));
         let name = "daemon::logging::tests::a_panic_is_logged_and_ends_the_process";
@@ -348,7 +347,7 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         assert!(text.starts_with("[20"), "{text}");
         assert!(text.contains("error: fatal: "), "{text}");
-        assert!(text.contains("a bug was met"), "{text}");
-        assert!(text.contains("logging.rs"), "the place is named: {text}");
+        assert!(text.contains("test panic"), "{text}");
+        assert!(text.contains("logging.rs"), "the location is logged: {text}");
     }
 }

@@ -1,5 +1,5 @@
-//! The life of a daemon: leaves the terminal, writes its pid file, opens its log, takes its identity,
-//! runs its component, hears signals, stops.
+//! Daemon lifecycle: detach, write the PID file, open the log, drop privileges, run the component,
+//! handle signals and shut down.
 
 pub mod debug_flags;
 pub mod logging;
@@ -21,22 +21,22 @@ use tokio::sync::oneshot;
 use crate::daemon::logging::{Log, Settings};
 use crate::daemon::startup::PidFile;
 
-/// How long a start is watched before it counts as done: most mistakes show at once.
+/// Delay before announcing readiness, which catches most startup failures.
 const START_WATCH: Duration = Duration::from_millis(300);
-/// How long tasks may take to end after the component was told to stop.
+/// Timeout for a graceful shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Done when a signal has asked the daemon to stop.
+/// Completes when the daemon receives a termination signal.
 pub type Stop = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// How a daemon stands to whoever started it.
+/// How the daemon relates to its parent process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It leaves the terminal.
+    /// Detaches from the terminal.
     Background,
-    /// It stays with the terminal (`-D`).
+    /// Stays in the foreground (`-D`).
     Foreground,
-    /// It stays, and tells systemd when it is ready (`--systemd`).
+    /// Stays in the foreground and notifies systemd when ready (`--systemd`).
     Systemd,
 }
 
@@ -59,28 +59,29 @@ impl Mode {
     }
 }
 
-/// How a daemon is to run.
+/// Process-level settings of a daemon.
 #[derive(Clone, Debug)]
 pub struct Daemon {
     /// The program's name.
     pub program: &'static str,
-    /// How it stands to whoever started it.
+    /// Foreground or background.
     pub mode: Mode,
-    /// Where the process id goes.
+    /// Path of the PID file.
     pub pid_file: Option<PathBuf>,
-    /// The log.
+    /// Logging configuration.
     pub log: Settings,
     /// The user to become, when started by root.
     pub user: Option<String>,
     /// The `-n` option.
     pub nice: Option<String>,
-    /// Whether it does little at once, and then needs no further threads.
+    /// Whether to use a single-threaded runtime.
     pub small: bool,
-    /// Whether nobody counts on its answers within milliseconds, so that it may do small work with files at once.
+    /// Whether short file operations run inline; see [`Tokio::with_files_in_place`].
     pub files_in_place: bool,
-    /// Rung by SIGHUP: the component reads its files again. `None` where it never does.
+    /// Notified on SIGHUP to reload the configuration. `None` if the component does not reload on
+    /// SIGHUP.
     pub bell: Option<Notify>,
-    /// Turned by the component when the log is to hold more or less.
+    /// Lets the component change the log levels.
     pub dial: LogControl,
 }
 
@@ -105,14 +106,14 @@ impl Daemon {
     {
         let readiness = match self.mode {
             Mode::Background => {
-                Some(detach().map_err(|error| format!("could not leave the terminal: {error}"))?)
+                Some(detach().map_err(|error| format!("could not daemonize: {error}"))?)
             }
             Mode::Foreground | Mode::Systemd => None,
         };
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
         let log = Log::start(self.log.clone()).map_err(|error| error.to_string())?;
         startup::set_nice(self.nice.as_deref()).unwrap_or_else(|text| tracing::error!("{text}"));
-        // Several daemons of a test share a machine and its one pid file: say it and go on, as Slurm.
+        // Not fatal, as in Slurm: daemons of a test cluster may share one PID file.
         if let Some(Err(text)) = &pid_file {
             tracing::error!("{text}");
         }
@@ -123,7 +124,7 @@ impl Daemon {
         let runtime = builder.enable_all().build();
         let runtime = runtime.map_err(|error| format!("could not start the runtime: {error}"))?;
         if let Some(name) = &self.user {
-            runtime.block_on(take_identity(
+            runtime.block_on(drop_privileges(
                 name,
                 [&self.pid_file, &self.log.file, &self.log.scheduler_file],
             ))?;
@@ -131,7 +132,7 @@ impl Daemon {
         let ended = runtime.block_on(self.supervise(component, &log, readiness));
         runtime.shutdown_timeout(STOP_TIME_MAX);
         if let (Some(Ok(_)), Some(path)) = (&pid_file, &self.pid_file) {
-            // Where an unprivileged daemon may not remove it, the next start overwrites it.
+            // An unprivileged daemon may be unable to remove it; the next start overwrites it.
             let _ = std::fs::remove_file(path);
         }
         match ended {
@@ -161,7 +162,7 @@ impl Daemon {
         let mut signals = Signals::listen().map_err(|error| error.to_string())?;
         let (stop, stopped) = oneshot::channel();
         let stopped: Stop = Box::pin(async {
-            // A stop that can no longer be sent is one, too.
+            // A dropped sender also means stop.
             let _ = stopped.await;
         });
         let env = if self.files_in_place { Tokio::with_files_in_place() } else { Tokio::new() };
@@ -181,19 +182,19 @@ impl Daemon {
             ended = &mut running => return ended.map_err(|error| error.to_string())?,
             () = signals.until_stop(log, self.bell.as_ref(), &self.dial) => {}
         }
-        // When it ends by itself at this very moment, it needs no telling.
+        // Fails harmlessly if the component has just exited.
         let _ = stop.send(());
         match tokio::time::timeout(STOP_TIME_MAX, &mut running).await {
             Ok(ended) => ended.map_err(|error| error.to_string())?,
             Err(_) => {
-                tracing::warn!("still busy after {STOP_TIME_MAX:?}: stopping all the same");
+                tracing::warn!("graceful shutdown timed out after {STOP_TIME_MAX:?}");
                 running.abort();
                 Ok(())
             }
         }
     }
 
-    /// Tells whoever started the daemon that it runs.
+    /// Reports readiness to systemd or the parent process.
     fn announce(&self, readiness: Option<Readiness>) -> io::Result<()> {
         if self.mode == Mode::Systemd {
             startup::tell_systemd("READY=1")?;
@@ -204,21 +205,21 @@ impl Daemon {
     }
 }
 
-/// Becomes a user for good, when started by root. The files it holds open become the user's, so
-/// that it can open them anew.
-async fn take_identity(name: &str, files: [&Option<PathBuf>; 3]) -> Result<(), String> {
+/// Permanently switches from root to the user `name`. First chowns `files` so that they can be
+/// reopened.
+async fn drop_privileges(name: &str, files: [&Option<PathBuf>; 3]) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let text = |error: io::Error| format!("could not become {name}: {error}");
+    let text = |error: io::Error| format!("could not switch to user {name}: {error}");
     let user = Users.user_by_name(name).await.map_err(text)?;
-    let user = user.ok_or_else(|| format!("there is no user {name}"))?;
+    let user = user.ok_or_else(|| format!("unknown user {name}"))?;
     if user.uid == 0 {
         return Ok(());
     }
     for file in files.into_iter().flatten() {
         if let Err(error) = std::os::unix::fs::lchown(file, Some(user.uid), Some(user.gid)) {
-            tracing::error!("could not give {} to {name}: {error}", file.display());
+            tracing::error!("could not chown {} to {name}: {error}", file.display());
         }
     }
     become_user(&user).map_err(text)
@@ -244,13 +245,13 @@ impl Signals {
         })
     }
 
-    /// Serves signals until one asks to stop.
-    async fn until_stop(&mut self, log: &Log, bell: Option<&Notify>, dial: &LogControl) {
+    /// Handles signals and log level changes until SIGINT or SIGTERM.
+    async fn until_stop(&mut self, log: &Log, reload: Option<&Notify>, control: &LogControl) {
         loop {
             tokio::select! {
                 _ = self.interrupt.recv() => break,
                 _ = self.terminate.recv() => break,
-                _ = self.hangup.recv() => on_hangup(bell),
+                _ = self.hangup.recv() => on_hangup(reload),
                 _ = self.rotate.recv() => {
                     tracing::info!("Logrotate signal (SIGUSR2) received");
                     if let Err(error) = log.reopen() {
@@ -258,18 +259,18 @@ impl Signals {
                     }
                 }
                 _ = self.user.recv() => {}
-                loudness = dial.turned() => log.obey(loudness),
+                levels = control.turned() => log.obey(levels),
             }
         }
         tracing::info!("Terminate signal (SIGINT or SIGTERM) received");
     }
 }
 
-/// Has the component read its files again.
-fn on_hangup(bell: Option<&Notify>) {
+/// Requests a configuration reload.
+fn on_hangup(reload: Option<&Notify>) {
     tracing::info!("Reconfigure signal (SIGHUP) received");
-    match bell {
-        Some(bell) => bell.ring(),
-        None => tracing::warn!("a changed configuration is read when this daemon is started again"),
+    match reload {
+        Some(reload) => reload.ring(),
+        None => tracing::warn!("this daemon does not reload its configuration on SIGHUP"),
     }
 }

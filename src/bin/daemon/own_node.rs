@@ -1,4 +1,4 @@
-//! Which node this machine is, what it has, and where it gets its configuration from.
+//! The local node: its name, detected hardware, and dynamic or configless configuration.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,15 +13,15 @@ use flurm_rt_tokio::Tokio;
 use crate::conf_files;
 use crate::daemon::startup;
 
-/// Slurm's own port, where `--conf-server` names none.
+/// Default port for `--conf-server`.
 const PORT_DEFAULT: u16 = 6817;
-/// Tries to get the configuration before the daemon gives up; whoever starts it may start it again.
+/// Attempts to fetch the configuration before exiting.
 const FETCH_TRIES_MAX: u32 = 12;
-/// Pause between two tries.
+/// Delay between attempts.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
-/// The configuration of a node that slurm.conf does not name, in its spool.
-const MADE: &str = "slurm.conf";
-/// Folder below the spool that holds a configuration from a controller.
+/// Name of the generated configuration in a dynamic node's spool directory.
+const DYNAMIC_CONF: &str = "slurm.conf";
+/// Subdirectory of the spool for the fetched configuration.
 const CACHE: &str = "conf-cache";
 
 /// The node with this name, or the one with this machine's host name.
@@ -38,7 +38,7 @@ fn short(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// What this machine has, as `slurmd -C` prints it.
+/// Describes the detected hardware like `slurmd -C`.
 pub fn describe() -> String {
     let text = |path| std::fs::read_to_string(path).unwrap_or_default();
     let env = Tokio::new();
@@ -60,11 +60,12 @@ pub fn describe() -> String {
     )
 }
 
-/// A configuration that names this machine beside what slurm.conf says, and the line that does; no line
-/// where slurm.conf names it itself.
+/// Writes a configuration for a dynamic node: slurm.conf plus a `NodeName` line from the detected
+/// hardware and `own` (`--conf`). Returns its path and that line, or `slurm_conf` and `None` if the
+/// node is already listed.
 ///
 /// # Errors
-/// What is wrong with the line, or why the file could not be written.
+/// The configuration is invalid or cannot be written.
 pub fn make(
     slurm_conf: &Path,
     name: Option<&str>,
@@ -78,28 +79,30 @@ pub fn make(
     }
     let described = describe();
     let found = described.lines().next().unwrap_or_default().split(' ').skip(1);
-    let says =
+    let overrides =
         |key: &str| own.to_ascii_lowercase().contains(&format!("{}=", key.to_ascii_lowercase()));
     let sizes =
         ["CPUs", "Boards", "SocketsPerBoard", "Sockets", "CoresPerSocket", "ThreadsPerCore"];
-    let sized = sizes.iter().any(|key| says(key));
+    let sized = sizes.iter().any(|key| overrides(key));
     let kept = found.filter(|word| {
         let key = word.split('=').next().unwrap_or_default();
-        !(says(key) || sized && sizes.contains(&key))
+        !(overrides(key) || sized && sizes.contains(&key))
     });
     let line = format!("NodeName={name} {} {own}", kept.collect::<Vec<_>>().join(" "));
     let text = format!("Include {}\n{line}\n", slurm_conf.display());
-    let load = |file: &str| if file == MADE { Ok(text.clone()) } else { conf_files::load(file) };
-    let conf = flurm_conf::parse(&load, MADE).map_err(|found| conf_files::errors(&found))?;
-    let node = conf.node(&name).ok_or_else(|| format!("{line}: this is not one node"))?;
-    let folder = PathBuf::from(conf.paths.slurmd_spool_dir(node));
-    let path = folder.join(MADE);
-    let written = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&path, &text));
+    let load =
+        |file: &str| if file == DYNAMIC_CONF { Ok(text.clone()) } else { conf_files::load(file) };
+    let conf =
+        flurm_conf::parse(&load, DYNAMIC_CONF).map_err(|found| conf_files::errors(&found))?;
+    let node = conf.node(&name).ok_or_else(|| format!("{line}: must define exactly one node"))?;
+    let dir = PathBuf::from(conf.paths.slurmd_spool_dir(node));
+    let path = dir.join(DYNAMIC_CONF);
+    let written = std::fs::create_dir_all(&dir).and_then(|()| std::fs::write(&path, &text));
     written.map_err(|error| format!("{}: {error}", path.display()))?;
     Ok((path, Some(line.trim_end().to_owned())))
 }
 
-/// Gets the configuration from one of the controllers, puts it below the spool and says where.
+/// Fetches the configuration from a controller into the spool. Returns the path of slurm.conf.
 pub fn fetch_conf(
     servers: &str,
     authinfo: Option<&str>,
@@ -111,7 +114,7 @@ pub fn fetch_conf(
     let mut text = String::new();
     for attempt in 0..FETCH_TRIES_MAX {
         if attempt > 0 {
-            eprintln!("flurmd: could not get the configuration: {text}: trying again");
+            eprintln!("flurmd: could not get the configuration: {text}; retrying");
             std::thread::sleep(FETCH_PAUSE);
         }
         match runtime.block_on(fetch_once(servers, authinfo.value("socket"), node)) {
@@ -129,12 +132,12 @@ async fn fetch_once(
 ) -> Result<PathBuf, String> {
     let env = Tokio::new();
     let own = startup::own();
-    let mut text = "no controller is named".to_owned();
+    let mut text = "--conf-server lists no controller".to_owned();
     for (host, port) in split_servers(servers)? {
         let addrs = env.net().resolve(&host, port).await;
         for addr in addrs.map_err(|error| format!("{host}: {error}"))? {
             match configless::fetch(env.clone(), addr, &own, socket.map(Path::new)).await {
-                Ok(files) => return keep(&env, &files, node).await,
+                Ok(files) => return write_cache(&env, &files, node).await,
                 Err(error) => text = error,
             }
         }
@@ -142,7 +145,7 @@ async fn fetch_once(
     Err(text)
 }
 
-/// `host[:port]` or `[address]:port`, several with commas.
+/// Parses a comma-separated list of `host[:port]` or `[address]:port`.
 fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, String> {
     let split = |server: &str| {
         if let Ok(addr) = server.parse::<SocketAddr>() {
@@ -150,7 +153,7 @@ fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, String> {
         }
         match server.split_once(':') {
             Some((host, port)) if !port.contains(':') => {
-                let port = port.parse().map_err(|_| format!("{server}: {port} is no port"))?;
+                let port = port.parse().map_err(|_| format!("{server}: invalid port {port}"))?;
                 Ok((host.to_owned(), port))
             }
             _ => Ok((server.to_owned(), PORT_DEFAULT)),
@@ -159,8 +162,8 @@ fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, String> {
     servers.split(',').map(str::trim).filter(|server| !server.is_empty()).map(split).collect()
 }
 
-/// Writes the files below the spool of the node that they name, where users may read them.
-async fn keep(
+/// Writes the files, world-readable, to the cache in the node's spool directory.
+async fn write_cache(
     env: &Tokio,
     files: &[configless::File],
     node: Option<&str>,
@@ -168,7 +171,7 @@ async fn keep(
     let find_file = |name: &str| {
         let base = name.rsplit('/').next().unwrap_or(name);
         let file = files.iter().find(|file| file.name == base);
-        file.map(|file| file.text.clone()).ok_or_else(|| "was not sent".to_owned())
+        file.map(|file| file.text.clone()).ok_or_else(|| "not sent by the controller".to_owned())
     };
     let conf = flurm_conf::parse(&find_file, "slurm.conf");
     let conf = conf.map_err(|found| crate::conf_files::errors(&found))?;
@@ -197,7 +200,7 @@ mod tests {
         assert_eq!(split("c1:7000, 10.0.0.1").unwrap(), [of("c1", 7000), of("10.0.0.1", 6817)]);
         assert_eq!(split("[::1]:7000,::2").unwrap(), [of("::1", 7000), of("::2", 6817)]);
         assert_eq!(split(",").unwrap(), []);
-        assert!(split("c1:port").unwrap_err().contains("port is no port"));
+        assert!(split("c1:port").unwrap_err().contains("invalid port"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! From a command to a running daemon: name of the configuration, terminal, pid file, identity.
+//! Startup steps: configuration path, credentials, PID file, nice value and systemd notification.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -11,13 +11,13 @@ use flurm_ctld::Identity;
 use flurm_host::{KeyFiles, Own};
 use rustix::fs::FlockOperation;
 
-/// Where slurm.conf is unless an option or `SLURM_CONF` says otherwise.
+/// Default path of slurm.conf.
 pub const CONF_DEFAULT: &str = "/etc/slurm/slurm.conf";
-/// The release, as `-V` prints it.
+/// The output of `-V`.
 pub const VERSION: &str = concat!("flurm ", env!("CARGO_PKG_VERSION"));
 
-/// The configuration file: the option, else `SLURM_CONF`, else the default; made absolute, since a
-/// daemon leaves its working folder.
+/// Returns the path of slurm.conf from `option`, `SLURM_CONF` or the default. It is made absolute
+/// because a daemon changes its working directory.
 pub fn conf_path(option: Option<&str>) -> io::Result<PathBuf> {
     let chosen = match option {
         Some(path) => path.to_owned(),
@@ -26,7 +26,7 @@ pub fn conf_path(option: Option<&str>) -> io::Result<PathBuf> {
     std::path::absolute(chosen)
 }
 
-/// Who this process is, and which keys of auth/slurm its environment names.
+/// Returns this process's credentials and the auth/slurm key files set in its environment.
 pub fn own() -> Own {
     let file = |name: &str| std::env::var_os(name).map(PathBuf::from);
     Own {
@@ -35,13 +35,13 @@ pub fn own() -> Own {
     }
 }
 
-/// Says what is wrong, as Slurm's daemons do, and ends with code 1.
+/// Prints `program: text` to stderr and exits with 1.
 pub fn fail(program: &str, text: &str) -> ! {
     eprintln!("{program}: {text}");
     std::process::exit(1);
 }
 
-/// Like [`fail`], with a hint at the options.
+/// Like [`fail`], and suggests `-h`.
 pub fn fail_usage(program: &str, text: &str) -> ! {
     eprintln!("{program}: {text}\nTry '{program} -h' for more information.");
     std::process::exit(1);
@@ -54,7 +54,7 @@ pub struct PidFile {
 }
 
 impl PidFile {
-    /// Writes this process's id.
+    /// Locks the file and writes this process's PID.
     pub fn write(path: &Path) -> Result<Self, String> {
         let text = |error: io::Error| format!("could not write {}: {error}", path.display());
         let mut options = OpenOptions::new();
@@ -68,22 +68,22 @@ impl PidFile {
     }
 }
 
-/// A file named by a key; an empty text names none. Made absolute, as a daemon leaves its folder.
+/// Converts a configured path to an absolute one; `None` if it is empty.
 pub fn file(text: &str) -> Option<PathBuf> {
     if text.is_empty() { None } else { std::path::absolute(text).ok() }
 }
 
-/// The user this process runs as.
+/// Returns the effective UID.
 pub fn own_uid() -> u32 {
     rustix::process::geteuid().as_raw()
 }
 
-/// The group this process runs as.
+/// Returns the effective GID.
 pub fn own_gid() -> u32 {
     rustix::process::getegid().as_raw()
 }
 
-/// Tells systemd a word through `NOTIFY_SOCKET`; does nothing where it does not listen.
+/// Sends an `sd_notify(3)` message. Does nothing if `NOTIFY_SOCKET` is unset.
 pub fn tell_systemd(word: &str) -> io::Result<()> {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
     let bytes = name.as_encoded_bytes();
@@ -95,7 +95,7 @@ pub fn tell_systemd(word: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Lowers (or raises) the priority of this process, as `-n` asks.
+/// Applies the nice increment from `-n`.
 pub fn set_nice(option: Option<&str>) -> Result<(), String> {
     let Some(text) = option else { return Ok(()) };
     let wrong = || format!("Invalid option for -n option (nice value), ignored: {text}");
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_no_nice_value() {
+    fn an_invalid_nice_value_is_rejected() {
         assert_eq!(set_nice(None), Ok(()));
         assert!(set_nice(Some("much")).unwrap_err().contains("much"));
     }

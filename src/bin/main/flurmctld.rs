@@ -1,4 +1,5 @@
-//! `flurmctld`: the controller. Any number of them, usually three, hold the cluster's state together.
+//! `flurmctld`: the controller daemon. Several instances, usually three, replicate the cluster
+//! state.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -95,17 +96,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// The daemon's life, its configuration file, and which controller it is.
+/// Returns the daemon settings, the path of slurm.conf and the `--host` name.
 fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
     if args.clear_state {
-        return Err("-c is not taken: the state belongs to all controllers. To start anew, stop \
-                    them all and remove their data folders"
+        return Err("-c is not supported: the state is replicated. To clear it, stop \
+                    all controllers and remove their data directories"
             .to_owned());
     }
     if args.ignore_state_errors {
         return Err(
-            "-i is not taken: damaged state is never passed over. A controller whose data \
-                    is damaged gets it anew from its peers when its data folder is removed"
+            "-i is not supported: corrupt state is never ignored. Remove this controller's \
+                    data directory to restore the state from its peers"
                 .to_owned(),
         );
     }

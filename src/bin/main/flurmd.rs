@@ -1,4 +1,4 @@
-//! `flurmd`: the daemon of a node. Runs jobs through `flurmstepd`, which outlives it.
+//! `flurmd`: the node daemon. It runs jobs through `flurmstepd`, which survives its restarts.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -128,7 +128,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// What the component is started with, as far as it comes from the command line.
+/// The parts of [`node::Options`] derived from the command line.
 struct Prepared {
     conf: PathBuf,
     node: String,
@@ -156,7 +156,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
         mode,
         pid_file: startup::file(&Paths::for_node(&conf.paths.slurmd_pid_file, node)),
         log: log(args, &conf, node, mode)?,
-        // Only root may run jobs as their users, so the daemon stays what it is.
+        // Keep root, which is needed to run jobs as their users.
         user: None,
         nice: args.nice.clone(),
         small: false,
@@ -170,7 +170,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
     };
     let stepd = stepd.map_err(|error| format!("could not find flurmstepd: {error}"))?;
     if !stepd.exists() {
-        return Err(format!("there is no step daemon at {}", stepd.display()));
+        return Err(format!("step daemon not found at {}", stepd.display()));
     }
     Ok((
         daemon,

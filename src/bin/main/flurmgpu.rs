@@ -1,14 +1,13 @@
-//! `flurmgpu`: asks NVIDIA's management library for the machine's GPUs and prints a line for each.
+//! `flurmgpu`: lists the GPUs that NVML reports, one per line.
 //!
-//! A program of its own, so that whatever that library does, the node daemon does not do it. The library
-//! is looked for when this runs.
+//! A separate program isolates the node daemon from the library, which is loaded at run time.
 
 use std::process::ExitCode;
 
 use nvml_wrapper::error::NvmlError;
 use nvml_wrapper::{Device, Nvml};
 
-/// CPUs that are asked about, in words of the machine.
+/// Size of the CPU affinity mask, in machine words.
 const CPU_WORDS: usize = 16;
 
 fn main() -> ExitCode {
@@ -18,7 +17,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            println!("NVIDIA's management library (libnvidia-ml) does not serve: {error}");
+            println!("NVIDIA's management library (libnvidia-ml) failed: {error}");
             ExitCode::FAILURE
         }
     }
@@ -41,7 +40,7 @@ fn lines(nvml: &Nvml) -> Result<String, NvmlError> {
     Ok(text)
 }
 
-/// How many links lead from a GPU to each, itself marked with -1.
+/// Lists the number of NVLinks from `device` to each GPU, with -1 for itself.
 fn links(device: &Device<'_>, own: usize, buses: &[String]) -> String {
     let mut counts = vec![0_i32; buses.len()];
     for link in 0..LINKS_MAX {
@@ -59,10 +58,10 @@ fn links(device: &Device<'_>, own: usize, buses: &[String]) -> String {
     counts.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Links that a GPU may have (nvml.h, `NVML_NVLINK_MAX_LINKS`).
+/// `NVML_NVLINK_MAX_LINKS` in nvml.h.
 const LINKS_MAX: u32 = 18;
 
-/// CPUs as `0,1,8`, of words of bits.
+/// Formats a CPU bitmask as a list such as `0,1,8`.
 fn cpu_list(words: &[std::ffi::c_ulong]) -> String {
     let each = std::ffi::c_ulong::BITS as usize;
     let bits = (0..words.len() * each).filter(|cpu| words[cpu / each] >> (cpu % each) & 1 == 1);

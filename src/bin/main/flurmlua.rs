@@ -1,8 +1,7 @@
-//! `flurmlua`: calls one function of a site's Lua file and tells how it ended.
+//! `flurmlua`: runs a site's Lua code in a process isolated from the controller.
 //!
-//! A program of its own, so that whatever such a function does, the controller does not do it. What the
-//! function returns beside its code stands on standard output; what it logs, on standard error. With
-//! `--job-submit` it stays, and judges one job after the other.
+//! It calls one function, whose first result sets the exit status and whose second goes to stdout.
+//! Logs go to stderr. With `--job-submit` it keeps running and serves job_submit/lua requests.
 
 mod job_submit;
 
@@ -12,10 +11,9 @@ use mlua::{Lua, MultiValue, Value};
 
 const HELP: &str = "Usage: flurmlua FILE FUNCTION [ARGUMENT...] [-- NAME=VALUE...]
        flurmlua --job-submit FILE
-Calls a function of a Lua file with the arguments and, last, a table of the named values; or judges the jobs
-that a controller asks about by standard input.";
+Calls a function of a Lua file with the arguments and, last, a table of the named values; with --job-submit, serves a controller's job_submit/lua requests on stdin.";
 
-/// What Slurm gives to such files, and names that they know from older releases of Lua.
+/// Slurm's Lua API for logging and return codes, and aliases for Lua 5.1 functions.
 const PRELUDE: &str = "
 unpack = unpack or table.unpack
 loadstring = loadstring or load
@@ -84,7 +82,7 @@ fn call(
         Some(Value::Integer(code)) => code,
         Some(Value::Number(code)) => code as i64,
         Some(Value::Nil) | None => 0,
-        Some(_) => return Err(mlua::Error::runtime("its first result is no number")),
+        Some(_) => return Err(mlua::Error::runtime("the first return value is not a number")),
     };
     let text = match results.next() {
         Some(Value::String(text)) => text.to_string_lossy(),

@@ -1,6 +1,6 @@
-//! `flurmstepd`: runs one attempt of one job and outlives the node daemon that started it.
+//! `flurmstepd`: runs a batch script or step, and survives restarts of the node daemon.
 //!
-//! Started by `flurmd` only: its arguments are between the two.
+//! Only `flurmd` starts it; its arguments are an internal interface.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use flurm_rt_tokio::{OpenPmix, Tokio, TokioRuntime};
 
 const PROGRAM: &str = "flurmstepd";
 
-/// A step that lives longer gives back what its daemon needed to begin.
+/// Time after which a running step daemon drops the code pages that it used for startup.
 const START_MAX: Duration = Duration::from_secs(2);
 
 const HELP: &str = "Usage: flurmstepd -f FILE [-N NODE] --folder DIR --spool DIR [-v]
@@ -93,8 +93,8 @@ fn main() -> ExitCode {
         };
     }
     if args.fork_server.is_some() {
-        return match serve_as_nursery(&args) {
-            Ok(Some(Copied { daemon, setup, argv })) => {
+        return match run_fork_server(&args) {
+            Ok(Some(Forked { daemon, setup, argv })) => {
                 run(daemon, Some(setup), &Args::parse(argv))
             }
             Ok(None) => ExitCode::SUCCESS,
@@ -112,19 +112,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs what is ordered in the folder that the arguments name. `setup` is what was read before, if anything
-/// was.
+/// Runs the order in `--folder`. `setup` is inherited from the fork server, if there is one.
 fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
-    let folders = args.dir.as_deref().zip(args.spool.as_deref());
-    let Some((folder, spool)) =
-        folders.map(|(one, other)| (PathBuf::from(one), PathBuf::from(other)))
+    let dirs = args.dir.as_deref().zip(args.spool.as_deref());
+    let Some((dir, spool)) = dirs.map(|(one, other)| (PathBuf::from(one), PathBuf::from(other)))
     else {
         startup::fail(PROGRAM, "--folder or --spool is missing");
     };
     let conf = startup::conf_path(args.conf.as_deref());
     daemon.run(move |env, stop| async move {
-        // Nobody stops a step daemon by hand: its job's end does. A signal meant for it ends
-        // it as a crash would, and the node daemon sees to what it leaves.
+        // A step daemon exits when its job does. A termination signal is treated as a crash, and
+        // the node daemon cleans up.
         let running = async {
             let setup = match setup {
                 Some(setup) => setup,
@@ -133,12 +131,12 @@ fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
                     stepd::load(env, &conf, &startup::own()).await?
                 }
             };
-            let mut step = std::pin::pin!(stepd::run(setup, &folder, &spool));
+            let mut step = std::pin::pin!(stepd::run(setup, &dir, &spool));
             if let Ok(ended) = tokio::time::timeout(START_MAX, &mut step).await {
                 return ended;
             }
             if let Err(error) = flurm_rt_tokio::forget_code() {
-                tracing::debug!("could not give memory back: {error}");
+                tracing::debug!("could not drop startup code pages: {error}");
             }
             step.await
         };
@@ -149,31 +147,31 @@ fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
     })
 }
 
-/// A copy of the nursery.
-struct Copied {
+/// The state of a child of the fork server.
+struct Forked {
     daemon: Daemon,
     setup: Setup<Tokio>,
-    /// What it is to go by.
+    /// The child's own command line.
     argv: Vec<String>,
 }
 
-/// Reads what all step daemons read, and returns in each of them.
-fn serve_as_nursery(args: &Args) -> Result<Option<Copied>, String> {
+/// Loads the shared configuration and runs the fork server. Returns `Some` in each child.
+fn run_fork_server(args: &Args) -> Result<Option<Forked>, String> {
     let daemon = prepare(args)?;
     let conf = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let setup = runtime.block_on(stepd::load(Tokio::new(), &conf, &startup::own()))?;
     setup.env().proc().look();
-    // It ends the threads that it has made, if any.
+    // Joins the runtime's threads, which must be gone before forking.
     drop(runtime);
     let channel = std::env::var(flurm_rt_tokio::NURSERY).map_err(|error| error.to_string())?;
     let argv = flurm_rt_tokio::serve_as_nursery(&channel, c"flurmstepd");
     let argv = argv.map_err(|error| error.to_string())?;
-    Ok(argv.map(|argv| Copied { daemon, setup, argv }))
+    Ok(argv.map(|argv| Forked { daemon, setup, argv }))
 }
 
-/// Holds the PMIx library for another step daemon.
+/// Runs the PMIx server for another step daemon.
 fn serve_pmix() -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
@@ -181,7 +179,7 @@ fn serve_pmix() -> Result<(), String> {
     runtime.block_on(pmix_server::serve::<TokioRuntime, OpenPmix>(orders, events))
 }
 
-/// The daemon's life.
+/// Builds the daemon settings.
 fn prepare(args: &Args) -> Result<Daemon, String> {
     let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
@@ -208,7 +206,7 @@ fn prepare(args: &Args) -> Result<Daemon, String> {
         nice: None,
         small: true,
         files_in_place: true,
-        // The node daemon tells it through its socket.
+        // Reconfiguration requests arrive on the step socket.
         bell: None,
         dial: LogControl::default(),
     })

@@ -1,7 +1,7 @@
-//! The script of job_submit/lua (`job_submit.lua`), kept loaded, and what Slurm gives to it.
+//! Hosts `job_submit.lua` and provides Slurm's Lua API to it.
 //!
-//! Questions come by standard input, answers go by what was standard output: the script's own output goes to
-//! standard error, where the controller's log is.
+//! Requests arrive on stdin and responses leave on the original stdout. The script's own output is
+//! redirected to stderr, which is shared with the controller.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,16 +19,16 @@ use flurm_ctld::{
 use flurm_wire::Errno;
 use mlua::{Function, Lua, Table, Value};
 
-/// What a script may keep in memory, in bytes.
+/// Memory limit of the script, in bytes.
 const MEMORY_MAX: usize = 256 << 20;
-/// The longest question, in bytes: the table of all jobs may be asked for.
-const QUESTION_MAX: usize = 1 << 30;
-/// Below it every whole number is exact.
+/// Maximum request size in bytes, large enough for the table of all jobs.
+const REQUEST_BYTES_MAX: usize = 1 << 30;
+/// Integers below this are exact in an `f64`.
 const WHOLE_MAX: f64 = (1_u64 << 53) as f64;
-/// What every script has to define.
+/// Functions that the script must define.
 const FUNCTIONS: [&str; 2] = ["slurm_job_submit", "slurm_job_modify"];
 
-/// Numbers that Slurm gives to scripts by name, beside those of errors (slurm.h).
+/// Constants of the `slurm` table other than error codes (slurm.h).
 const NUMBERS: [(&str, f64); 39] = [
     ("ALLOC_SID_ADMIN_HOLD", 1.0),
     ("ALLOC_SID_USER_HOLD", 2.0),
@@ -71,114 +71,115 @@ const NUMBERS: [(&str, f64); 39] = [
     ("FAILURE", -1.0),
 ];
 
-/// Answers questions until there are no more.
+/// Serves requests until EOF.
 ///
 /// # Errors
-/// The pipes broke.
+/// An I/O or protocol error on the pipes.
 pub(crate) fn serve(file: &Path, prelude: &'static str) -> io::Result<()> {
     let pipes = Rc::new(RefCell::new(Pipes::take_over()?));
     let mut script = None;
     loop {
-        let question = pipes.borrow_mut().hear()?;
-        let Some(question) = question else { return Ok(()) };
-        let ToScript::Call(call) = question else {
-            return Err(io::Error::other("a table came that nobody asked for"));
+        let request = pipes.borrow_mut().receive()?;
+        let Some(request) = request else { return Ok(()) };
+        let ToScript::Call(call) = request else {
+            return Err(io::Error::other("received an unrequested table"));
         };
-        let word = match Script::current(&mut script, file, prelude, &pipes) {
-            Ok(script) => script.judge(*call),
+        let result = match Script::current(&mut script, file, prelude, &pipes) {
+            Ok(script) => script.evaluate(*call),
             Err(text) => {
                 eprintln!("lua: error: {text}");
                 ScriptResult { errno: Errno::SLURM_ERROR.0, said: Some(text), ..Default::default() }
             }
         };
-        pipes.borrow_mut().say(&FromScript::Done(word))?;
+        pipes.borrow_mut().send(&FromScript::Done(result))?;
     }
 }
 
-/// The pipes that were standard input and output.
+/// The original stdin and stdout.
 struct Pipes {
-    questions: File,
-    answers: File,
+    requests: File,
+    responses: File,
 }
 
 impl Pipes {
     fn take_over() -> io::Result<Self> {
-        let questions = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3)?;
-        let answers = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdout(), 3)?;
+        let requests = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3)?;
+        let responses = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdout(), 3)?;
         rustix::stdio::dup2_stdin(File::open("/dev/null")?)?;
         rustix::stdio::dup2_stdout(rustix::stdio::stderr())?;
-        Ok(Self { questions: questions.into(), answers: answers.into() })
+        Ok(Self { requests: requests.into(), responses: responses.into() })
     }
 
-    fn hear(&mut self) -> io::Result<Option<ToScript>> {
+    fn receive(&mut self) -> io::Result<Option<ToScript>> {
         let mut length = [0; 8];
-        match self.questions.read_exact(&mut length) {
+        match self.requests.read_exact(&mut length) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
             outcome => outcome?,
         }
         let length = usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX);
-        if length > QUESTION_MAX {
-            return Err(io::Error::other("a question is too long"));
+        if length > REQUEST_BYTES_MAX {
+            return Err(io::Error::other("request too large"));
         }
         let mut bytes = vec![0; length];
-        self.questions.read_exact(&mut bytes)?;
+        self.requests.read_exact(&mut bytes)?;
         codec::decode(&bytes).map(Some).map_err(io::Error::other)
     }
 
-    fn say(&mut self, answer: &FromScript) -> io::Result<()> {
+    fn send(&mut self, answer: &FromScript) -> io::Result<()> {
         let bytes = codec::encode(answer);
-        self.answers.write_all(&(bytes.len() as u64).to_le_bytes())?;
-        self.answers.write_all(&bytes)
+        self.responses.write_all(&(bytes.len() as u64).to_le_bytes())?;
+        self.responses.write_all(&bytes)
     }
 
     /// Asks the controller for a table.
     fn table(&mut self, table: ScriptTable) -> mlua::Result<BTreeMap<String, Fields>> {
-        self.say(&FromScript::Wants(table)).map_err(mlua::Error::external)?;
-        match self.hear().map_err(mlua::Error::external)? {
+        self.send(&FromScript::Wants(table)).map_err(mlua::Error::external)?;
+        match self.receive().map_err(mlua::Error::external)? {
             Some(ToScript::Table(table)) => Ok(table),
             _ => Err(mlua::Error::runtime("the controller has not sent the table")),
         }
     }
 }
 
-/// What is being judged, shared with the functions that the script calls.
+/// State of the current call, shared with the callbacks that the script uses.
 #[derive(Default)]
-struct Now {
+struct CallState {
     desc: Fields,
     environment: BTreeMap<String, String>,
     qos: BTreeMap<String, u32>,
-    word: ScriptResult,
+    result: ScriptResult,
 }
 
 /// A loaded script.
 struct Script {
     lua: Lua,
-    now: Rc<RefCell<Now>>,
-    written: Option<SystemTime>,
+    state: Rc<RefCell<CallState>>,
+    modified: Option<SystemTime>,
 }
 
 impl Script {
-    /// The script as its file has it now. One that cannot be read leaves the earlier one in force.
+    /// Returns the script, reloading it if its mtime changed. Keeps the previous version if loading
+    /// fails.
     fn current<'a>(
         slot: &'a mut Option<Self>,
         file: &Path,
         prelude: &'static str,
         pipes: &Rc<RefCell<Pipes>>,
     ) -> Result<&'a Self, String> {
-        let written = std::fs::metadata(file).and_then(|found| found.modified()).ok();
-        if slot.as_ref().is_none_or(|script| script.written != written) {
+        let modified = std::fs::metadata(file).and_then(|found| found.modified()).ok();
+        if slot.as_ref().is_none_or(|script| script.modified != modified) {
             match Self::load(file, prelude, pipes) {
-                Ok(lua_and_now) => {
-                    let (lua, now) = lua_and_now;
-                    *slot = Some(Self { lua, now, written });
+                Ok(loaded) => {
+                    let (lua, state) = loaded;
+                    *slot = Some(Self { lua, state, modified });
                 }
                 Err(error) => {
                     let text = format!("{}: {error}", file.display());
                     match slot.as_mut() {
                         None => return Err(text),
                         Some(script) => {
-                            eprintln!("lua: error: {text}: the earlier script stays in force");
-                            script.written = written;
+                            eprintln!("lua: error: {text}: keeping the previous script");
+                            script.modified = modified;
                         }
                     }
                 }
@@ -191,28 +192,29 @@ impl Script {
         file: &Path,
         prelude: &str,
         pipes: &Rc<RefCell<Pipes>>,
-    ) -> mlua::Result<(Lua, Rc<RefCell<Now>>)> {
+    ) -> mlua::Result<(Lua, Rc<RefCell<CallState>>)> {
         let lua = Lua::new();
         lua.set_memory_limit(MEMORY_MAX)?;
-        let now = Rc::new(RefCell::new(Now::default()));
+        let state = Rc::new(RefCell::new(CallState::default()));
         lua.load(prelude).exec()?;
         let slurm: Table = lua.globals().get("slurm")?;
-        offer(&lua, &slurm, &now, pipes)?;
+        register_api(&lua, &slurm, &state, pipes)?;
         let returned: Value = lua.load(file).eval()?;
         if number(&returned).is_some_and(|code| code != 0.0) {
-            return Err(mlua::Error::runtime(format!("it returned {returned:?}")));
+            return Err(mlua::Error::runtime(format!("the script returned {returned:?}")));
         }
         for name in FUNCTIONS {
             let found: Value = lua.globals().get(name)?;
             if !found.is_function() {
-                return Err(mlua::Error::runtime(format!("it has no function {name}")));
+                return Err(mlua::Error::runtime(format!("the script has no function {name}")));
             }
         }
-        Ok((lua, now))
+        Ok((lua, state))
     }
 
-    /// Calls the script's function. As with Slurm, one that breaks off lets the job pass as it is then.
-    fn judge(&self, call: ScriptCall) -> ScriptResult {
+    /// Calls the submit or modify function. As in Slurm, a Lua error accepts the job with the
+    /// changes made so far.
+    fn evaluate(&self, call: ScriptCall) -> ScriptResult {
         let name = if call.job.is_some() { FUNCTIONS[1] } else { FUNCTIONS[0] };
         match self.call(name, call) {
             Ok(code) => {
@@ -220,14 +222,14 @@ impl Script {
                     eprintln!("lua: info: {name} returned no number");
                     0.0
                 });
-                let mut word = std::mem::take(&mut self.now.borrow_mut().word);
-                // -1 is an error without a number of its own.
-                word.errno = code as i64 as u32;
-                word
+                let mut result = std::mem::take(&mut self.state.borrow_mut().result);
+                // -1 becomes `SLURM_ERROR`.
+                result.errno = code as i64 as u32;
+                result
             }
             Err(error) => {
                 eprintln!("lua: error: {name}: {error}");
-                std::mem::take(&mut self.now.borrow_mut().word)
+                std::mem::take(&mut self.state.borrow_mut().result)
             }
         }
     }
@@ -242,10 +244,14 @@ impl Script {
         }
         let pairs = call.environment.iter().filter_map(|entry| entry.split_once('='));
         let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        *self.now.borrow_mut() =
-            Now { desc: call.desc, environment, qos: call.qos, word: ScriptResult::default() };
+        *self.state.borrow_mut() = CallState {
+            desc: call.desc,
+            environment,
+            qos: call.qos,
+            result: ScriptResult::default(),
+        };
         let function: Function = lua.globals().get(name)?;
-        let desc = description(lua, &self.now)?;
+        let desc = description(lua, &self.state)?;
         let returned: Value = match &call.job {
             None => function.call((desc, partitions, call.uid))?,
             Some(job) => function.call((desc, table(lua, job)?, partitions, call.uid))?,
@@ -263,8 +269,8 @@ fn number(value: &Value) -> Option<f64> {
     }
 }
 
-/// A number as scripts expect it: a whole one is written without a fraction.
-fn told(number: f64) -> Value {
+/// Converts to a Lua integer if possible, so that it prints without a fraction.
+fn lua_number(number: f64) -> Value {
     let whole = number as i64;
     match number.fract() == 0.0 && number.abs() < WHOLE_MAX {
         true => Value::Integer(whole),
@@ -272,11 +278,11 @@ fn told(number: f64) -> Value {
     }
 }
 
-fn value(lua: &Lua, word: &LuaValue) -> mlua::Result<Value> {
-    Ok(match word {
+fn value(lua: &Lua, field: &LuaValue) -> mlua::Result<Value> {
+    Ok(match field {
         LuaValue::Nothing => Value::Nil,
         LuaValue::Truth(truth) => Value::Boolean(*truth),
-        LuaValue::Number(number) => told(*number),
+        LuaValue::Number(number) => lua_number(*number),
         LuaValue::Text(text) => Value::String(lua.create_string(text)?),
         LuaValue::List(first, texts) => {
             let list = lua.create_table()?;
@@ -290,72 +296,72 @@ fn value(lua: &Lua, word: &LuaValue) -> mlua::Result<Value> {
 
 fn table(lua: &Lua, fields: &Fields) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    for (name, word) in fields {
-        table.set(name.as_str(), value(lua, word)?)?;
+    for (name, field) in fields {
+        table.set(name.as_str(), value(lua, field)?)?;
     }
     Ok(table)
 }
 
-/// `job_desc`: reading it shows the description as the script has made it so far.
-fn description(lua: &Lua, now: &Rc<RefCell<Now>>) -> mlua::Result<Table> {
-    let reads = now.clone();
-    let environment = variables(lua, now)?;
+/// Builds `job_desc`. Reads reflect the script's earlier writes.
+fn description(lua: &Lua, state: &Rc<RefCell<CallState>>) -> mlua::Result<Table> {
+    let reads = state.clone();
+    let environment = variables(lua, state)?;
     let read = lua.create_function(move |lua, (_, name): (Table, String)| {
         if name == "environment" {
             return Ok(Value::Table(environment.clone()));
         }
-        let now = reads.borrow();
-        now.desc.get(&name).map_or(Ok(Value::Nil), |word| value(lua, word))
+        let state = reads.borrow();
+        state.desc.get(&name).map_or(Ok(Value::Nil), |field| value(lua, field))
     })?;
-    let writes = now.clone();
+    let writes = state.clone();
     let write = lua.create_function(move |_, (_, name, given): (Table, String, Value)| {
         let Some(kind) = settable(&name) else {
             eprintln!("lua: error: job_desc.{name} cannot be set");
             return Ok(());
         };
-        let word = match (kind, &given) {
+        let field = match (kind, &given) {
             (FieldKind::Number, given) => number(given).map(LuaValue::Number),
             (FieldKind::Text, Value::String(text)) => Some(LuaValue::Text(text.to_string_lossy())),
             (FieldKind::Text, given) => {
                 number(given).map(|number| LuaValue::Text(number.to_string()))
             }
         };
-        let Some(word) = word else {
+        let Some(field) = field else {
             let wanted = if kind == FieldKind::Text { "text" } else { "a number" };
             let text = format!("job_desc.{name} is {wanted}, not {}", given.type_name());
             return Err(mlua::Error::runtime(text));
         };
-        let mut now = writes.borrow_mut();
+        let mut state = writes.borrow_mut();
         let shown =
-            if word == LuaValue::Text(String::new()) { LuaValue::Nothing } else { word.clone() };
-        now.desc.insert(name.clone(), shown);
-        now.word.changed.insert(name, word);
+            if field == LuaValue::Text(String::new()) { LuaValue::Nothing } else { field.clone() };
+        state.desc.insert(name.clone(), shown);
+        state.result.changed.insert(name, field);
         Ok(())
     })?;
-    guarded(lua, read, write)
+    proxy_table(lua, read, write)
 }
 
 /// `job_desc.environment`: variables of a batch job.
-fn variables(lua: &Lua, now: &Rc<RefCell<Now>>) -> mlua::Result<Table> {
-    let (reads, writes) = (now.clone(), now.clone());
+fn variables(lua: &Lua, state: &Rc<RefCell<CallState>>) -> mlua::Result<Table> {
+    let (reads, writes) = (state.clone(), state.clone());
     let read = lua.create_function(move |_, (_, name): (Table, String)| {
         Ok(reads.borrow().environment.get(&name).cloned())
     })?;
     let write = lua.create_function(move |_, (_, name, given): (Table, String, String)| {
-        let mut now = writes.borrow_mut();
-        if now.environment.is_empty() {
+        let mut state = writes.borrow_mut();
+        if state.environment.is_empty() {
             eprintln!("lua: info: only batch jobs have an environment");
             return Ok(());
         }
-        now.environment.insert(name.clone(), given.clone());
-        now.word.environment.insert(name, given);
+        state.environment.insert(name.clone(), given.clone());
+        state.result.environment.insert(name, given);
         Ok(())
     })?;
-    guarded(lua, read, write)
+    proxy_table(lua, read, write)
 }
 
-/// An empty table of which every read and write goes to these functions.
-fn guarded(lua: &Lua, read: Function, write: Function) -> mlua::Result<Table> {
+/// Builds a proxy table whose reads and writes call these functions.
+fn proxy_table(lua: &Lua, read: Function, write: Function) -> mlua::Result<Table> {
     let (table, guard) = (lua.create_table()?, lua.create_table()?);
     guard.set("__index", read)?;
     guard.set("__newindex", write)?;
@@ -363,22 +369,22 @@ fn guarded(lua: &Lua, read: Function, write: Function) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// Fills in `slurm`.
-fn offer(
+/// Populates the `slurm` table.
+fn register_api(
     lua: &Lua,
     slurm: &Table,
-    now: &Rc<RefCell<Now>>,
+    state: &Rc<RefCell<CallState>>,
     pipes: &Rc<RefCell<Pipes>>,
 ) -> mlua::Result<()> {
     for (number, name) in Errno::ALL {
         slurm.set(*name, *number)?;
     }
     for (name, number) in NUMBERS {
-        slurm.set(name, told(number))?;
+        slurm.set(name, lua_number(number))?;
     }
-    let hears = now.clone();
+    let for_messages = state.clone();
     let user_msg = lua.create_function(move |_, text: String| {
-        let said = &mut hears.borrow_mut().word.said;
+        let said = &mut for_messages.borrow_mut().result.said;
         *said = Some(match said.take() {
             Some(earlier) => format!("{earlier}\n{text}"),
             None => text,
@@ -396,9 +402,9 @@ fn offer(
         })
     })?;
     slurm.set("time_str2mins", minutes)?;
-    let knows = now.clone();
+    let for_qos = state.clone();
     let priority =
-        lua.create_function(move |_, name: String| Ok(knows.borrow().qos.get(&name).copied()))?;
+        lua.create_function(move |_, name: String| Ok(for_qos.borrow().qos.get(&name).copied()))?;
     slurm.set("get_qos_priority", priority)?;
     let pipes = pipes.clone();
     let listed = lua.create_function(move |lua, (_, name): (Table, String)| {

@@ -1,4 +1,4 @@
-//! The executables as commands: what they print, and what they end with.
+//! Output and exit status of the executables.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -11,15 +11,15 @@ const FLURMCTLD: &str = env!("CARGO_BIN_EXE_flurmctld");
 const FLURMD: &str = env!("CARGO_BIN_EXE_flurmd");
 const FLURMSTEPD: &str = env!("CARGO_BIN_EXE_flurmstepd");
 
-/// A folder with a slurm.conf, removed at the end.
+/// A temporary directory with a slurm.conf, removed on drop.
 struct Site(PathBuf);
 
 impl Site {
-    /// A cluster of one controller, at a port of its own, with further lines.
+    /// Configures one controller on `port`, with `lines` appended.
     fn new(word: &str, port: u16, lines: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("flurm-bin-{word}-{}", std::process::id()));
-        std::fs::create_dir(&folder).unwrap();
-        let site = Self(folder);
+        let dir = std::env::temp_dir().join(format!("flurm-bin-{word}-{}", std::process::id()));
+        std::fs::create_dir(&dir).unwrap();
+        let site = Self(dir);
         let at = site.0.display();
         let text = format!(
             "ClusterName=test\nSlurmctldHost=c1(127.0.0.1)\nSlurmctldPort={port}\nSlurmUser=root\n\
@@ -59,12 +59,12 @@ fn run(program: &str, args: &[&str], conf: Option<&Path>) -> Output {
     command.output().unwrap()
 }
 
-fn words(output: &Output) -> (Option<i32>, String, String) {
+fn outcome(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
-/// Waits for a condition that must come true soon.
+/// Polls for at least two minutes until `condition` holds.
 fn eventually(what: &str, condition: impl Fn() -> bool) {
     for _ in 0..12_000 {
         if condition() {
@@ -72,32 +72,32 @@ fn eventually(what: &str, condition: impl Fn() -> bool) {
         }
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
-    panic!("never came true: {what}");
+    panic!("timed out waiting until {what}");
 }
 
 #[test]
 fn every_program_prints_its_version_and_its_help() {
     let version = concat!("flurm ", env!("CARGO_PKG_VERSION"), "\n");
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
-        let told = words(&run(program, &["-V"], None));
-        assert_eq!(told, (Some(0), version.to_owned(), String::new()), "{program}");
-        let (code, out, _) = words(&run(program, &["-h"], None));
+        let printed = outcome(&run(program, &["-V"], None));
+        assert_eq!(printed, (Some(0), version.to_owned(), String::new()), "{program}");
+        let (code, out, _) = outcome(&run(program, &["-h"], None));
         assert_eq!(code, Some(0), "{program}");
         assert!(out.starts_with("Usage: "), "{program}: {out}");
     }
-    assert_eq!(words(&run(FLURM, &["version"], None)).1, version);
+    assert_eq!(outcome(&run(FLURM, &["version"], None)).1, version);
 }
 
 #[test]
-fn unknown_options_end_with_one() {
+fn usage_errors_exit_with_one() {
     for program in [FLURM, FLURMCTLD, FLURMD, FLURMSTEPD] {
-        let (code, out, err) = words(&run(program, &["-Q"], None));
+        let (code, out, err) = outcome(&run(program, &["-Q"], None));
         assert_eq!((code, out.as_str()), (Some(1), ""), "{program}");
         let expected = if program == FLURM { "'-Q'" } else { "invalid option -- 'Q'" };
         assert!(err.contains(expected), "{program}: {err}");
     }
     for args in [&[][..], &["frobnicate"], &["conf"], &["explain"], &["whatif"]] {
-        let (code, out, err) = words(&run(FLURM, args, None));
+        let (code, out, err) = outcome(&run(FLURM, args, None));
         assert_eq!((code, out.as_str()), (Some(1), ""), "{args:?}");
         assert!(err.contains("Usage: flurm"), "{args:?}: {err}");
     }
@@ -108,12 +108,12 @@ fn every_subcommand_prints_its_own_help() {
     for name in ["explain", "whatif", "conf", "conf check", "version", "wire", "wire diff"] {
         let with = |option| {
             let args: Vec<&str> = name.split(' ').chain([option]).collect();
-            words(&run(FLURM, &args, None))
+            outcome(&run(FLURM, &args, None))
         };
         let (code, out, _) = with("--help");
         assert_eq!(code, Some(0), "{name}");
         assert!(out.contains(&format!("Usage: flurm {name}")), "{out}");
-        assert_eq!(with("-V"), words(&run(FLURM, &["version"], None)), "{name}");
+        assert_eq!(with("-V"), outcome(&run(FLURM, &["version"], None)), "{name}");
     }
 }
 
@@ -127,7 +127,7 @@ fn daemons_accept_all_their_options() {
         let mut args: Vec<&str> = line.split(' ').chain(["--version"]).collect();
         assert_eq!(run(program, &args, None).status.code(), Some(0), "{program}");
         args.push("extra");
-        let (code, _, err) = words(&run(program, &args, None));
+        let (code, _, err) = outcome(&run(program, &args, None));
         assert_eq!(code, Some(1), "{program}");
         assert!(err.contains("unexpected argument 'extra'"), "{err}");
     }
@@ -136,7 +136,7 @@ fn daemons_accept_all_their_options() {
 #[test]
 fn a_missing_configuration_is_named() {
     for program in [FLURMCTLD, FLURMD] {
-        let (code, _, err) = words(&run(program, &["-D", "-f", "/nonexistent/slurm.conf"], None));
+        let (code, _, err) = outcome(&run(program, &["-D", "-f", "/nonexistent/slurm.conf"], None));
         assert_eq!(code, Some(1), "{program}");
         assert!(err.contains("/nonexistent/slurm.conf"), "{program}: {err}");
     }
@@ -146,26 +146,27 @@ fn a_missing_configuration_is_named() {
 fn options_that_could_lose_state_are_refused_with_advice() {
     let site = Site::new("refused", 21_490, "");
     for option in ["-c", "-i"] {
-        let (code, _, err) = words(&run(FLURMCTLD, &[option], Some(&site.conf())));
+        let (code, _, err) = outcome(&run(FLURMCTLD, &[option], Some(&site.conf())));
         assert_eq!(code, Some(1));
         assert!(err.contains(option), "{err}");
-        assert!(err.contains("data folder"), "{err}");
+        assert!(err.contains("data director"), "{err}");
     }
 }
 
 #[test]
-fn configuration_mistakes_are_shown_with_their_place() {
+fn configuration_errors_have_a_location() {
     let good = Site::new("good", 21_491, "");
-    let (code, out, _) = words(&run(FLURM, &["conf", "check"], Some(&good.conf())));
+    let (code, out, _) = outcome(&run(FLURM, &["conf", "check"], Some(&good.conf())));
     assert_eq!(code, Some(0), "{out}");
     assert!(out.ends_with(": 0 errors, 0 warnings\n"), "{out}");
     let bad = Site::new("bad", 21_491, "SlurmdTimeuot=5\n");
     let conf = bad.conf();
-    let (code, out, _) = words(&run(FLURM, &["conf", "check", "-f", conf.to_str().unwrap()], None));
+    let (code, out, _) =
+        outcome(&run(FLURM, &["conf", "check", "-f", conf.to_str().unwrap()], None));
     assert_eq!(code, Some(1), "{out}");
     assert!(out.contains("slurm.conf:15:1: error: "), "{out}");
     assert!(out.contains("SlurmdTimeout"), "the likely key is named: {out}");
-    let (code, _, err) = words(&run(FLURMCTLD, &["-D"], Some(&conf)));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D"], Some(&conf)));
     assert_eq!(code, Some(1));
     assert!(err.contains("slurm.conf:15:1: error: "), "{err}");
 }
@@ -175,13 +176,13 @@ fn a_controller_does_not_start_with_accounts_that_cannot_be_read() {
     let site = Site::new("accounts", 21_497, "");
     let file = site.conf().with_file_name("associations.conf");
     std::fs::write(&file, "Nonsense\n").unwrap();
-    let (code, _, err) = words(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
     assert_eq!(code, Some(1));
     assert!(err.contains("associations.conf:1"), "{err}");
-    // There, and no file that could be read: not the same as no accounts.
+    // An unreadable file must not be treated as an absent one.
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
-    let (code, _, err) = words(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
     assert_eq!(code, Some(1));
     assert!(err.contains("associations.conf"), "{err}");
 }
@@ -191,7 +192,7 @@ fn a_failed_start_is_reported_to_the_parent() {
     let site = Site::new("no-log", 21_492, "");
     // The log is opened after the fork.
     let args = ["--host", "c1", "-L", "/dev/null/log"];
-    let (code, _, err) = words(&run(FLURMCTLD, &args, Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &args, Some(&site.conf())));
     assert_eq!(code, Some(1));
     assert!(err.contains("flurmctld: fatal: could not open the log /dev/null/log"), "{err}");
 }
@@ -202,10 +203,10 @@ fn an_unlisted_controller_does_not_start() {
     let is_reported =
         |text: &str| ["fatal: ", "nobody", "SlurmctldHost"].iter().all(|part| text.contains(part));
     // A daemon on a slow machine can fail after its parent has exited with success.
-    let (code, _, err) = words(&run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["--host", "nobody"], Some(&site.conf())));
     assert!(code == Some(0) || (code == Some(1) && is_reported(&err)), "{code:?}: {err}");
     eventually("the error is logged", || is_reported(&site.text("ctld.log")));
-    let (code, _, err) = words(&run(FLURMCTLD, &["-D", "--host", "nobody"], Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "nobody"], Some(&site.conf())));
     assert_eq!(code, Some(1));
     assert!(is_reported(&err), "{err}");
 }
@@ -221,7 +222,7 @@ fn a_controller_started_by_root_becomes_slurm_user() {
     std::fs::write(site.conf(), conf.replace("SlurmUser=root", "SlurmUser=nobody")).unwrap();
     let nobody = 65_534;
     std::os::unix::fs::chown(&site.0, Some(nobody), Some(nobody)).unwrap();
-    let (code, _, err) = words(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
     assert_eq!(code, Some(0), "{err}");
     let pid = site.text("ctld.pid").trim().to_owned();
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -234,9 +235,9 @@ fn a_controller_started_by_root_becomes_slurm_user() {
 }
 
 #[test]
-fn a_controller_lives_as_a_daemon() {
+fn a_daemonized_controller_handles_signals() {
     let site = Site::new("daemon", 21_494, "");
-    let (code, out, err) = words(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
+    let (code, out, err) = outcome(&run(FLURMCTLD, &["--host", "c1"], Some(&site.conf())));
     assert_eq!((code, out.as_str()), (Some(0), ""), "{err}");
     let pid = site.text("ctld.pid").trim().to_owned();
     let state = || {
@@ -252,11 +253,13 @@ fn a_controller_lives_as_a_daemon() {
     assert!(first.starts_with("[20"), "lines begin with their time: {first}");
     std::fs::rename(site.0.join("ctld.log"), site.0.join("ctld.log.1")).unwrap();
     signal("-USR2");
-    eventually("the log is opened anew", || site.0.join("ctld.log").exists());
+    eventually("the log is reopened", || site.0.join("ctld.log").exists());
     let conf = std::fs::read_to_string(site.conf()).unwrap();
     std::fs::write(site.conf(), conf.replace("NodeName=n1 ", "Nonsense=n1 ")).unwrap();
     signal("-HUP");
-    eventually("it refuses nonsense", || site.text("ctld.log").contains("could not reconfigure: "));
+    eventually("it rejects the configuration", || {
+        site.text("ctld.log").contains("could not reconfigure: ")
+    });
     std::fs::write(site.conf(), conf).unwrap();
     signal("-TERM");
     eventually("it ends", || state().is_none_or(|state| state == 'Z'));

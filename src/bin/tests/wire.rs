@@ -1,5 +1,4 @@
-//! `flurm wire` as a command: captured frames in, JSON and differences out; a proxy between real
-//! sockets.
+//! End-to-end tests of `flurm wire decode`, `diff` and `proxy`.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -25,7 +24,7 @@ fn wire(args: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
     command.arg("wire").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    // A command that is wrong ends without reading.
+    // A command with a usage error exits without reading stdin.
     let _unread = child.stdin.take().unwrap().write_all(input);
     let Output { status, stdout, stderr } = child.wait_with_output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
@@ -33,7 +32,7 @@ fn wire(args: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
 }
 
 #[test]
-fn a_capture_becomes_json_with_names_and_places() {
+fn a_capture_becomes_json_with_names_and_offsets() {
     let file = capture("24.11/4003_sbatch.hex");
     let (code, out, err) = wire(&["decode", &file], b"");
     assert_eq!((code, err.as_str()), (Some(0), ""));
@@ -52,7 +51,7 @@ fn a_capture_becomes_json_with_names_and_places() {
 }
 
 #[test]
-fn forwarding_and_the_answers_that_come_back_are_told_with_places() {
+fn forwarding_headers_are_decoded_with_offsets() {
     let file = capture("24.11/1018_start_ret.hex");
     let (code, out, err) = wire(&["decode", "--json", "--offsets", &file], b"");
     assert_eq!((code, err.as_str()), (Some(0), ""));
@@ -65,7 +64,7 @@ fn forwarding_and_the_answers_that_come_back_are_told_with_places() {
     ] {
         assert!(header.contains(expected), "{expected} is not in\n{header}");
     }
-    // What the node itself says stands behind it, under the same names.
+    // The node's own response follows the header, with the same field names.
     assert!(out[header.len()..].contains(r#""value":"n1""#), "{out}");
     let (code, out, _) = wire(&["diff", &file, &file], b"");
     assert_eq!((code, out.as_str()), (Some(0), ""));
@@ -85,7 +84,7 @@ fn forwarding_and_the_answers_that_come_back_are_told_with_places() {
 }
 
 #[test]
-fn text_dumps_and_bytes_say_the_same() {
+fn hex_dumps_and_binary_decode_alike() {
     let file = capture("22.05/2010_sinfo.hex");
     let expected = wire(&["decode", "-j", &file], b"");
     assert_eq!(expected.1.lines().count(), 1);
@@ -102,7 +101,7 @@ fn text_dumps_and_bytes_say_the_same() {
 }
 
 #[test]
-fn damage_and_the_unknown_are_told() {
+fn malformed_and_unknown_messages_are_reported() {
     let mut bytes = bytes_of(&capture("22.05/2010_sinfo.hex"));
     bytes.truncate(100);
     let (code, out, _) = wire(&["decode"], &bytes);
@@ -150,7 +149,7 @@ fn options_are_accepted_before_and_after_the_subcommand() {
 #[test]
 fn usage_errors_exit_with_one() {
     for (args, expected) in [
-        (&["decode", "-r", "21.08"][..], "'21.08' is none of 22.05, 23.02"),
+        (&["decode", "-r", "21.08"][..], "'21.08' is not one of 22.05, 23.02"),
         (&["diff", "one"], "<RIGHT>"),
         (&["proxy"], "proxy needs --listen and --to"),
         (&["frobnicate"], "unrecognized subcommand 'frobnicate'"),
@@ -163,34 +162,34 @@ fn usage_errors_exit_with_one() {
     }
 }
 
-/// A proxy in front of a server, and where it keeps messages.
+/// A running proxy and its `--save` directory.
 struct Proxy {
     child: Child,
     port: u16,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Proxy {
     fn before(server: &TcpListener, word: &str) -> Self {
         let name = format!("flurm-wire-{word}-{}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
+        let dir = std::env::temp_dir().join(name);
         let to = server.local_addr().unwrap().to_string();
         let mut command = Command::new(FLURM);
         command.args(["wire", "proxy", "--listen", "127.0.0.1:0", "--to", &to, "--json"]);
-        command.arg("--save").arg(&folder);
+        command.arg("--save").arg(&dir);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut line).unwrap();
         let port = line.split(',').next().and_then(|here| here.rsplit(':').next()).unwrap();
-        Self { child, port: port.parse().unwrap(), folder }
+        Self { child, port: port.parse().unwrap(), dir }
     }
 
     fn connect(&self) -> TcpStream {
         TcpStream::connect(("127.0.0.1", self.port)).unwrap()
     }
 
-    /// What it has printed, after it was ended.
+    /// Kills the proxy and returns its output.
     fn printed(&mut self) -> Vec<String> {
         self.child.kill().unwrap();
         let mut text = String::new();
@@ -203,19 +202,19 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         let _ended = self.child.kill();
         let _gone = self.child.wait();
-        let _removed = std::fs::remove_dir_all(&self.folder);
+        let _removed = std::fs::remove_dir_all(&self.dir);
     }
 }
 
-fn kept(folder: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(folder).unwrap();
+fn saved(dir: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(dir).unwrap();
     let mut names: Vec<String> =
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
 
-/// Sends through the proxy, answers as the server, and gives what the client receives.
+/// Sends a request and a reply through the proxy. Returns the bytes that the client received.
 fn exchange(proxy: &Proxy, server: &TcpListener, request: &[u8], reply: &[u8]) -> Vec<u8> {
     let mut client = proxy.connect();
     client.write_all(request).unwrap();
@@ -233,17 +232,17 @@ fn exchange(proxy: &Proxy, server: &TcpListener, request: &[u8], reply: &[u8]) -
 }
 
 #[test]
-fn a_proxy_passes_on_tells_and_keeps() {
+fn a_proxy_forwards_prints_and_saves() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut proxy = Proxy::before(&server, "frames");
     let request = bytes_of(&capture("24.11/2009_sinfo.hex"));
     let reply = bytes_of(&capture("24.11/2010_sinfo.hex"));
     assert_eq!(exchange(&proxy, &server, &request, &reply), reply);
-    let names = kept(&proxy.folder.join("24.11"));
+    let names = saved(&proxy.dir.join("24.11"));
     let expected =
         ["2009_000001_request_partition_info.hex", "2010_000002_response_partition_info.hex"];
     assert_eq!(names, expected);
-    let file = proxy.folder.join("24.11").join(expected[1]);
+    let file = proxy.dir.join("24.11").join(expected[1]);
     assert_eq!(bytes_of(file.to_str().unwrap()), reply);
     let text = std::fs::read_to_string(&file).unwrap();
     assert!(text.contains(", answering REQUEST_PARTITION_INFO\n"), "{text}");
@@ -262,7 +261,7 @@ fn a_proxy_follows_a_persistent_connection() {
     hello[3] = u8::try_from(hello.len() - 4).unwrap();
     let answer = b"\0\0\0\x03\x05\x99x";
     assert_eq!(exchange(&proxy, &server, &hello, answer), answer);
-    let file = proxy.folder.join("22.05/1433_000002_persist_rc.hex");
+    let file = proxy.dir.join("22.05/1433_000002_persist_rc.hex");
     let text = std::fs::read_to_string(&file).unwrap();
     assert!(text.contains("# persistent 22.05\n"), "{text}");
     assert_eq!(bytes_of(file.to_str().unwrap()), answer);
@@ -270,11 +269,11 @@ fn a_proxy_follows_a_persistent_connection() {
     assert!(lines[1].contains("\"name\":\"PERSIST_RC\""), "{lines:?}");
 }
 
-/// What a node sent to Slurm's own srun of 24.11 while two tasks each wrote `hello` and ended.
+/// Step I/O from a node to srun 24.11, for two tasks that each print `hello` and exit.
 const CHANNEL: &str = "000000212a000000000000000002000000020000000f66616b65207369676e61747572650000\
     01000000000000000668656c6c6f0a0001000100010000000668656c6c6f0a00020001000100000000000100010001\
     000000000001000000000000000000020000000000000000";
-/// What srun sent.
+/// The stdin frames from srun.
 const INPUT: &str = "0003ffffffff0000000668656c6c6f0a0003ffffffff00000000";
 
 fn unhex(digits: &str) -> Vec<u8> {
@@ -282,7 +281,7 @@ fn unhex(digits: &str) -> Vec<u8> {
 }
 
 #[test]
-fn input_and_output_of_a_step_are_told_with_places() {
+fn step_io_is_decoded_with_offsets() {
     let (code, out, err) = wire(&["decode", "-j", "-o"], CHANNEL.as_bytes());
     assert_eq!((code, err.as_str()), (Some(0), ""));
     let lines: Vec<&str> = out.lines().collect();
@@ -323,12 +322,12 @@ fn a_proxy_follows_a_steps_input_and_output() {
 }
 
 #[test]
-fn a_proxy_passes_on_what_is_no_message() {
+fn a_proxy_forwards_other_protocols() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut proxy = Proxy::before(&server, "raw");
     let noise: Vec<u8> = (0..200_000u32).map(|n| (n % 251) as u8 | 0x80).collect();
     assert_eq!(exchange(&proxy, &server, b"GET / HTTP/1.1\r\n", &noise), noise);
-    assert!(kept(&proxy.folder).is_empty());
+    assert!(saved(&proxy.dir).is_empty());
     let lines = proxy.printed();
     assert!(lines[0].contains("\"message\":\"16 bytes without messages\""), "{lines:?}");
 }

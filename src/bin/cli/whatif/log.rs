@@ -1,4 +1,4 @@
-//! Jobs of a controller's replicated log. The folder is read and never changed.
+//! Extracts a workload from a controller's Raft log, without modifying its data directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,26 +8,25 @@ use flurm_model::{Cluster, Command, Event, Job, Limit};
 use flurm_raft::{Archive, Archived};
 use flurm_sched::Recorded;
 
-use super::Past;
+use super::Workload;
 
-/// Largest file that is read, bytes.
+/// Files larger than this many bytes are skipped.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
-/// Reads every job that the log saw running.
-pub(super) fn read(folder: &Path) -> Result<Past, String> {
-    let archive = Archive::read(&files(folder)?)?;
+/// Reads every job that started.
+pub(super) fn read(dir: &Path) -> Result<Workload, String> {
+    let archive = Archive::read(&files(dir)?)?;
     let mut cluster = match &archive.snapshot {
-        Some(snapshot) => {
-            Cluster::restore(&snapshot.data).map_err(|error| format!("the snapshot: {error}"))?
-        }
+        Some(snapshot) => Cluster::restore(&snapshot.data)
+            .map_err(|error| format!("invalid snapshot: {error}"))?,
         None => Cluster::default(),
     };
     let from = archive.snapshot.as_ref().map_or(0, |snapshot| snapshot.index + 1);
     let first = archive.entries.iter().map(|entry| entry.index).find(|index| *index >= from);
     if first.is_some_and(|first| first > from) {
-        return Err(format!("entry {from} of the log is gone, and no snapshot stands for it"));
+        return Err(format!("log entry {from} is missing and not covered by a snapshot"));
     }
-    let mut seen = Seen::default();
+    let mut collector = Collector::default();
     let committed = archive.committed.unwrap_or(0);
     for entry in archive.entries {
         let Archived::Command(bytes) = entry.what else { continue };
@@ -35,26 +34,26 @@ pub(super) fn read(folder: &Path) -> Result<Past, String> {
             continue;
         }
         let command = Command::decode(&bytes)
-            .map_err(|error| format!("entry {} cannot be read: {error}", entry.index))?;
+            .map_err(|error| format!("could not decode log entry {}: {error}", entry.index))?;
         for event in cluster.apply(&command).events {
             if let Event::JobEnded(job, _) = event {
-                cluster.job(job).into_iter().for_each(|job| seen.note(job, job.end));
+                cluster.job(job).into_iter().for_each(|job| collector.note(job, job.end));
             }
         }
     }
-    // What still runs has run until the last thing that the log tells of.
+    // Jobs that are still running are cut off at the latest job event.
     let last = cluster.jobs().filter_map(|job| job.end.max(job.start).max(Some(job.submit))).max();
-    cluster.jobs().for_each(|job| seen.note(job, job.end.or(last)));
-    Ok(seen.past())
+    cluster.jobs().for_each(|job| collector.note(job, job.end.or(last)));
+    Ok(collector.workload())
 }
 
-fn files(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
+fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let wrong = |error: std::io::Error| error.to_string();
     let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).map_err(wrong)? {
+    for entry in std::fs::read_dir(dir).map_err(wrong)? {
         let entry = entry.map_err(wrong)?;
-        let facts = entry.metadata().map_err(wrong)?;
-        if facts.is_file() && facts.len() <= FILE_BYTES_MAX {
+        let metadata = entry.metadata().map_err(wrong)?;
+        if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX {
             let bytes = std::fs::read(entry.path()).map_err(wrong)?;
             files.insert(entry.file_name().to_string_lossy().into_owned(), bytes);
         }
@@ -62,15 +61,15 @@ fn files(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
     Ok(files)
 }
 
-/// Jobs by number: the last attempt of each counts.
+/// The last attempt of each job.
 #[derive(Default)]
-struct Seen {
+struct Collector {
     jobs: BTreeMap<JobId, (Recorded, u32)>,
     never_ran: BTreeMap<JobId, ()>,
     uids: BTreeMap<String, u32>,
 }
 
-impl Seen {
+impl Collector {
     fn note(&mut self, job: &Job, end: Option<Time>) {
         let Some((start, end)) = job.start.zip(end) else {
             self.never_ran.insert(job.id, ());
@@ -80,7 +79,7 @@ impl Seen {
         let mut spec = (*job.spec).clone();
         spec.partitions = job.partitions.clone();
         spec.time_limit = Some(job.time_limit).filter(|limit| *limit != Limit::Unlimited);
-        // Scripts are of no use here, and large.
+        // Scripts are large and not needed for replay.
         spec.batch = None;
         if let Some(name) = &spec.user_name {
             self.uids.insert(name.clone(), spec.uid);
@@ -93,8 +92,8 @@ impl Seen {
         self.jobs.insert(job.id, (recorded, cpus));
     }
 
-    fn past(self) -> Past {
+    fn workload(self) -> Workload {
         let (jobs, cpus) = self.jobs.into_values().unzip();
-        Past { jobs, cpus, uids: self.uids, left_out: self.never_ran.len() }
+        Workload { jobs, cpus, uids: self.uids, skipped: self.never_ran.len() }
     }
 }

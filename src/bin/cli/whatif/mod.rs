@@ -1,4 +1,4 @@
-//! `flurm whatif`: how the jobs of the past would have been served by another slurm.conf.
+//! `flurm whatif`: replays a recorded workload under other configurations.
 
 mod log;
 mod sacct;
@@ -15,18 +15,18 @@ use flurm_sched::{Fate, Measures, Recorded, Served, measure, replay};
 
 use crate::conf_files;
 
-/// The longest table or trace that is read: a million jobs take a tenth of it.
+/// Maximum size of an input file. A million jobs need about a tenth of it.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
-/// What a record holds.
-struct Past {
+/// A recorded workload.
+struct Workload {
     jobs: Vec<Recorded>,
-    /// CPUs of each job, where it ran.
+    /// CPUs of each job in the recording.
     cpus: Vec<u32>,
-    /// Users' numbers by name.
+    /// UIDs by user name.
     uids: BTreeMap<String, u32>,
-    /// Jobs that are left out, since they never ran.
-    left_out: usize,
+    /// Number of jobs skipped because they never ran.
+    skipped: usize,
 }
 
 /// One column of the table.
@@ -35,31 +35,31 @@ struct Column {
     measures: Measures,
     refused: usize,
     waiting: usize,
-    /// Why jobs were refused or never started, with how many.
+    /// Counts of rejected and never-started jobs, by reason.
     why: BTreeMap<String, usize>,
 }
 
-/// Reads a record, runs it through each configuration, and writes what came of it as a table.
+/// Replays `record` under each configuration and returns the comparison table.
 ///
 /// # Errors
-/// What is wrong with the record or with a configuration.
+/// The record or a configuration is unreadable or invalid.
 pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, String> {
     let named = |text: String| format!("{}: {text}", record.display());
-    let past = if record.is_dir() { log::read(record) } else { read_table(record) };
-    let past = past.map_err(named)?;
-    if past.jobs.is_empty() {
-        return Err(named(String::from("none of its jobs ever ran")));
+    let workload = if record.is_dir() { log::read(record) } else { read_table(record) };
+    let workload = workload.map_err(named)?;
+    if workload.jobs.is_empty() {
+        return Err(named(String::from("contains no job that ran")));
     }
-    let mut columns = vec![as_recorded(&past)];
+    let mut columns = vec![as_recorded(&workload)];
     for path in confs {
-        let column = through(&past, path);
+        let column = simulate(&workload, path);
         columns.push(column.map_err(|text| format!("{}: {text}", path.display()))?);
     }
-    Ok(table(&past, &columns))
+    Ok(table(&workload, &columns))
 }
 
-/// Jobs of a file: a trace, or what `sacct` has written.
-fn read_table(path: &Path) -> Result<Past, String> {
+/// Reads an SWF trace or `sacct` output.
+fn read_table(path: &Path) -> Result<Workload, String> {
     let size = std::fs::metadata(path).map_err(|error| error.to_string())?.len();
     if size > RECORD_BYTES_MAX {
         return Err(format!("longer than {RECORD_BYTES_MAX} bytes"));
@@ -68,11 +68,11 @@ fn read_table(path: &Path) -> Result<Past, String> {
     if swf::is_trace(&text) { swf::parse(&text) } else { sacct::parse(&text) }
 }
 
-fn as_recorded(past: &Past) -> Column {
-    let served = past
+fn as_recorded(workload: &Workload) -> Column {
+    let served = workload
         .jobs
         .iter()
-        .zip(&past.cpus)
+        .zip(&workload.cpus)
         .filter_map(|(job, cpus)| job.started.map(|started| served(job, started, *cpus)));
     let served: Vec<Served> = served.collect();
     let name = String::from("as recorded");
@@ -83,12 +83,12 @@ fn served(job: &Recorded, started: flurm_base::Time, cpus: u32) -> Served {
     Served { uid: job.spec.uid, arrived: job.arrived, started, ran: job.ran, cpus }
 }
 
-fn through(past: &Past, path: &Path) -> Result<Column, String> {
-    let config = config(path, &past.uids)?;
-    let fates = replay(&config, &past.jobs)?;
+fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
+    let config = config(path, &workload.uids)?;
+    let fates = replay(&config, &workload.jobs)?;
     let (mut ran, mut refused, mut waiting) = (Vec::new(), 0, 0);
     let mut why: BTreeMap<String, usize> = BTreeMap::new();
-    for (job, fate) in past.jobs.iter().zip(fates) {
+    for (job, fate) in workload.jobs.iter().zip(fates) {
         let text = match fate {
             Fate::Started(started, cpus) => {
                 ran.push(served(job, started, cpus));
@@ -111,10 +111,10 @@ fn through(past: &Past, path: &Path) -> Result<Column, String> {
     Ok(Column { name, measures: measure(&ran, cpus), refused, waiting, why })
 }
 
-/// The configuration as a controller would put it into its log.
+/// Builds the configuration as a controller would replicate it.
 fn config(path: &Path, uids: &BTreeMap<String, u32>) -> Result<Config, String> {
     let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
-    // Nobody here acts as SlurmUser.
+    // The UID of SlurmUser is irrelevant to a replay.
     let mut config = flurm_ctld::cluster_config(&conf, 0);
     let file = path.with_file_name("associations.conf");
     if file.exists() {
@@ -126,8 +126,8 @@ fn config(path: &Path, uids: &BTreeMap<String, u32>) -> Result<Config, String> {
     Ok(config)
 }
 
-fn table(past: &Past, columns: &[Column]) -> String {
-    let first = past.jobs.iter().map(|job| job.arrived).min().unwrap_or_default();
+fn table(workload: &Workload, columns: &[Column]) -> String {
+    let first = workload.jobs.iter().map(|job| job.arrived).min().unwrap_or_default();
     let seconds = |value: f64| duration(Span::secs(value.round() as u64));
     let whole = |value: u64| duration(Span::secs(value));
     let percent = |column: &Column| match column.measures.utilisation {
@@ -150,9 +150,9 @@ fn table(past: &Past, columns: &[Column]) -> String {
     ];
     let begin = calendar::text(first);
     let begin = begin.split('.').next().unwrap_or_default();
-    let mut text = format!("{} jobs since {begin}", past.jobs.len());
-    if past.left_out > 0 {
-        text.push_str(&format!(", without {} that never ran", past.left_out));
+    let mut text = format!("{} jobs since {begin}", workload.jobs.len());
+    if workload.skipped > 0 {
+        text.push_str(&format!(", without {} that never ran", workload.skipped));
     }
     text.push('\n');
     for (name, cell) in rows {

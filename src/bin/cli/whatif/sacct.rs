@@ -1,8 +1,8 @@
-//! Jobs of a table that Slurm's `sacct -P` has written, from any cluster.
+//! Parses the output of `sacct -P` from any cluster.
 //!
-//! Columns are found by their names in the first line. Needed are `Submit`, `Start`, `End` and
-//! `ReqCPUS` (or `AllocCPUS`, `NCPUS`); used, where they are there: `Eligible`, `Timelimit`, `NNodes`,
-//! `ReqMem`, `Partition`, `User`, `UID`, `Account`, `QOS`. Steps are passed over.
+//! Columns are identified by the header. Required: `Submit`, `Start`, `End` and `ReqCPUS` (or
+//! `AllocCPUS`, `NCPUS`). Optional: `Eligible`, `Timelimit`, `NNodes`, `ReqMem`, `Partition`,
+//! `User`, `UID`, `Account`, `QOS`. Step rows are skipped.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,21 @@ use flurm_base::{Span, Time, calendar};
 use flurm_model::{JobSpec, Limit, Memory, PartitionName, Size};
 use flurm_sched::Recorded;
 
-use super::Past;
+use super::Workload;
 
-/// Numbers of users whose number the table does not tell.
+/// First synthetic UID for users without a `UID` value.
 const UID_FIRST: u32 = 100_000;
 
 /// Reads every job that ran and ended.
-pub(super) fn parse(text: &str) -> Result<Past, String> {
+pub(super) fn parse(text: &str) -> Result<Workload, String> {
     let mut lines = text.lines().enumerate();
     let (_, head) = lines.next().ok_or("the table is empty")?;
     let names: Vec<String> = head.split('|').map(str::to_lowercase).collect();
     let column = |name: &str| names.iter().position(|known| known == name);
     for needed in ["submit", "start", "end"] {
-        column(needed).ok_or_else(|| format!("its first line names no column {needed}"))?;
+        column(needed).ok_or_else(|| format!("the header has no column {needed}"))?;
     }
-    let mut past = Past { jobs: vec![], cpus: vec![], uids: BTreeMap::new(), left_out: 0 };
+    let mut workload = Workload { jobs: vec![], cpus: vec![], uids: BTreeMap::new(), skipped: 0 };
     for (at, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
         let cells: Vec<&str> = line.split('|').collect();
         let cell = |name: &str| {
@@ -37,21 +37,21 @@ pub(super) fn parse(text: &str) -> Result<Past, String> {
         }
         let times = (time(cell("start")), time(cell("end")));
         let (Some(started), Some(end)) = times else {
-            past.left_out += 1;
+            workload.skipped += 1;
             continue;
         };
         let wrong = |text: &str| format!("line {}: {text}", at + 1);
-        let submit = time(cell("submit")).ok_or_else(|| wrong("Submit is no time"))?;
+        let submit = time(cell("submit")).ok_or_else(|| wrong("invalid Submit time"))?;
         let cpus =
             ["reqcpus", "alloccpus", "ncpus"].into_iter().find_map(|name| number(cell(name)));
-        let cpus = cpus.ok_or_else(|| wrong("there is no ReqCPUS"))?.max(1);
+        let cpus = cpus.ok_or_else(|| wrong("missing or invalid ReqCPUS"))?.max(1);
         let arrived = time(cell("eligible")).unwrap_or(submit).max(submit).min(started);
         let ran = if end > started { end.since(started) } else { Span(0) };
-        let spec = spec(&cell, cpus, &mut past.uids);
-        past.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
-        past.cpus.push(cpus);
+        let spec = spec(&cell, cpus, &mut workload.uids);
+        workload.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
+        workload.cpus.push(cpus);
     }
-    Ok(past)
+    Ok(workload)
 }
 
 fn spec<'c>(
@@ -94,7 +94,7 @@ fn number(text: &str) -> Option<u32> {
     text.parse().ok()
 }
 
-/// `D-HH:MM:SS`, `HH:MM:SS` or `UNLIMITED`, in minutes, rounded up.
+/// Parses `[D-]HH:MM:SS` into minutes, rounding up; `None` for anything else, such as `UNLIMITED`.
 fn limit(text: &str) -> Option<Limit> {
     let (days, rest) = text.split_once('-').unwrap_or(("0", text));
     let parts: Vec<u32> = rest.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
@@ -105,7 +105,7 @@ fn limit(text: &str) -> Option<Limit> {
     Some(Limit::Max(minutes + seconds.div_ceil(60)))
 }
 
-/// `4G`, or `4000Mn` and `1Gc` of older releases; of a whole job where neither stands behind it.
+/// Parses `ReqMem`: per job (`4G`), or in older releases per node (`4000Mn`) or CPU (`1Gc`).
 fn memory(text: &str, nodes: u32) -> Option<Memory> {
     let (text, each) = match text.strip_suffix(['c', 'n']) {
         Some(rest) => (rest, text.chars().last()),
@@ -133,14 +133,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_found_by_name_and_steps_are_passed_over() {
+    fn columns_are_found_by_name_and_steps_are_skipped() {
         let table = "JobID|User|Submit|Start|End|ReqCPUS|Timelimit|ReqMem|NNodes|Partition\n\
             1|ann|2026-01-05T00:00:00|2026-01-05T00:01:00|2026-01-05T00:02:00|4|01:00:00|8G|2|long\n\
             1.batch||2026-01-05T00:01:00|2026-01-05T00:01:00|2026-01-05T00:02:00|4||||\n\
             2|bob|2026-01-05T00:00:00|Unknown|2026-01-05T00:02:00|4|UNLIMITED||1|long\n";
-        let past = parse(table).unwrap();
-        assert_eq!((past.jobs.len(), past.left_out), (1, 1));
-        let job = &past.jobs[0];
+        let workload = parse(table).unwrap();
+        assert_eq!((workload.jobs.len(), workload.skipped), (1, 1));
+        let job = &workload.jobs[0];
         assert_eq!(job.ran, Span::secs(60));
         assert_eq!(job.spec.time_limit, Some(Limit::Max(60)));
         assert_eq!(job.spec.size.memory, Some(Memory::PerNode(4_096)));
@@ -148,11 +148,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_columns_are_reported() {
         let wrong = |text| parse(text).err().unwrap();
         assert!(wrong("JobID|Submit|Start\n").contains("no column end"));
         let line = "Submit|Start|End\n2026-01-05|2026-01-05|2026-01-05\n";
-        assert_eq!(wrong(line), "line 2: there is no ReqCPUS");
+        assert_eq!(wrong(line), "line 2: missing or invalid ReqCPUS");
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! Jobs of a trace in the Standard Workload Format, as the Parallel Workloads Archive publishes them.
+//! Parses the Standard Workload Format of the Parallel Workloads Archive.
 //!
-//! One job a line, of 18 numbers; -1 stands for what is not known, and lines with `;` before them for
-//! remarks, of which `UnixStartTime` is read. Queues and partitions are numbers that mean nothing to
-//! another site: all jobs go to the default partition.
+//! Each line is a job with 18 numbers, where -1 means unknown. Lines starting with `;` are
+//! comments, of which only `UnixStartTime` is used. Queue and partition numbers are site-specific,
+//! so all jobs go to the default partition.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use flurm_base::{Span, Time};
 use flurm_model::{JobSpec, Limit, Memory, Size};
 use flurm_sched::Recorded;
 
-use super::Past;
+use super::Workload;
 
 // Columns, from 0.
 const SUBMIT: usize = 1;
@@ -18,27 +18,27 @@ const WAIT: usize = 2;
 const RUN: usize = 3;
 const PROCESSORS: usize = 4;
 const MEMORY_KB: usize = 6;
-const PROCESSORS_ASKED: usize = 7;
-const TIME_ASKED: usize = 8;
-const MEMORY_KB_ASKED: usize = 9;
+const PROCESSORS_REQUESTED: usize = 7;
+const TIME_REQUESTED: usize = 8;
+const MEMORY_KB_REQUESTED: usize = 9;
 const USER: usize = 11;
 const GROUP: usize = 12;
 const COLUMNS: usize = 18;
 
-/// Whether a text is such a trace: the first line that is no remark has 18 numbers.
+/// Returns whether the first non-comment line has 18 numbers.
 pub(super) fn is_trace(text: &str) -> bool {
     let first = text.lines().find(|line| !line.starts_with(';') && !line.trim().is_empty());
     first.is_some_and(|line| numbers(line).is_some())
 }
 
 /// Reads every job that ran.
-pub(super) fn parse(text: &str) -> Result<Past, String> {
+pub(super) fn parse(text: &str) -> Result<Workload, String> {
     let begun = text.lines().find_map(|line| {
         let (name, value) = line.strip_prefix(';')?.split_once(':')?;
         (name.trim() == "UnixStartTime").then(|| value.trim().parse::<i64>().ok()).flatten()
     });
     let begun = Time::from_secs(begun.unwrap_or(0));
-    let mut past = Past { jobs: vec![], cpus: vec![], uids: BTreeMap::new(), left_out: 0 };
+    let mut workload = Workload { jobs: vec![], cpus: vec![], uids: BTreeMap::new(), skipped: 0 };
     for (nth, line) in text.lines().enumerate() {
         if line.starts_with(';') || line.trim().is_empty() {
             continue;
@@ -46,17 +46,18 @@ pub(super) fn parse(text: &str) -> Result<Past, String> {
         let columns = numbers(line)
             .ok_or_else(|| format!("line {}: expected {} numbers", nth + 1, COLUMNS))?;
         let known = |at: usize| u64::try_from(columns[at]).ok().filter(|value| *value > 0);
-        let cpus = known(PROCESSORS_ASKED).or(known(PROCESSORS));
+        let cpus = known(PROCESSORS_REQUESTED).or(known(PROCESSORS));
         let (Some(cpus), Some(ran)) = (cpus, known(RUN)) else {
-            past.left_out += 1;
+            workload.skipped += 1;
             continue;
         };
-        let cpus = u32::try_from(cpus).map_err(|_| format!("line {}: {cpus} CPUs", nth + 1))?;
+        let cpus =
+            u32::try_from(cpus).map_err(|_| format!("line {}: too many CPUs: {cpus}", nth + 1))?;
         let arrived = begun + Span::secs(known(SUBMIT).unwrap_or(0));
         let started = arrived + Span::secs(known(WAIT).unwrap_or(0));
         let id = |at: usize| known(at).and_then(|id| u32::try_from(id).ok()).unwrap_or(u32::MAX);
-        let minutes = known(TIME_ASKED).and_then(|time| u32::try_from(time.div_ceil(60)).ok());
-        let memory = known(MEMORY_KB_ASKED).or(known(MEMORY_KB));
+        let minutes = known(TIME_REQUESTED).and_then(|time| u32::try_from(time.div_ceil(60)).ok());
+        let memory = known(MEMORY_KB_REQUESTED).or(known(MEMORY_KB));
         let size = Size {
             tasks: Some(cpus),
             cpus_min: cpus,
@@ -73,13 +74,13 @@ pub(super) fn parse(text: &str) -> Result<Past, String> {
             ..JobSpec::default()
         };
         let ran = Span::secs(ran);
-        past.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
-        past.cpus.push(cpus);
+        workload.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
+        workload.cpus.push(cpus);
     }
-    Ok(past)
+    Ok(workload)
 }
 
-/// The columns of a line; fractions, which some traces have in columns that are not read, are cut off.
+/// Parses a line, truncating the fractions that some traces contain.
 fn numbers(line: &str) -> Option<Vec<i64>> {
     let number = |word: &str| word.split('.').next().and_then(|whole| whole.parse().ok());
     let numbers: Option<Vec<i64>> = line.split_whitespace().map(number).collect();
@@ -97,9 +98,9 @@ mod tests {
     #[test]
     fn jobs_that_ran_are_read() {
         assert!(is_trace(TRACE) && !is_trace("JobID|Submit\\n"));
-        let past = parse(TRACE).unwrap();
-        assert_eq!((past.jobs.len(), past.left_out, past.cpus[0]), (1, 1, 16));
-        let job = &past.jobs[0];
+        let workload = parse(TRACE).unwrap();
+        assert_eq!((workload.jobs.len(), workload.skipped, workload.cpus[0]), (1, 1, 16));
+        let job = &workload.jobs[0];
         assert_eq!(
             (job.arrived, job.started),
             (Time::from_secs(1_000_010), Some(Time::from_secs(1_000_015)))

@@ -1,4 +1,4 @@
-//! Captures as files: hexadecimal text in several forms, or the bytes themselves.
+//! Capture files: binary, or one of several hexadecimal formats.
 
 use std::io::Read;
 use std::path::Path;
@@ -7,29 +7,29 @@ use flurm_base::hex;
 use flurm_wire::Release;
 use flurm_wire::stream::{Framing, Piece, Stream};
 
-/// Largest capture that is read, bytes.
+/// Maximum number of bytes read from a capture.
 const CAPTURE_BYTES_MAX: u64 = 1 << 30;
 /// Bytes in a line of a stored capture.
 const LINE_BYTES: usize = 64;
-/// A comment that says what follows is of a persistent connection: of that release, or else of the
-/// one that the file's folder is named after.
+/// Comment prefix that starts a persistent connection. The release follows it, or defaults to the
+/// name of the file's directory.
 const PERSISTENT: &str = "persistent ";
 
-/// The pieces of a capture; a last frame that is cut short comes as it is.
-pub(super) fn read(file: &str, speech: Framing) -> Result<Vec<Piece>, String> {
-    let folder = Path::new(file).parent().and_then(Path::file_name);
-    let folder = folder.and_then(|name| Release::from_name(&name.to_string_lossy()));
+/// Reads a capture and splits it into frames. A truncated last frame is included.
+pub(super) fn read(file: &str, framing: Framing) -> Result<Vec<Piece>, String> {
+    let dir = Path::new(file).parent().and_then(Path::file_name);
+    let dir = dir.and_then(|name| Release::from_name(&name.to_string_lossy()));
     let bytes = match file {
         "-" => bounded(std::io::stdin().lock()),
         _ => std::fs::File::open(Path::new(file)).and_then(bounded),
     };
     let bytes = bytes.map_err(|error| format!("could not read {file}: {error}"))?;
-    let parts =
-        match std::str::from_utf8(&bytes).ok().and_then(|text| of_text(text, speech, folder)) {
-            Some(parts) => parts,
-            None => vec![(speech, bytes)],
-        };
-    Ok(parts.into_iter().flat_map(|(speech, bytes)| pieces(speech, &bytes)).collect())
+    let parts = match std::str::from_utf8(&bytes).ok().and_then(|text| of_text(text, framing, dir))
+    {
+        Some(parts) => parts,
+        None => vec![(framing, bytes)],
+    };
+    Ok(parts.into_iter().flat_map(|(framing, bytes)| pieces(framing, &bytes)).collect())
 }
 
 fn bounded(source: impl Read) -> std::io::Result<Vec<u8>> {
@@ -38,8 +38,8 @@ fn bounded(source: impl Read) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn pieces(speech: Framing, bytes: &[u8]) -> Vec<Piece> {
-    let mut stream = Stream::new(speech);
+fn pieces(framing: Framing, bytes: &[u8]) -> Vec<Piece> {
+    let mut stream = Stream::new(framing);
     let mut pieces = stream.push(bytes);
     let rest = stream.unfinished().to_vec();
     if !rest.is_empty() {
@@ -53,18 +53,14 @@ fn pieces(speech: Framing, bytes: &[u8]) -> Vec<Piece> {
     pieces
 }
 
-/// Bytes out of text, with what comments say about them; `None` when it is no hexadecimal text.
-fn of_text(
-    text: &str,
-    speech: Framing,
-    folder: Option<Release>,
-) -> Option<Vec<(Framing, Vec<u8>)>> {
-    let mut parts = vec![(speech, Vec::new())];
+/// Decodes hexadecimal text into sections with their framing; `None` if it is not hexadecimal.
+fn of_text(text: &str, framing: Framing, dir: Option<Release>) -> Option<Vec<(Framing, Vec<u8>)>> {
+    let mut parts = vec![(framing, Vec::new())];
     let mut is_dump = false;
     for line in text.lines() {
         if let Some(comment) = line.strip_prefix('#') {
             let persistent = comment.trim_start().strip_prefix(PERSISTENT);
-            let release = persistent.and_then(|name| Release::from_name(name).or(folder));
+            let release = persistent.and_then(|name| Release::from_name(name).or(dir));
             if let Some(release) = release {
                 parts.push((Framing::Persistent(release), Vec::new()));
             }
@@ -77,8 +73,8 @@ fn of_text(
     Some(parts)
 }
 
-/// The hexadecimal columns of a line: `xxd` puts `offset:` in front and text after two blanks,
-/// `hexdump -C` a bare offset and text between bars, and the total length at the very end.
+/// Extracts the hex digits of a line. `xxd` prints `offset:` first and ASCII after two spaces.
+/// `hexdump -C` prints a bare offset, ASCII between bars, and the total length on the last line.
 fn digits_of<'a>(line: &'a str, is_dump: &mut bool) -> &'a str {
     let is_offset = |word: &str| word.len() >= 7 && word.bytes().all(|b| b.is_ascii_hexdigit());
     if let Some((offset, rest)) = line.split_once(": ")
@@ -97,7 +93,7 @@ fn digits_of<'a>(line: &'a str, is_dump: &mut bool) -> &'a str {
     }
 }
 
-/// A capture file's text: `comments` and the bytes.
+/// Formats a capture file.
 pub(super) fn to_text(comments: &[String], persistent: Option<Release>, bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 2 + 200);
     for comment in comments {
@@ -144,7 +140,7 @@ mod tests {
     #[test]
     fn a_stored_capture_is_read_back() {
         let mut sent: Vec<u8> = (0..192).collect();
-        // A last line that could be taken for an offset.
+        // The last line looks like an offset.
         sent.extend([0; 4]);
         let text = to_text(&["a\nb".to_owned()], Some(Release::V24_11), &sent);
         assert!(text.starts_with("# a\n# b\n# persistent 24.11\n"), "{text}");

@@ -9,19 +9,19 @@ use flurm_wire::{Release, Value};
 
 use super::{Options, capture};
 
-/// Decodes files, or standard input where none is named.
+/// Decodes and prints each file.
 pub(super) fn run(options: &Options, files: &[String]) -> super::Outcome {
-    let speech = speech(options)?;
+    let framing = framing(options)?;
     let mut is_whole = true;
     let mut out = io::stdout().lock();
     for file in files {
-        for piece in capture::read(file, speech)? {
+        for piece in capture::read(file, framing)? {
             let found = dissected(&piece);
             is_whole &= found.damage.is_empty();
             let value = found.to_value(options.offsets);
             let text = if options.json { value.to_json() } else { value.to_pretty_json() };
             if writeln!(out, "{text}").is_err() {
-                // Whoever reads has seen enough.
+                // The reader has closed the pipe.
                 return Ok(ExitCode::SUCCESS);
             }
         }
@@ -29,15 +29,15 @@ pub(super) fn run(options: &Options, files: &[String]) -> super::Outcome {
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// How the bytes of a capture are framed, by the options.
-pub(super) fn speech(options: &Options) -> Result<Framing, String> {
+/// Returns the framing selected by `--release`.
+pub(super) fn framing(options: &Options) -> Result<Framing, String> {
     let Some(name) = options.release.as_deref() else { return Ok(Framing::Frames) };
     let names = Release::ALL.map(Release::name).join(", ");
     let release = Release::from_name(name);
-    release.map(Framing::Persistent).ok_or_else(|| format!("'{name}' is none of {names}"))
+    release.map(Framing::Persistent).ok_or_else(|| format!("'{name}' is not one of {names}"))
 }
 
-/// What is in a piece.
+/// Dissects one frame.
 pub(super) fn dissected(piece: &Piece) -> Dissection {
     match piece {
         Piece::Frame(bytes) | Piece::Raw(bytes) => dissect::frame(bytes),
@@ -45,14 +45,14 @@ pub(super) fn dissected(piece: &Piece) -> Dissection {
         Piece::Introduction(bytes) => dissect::introduction(bytes),
         Piece::Channel(bytes) => dissect::channel(bytes),
         Piece::TooLong(length) => {
-            let text = format!("a frame of {length} bytes is too long to be kept");
+            let text = format!("a frame of {length} bytes exceeds the size limit");
             Dissection { damage: vec![text], ..Dissection::default() }
         }
     }
 }
 
 /// All messages of a capture, as records.
-pub(super) fn values(file: &str, speech: Framing) -> Result<Vec<Value>, String> {
-    let pieces = capture::read(file, speech)?;
+pub(super) fn values(file: &str, framing: Framing) -> Result<Vec<Value>, String> {
+    let pieces = capture::read(file, framing)?;
     Ok(pieces.iter().map(|piece| dissected(piece).to_value(false)).collect())
 }

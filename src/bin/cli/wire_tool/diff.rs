@@ -7,10 +7,10 @@ use flurm_wire::difference::{DIFFERENCES_MAX, Difference, differences};
 
 use super::{Options, decode};
 
-/// What `diff` ends with when there is nothing to compare, as diff(1) does.
+/// Exit status for unreadable input, as in diff(1).
 const TROUBLE: u8 = 2;
 
-/// Compares, prints the differences, and gives the exit status.
+/// Prints the differences and returns the exit status.
 pub(super) fn run(options: &Options, left: &str, right: &str) -> ExitCode {
     match compare(options, left, right) {
         Ok(found) => {
@@ -30,10 +30,10 @@ pub(super) fn run(options: &Options, left: &str, right: &str) -> ExitCode {
 }
 
 fn compare(options: &Options, left: &str, right: &str) -> Result<Vec<Difference>, String> {
-    let speech = decode::speech(options)?;
-    let [ours, theirs] = [decode::values(left, speech)?, decode::values(right, speech)?];
+    let framing = decode::framing(options)?;
+    let [ours, theirs] = [decode::values(left, framing)?, decode::values(right, framing)?];
     let ignored = &options.ignore;
-    // A capture of one message is the usual case, whose paths need no position.
+    // Omit the list index from paths in the common case of one message each.
     if let ([ours], [theirs]) = (ours.as_slice(), theirs.as_slice()) {
         return Ok(differences(ours, theirs, ignored));
     }

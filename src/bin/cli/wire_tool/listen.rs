@@ -1,5 +1,4 @@
-//! `flurm wire listen`: tells what is said on connections that others make, without being part of
-//! them. Sees what this machine sends and receives over IPv4; loopback is part of that.
+//! `flurm wire listen`: passively captures this host's IPv4 connections, including loopback.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -8,32 +7,32 @@ use std::os::fd::OwnedFd;
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, sockopt};
 
 use super::Options;
-use super::conversation::{Conversation, Keeper, Side};
+use super::conversation::{Conversation, Recorder, Side};
 use super::tcp::{Direction, Segment};
 
-/// Connections that are followed at a time; further ones are left alone.
+/// Maximum number of tracked connections; further ones are ignored.
 const CONNECTIONS_MAX: usize = 4096;
 /// Largest packet: IPv4's length has 16 bits.
 const PACKET_BYTES_MAX: usize = 64 << 10;
-/// What the system keeps for us while we print.
+/// Socket receive buffer, which absorbs packets while output is written.
 const BUFFER_BYTES: usize = 256 << 20;
-/// The link layer's word for every protocol: only with it outgoing packets are seen too.
+/// `ETH_P_ALL`, the only protocol for which outgoing packets are captured too.
 const ETHERTYPE_ALL: u16 = 0x0003;
 
-/// Listens until it is ended.
+/// Captures until the process is killed.
 pub(super) fn run(options: &Options) -> super::Outcome {
-    let keeper = Keeper::new(options)?;
+    let recorder = Recorder::new(options)?;
     let ports = options.port.clone();
-    let socket = open().map_err(|error| format!("could not listen to packets: {error}"))?;
+    let socket = open().map_err(|error| format!("could not open a packet socket: {error}"))?;
     eprintln!("flurm: listening to all connections");
-    let mut followed = Followed { keeper, ports, links: BTreeMap::new() };
+    let mut tracker = Tracker { recorder, ports, links: BTreeMap::new() };
     let mut packet = vec![0; PACKET_BYTES_MAX];
     loop {
         let received = rustix::net::recv(&socket, &mut packet[..], RecvFlags::empty());
         let (length, _) = received.map_err(|error| format!("could not receive: {error}"))?;
         if let Some(segment) = Segment::read(&packet[..length.min(PACKET_BYTES_MAX)]) {
-            let told = followed.take(&segment);
-            told.map_err(|error| format!("could not tell what was heard: {error}"))?;
+            let recorded = tracker.take(&segment);
+            recorded.map_err(|error| format!("could not print or save a message: {error}"))?;
         }
     }
 }
@@ -57,13 +56,13 @@ struct Link {
     server: Option<Direction>,
 }
 
-struct Followed {
-    keeper: Keeper,
+struct Tracker {
+    recorder: Recorder,
     ports: Vec<u16>,
     links: BTreeMap<Ends, Link>,
 }
 
-impl Followed {
+impl Tracker {
     fn take(&mut self, segment: &Segment<'_>) -> std::io::Result<()> {
         let (there, back) = ((segment.source, segment.target), (segment.target, segment.source));
         if segment.opens() {
@@ -86,9 +85,9 @@ impl Followed {
         let Some(direction) = direction else { return Ok(()) };
         let (was_over, bytes) = (direction.is_over(), direction.take(segment));
         let ends_now = direction.is_over() && !was_over;
-        link.conversation.hear(&self.keeper, side, &bytes)?;
+        link.conversation.receive(&self.recorder, side, &bytes)?;
         if ends_now {
-            link.conversation.end(&self.keeper, side)?;
+            link.conversation.end(&self.recorder, side)?;
         }
         let is_over = link.client.is_over() && link.server.as_ref().is_some_and(Direction::is_over);
         if is_over || segment.breaks() {
@@ -103,13 +102,14 @@ impl Followed {
         if !is_wanted || self.links.len() >= CONNECTIONS_MAX {
             return;
         }
-        // On loopback each packet is seen twice; a port that is used again starts anew.
+        // Loopback shows each SYN twice. A different sequence number means that the port was
+        // reused.
         let client = Direction::opened_by(segment);
         if self.links.get(&ends).is_some_and(|link| link.client.starts_like(&client)) {
             return;
         }
         let [from, to] = [segment.source, segment.target].map(|end| end.to_string());
-        let conversation = Conversation::new(&self.keeper, from, to);
+        let conversation = Conversation::new(&self.recorder, from, to);
         self.links.insert(ends, Link { conversation, client, server: None });
     }
 }

@@ -1,6 +1,6 @@
-//! `flurm wire`: looks at Slurm's protocol. Decodes captures, follows live connections, compares.
+//! `flurm wire`: decodes, captures and compares Slurm protocol messages.
 //!
-//! What bytes mean is `flurm_wire`'s; here are files, sockets and printing.
+//! This module does the I/O; `flurm_wire` does the decoding.
 
 mod capture;
 mod conversation;

@@ -1,9 +1,9 @@
-//! Puts the segments of TCP connections in order. Pure: packets in, bytes of each direction out.
+//! TCP stream reassembly, without I/O.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-/// Bytes that wait for an earlier segment, for each direction.
+/// Maximum out-of-order bytes buffered per direction.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 const PROTOCOL_TCP: u8 = 6;
 const FLAG_FIN: u8 = 1;
@@ -14,9 +14,9 @@ const FLAG_ACK: u8 = 16;
 /// A TCP segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Segment<'a> {
-    /// Who sent it.
+    /// Source address.
     pub(super) source: SocketAddrV4,
-    /// To whom.
+    /// Destination address.
     pub(super) target: SocketAddrV4,
     sequence: u32,
     flags: u8,
@@ -24,7 +24,7 @@ pub(super) struct Segment<'a> {
 }
 
 impl<'a> Segment<'a> {
-    /// Reads an IPv4 packet; `None` for anything but a whole TCP segment.
+    /// Parses an IPv4 packet; `None` unless it holds a complete TCP segment.
     pub(super) fn read(packet: &'a [u8]) -> Option<Self> {
         let header = usize::from(packet.first()? & 0xf) * 4;
         let number = |at: usize| {
@@ -51,23 +51,23 @@ impl<'a> Segment<'a> {
         })
     }
 
-    /// Whether it asks for a new connection.
+    /// Whether this is a SYN.
     pub(super) const fn opens(&self) -> bool {
         self.flags & (FLAG_SYN | FLAG_ACK) == FLAG_SYN
     }
 
-    /// Whether it accepts a new connection.
+    /// Whether this is a SYN-ACK.
     pub(super) const fn accepts(&self) -> bool {
         self.flags & (FLAG_SYN | FLAG_ACK) == FLAG_SYN | FLAG_ACK
     }
 
-    /// Whether it breaks the connection off.
+    /// Whether this is a RST.
     pub(super) const fn breaks(&self) -> bool {
         self.flags & FLAG_RST != 0
     }
 }
 
-/// One direction.
+/// Reassembly state of one direction.
 #[derive(Debug)]
 pub(super) struct Direction {
     start: u32,
@@ -84,12 +84,12 @@ impl Direction {
         Self { start, next: start, waiting: BTreeMap::new(), end: None }
     }
 
-    /// Whether both were opened by one and the same segment.
+    /// Whether both have the same initial sequence number.
     pub(super) const fn starts_like(&self, other: &Self) -> bool {
         self.start == other.start
     }
 
-    /// Takes a segment and gives the bytes that are next, in order and once.
+    /// Adds a segment and returns the new in-order bytes.
     pub(super) fn take(&mut self, segment: &Segment<'_>) -> Vec<u8> {
         let length = u32::try_from(segment.data.len()).expect("a packet has less than 64 KiB");
         if segment.flags & FLAG_FIN != 0 {
@@ -99,7 +99,7 @@ impl Direction {
             self.waiting.entry(segment.sequence).or_insert_with(|| segment.data.to_vec());
         }
         let mut bytes = Vec::new();
-        // What was sent again overlaps what is known; numbers wrap around.
+        // Retransmissions overlap delivered data, and sequence numbers wrap.
         while let Some(sequence) = self.ready() {
             let data = self.waiting.remove(&sequence).expect("it was just found");
             let known = self.next.wrapping_sub(sequence) as usize;
@@ -120,7 +120,7 @@ impl Direction {
         self.waiting.keys().copied().find(reached)
     }
 
-    /// Whether all has been taken.
+    /// Whether all bytes up to the FIN were delivered.
     pub(super) fn is_over(&self) -> bool {
         self.end == Some(self.next)
     }

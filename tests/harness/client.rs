@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::record::Record;
 
 /// Longest a client program may take, seconds.
-const CLIENT_MAX_S: u32 = 120;
+const CLIENT_MAX_S: u32 = 240;
 
 /// Which release of the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

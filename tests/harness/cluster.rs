@@ -12,7 +12,8 @@ use std::time::Duration;
 use crate::client::{self, Client, Release};
 use crate::conf::{self, Shape};
 use crate::process::{self, Daemon};
-use crate::wait::{eventually, eventually_within};
+use crate::selection::stable_hash;
+use crate::wait::{PATIENCE, eventually, eventually_within};
 use crate::{munge, ports};
 
 /// Whose daemons run.
@@ -71,8 +72,6 @@ impl Cluster {
     pub fn prepared(shape: &Shape, prepare: impl FnOnce(&Path)) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        // As long as any other: processes of a cluster are found by its folder's name, and the first would
-        // end those of the tenth.
         let name = format!("flurm-{}-{number:04}", std::process::id());
         let cluster = Self::lay_out(shape, &std::env::temp_dir().join(name));
         prepare(&cluster.folder);
@@ -170,8 +169,9 @@ impl Cluster {
 
     /// Where its node daemons keep what is brief: in memory, as `/run` is on most machines.
     fn run_dir(&self) -> PathBuf {
-        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
-        Path::new("/dev/shm").join(format!("flurm-of-{name}"))
+        let path = fs::canonicalize(&self.folder).unwrap_or_else(|_| self.folder.clone());
+        let hash = stable_hash(path.as_os_str().as_encoded_bytes());
+        Path::new("/dev/shm").join(format!("flurm-of-{hash:016x}"))
     }
 
     /// What stands in the flurm.conf of every cluster.
@@ -285,9 +285,15 @@ impl Cluster {
     /// Waits until every node is idle and no job is left.
     #[track_caller]
     pub fn wait_idle(&self) {
+        self.wait_idle_within(PATIENCE);
+    }
+
+    /// Like [`Cluster::wait_idle`], with an explicit timeout.
+    #[track_caller]
+    pub fn wait_idle_within(&self, timeout: Duration) {
         let nodes = usize::from(self.nodes);
         let client = self.client();
-        eventually("every node is idle", || {
+        eventually_within(timeout, "every node is idle", || {
             let ran = client.run("sinfo", &["-h", "-N", "-p", "main", "-o", "%T"]);
             let idle = ran.out.lines().filter(|state| *state == "idle").count();
             if idle == nodes {
@@ -377,7 +383,7 @@ impl Cluster {
             std::thread::sleep(Duration::from_millis(20));
         }
         // A process may start another one while it is being ended: look again until none is left.
-        eventually_within(STOP_MAX, "every process of the cluster is gone", || {
+        eventually("every process of the cluster is gone", || {
             let left = process::of_cluster(&self.folder);
             for pid in &left {
                 process::signal(*pid, "KILL");

@@ -12,6 +12,7 @@ pub mod ports;
 pub mod process;
 pub mod proxy;
 pub mod record;
+pub mod selection;
 pub mod token;
 pub mod wait;
 
@@ -19,4 +20,5 @@ pub use client::{Client, Ran, Release};
 pub use cluster::{Cluster, Daemons};
 pub use conf::Shape;
 pub use record::Record;
+pub use selection::{full_matrix, releases, seed, skip};
 pub use wait::{eventually, eventually_within};

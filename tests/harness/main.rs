@@ -2,8 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, Shape, eventually_within};
+
+/// Time to wait for idle nodes or for a leader.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const USAGE: &str =
     "usage: flurm-cluster start FOLDER [--controllers N] [--nodes N] [--cpus N] [--memory MIB]
@@ -31,7 +35,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
             Ok(())
         }
         ["leader", folder] => {
-            println!("{}", Cluster::adopt(&absolute(folder)?)?.wait_leader());
+            let cluster = Cluster::adopt(&absolute(folder)?)?;
+            let leader = || cluster.leader().ok_or("none");
+            println!("{}", eventually_within(TIMEOUT, "some controller leads", leader));
             Ok(())
         }
         ["kill", folder, name] => {
@@ -92,7 +98,7 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
     }
     let mut cluster = Cluster::lay_out(&shape, folder);
     cluster.start_all();
-    cluster.wait_idle();
+    cluster.wait_idle_within(TIMEOUT);
     cluster.leave_running();
     Ok(())
 }

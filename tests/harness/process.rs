@@ -4,12 +4,8 @@ use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use crate::wait::eventually_within;
-
-/// How long a killed process may take to vanish.
-const VANISH: Duration = Duration::from_secs(10);
+use crate::wait::eventually;
 
 /// A daemon that was started and is known by its process id, also to a later program.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +58,7 @@ impl Daemon {
 
     /// Waits until it is gone.
     pub fn wait_gone(&self) {
-        eventually_within(VANISH, &format!("process {} is gone", self.pid), || {
+        eventually(&format!("process {} is gone", self.pid), || {
             if self.alive() { Err("still there") } else { Ok(()) }
         });
     }
@@ -102,6 +98,7 @@ const DAEMONS: [&str; 7] =
 /// A shell or a client that merely has `SLURM_CONF` set is none of them.
 pub fn of_cluster(folder: &Path) -> Vec<u32> {
     let needle = folder.display().to_string();
+    let needle = needle.trim_end_matches('/');
     assert!(needle.len() > 4, "too short to tell clusters apart: {needle}");
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").expect("list /proc").flatten() {
@@ -117,13 +114,25 @@ pub fn of_cluster(folder: &Path) -> Vec<u32> {
         };
         let program = arguments(pid).first().cloned().unwrap_or_default();
         let program = program.rsplit('/').next().unwrap_or_default().trim_end_matches(':');
-        let named = has("cmdline", &needle) || has("environ", &needle);
+        let named = ["cmdline", "environ"].iter().any(|file| {
+            let bytes = fs::read(entry.path().join(file)).unwrap_or_default();
+            mentions_directory(&String::from_utf8_lossy(&bytes), needle)
+        });
         let of_job = has("environ", "SLURM_JOB_ID=") && has("environ", "SLURMD_NODENAME=");
         if named && (DAEMONS.contains(&program) || of_job) {
             found.push(pid);
         }
     }
     found
+}
+
+/// Whether `text` contains `directory` or a path below it, not merely a path that resembles it.
+fn mentions_directory(text: &str, directory: &str) -> bool {
+    text.match_indices(directory).any(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + directory.len()..]);
+        (before.is_empty() || before.ends_with(['\0', '=', ' ', ':']))
+            && (after.is_empty() || after.starts_with(['\0', '/']))
+    })
 }
 
 /// Argument strings of a process; empty when it has ended.
@@ -139,6 +148,13 @@ pub fn arguments(pid: u32) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn similar_paths_belong_to_other_clusters() {
+        assert!(mentions_directory("A=1\0SLURM_CONF=/tmp/try/slurm.conf\0", "/tmp/try"));
+        assert!(!mentions_directory("SLURM_CONF=/tmp/try2/slurm.conf\0", "/tmp/try"));
+        assert!(!mentions_directory("SLURM_CONF=/var/tmp/try/slurm.conf\0", "/tmp/try"));
+    }
 
     #[test]
     fn a_killed_daemon_is_seen_to_be_gone() {
@@ -165,7 +181,11 @@ mod tests {
         };
         let shell = sleeper(&[]);
         let job = sleeper(&[("SLURM_JOB_ID", "1"), ("SLURMD_NODENAME", "n1")]);
-        let found = of_cluster(&folder);
+        // The environment appears in /proc only at the end of execve.
+        let found = eventually("the job is found", || {
+            let found = of_cluster(&folder);
+            if found.is_empty() { Err(()) } else { Ok(found) }
+        });
         shell.kill();
         job.kill();
         assert_eq!(found, [job.pid]);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Longest a reply is waited for.
-const REPLY_MAX: Duration = Duration::from_secs(15);
+const REPLY_MAX: Duration = crate::wait::PATIENCE;
 /// Longest reply kept, bytes.
 const REPLY_LEN_MAX: u64 = 16 << 20;
 

@@ -12,14 +12,32 @@ mod scheduling;
 mod security;
 
 use std::path::Path;
+use std::process::Command;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases};
 
 /// An ordinary user that every Debian machine has.
 const ALICE: &str = "backup";
 /// Another one.
 const BOB: &str = "daemon";
+
+/// Script of a job that runs until the test calls [`finish`].
+const UNTIL_FINISHED: &str = "while [ ! -e finish.$SLURM_JOB_ID ]; do sleep 0.1; done";
+
+/// Lets a job proceed past [`UNTIL_FINISHED`].
+fn finish(cluster: &Cluster, id: u32) {
+    std::fs::write(cluster.work().join(format!("finish.{id}")), "").expect("create the file");
+}
+
+/// A timestamp field of `scontrol show`, in seconds since the epoch.
+#[track_caller]
+fn unix_time(record: &Record, key: &str) -> i64 {
+    // Clients run without TZ.
+    let date = Command::new("date").env_remove("TZ").args(["+%s", "-d", record.get(key)]).output();
+    let seconds = String::from_utf8_lossy(&date.expect("run date").stdout).trim().parse();
+    seconds.unwrap_or_else(|_| panic!("{key} is not a timestamp: {record:?}"))
+}
 
 /// Waits for a job's end and returns its last record.
 #[track_caller]
@@ -55,10 +73,18 @@ fn each_release(shape: &Shape, story: impl Fn(&Cluster, &Client)) {
 
 /// The same on a cluster of its own.
 fn each_release_on(cluster: Cluster, story: impl Fn(&Cluster, &Client)) {
-    for release in Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    with_releases(&releases(&Release::ALL), cluster, story);
+}
+
+/// Like [`each_release`], but with all three releases regardless of `FLURM_MATRIX`.
+fn all_releases(shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+    let all = if against_slurm() { vec![slurm_release()] } else { Release::ALL.to_vec() };
+    with_releases(&all, Cluster::start(shape), story);
+}
+
+/// Runs a test as [`ALICE`] once per given release, then checks that no daemon has failed.
+fn with_releases(releases: &[Release], cluster: Cluster, story: impl Fn(&Cluster, &Client)) {
+    for &release in releases {
         println!("clients of {}", release.number());
         story(&cluster, &alice(&cluster).release(release));
     }

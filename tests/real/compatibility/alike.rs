@@ -1,18 +1,20 @@
 //! Scripts of `tests/alike`, played against slurmctld and against FLURM: what the clients print is compared
 //! word by word, but for times and what `docs/reference/slurm-differences.md` justifies.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use flurm_tests::{Cluster, Daemons, Release, Shape, client, conf, eventually};
+use flurm_tests::wait::PATIENCE;
+use flurm_tests::{
+    Client, Cluster, Daemons, Ran, Release, Shape, client, conf, eventually, full_matrix, skip,
+};
 
 use crate::ALICE;
 
 /// Slurm's main scheduler has looked at a new job after this time.
-const SETTLED: Duration = Duration::from_secs(4);
+const SETTLED: Duration = Duration::from_secs(2);
 /// Words of which the value differs between any two runs, or with the program that answers.
 const VARYING: &[&str] = &[
     "AllocNode:Sid=",
@@ -26,12 +28,24 @@ const VARYING: &[&str] = &[
     "Version=",
 ];
 
-/// A script is played so often at most.
-const PLAYS_MAX: usize = 3;
+/// Prefixes of commands that only read state.
+const QUERIES: &[&str] =
+    &["squeue", "sinfo", "sprio", "scontrol show", "scontrol -o show", "scontrol -d show"];
+/// Progress messages that a client prints only if the controller is not ready at once.
+const PROGRESS: &[&str] = &[
+    "queued and waiting for resources",
+    "has been allocated resources",
+    "Waiting for resource configuration",
+    "are ready for job",
+];
 const WEEKDAYS: &[&str] = &["Mon ", "Tue ", "Wed ", "Thu ", "Fri ", "Sat ", "Sun "];
 
-fn shape() -> Shape {
+fn shape(script: &str) -> Shape {
+    // A backfill pass changes what Slurm shows of pending jobs, so none may run at an arbitrary
+    // point of a script.
+    let backfill_s = if script.lines().any(|line| line == "backfill") { 1 } else { 10_800 };
     Shape::small()
+        .line(format!("SchedulerParameters=sched_interval=1,bf_interval={backfill_s}"))
         .line("Licenses=tool:4")
         .line("MinJobAge=3600")
         .line("ReturnToService=1")
@@ -45,54 +59,55 @@ struct Said {
     lines: Vec<String>,
 }
 
-fn play(cluster: &Cluster, script: &str, release: Release) -> Vec<Said> {
+/// Applies `action` to FLURM's and Slurm's side concurrently.
+pub(crate) fn on_both<S: Sync, T: Send>(sides: &[S; 2], action: impl Fn(&S) -> T + Sync) -> [T; 2] {
+    thread::scope(|scope| {
+        let action = &action;
+        sides
+            .each_ref()
+            .map(|side| scope.spawn(move || action(side)))
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+/// Waits until a shell command succeeds.
+fn wait_until(client: &Client, command: &str) {
+    eventually(command, || {
+        let ran = client.run("sh", &["-c", command]);
+        if ran.status == 0 { Ok(()) } else { Err(ran) }
+    });
+}
+
+/// Runs one command of a script, once the nodes have cleaned up after earlier jobs.
+fn run(cluster: &Cluster, release: Release, varying: &[&str], line: &str) -> Said {
     let root = cluster.client().release(release);
-    let alice = root.clone().user(ALICE);
-    let lines = script.lines().filter(|line| !line.starts_with('#'));
-    let (mut said, mut varying) = (Vec::new(), VARYING.to_vec());
-    for line in lines {
-        let words: Vec<&str> = line.split(' ').collect();
-        if let ["mask", keys @ ..] = words.as_slice() {
-            varying.extend(keys);
-            continue;
-        }
-        // What later releases do otherwise, and why FLURM does not, stands in docs/reference/slurm-differences.md.
-        let line = match line.strip_prefix("22.05: ") {
-            Some(_) if release != Release::V22_05 => continue,
-            Some(rest) => rest,
-            None => line,
-        };
-        if line == "settle" {
-            thread::sleep(SETTLED);
-            continue;
-        }
-        if let ["state", job, state] = words.as_slice() {
-            eventually(line, || {
-                let found = root.run("squeue", &["-h", "-t", "all", "-o", "%T", "-j", job]);
-                if found.out.lines().any(|one| one == *state) { Ok(()) } else { Err(found) }
-            });
-            continue;
-        }
-        let (who, command) = match line.strip_prefix("root: ") {
-            Some(command) => (&root, command),
-            None => (&alice, line),
-        };
-        let ran = who.run("sh", &["-c", &command.replace("ALICE", ALICE)]);
-        // FLURM says more about a refusal, in a line before Slurm's own.
-        let more = |line: &str| line.contains(" error: ") && !line.contains(" failed: ");
-        let err = ran.err.lines().filter(|line| ran.status == 0 || !more(line));
-        // Whether the job before it is cleared away already is a matter of moments.
-        let waits = ["queued and waiting for resources", "has been allocated resources"];
-        let err = err.filter(|line| !waits.iter().any(|words| line.contains(words)));
-        // srun speaks for itself in one thread, and for its tasks in another.
-        let mut err: Vec<&str> = err.collect();
-        err.sort_by_key(|line| line.starts_with("srun: "));
-        let status = format!("exit status {}", ran.status);
-        let lines = ran.out.lines().chain(err).chain([status.as_str()]);
-        let lines = lines.map(|text| masked(cluster, &varying, text)).collect();
-        said.push(Said { command: line.to_owned(), lines });
+    wait_until(&root, "! squeue -h -t COMPLETING | grep .");
+    let command = line.trim_start_matches("unordered: ");
+    let (client, command) = match command.strip_prefix("root: ") {
+        Some(command) => (root, command),
+        None => (root.user(ALICE), command),
+    };
+    let ran = client.run("sh", &["-c", &command.replace("ALICE", ALICE)]);
+    let mut lines: Vec<String> =
+        compared_lines(&ran).map(|text| masked(cluster, varying, text)).collect();
+    if line.starts_with("unordered: ") {
+        // The controller's abort message races with the exit of the tasks.
+        lines.retain(|line| !line.starts_with("srun: Job step aborted"));
+        lines.sort();
     }
-    said
+    lines.push(format!("exit status {}", ran.status));
+    Said { command: line.to_owned(), lines }
+}
+
+/// The lines of stdout, then of stderr, that take part in the comparison.
+fn compared_lines(ran: &Ran) -> impl Iterator<Item = &str> {
+    // FLURM explains a rejection in an extra line before Slurm's own message.
+    let is_detail = |line: &str| line.contains(" error: ") && !line.contains(" failed: ");
+    let mut err: Vec<&str> =
+        ran.err.lines().filter(|line| ran.status == 0 || !is_detail(line)).collect();
+    // srun prints its own messages and its tasks' stderr from different threads.
+    err.sort_by_key(|line| line.starts_with("srun: "));
+    ran.out.lines().chain(err).filter(|line| !PROGRESS.iter().any(|text| line.contains(text)))
 }
 
 /// A line without what differs between any two runs.
@@ -133,20 +148,6 @@ fn is_span(word: &str) -> bool {
     })
 }
 
-/// Commands by their places, with what differs.
-type Differences = BTreeMap<usize, String>;
-
-fn differences(script: &str, release: Release) -> Differences {
-    let [own, slurm] = thread::scope(|scope| {
-        [Shape { daemons: Daemons::Flurm, ..shape() }, shape().real_of(release)]
-            .map(|shape| scope.spawn(move || play(&Cluster::start(&shape), script, release)))
-            .map(|played| played.join().unwrap())
-    });
-    let both = own.iter().zip(&slurm).enumerate();
-    let differing = both.filter(|(_, (own, slurm))| own.lines != slurm.lines);
-    differing.map(|(at, (own, slurm))| (at, difference(own, slurm))).collect()
-}
-
 /// The lines that only one of both has; where both have the same ones in another order, that.
 fn difference(own: &Said, slurm: &Said) -> String {
     let mut text = format!("$ {}\n", own.command);
@@ -180,16 +181,56 @@ fn compare(name: &str) {
 fn compare_with(name: &str, release: Release) {
     let path = client::repository().join("tests/alike").join(name).with_extension("txt");
     let script = fs::read_to_string(path).expect("there is such a script");
-    let mut lasting = differences(&script, release);
-    for _ in 1..PLAYS_MAX {
-        if lasting.is_empty() {
-            return;
+    let shapes =
+        [Shape { daemons: Daemons::Flurm, ..shape(&script) }, shape(&script).real_of(release)];
+    let clusters = on_both(&shapes, Cluster::start);
+    let until = |command: &str| {
+        on_both(&clusters, |cluster| wait_until(&cluster.client().release(release), command));
+    };
+    let (mut differences, mut varying) = (String::new(), VARYING.to_vec());
+    for line in script.lines().filter(|line| !line.starts_with('#')) {
+        let line = match line.strip_prefix("22.05: ") {
+            Some(_) if release != Release::V22_05 => continue,
+            Some(rest) => rest,
+            None => line,
+        };
+        match line.split(' ').collect::<Vec<_>>().as_slice() {
+            ["backfill"] => {}
+            ["mask", keys @ ..] => varying.extend(keys),
+            ["settle"] => thread::sleep(SETTLED),
+            ["state", job, state] => {
+                until(&format!("squeue -h -t all -o %T -j {job} | grep -x {state}"))
+            }
+            ["until", command @ ..] => until(&command.join(" ")),
+            _ => {
+                let observe =
+                    || on_both(&clusters, |cluster| run(cluster, release, &varying, line));
+                let is_query = QUERIES.iter().any(|query| line.starts_with(query));
+                // After the first difference the test has failed, and waiting gains nothing.
+                let [own, slurm] = if is_query && differences.is_empty() {
+                    converged(observe, |own, slurm| own.lines == slurm.lines)
+                } else {
+                    observe()
+                };
+                if own.lines != slurm.lines {
+                    differences += &difference(&own, &slurm);
+                }
+            }
         }
-        let again = differences(&script, release);
-        lasting.retain(|at, _| again.contains_key(at));
     }
-    let texts: String = lasting.into_values().collect();
-    assert!(texts.is_empty(), "{name}:\n{texts}");
+    assert!(differences.is_empty(), "{name}:\n{differences}");
+}
+
+/// Polls both clusters until they agree or [`PATIENCE`] expires; returns the last observations.
+pub(crate) fn converged<T>(observe: impl Fn() -> [T; 2], agree: impl Fn(&T, &T) -> bool) -> [T; 2] {
+    let started = Instant::now();
+    loop {
+        let [own, slurm] = observe();
+        if agree(&own, &slurm) || started.elapsed() > PATIENCE {
+            return [own, slurm];
+        }
+        thread::sleep(Duration::from_millis(500));
+    }
 }
 
 #[test]
@@ -249,6 +290,9 @@ fn srun_ends_as_with_slurm() {
 
 #[test]
 fn batch_scripts_end_as_with_slurm() {
+    if !full_matrix() {
+        return skip("nightly only: `sbatch --wait` polls slowly");
+    }
     compare("batch");
 }
 

@@ -141,7 +141,7 @@ fn polls_with_many_fields_are_answered() {
         let one = client.run("squeue", &["-h", "-j", "99999"]);
         assert!(one.status != 0 && one.err.contains("Invalid job id specified"), "{}", one.err);
         let toil = lines(client, "squeue", &["-h", "--format", "%i %t %M"]);
-        assert!(toil[0].starts_with(&format!("{id} R 0:")), "{toil:?}");
+        assert!(toil[0].starts_with(&format!("{id} R ")) && toil[0].contains(':'), "{toil:?}");
         let reframe = ["-h", "-j", &id.to_string(), "-o", "%i|%T|%N|%r"];
         let listed = lines(client, "squeue", &reframe);
         assert!(listed[0].starts_with(&format!("{id}|RUNNING|n")), "{listed:?}");

@@ -5,18 +5,19 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, full_matrix, seed, skip};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
+use crate::compatibility::alike::{converged, on_both};
 use crate::scheduling::gres::prepare;
 use crate::{ALICE, alice};
 
 /// Jobs that are submitted one by one to an idle cluster. `FLURM_WORKLOAD=SEED:COUNT` takes others, and
 /// `FLURM_WORKLOAD=FILE` those of which it has the options, a line each.
-const ALONE: (u64, usize) = (1, 150);
-/// What differs is played so often at most: a look may fall into the moment in which something changes.
-const PLAYS_MAX: usize = 3;
+const ALONE: usize = 150;
+/// The same without `FLURM_MATRIX=full`.
+const ALONE_IN_GATE: usize = 25;
 /// A job that has no reason yet gets one within this time, or has none.
 const REASON_MAX: Duration = Duration::from_secs(2);
 
@@ -55,7 +56,7 @@ const GROUPS: &[&[&str]] = &[
 ];
 
 /// Queues, each planned as a whole; `FLURM_QUEUE=SEED:COUNT` takes others.
-const QUEUES: (u64, usize) = (1, 8);
+const QUEUES: usize = 8;
 /// Jobs of each.
 const QUEUE_JOBS: usize = 30;
 /// Nothing has changed for so long when a queue is compared: Slurm plans ahead once a second here.
@@ -118,7 +119,9 @@ fn start(shape: &Shape) -> Cluster {
 }
 
 fn jobs() -> Vec<Vec<String>> {
-    let Ok(asked) = std::env::var("FLURM_WORKLOAD") else { return generated(ALONE.0, ALONE.1) };
+    let Ok(asked) = std::env::var("FLURM_WORKLOAD") else {
+        return generated(seed(), if full_matrix() { ALONE } else { ALONE_IN_GATE });
+    };
     if let Some((seed, count)) = asked.split_once(':') {
         return generated(seed.parse().expect("a seed"), count.parse().expect("a count"));
     }
@@ -182,24 +185,32 @@ struct Place {
     cpus: u32,
 }
 
-fn fate(client: &Client, options: &[String]) -> (Option<u32>, Fate) {
+/// Submits a job; returns its ID or the reason for its rejection.
+fn submit(client: &Client, options: &[String]) -> Result<u32, String> {
     let options = options.iter().map(String::as_str).chain(["-o/dev/null"]);
     let ran = client.try_sbatch(&options.collect::<Vec<_>>(), "exec sleep 600");
     if ran.status != 0 {
         let why = ran.err.trim().rsplit("failed: ").next().unwrap_or_default();
-        return (None, Fate::Refused(why.to_owned()));
+        return Err(why.to_owned());
     }
-    let id = flurm_tests::client::submitted(&ran.out).expect("it was taken");
+    Ok(flurm_tests::client::submitted(&ran.out).expect("sbatch prints the job ID"))
+}
+
+fn fate(client: &Client, submission: &Result<u32, String>) -> Fate {
+    let id = match submission {
+        Ok(id) => id,
+        Err(why) => return Fate::Refused(why.clone()),
+    };
     let begun = Instant::now();
     loop {
         let text = client.run("scontrol", &["-d", "show", "job", &id.to_string()]).ok();
         let job = flurm_tests::Record::parse(&text);
         let reason = job.get("Reason").to_owned();
         if job.get("JobState") == "RUNNING" {
-            return (Some(id), Fate::Runs(places(&job, &text)));
+            return Fate::Runs(places(&job, &text));
         }
         if reason != "None" && begun.elapsed() > REASON_MAX / 2 || begun.elapsed() > REASON_MAX {
-            return (Some(id), Fate::Waits(reason));
+            return Fate::Waits(reason);
         }
         thread::sleep(Duration::from_millis(20));
     }
@@ -225,7 +236,7 @@ fn places(job: &flurm_tests::Record, text: &str) -> Place {
 }
 
 /// The numbers that a list such as `0-3,8` means.
-fn numbers(list: &str) -> Vec<u32> {
+pub(crate) fn numbers(list: &str) -> Vec<u32> {
     let one = |range: &str| {
         let (low, high) = range.split_once('-').unwrap_or((range, range));
         low.parse::<u32>().unwrap()..=high.parse::<u32>().unwrap()
@@ -239,23 +250,14 @@ fn without_places(gres: &str) -> String {
     parts.collect()
 }
 
-fn play(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Fate> {
-    let client = alice(cluster);
+/// Cancels all jobs and waits until their resources are free.
+fn cancel_all(cluster: &Cluster) {
     let root = cluster.client();
-    let one = |options: &Vec<String>| {
-        let (id, fate) = fate(&client, options);
-        if let Some(id) = id {
-            root.run("scancel", &[&id.to_string()]).ok();
-            eventually("the cluster is idle", || {
-                let left =
-                    root.run("squeue", &["-h", "-t", "all", "-o", "%T", "-j", &id.to_string()]);
-                let gone = left.out.trim() == "CANCELLED" || left.out.trim().is_empty();
-                if gone { Ok(()) } else { Err(left) }
-            });
-        }
-        fate
-    };
-    jobs.iter().map(one).collect()
+    root.run("scancel", &["-u", ALICE]).ok();
+    eventually("the queue is empty", || {
+        let left = root.run("squeue", &["-h"]).ok();
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
 }
 
 /// Differences that `docs/reference/slurm-differences.md` tells and justifies.
@@ -272,37 +274,17 @@ fn is_known(own: &Fate, slurm: &Fate) -> bool {
     }
 }
 
-/// Both play the same at once.
-fn side_by_side<T: Send>(play: impl Fn(&Cluster) -> Vec<T> + Sync) -> [Vec<T>; 2] {
-    thread::scope(|scope| {
-        let play = &play;
-        [shape(), shape().real()]
-            .map(|shape| scope.spawn(move || play(&start(&shape))))
-            .map(|played| played.join().unwrap())
-    })
-}
-
 #[test]
 fn jobs_fare_as_with_slurm() {
-    let mut jobs = jobs();
-    let mut differences = String::new();
-    for _ in 0..PLAYS_MAX {
-        differences.clear();
-        let [own, slurm] = side_by_side(|cluster| play(cluster, &jobs));
-        let mut left = Vec::new();
-        for ((options, own), slurm) in jobs.into_iter().zip(&own).zip(&slurm) {
-            if own != slurm && !is_known(own, slurm) {
-                let line = options.join(" ");
-                writeln!(differences, "{line}\n  flurm {own:?}\n  slurm {slurm:?}").unwrap();
-                left.push(options);
-            }
-        }
-        if left.is_empty() {
-            return;
-        }
-        jobs = left;
+    let clusters = on_both(&[shape(), shape().real()], start);
+    let agree = |own: &Fate, slurm: &Fate| own == slurm || is_known(own, slurm);
+    for options in jobs() {
+        let jobs =
+            on_both(&clusters, |cluster| (alice(cluster), submit(&alice(cluster), &options)));
+        let [own, slurm] = converged(|| on_both(&jobs, |(client, job)| fate(client, job)), agree);
+        assert!(agree(&own, &slurm), "{}\n  flurm {own:?}\n  slurm {slurm:?}", options.join(" "));
+        on_both(&clusters, cancel_all);
     }
-    panic!("{differences}");
 }
 
 /// A job of a queue.
@@ -338,7 +320,7 @@ fn settled(root: &Client) -> Vec<Standing> {
 }
 
 /// Has a queue planned as a whole.
-fn queue(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Standing> {
+fn queue(cluster: &Cluster, jobs: &[Vec<String>]) {
     let (client, root) = (alice(cluster), cluster.client());
     root.run("scontrol", &["update", "PartitionName=main", "State=DOWN"]).ok();
     for options in jobs {
@@ -346,38 +328,26 @@ fn queue(cluster: &Cluster, jobs: &[Vec<String>]) -> Vec<Standing> {
         client.sbatch(&options.collect::<Vec<_>>(), "exec sleep 6000");
     }
     root.run("scontrol", &["update", "PartitionName=main", "State=UP"]).ok();
-    let seen = settled(&root);
-    root.run("scancel", &["-u", ALICE]).ok();
-    cluster.wait_idle();
-    seen
 }
 
 #[test]
 fn queues_fare_as_with_slurm() {
-    let (seed, count) = std::env::var("FLURM_QUEUE").map_or(QUEUES, |text| {
+    if !full_matrix() {
+        return skip("nightly only: long generated workload");
+    }
+    let (seed, count) = std::env::var("FLURM_QUEUE").map_or((seed(), QUEUES), |text| {
         let (seed, count) = text.split_once(':').expect("FLURM_QUEUE is SEED:COUNT");
         (seed.parse().expect("a seed"), count.parse().expect("a count"))
     });
-    let seeds = (seed..).take(count);
-    let mut queues: Vec<_> = seeds.map(|seed| drawn(QUEUED, seed, QUEUE_JOBS)).collect();
-    let mut tables = String::new();
-    for _ in 0..PLAYS_MAX {
-        let [own, slurm] =
-            side_by_side(|cluster| queues.iter().map(|jobs| queue(cluster, jobs)).collect());
-        tables.clear();
-        let mut left = Vec::new();
-        for ((jobs, own), slurm) in queues.into_iter().zip(&own).zip(&slurm) {
-            if !is_alike(own, slurm, jobs.len()) {
-                tables += &table(own, slurm, &jobs);
-                left.push(jobs);
-            }
-        }
-        if left.is_empty() {
-            return;
-        }
-        queues = left;
+    let clusters = on_both(&[shape(), shape().real()], start);
+    for seed in (seed..).take(count) {
+        let jobs = drawn(QUEUED, seed, QUEUE_JOBS);
+        on_both(&clusters, |cluster| queue(cluster, &jobs));
+        let observe = || on_both(&clusters, |cluster| settled(&cluster.client()));
+        let [own, slurm] = converged(observe, |own, slurm| is_alike(own, slurm, jobs.len()));
+        assert!(is_alike(&own, &slurm, jobs.len()), "seed {seed}:\n{}", table(&own, &slurm, &jobs));
+        on_both(&clusters, cancel_all);
     }
-    panic!("{tables}");
 }
 
 fn table(own: &[Standing], slurm: &[Standing], jobs: &[Vec<String>]) -> String {

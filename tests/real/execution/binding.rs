@@ -155,7 +155,7 @@ fn what_uses_more_memory_than_it_has_is_ended() {
     let shape = Shape::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
     let shape = shape.line("JobAcctGatherFrequency=1").line("JobAcctGatherParams=OverMemoryKill");
     story(&shape, |cluster, client| {
-        let eats = "perl -e '$x = q(a) x 200000000; sleep 60'; echo went on";
+        let eats = "perl -e '$x = q(a) x 200000000; sleep 600'; echo went on";
         let id = client.sbatch(&["--mem=50"], eats);
         // Slurm knows a want of memory only where cgroups tell it.
         let state = if against_slurm() { "FAILED" } else { "OUT_OF_MEMORY" };

@@ -3,10 +3,10 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape};
+use flurm_tests::{Client, Cluster, Release, Shape, releases, skip};
 
 use crate::execution::programs::program;
-use crate::{alice, each_release_on, ended, first_text};
+use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, with_releases};
 
 /// Takes 200 MB, and says so.
 const EATS: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n)'";
@@ -14,11 +14,15 @@ const EATS: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n)'";
 const CPUS: &str = "sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status";
 
 fn held(conf: &str, shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+    held_with(&Release::ALL, conf, shape, story);
+}
+
+fn held_with(applicable: &[Release], conf: &str, shape: &Shape, story: impl Fn(&Cluster, &Client)) {
     let conf = format!("CgroupPlugin=cgroup/v1\n{conf}\n");
     let prepare = |folder: &std::path::Path| {
         fs::write(folder.join("cgroup.conf"), &conf).expect("cgroup.conf");
     };
-    each_release_on(Cluster::prepared(shape, prepare), |cluster, client| {
+    with_releases(&releases(applicable), Cluster::prepared(shape, prepare), |cluster, client| {
         story(cluster, client);
         cluster.wait_idle();
     });
@@ -50,8 +54,7 @@ fn memory_is_held_to_what_was_given() {
 #[test]
 fn a_prolog_in_its_job_has_the_memory_of_that() {
     if against_slurm() {
-        // 22.05 knows no such flag, nor do its clients: these are of 24.11.
-        return;
+        return skip("Slurm 22.05 has no PrologFlags=RunInJob");
     }
     let shape = node().auth_slurm().line("PrologFlags=RunInJob").line("Prolog=FOLDER/prolog");
     let cluster = Cluster::prepared(&shape, |folder| {
@@ -71,15 +74,13 @@ fn a_prolog_in_its_job_has_the_memory_of_that() {
 
 #[test]
 fn a_task_without_memory_ends_its_whole_step_on_demand() {
-    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
-        // Clients of 22.05 do not know the option.
-        if client.of_release() == flurm_tests::Release::V22_05 {
-            return;
-        }
-        let script = format!("{EATS}; sleep 3; echo went on");
+    // 22.05 has no --oom-kill-step.
+    let applicable = [Release::V24_11, Release::V26_05];
+    held_with(&applicable, "ConstrainRAMSpace=yes", &node(), |cluster, client| {
         for (options, goes_on) in
             [(&["--mem=60"][..], true), (&["--mem=60", "--oom-kill-step"], false)]
         {
+            let script = format!("{EATS}; sleep {}; echo went on", if goes_on { 3 } else { 600 });
             let id = client.sbatch(options, &script);
             ended(client, id);
             let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
@@ -96,11 +97,14 @@ fn a_task_without_memory_ends_its_whole_step_on_demand() {
 fn the_steps_of_a_job_share_its_memory() {
     held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
         // Each would fit alone.
-        let script = format!(
-            "srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; sleep 5; print q(one)' &\n\
-             srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; sleep 5; print q(two)' &\n\
-             wait; {EATS}"
-        );
+        let step = |own: &str, other: &str| {
+            format!(
+                "(srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; mkdir q({own}); \
+                 sleep 1 until -e q({other}); print q({own})'; mkdir -p {own}) &"
+            )
+        };
+        let (one, two) = (step("one", "two"), step("two", "one"));
+        let script = format!("{one}\n{two}\nwait; rmdir one two; {EATS}");
         let id = client.sbatch(&["-n2", "--mem=300"], &script);
         let job = ended(client, id);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
@@ -116,12 +120,13 @@ fn cores_of_others_cannot_be_used() {
     let shape = node().cpus(2).node_words("Sockets=1 CoresPerSocket=2");
     let shape = shape.line("SelectTypeParameters=CR_Core_Memory");
     held("ConstrainCores=yes", &shape, |cluster, client| {
-        let escape = format!("taskset -pc 0-1 $$ > /dev/null 2>&1; {CPUS}; sleep 2");
+        let escape = format!("taskset -pc 0-1 $$ > /dev/null 2>&1; {CPUS}; {UNTIL_FINISHED}");
         let jobs = [(); 2].map(|()| client.sbatch(&["-n1", "--mem=10"], &escape));
-        let mut cpus = jobs.map(|id| {
+        let mut cpus = jobs.map(|id| first_text(&cluster.work().join(format!("slurm-{id}.out"))));
+        for id in jobs {
+            finish(cluster, id);
             ended(client, id);
-            first_text(&cluster.work().join(format!("slurm-{id}.out")))
-        });
+        }
         cpus.sort_unstable();
         assert_eq!(cpus, ["0\n", "1\n"]);
         assert_eq!(client.run("srun", &["-n1", "-c2", "--mem=10", "sh", "-c", CPUS]).ok(), "0-1\n");

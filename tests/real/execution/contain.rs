@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::process::{Child, Stdio};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{BOB, alice, each_release, ended, first_text, reaches};
@@ -55,13 +55,12 @@ fn processes(client: &Client, job: u32) -> Vec<(i32, String, String)> {
 #[test]
 fn who_comes_over_ssh_is_put_into_a_job_and_leaves_with_it() {
     if against_slurm() {
-        // Its slurmd needs cgroups of its own for that.
-        return;
+        return skip("slurmd needs its own cgroups for pam_slurm_adopt");
     }
     let cluster = Cluster::start(&Shape::small().line("PrologFlags=Contain"));
     let client = alice(&cluster);
-    let id = client.sbatch(&["-w", "n1"], "sleep 1000");
-    reaches(&client, id, "RUNNING");
+    let id = client.sbatch(&["-w", "n1"], "echo up > up; sleep 1000");
+    first_text(&cluster.work().join("up"));
     eventually("the extern step is listed", || {
         let steps = client.run("squeue", &["-h", "-s", "-o", "%i"]).ok();
         let has = |step: &str| steps.lines().any(|line| line == format!("{id}.{step}"));
@@ -116,7 +115,8 @@ fn a_nodes_steps_tell_of_their_processes_and_users() {
 #[test]
 fn prologs_run_on_all_nodes_before_an_allocation_is_used() {
     let shape = Shape::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
-    let prolog = "sleep 2; echo $SLURMD_NODENAME >> WORK/order; chmod 666 WORK/order";
+    let prolog = "while [ ! -e WORK/go ]; do sleep 0.1; done; \
+                  sleep 2; echo $SLURMD_NODENAME >> WORK/order; chmod 666 WORK/order";
     let cluster = prepared(&shape, &[("prolog", prolog)]);
     let client = alice(&cluster);
     let order = cluster.work().join("order");
@@ -126,6 +126,7 @@ fn prologs_run_on_all_nodes_before_an_allocation_is_used() {
         let shown = client.run("squeue", &["-h", "-o", "%T %r"]).ok();
         if shown.trim() == "RUNNING Prolog" { Ok(()) } else { Err(shown) }
     });
+    fs::write(cluster.work().join("go"), "").unwrap();
     let output = waiting.wait_with_output().unwrap();
     let mut nodes: Vec<String> =
         String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
@@ -181,11 +182,13 @@ fn is_alive(pid: i32) -> bool {
 #[test]
 fn a_node_stays_in_service_when_a_job_is_cancelled_during_its_prolog() {
     let shape = Shape::small().line("PrologFlags=Alloc").line("Prolog=FOLDER/prolog");
-    let cluster = prepared(&shape, &[("prolog", "echo up > WORK/begun; sleep 2")]);
+    let prolog = "echo up > WORK/begun; while [ ! -e WORK/go ]; do sleep 0.1; done; sleep 1";
+    let cluster = prepared(&shape, &[("prolog", prolog)]);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "sleep 1000");
     first_text(&cluster.work().join("begun"));
     client.run("scancel", &[&id.to_string()]).ok();
+    fs::write(cluster.work().join("go"), "").unwrap();
     assert_eq!(ended(&client, id).get("JobState"), "CANCELLED");
     cluster.wait_idle();
     cluster.assert_healthy();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{ALICE, alice, each_release_on, ended, first_text};
 
@@ -65,7 +65,7 @@ fn is_empty(folder: &Path) -> bool {
 #[test]
 fn jobs_and_steps_run_in_their_bundles() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = cluster(RUN);
     bundle(&cluster);
@@ -100,7 +100,7 @@ fn jobs_and_steps_run_in_their_bundles() {
 #[test]
 fn a_runtime_may_create_and_start_by_turns() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = cluster(&format!("{CREATE}ContainerPath=WORK/oci.%u\n"));
     bundle(&cluster);
@@ -112,7 +112,7 @@ fn a_runtime_may_create_and_start_by_turns() {
 #[test]
 fn what_is_no_bundle_is_said() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = cluster(RUN);
     let client = alice(&cluster);

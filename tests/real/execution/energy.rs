@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::each_release_on;
 
@@ -27,7 +27,7 @@ fn count(counters: &Path, joules: u64) {
 #[test]
 fn nodes_and_steps_tell_their_energy() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let shape = Shape::small()
         .line("AcctGatherEnergyType=acct_gather_energy/rapl")
@@ -59,7 +59,7 @@ fn nodes_and_steps_tell_their_energy() {
 /// Fifty watts are used.
 fn tell_energy(cluster: Cluster) {
     each_release_on(cluster, |_, client| {
-        let job = client.sbatch(&["-w", "n1"], "srun sleep 60 & sleep 60");
+        let job = client.sbatch(&["-w", "n1"], "srun sleep 600 & sleep 600");
         eventually("the node tells its watts", || {
             let shown = client.run("scontrol", &["show", "node", "n1"]).ok();
             let watts =

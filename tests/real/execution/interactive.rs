@@ -1,11 +1,11 @@
 //! Terminals and attaching: `srun --pty`, `srun --unbuffered`, sattach.
 
 use std::fs;
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, first_text};
 
@@ -97,8 +97,8 @@ fn a_window_that_grows_is_seen_by_the_task() {
 #[test]
 fn a_shell_before_a_terminal_takes_input_and_signals() {
     each_release(&Shape::small(), |cluster, client| {
-        let body = "trap 'echo caught; exit 5' INT; echo ready > up; read line; echo \"got $line\"; \
-            while :; do sleep 0.1; done\n";
+        let body = "stty noflsh; trap 'echo caught; exit 5' INT; echo ready > up; read line; \
+                    echo \"got $line\"; echo yes > got; while :; do sleep 0.1; done\n";
         script(cluster, "task.sh", body);
         let line = "srun --pty sh task.sh; echo status $?";
         let mut child = terminal(client, line).spawn().unwrap();
@@ -106,7 +106,8 @@ fn a_shell_before_a_terminal_takes_input_and_signals() {
         let mut stdin = child.stdin.take().unwrap();
         stdin.write_all(b"hello\n").unwrap();
         stdin.flush().unwrap();
-        std::thread::sleep(std::time::Duration::from_millis(500));
+        first_text(&cluster.work().join("got"));
+        fs::remove_file(cluster.work().join("got")).unwrap();
         // What Ctrl-C sends, which is for the task and not for srun.
         stdin.write_all(b"\x03").unwrap();
         stdin.flush().unwrap();
@@ -149,14 +150,17 @@ fn sattach_shows_what_was_written_before_and_after_it_came() {
         assert!(layout.contains("1 tasks, 1 nodes"), "{layout}");
         let mut attach = client.command("sattach", &[&id]);
         let attach = attach.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let attach = attach.spawn().unwrap();
-        std::thread::sleep(std::time::Duration::from_secs(2));
+        let mut attach = attach.spawn().unwrap();
+        let mut stdout = BufReader::new(attach.stdout.take().unwrap());
+        let mut seen = String::new();
+        stdout.read_line(&mut seen).unwrap();
         fs::write(cluster.work().join("go"), "").unwrap();
+        stdout.read_to_string(&mut seen).unwrap();
         let attached = attach.wait_with_output().unwrap();
         let ran = step.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         assert_eq!(text(&ran.stdout), "first\nsecond\n");
-        assert_eq!(text(&attached.stdout), "first\nsecond\n", "{}", text(&attached.stderr));
+        assert_eq!(seen, "first\nsecond\n", "{}", text(&attached.stderr));
         assert_eq!((ran.status.code(), attached.status.code()), (Some(7), Some(7)));
         fs::remove_file(cluster.work().join("go")).unwrap();
         fs::remove_file(cluster.work().join("up")).unwrap();
@@ -182,7 +186,7 @@ fn sattach_of_another_user_or_of_no_step_is_refused() {
 #[test]
 fn a_client_that_is_gone_holds_up_no_task() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -213,7 +217,8 @@ fn salloc_gives_a_shell_on_the_first_node_as_an_interactive_step() {
         let lines = "test -t 0 && echo node:$SLURMD_NODENAME > where\n\
             squeue -h -s -j $SLURM_JOB_ID -o %i > step\nsrun -n1 sh -c 'echo step > within' < /dev/null\n\
             echo done > done\n";
-        std::thread::sleep(std::time::Duration::from_secs(2));
+        // Wait for the shell's prompt.
+        BufReader::new(child.stdout.as_mut().unwrap()).skip_until(b'$').unwrap();
         stdin.write_all(lines.as_bytes()).unwrap();
         stdin.flush().unwrap();
         first_text(&cluster.work().join("done"));

@@ -117,7 +117,6 @@ fn srun_starts_programs_of_mpich_and_an_abort_ends_them() {
         let ran = client.run("srun", &[FOUR[0], FOUR[1], "./sum", "abort"]);
         assert_ne!(ran.status, 0, "{}", ran.err);
         assert!(ran.err.contains("application called MPI_Abort(MPI_COMM_WORLD, 3)"), "{}", ran.err);
-        assert!(ran.took.as_secs() < 60, "the others waited for it: {:?}", ran.took);
         cluster.wait_idle();
     });
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
@@ -167,13 +167,15 @@ fn a_failed_epilog_drains_its_node() {
 #[test]
 fn a_job_that_is_cancelled_in_its_prolog_never_runs() {
     let shape = Shape::small().line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
-    let prolog = "echo up > WORK/up; sleep 3; echo prolog >> WORK/order";
+    let prolog = "echo up > WORK/up; while [ ! -e WORK/go ]; do sleep 0.1; done; \
+                  sleep 1; echo prolog >> WORK/order";
     let programs = [("prolog", prolog), ("epilog", "echo epilog >> WORK/order")];
     let cluster = prepared(&shape, &programs);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo ran > ran");
     first_text(&cluster.work().join("up"));
     client.run("scancel", &[&id.to_string()]).ok();
+    fs::write(cluster.work().join("go"), "").unwrap();
     reaches(&client, id, "CANCELLED");
     cluster.wait_idle();
     assert_eq!(fs::read_to_string(cluster.work().join("order")).unwrap(), "prolog\nepilog\n");
@@ -197,10 +199,10 @@ fn a_prolog_that_takes_too_long_has_failed() {
 #[test]
 fn a_prolog_begins_again_where_its_node_daemon_died() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let shape = Shape::small().line("Prolog=FOLDER/prolog");
-    let body = "echo begun >> WORK/begun; [ -e WORK/go ] || sleep 1000";
+    let body = "[ -e WORK/go ] || delay=1000; echo begun >> WORK/begun; sleep ${delay:-0}";
     let cluster = prepared(&shape, &[("prolog", body)]);
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo ran > ran");
@@ -313,6 +315,10 @@ impl Stuck {
         fs::write(group.join("cgroup.procs"), pid).unwrap();
         let stuck = Self { mount, group };
         stuck.set("FROZEN");
+        eventually("the process is frozen", || {
+            let state = fs::read_to_string(stuck.group.join("freezer.state")).unwrap_or_default();
+            if state.trim() == "FROZEN" { Ok(()) } else { Err(state) }
+        });
         stuck
     }
 

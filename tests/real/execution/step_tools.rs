@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
+use std::time::Instant;
 
-use flurm_tests::{Client, Cluster, Release, Shape};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually};
 
 use crate::{alice, each_release, ended, first_text};
 
@@ -33,8 +34,13 @@ fn sstat_tells_what_a_step_uses() {
         let step = step.spawn().unwrap();
         first_text(&cluster.work().join("up.0"));
         first_text(&cluster.work().join("up.1"));
-        std::thread::sleep(std::time::Duration::from_secs(2));
         let id = client.run("squeue", &["-h", "-s", "-o", "%i"]).ok().trim().to_owned();
+        eventually("both tasks have been sampled", || {
+            let average = sstat(client, &["-j", &id], "AveRSS").concat();
+            let unit = if average.ends_with('K') { 1024 } else { 1 };
+            let bytes = average.trim_end_matches('K').parse::<u64>().unwrap_or(0) * unit;
+            if bytes >= 30_000_000 { Ok(()) } else { Err(average) }
+        });
         let lines = sstat(client, &["-j", &id], "JobID,NTasks,Nodelist,MaxRSS,AveRSS,MaxRSSNode");
         let fields: Vec<&str> = lines[0].split('|').collect();
         let [job, tasks, nodes, most, average, node] = &fields[..] else { panic!("{lines:?}") };
@@ -65,10 +71,11 @@ fn sstat_looks_at_batch_scripts_and_only_at_ones_own() {
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo up > up; while [ ! -e go ]; do sleep 0.1; done");
     first_text(&cluster.work().join("up"));
-    std::thread::sleep(std::time::Duration::from_secs(2));
     let batch = format!("{id}.batch");
-    let lines = sstat(&client, &["-j", &batch], "JobID,NTasks,Nodelist");
-    assert_eq!(lines, [format!("{batch}|1|n1")]);
+    eventually("sstat shows the batch step", || {
+        let lines = sstat(&client, &["-j", &batch], "JobID,NTasks,Nodelist");
+        if lines == [format!("{batch}|1|n1")] { Ok(()) } else { Err(lines) }
+    });
     let bob = cluster.client().user(crate::BOB).release(Release::V22_05);
     let seen = bob.run("sstat", &["-n", "-P", "-o", "JobID,NTasks,MaxRSS", "-j", &batch]);
     assert!(!seen.out.contains("|1|"), "{}{}", seen.out, seen.err);
@@ -183,6 +190,7 @@ fn pidinfo_finds_the_job_of_a_process() {
     let cluster = Cluster::start(&Shape::small());
     let client = cluster.client();
     let body = "scontrol pidinfo $$; srun sh -c 'scontrol pidinfo $$'; scontrol pidinfo 1";
+    let submitted = Instant::now();
     let id = client.sbatch(&["-t", "5", "-o", "told"], body);
     assert_eq!(ended(&client, id).get("JobState"), "FAILED");
     let told = fs::read_to_string(cluster.work().join("told")).unwrap();
@@ -191,8 +199,8 @@ fn pidinfo_finds_the_job_of_a_process() {
     for pair in [0, 2] {
         assert!(lines[pair].starts_with(&begin), "{told}");
         let left = lines[pair + 1].strip_prefix("Job remaining time is ").unwrap();
-        let left: u32 = left.strip_suffix(" seconds").unwrap().parse().unwrap();
-        assert!((240..=300).contains(&left), "{told}");
+        let left: u64 = left.strip_suffix(" seconds").unwrap().parse().unwrap();
+        assert!(left <= 300 && left + submitted.elapsed().as_secs() + 2 >= 300, "{told}");
     }
     assert_eq!(lines[4], "Failed to locate job for requested pid", "{told}");
 }

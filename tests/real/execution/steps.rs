@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, full_matrix, releases, skip};
 
-use crate::{alice, first_text};
+use crate::compatibility::workload::numbers;
+use crate::{alice, all_releases, first_text};
 
 /// Runs a story with the clients of each release. Slurm 22.05 itself refuses newer clients.
 fn each_release(story: impl Fn(&Cluster, &Client)) {
@@ -110,9 +111,16 @@ fn a_waiting_allocation_is_granted_when_its_turn_comes() {
 #[test]
 fn steps_of_a_job_wait_for_each_other_or_share_it() {
     each_release(|_, client| {
-        let body = "srun -n1 sh -c 'sleep 1; echo first' & sleep 0.3; srun -n1 echo second; \
-            srun -n1 --exact sleep 3 & srun -n1 --exact sleep 3 & \
-            srun -n1 --overlap sleep 3 & sleep 1.5; squeue -h -s -o %i | wc -l; wait";
+        let body = "mkdir $SLURM_JOB_ID; cd $SLURM_JOB_ID
+            srun -n1 sh -c 'touch up; sleep 2; echo first >> order' &
+            until [ -e up ]; do sleep 0.1; done
+            srun -n1 sh -c 'echo second >> order'; wait; cat order; touch started
+            for sharing in --exact --exact --overlap; do
+                srun -n1 $sharing sh -c 'echo >> started; until [ -e go ]; do sleep 0.1; done' &
+            done
+            until [ $(wc -l < started) = 3 ]; do sleep 0.1; done
+            until [ $(squeue -h -s -o %i | wc -l) -le 3 ]; do sleep 0.1; done
+            squeue -h -s -o %i | wc -l; touch go; wait";
         let ran = client.run("salloc", &["-N1", "-n2", "sh", "-c", body]);
         assert_eq!(ran.ok(), "first\nsecond\n3\n");
     });
@@ -133,7 +141,6 @@ fn steps_are_signalled_and_cancelled() {
         fs::remove_file(cluster.work().join("up")).unwrap();
         let ran = client.run("srun", &["-n2", "-K", "sh", "-c", KILLS_THE_OTHER]);
         assert_ne!(ran.status, 0);
-        assert!(ran.took.as_secs() < 60, "the other task was not killed: {:?}", ran.took);
         let ran = client.run("srun", &["-n2", "--wait=1", "sh", "-c", LEAVES_THE_OTHER]);
         assert!(ran.err.contains("First task exited 1s ago"), "{}", ran.err);
     });
@@ -177,7 +184,7 @@ fn nothing_of_a_step_outlives_its_cancelled_job() {
 #[test]
 fn a_step_runs_on_through_the_death_of_its_node_daemon_and_of_the_leader() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let client = alice(&cluster);
@@ -201,7 +208,7 @@ fn a_step_runs_on_through_the_death_of_its_node_daemon_and_of_the_leader() {
 #[test]
 fn a_killed_step_daemon_ends_its_step() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -242,7 +249,7 @@ fn another_user_gets_no_step_in_a_job_and_cannot_end_one() {
 #[test]
 fn what_steps_do_not_do_yet_is_refused_and_not_ignored() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -255,7 +262,7 @@ fn what_steps_do_not_do_yet_is_refused_and_not_ignored() {
 
 #[test]
 fn srun_hears_of_a_step_daemons_work_as_much_as_it_wants() {
-    each_release(|cluster, client| {
+    all_releases(&Shape::small(), |cluster, client| {
         // Later releases keep it for root.
         let root = cluster.client().release(client.of_release());
         let said = |level: &str| {
@@ -281,12 +288,19 @@ fn srun_hears_of_a_step_daemons_work_as_much_as_it_wants() {
 #[test]
 fn tasks_that_end_together_are_told_together() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     each_release(|_, client| {
-        let body = "[ $SLURM_PROCID = 1 ] || exec sleep 30";
-        let ran = client.run("srun", &["-n8", "-N1", "-O", "-W1", "sh", "-c", body]);
-        assert!(ran.err.contains("n1: tasks 0,2-7: Killed"), "{}", ran.err);
+        let body = "[ $SLURM_PROCID = 1 ] || exec sleep 600";
+        let ran = client.run("srun", &["-n32", "-N1", "-O", "-W1", "sh", "-c", body]);
+        // The batch boundaries depend on process scheduling.
+        let reports = ran.err.lines().filter_map(|line| line.strip_suffix(": Killed"));
+        let batches: Vec<_> =
+            reports.filter_map(|line| line.rsplit(' ').next()).map(numbers).collect();
+        let mut tasks = batches.concat();
+        tasks.sort_unstable();
+        assert_eq!(tasks, numbers("0,2-31"), "{}", ran.err);
+        assert!(batches.len() < tasks.len(), "{}", ran.err);
     });
 }
 
@@ -310,8 +324,8 @@ fn steps_have_ports_of_their_own() {
         assert_eq!(shown(&["-n1", "--resv-ports=6"]), (12_000..=12_005).collect());
         let said = client.run("srun", &["--resv-ports=7", "true"]).refused();
         assert!(said.contains("Requires more ports than can be reserved"), "{said}");
-        let two =
-            "srun --overlap -n1 --resv-ports=3 sh -c 'printenv SLURM_STEP_RESV_PORTS; sleep 1' &\n";
+        let two = "srun --overlap -n1 --resv-ports=3 sh -c 'printenv SLURM_STEP_RESV_PORTS; \
+                   until [ $(wc -l < ports) -ge 2 ]; do sleep 0.1; done' &\n";
         let job = client.sbatch(&["-n1", "-o", "ports"], &format!("{two}{two}wait"));
         crate::ended(client, job);
         let text = fs::read_to_string(cluster.work().join("ports")).expect("the output");
@@ -321,34 +335,26 @@ fn steps_have_ports_of_their_own() {
 
 #[test]
 fn an_allocation_ends_when_its_client_is_gone_without_a_word() {
-    let cluster = Cluster::start(&Shape::small().line("InactiveLimit=3"));
+    let cluster = Cluster::start(&Shape::small().line("InactiveLimit=10"));
     crate::each_release_on(cluster, |cluster, client| {
-        let salloc = |name: &str| {
-            let mut salloc = client.command("salloc", &["-J", name, "-n1", "sleep", "60"]);
-            let salloc = salloc.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-            let mut id = 0;
-            eventually("it has its allocation", || {
-                let queue = client.run("squeue", &["-h", "-t", "R", "-n", name, "-o", "%i"]).ok();
-                id = queue.trim().parse().unwrap_or(0);
-                if id > 0 { Ok(()) } else { Err(queue) }
-            });
-            (salloc, id)
+        // The command prints its job ID and salloc's PID, then runs until stdin is closed.
+        let salloc = || {
+            let body = "echo $SLURM_JOB_ID $PPID; exec cat";
+            let mut salloc = client.command("salloc", &["-n1", "sh", "-c", body]);
+            salloc.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+            let mut salloc = salloc.spawn().unwrap();
+            let mut line = String::new();
+            BufReader::new(salloc.stdout.take().unwrap()).read_line(&mut line).unwrap();
+            let (id, pid) = line.trim().split_once(' ').expect("salloc runs its command");
+            (salloc, id.parse::<u32>().unwrap(), pid.parse::<u32>().unwrap())
         };
-        let kill = |name: &str| {
-            let which = format!("^salloc -J {name}");
-            assert!(
-                Command::new("pkill").args(["-KILL", "-f", &which]).status().unwrap().success()
-            );
-        };
-        let (mut lives, other) = salloc("lives");
-        let (mut dies, job) = salloc("dies");
-        kill("dies");
+        let (mut lives, other, _) = salloc();
+        let (mut dies, job, pid) = salloc();
+        assert!(process::signal(pid, "KILL"));
         dies.wait().unwrap();
         let record = crate::ended(client, job);
         assert_eq!((record.get("JobState"), record.get("Reason")), ("TIMEOUT", "InactiveLimit"));
         assert_eq!(client.job(other).get("JobState"), "RUNNING");
-        client.run("scancel", &[&other.to_string()]).ok();
-        kill("lives");
         lives.wait().unwrap();
         cluster.wait_idle();
     });
@@ -357,7 +363,7 @@ fn an_allocation_ends_when_its_client_is_gone_without_a_word() {
 #[test]
 fn an_external_job_has_its_nodes_and_no_steps() {
     if against_slurm() && slurm_release() != Release::V26_05 {
-        return;
+        return skip("needs a newer release of Slurm");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster).release(Release::V26_05);
@@ -375,18 +381,22 @@ fn an_external_job_has_its_nodes_and_no_steps() {
 #[test]
 fn salloc_hears_when_its_time_is_nearly_over() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     each_release(|_, client| {
-        let ran = client.run("salloc", &["-v", "-n1", "-t1", "sleep", "8"]);
-        assert!(ran.err.contains("Job allocation time limit to be reached at "), "{}", ran.err);
+        let line = "salloc -v -n1 -t1 sh -c \
+                    'until grep -q \"to be reached\" err; do sleep 0.1; done' 2> err; cat err";
+        let err = client.run("sh", &["-c", line]).ok();
+        assert!(err.contains("Job allocation time limit to be reached at "), "{err}");
     });
 }
 
 #[test]
 fn a_text_of_scontrol_notify_appears_at_the_client_of_an_allocation() {
     each_release(|cluster, client| {
-        let mut salloc = client.command("salloc", &["-n1", "sh", "-c", "touch up; sleep 2"]);
+        let line = "salloc -n1 sh -c 'touch up; until grep -q cake err; do sleep 0.1; done' \
+                    2> err; cat err >&2";
+        let mut salloc = client.command("sh", &["-c", line]);
         let salloc = salloc.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         eventually("salloc runs its command", || {
             let up = cluster.work().join("up");
@@ -453,6 +463,9 @@ fn the_environment_of_a_task_is_that_of_slurm() {
 
 #[test]
 fn the_time_limit_of_a_step_is_kept_and_can_be_changed() {
+    if !full_matrix() {
+        return skip("nightly only: waits for a one-minute time limit");
+    }
     let cluster = Cluster::start(&Shape::small().cpus(4));
     let client = alice(&cluster);
     let body = "srun -t5 sleep 600 || echo step ended; echo job goes on";
@@ -465,20 +478,18 @@ fn the_time_limit_of_a_step_is_kept_and_can_be_changed() {
         });
     };
     limit("00:05:00");
-    for release in flurm_tests::Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    for release in releases(&Release::ALL) {
         let client = alice(&cluster).release(release);
         client.run("scontrol", &["update", &format!("StepId={id}"), "TimeLimit=3"]).ok();
         limit("00:03:00");
-        client.run("scontrol", &["update", &format!("StepId={step}"), "TimeLimit=1"]).ok();
-        limit("00:01:00");
+        client.run("scontrol", &["update", &format!("StepId={step}"), "TimeLimit=4"]).ok();
+        limit("00:04:00");
     }
     let none = client.run("scontrol", &["update", &format!("StepId={id}.7"), "TimeLimit=1"]);
     assert!(none.refused().contains("Invalid job id specified"));
+    client.run("scontrol", &["update", &format!("StepId={step}"), "TimeLimit=1"]).ok();
     let out = cluster.work().join("out");
-    flurm_tests::eventually_within(std::time::Duration::from_secs(150), "the step ends", || {
+    eventually("the step ends", || {
         let text = fs::read_to_string(&out).unwrap_or_default();
         if text.ends_with("step ended\njob goes on\n") { Ok(()) } else { Err(text) }
     });

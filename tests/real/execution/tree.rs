@@ -24,7 +24,9 @@ fn steps_reach_nodes_through_nodes() {
 
         // Signals travel the same way.
         let script = "srun -N5 --mem=10 sh -c 'trap \"echo told; exit 0\" USR1; echo on; \
-                      while :; do sleep 0.1; done' & sleep 3; scancel -s USR1 $SLURM_JOB_ID.0; wait";
+                      while :; do sleep 0.1; done' & \
+            until [ $(grep -cx on slurm-$SLURM_JOB_ID.out) = 5 ]; do sleep 0.1; done; \
+            scancel -s USR1 $SLURM_JOB_ID.0; wait";
         let id = client.sbatch(&["-N5", "--mem=10"], script);
         let job = ended(client, id);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));

@@ -3,11 +3,11 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Cluster, Shape, eventually, eventually_within};
+use flurm_tests::{Cluster, Shape, eventually, eventually_within, full_matrix, skip};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
@@ -19,7 +19,8 @@ fn scancel_ends_the_whole_process_tree() {
         trap '' TERM HUP\n\
         setsid sh -c 'trap \"\" TERM HUP; echo $$ >> pids; sleep 1000 & echo $! >> pids; wait' &\n\
         (setsid sh -c 'echo $$ >> pids; sleep 1000' &) &\n\
-        echo $$ >> pids; sleep 0.5; echo ready > ready; sleep 1000";
+        echo $$ >> pids; wait $!; until [ $(wc -l < pids) = 4 ]; do sleep 0.1; done\n\
+        echo ready > ready; sleep 1000";
     let id = client.sbatch(&[], tree);
     first_text(&cluster.work().join("ready"));
     let text = fs::read_to_string(cluster.work().join("pids")).unwrap();
@@ -38,9 +39,9 @@ fn scancel_ends_the_whole_process_tree() {
 
 #[test]
 fn a_cancelled_job_has_kill_wait_to_tidy_up() {
-    let cluster = Cluster::start(&Shape::small());
+    let cluster = Cluster::start(&Shape::small().line("KillWait=120"));
     let client = alice(&cluster);
-    let body = "trap 'echo tidied > tidy; exit 3' TERM\necho begun > begun\nsleep 100 & wait";
+    let body = "trap 'echo tidied > tidy; exit 3' TERM\necho begun > begun\nsleep 600 & wait";
     let id = client.sbatch(&[], body);
     first_text(&cluster.work().join("begun"));
     client.run("scancel", &[&id.to_string()]).ok();
@@ -128,13 +129,14 @@ fn a_job_held_by_root_is_not_released_by_its_owner() {
 fn a_requeued_job_runs_again_with_its_restart_counted() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
-    let body = "echo ${SLURM_RESTART_COUNT:-0} >> runs; [ -e second ] || { sleep 300; }";
+    let body =
+        "[ -e second ] || delay=300; echo ${SLURM_RESTART_COUNT:-0} >> runs; sleep ${delay:-0}";
     let id = client.sbatch(&[], body);
     first_text(&cluster.work().join("runs"));
     fs::write(cluster.work().join("second"), "").unwrap();
     client.run("scontrol", &["requeue", &id.to_string()]).ok();
     // Slurm delays a requeued batch job so that its node can settle.
-    let record = eventually_within(Duration::from_secs(180), "the second run ends", || {
+    let record = eventually_within(Duration::from_secs(300), "the second run ends", || {
         let record = client.job(id);
         if record.get("JobState") == "COMPLETED" { Ok(record) } else { Err(record) }
     });
@@ -153,7 +155,7 @@ fn a_job_requeued_and_held_waits_in_the_state_it_was_given() {
         let number = id.to_string();
         reaches(&client, id, "RUNNING");
         client.run("scontrol", &[state, &[&number]].concat()).ok();
-        let held = eventually_within(Duration::from_secs(60), "the job is held", || {
+        let held = eventually("the job is held", || {
             let record = client.job(id);
             if record.get("JobState") == shown { Ok(record) } else { Err(record) }
         });
@@ -229,7 +231,7 @@ fn a_job_over_its_time_limit_is_ended() {
     let client = alice(&cluster);
     let id = client.sbatch(&["-t", "1"], "trap '' TERM; sleep 1000 & wait; sleep 1000");
     reaches(&client, id, "RUNNING");
-    let record = eventually_within(Duration::from_secs(150), "the time limit strikes", || {
+    let record = eventually("the time limit strikes", || {
         let record = client.job(id);
         if record.ended() { Ok(record) } else { Err(record) }
     });
@@ -247,13 +249,14 @@ fn a_job_over_its_time_limit_is_ended() {
 fn a_job_waits_for_its_begin_time() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
-    let id = client.sbatch(&["--begin=now+5"], "exit 0");
+    let id = client.sbatch(&["--begin=now+1hour"], "exit 0");
     let record = client.job(id);
     assert_eq!((record.get("JobState"), record.get("Reason")), ("PENDING", "BeginTime"));
-    eventually("it runs after its begin time", || {
-        let record = client.job(id);
-        if record.get("JobState") == "COMPLETED" { Ok(()) } else { Err(record) }
-    });
+    let submitted = Instant::now();
+    let record = ended(&client, client.sbatch(&["--begin=now+5"], "exit 0"));
+    assert_eq!(record.get("JobState"), "COMPLETED");
+    // sbatch rounds `now` down to a whole second.
+    assert!(submitted.elapsed().as_secs() >= 4, "the job started early: {record:?}");
 }
 
 #[test]
@@ -307,7 +310,7 @@ fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
         let errors = cluster.work().join("errors");
         let options = ["-e", "errors", "-w", "n1"];
         let runs = cluster.work().join("runs");
-        let second = "srun sh -c 'echo yes > runs; exec sleep 100'";
+        let second = "srun sh -c 'echo yes > runs; exec sleep 600'";
         let id = client.sbatch(&options, &format!("srun true; {second}"));
         first_text(&runs);
         fs::remove_file(&runs).unwrap();
@@ -320,7 +323,7 @@ fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
         let job = format!("JOB {id} ON n1 CANCELLED ***");
         assert_eq!(said, [job, format!("STEP {id}.1 ON n1 CANCELLED ***")]);
         fs::remove_file(&errors).unwrap();
-        let id = client.sbatch(&options, "echo yes > runs; sleep 100");
+        let id = client.sbatch(&options, "echo yes > runs; sleep 600");
         first_text(&runs);
         client.run("scontrol", &["requeuehold", &id.to_string()]).ok();
         reaches(client, id, "PENDING");
@@ -338,10 +341,13 @@ fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
 
 #[test]
 fn a_job_that_reaches_its_time_limit_says_so() {
+    if !full_matrix() {
+        return skip("nightly only: waits for a one-minute time limit");
+    }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-e", "errors", "-t1", "-w", "n1"], "sleep 600");
-    eventually_within(Duration::from_secs(200), "it is ended", || {
+    eventually_within(Duration::from_secs(300), "it is ended", || {
         let state = client.job(id).get("JobState").to_owned();
         if state == "TIMEOUT" { Ok(()) } else { Err(state) }
     });

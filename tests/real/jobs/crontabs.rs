@@ -1,11 +1,10 @@
 //! `scrontab`: jobs that run at the times of a crontab. Debian's package of 22.05 has no such client.
 
-use std::time::Duration;
+use flurm_tests::{
+    Client, Cluster, Record, Release, Shape, eventually, full_matrix, releases, skip,
+};
 
-use flurm_tests::wait::eventually_within;
-use flurm_tests::{Client, Cluster, Record, Release, Shape};
-
-use crate::alice;
+use crate::{alice, reaches};
 
 fn cluster(parameters: &str) -> Cluster {
     Cluster::start(&Shape::replicated().line(format!("ScronParameters={parameters}")))
@@ -20,13 +19,18 @@ fn job(client: &Client, name: &str) -> Record {
 #[test]
 fn a_crontab_is_taken_shown_changed_and_taken_away() {
     let cluster = cluster("enable");
-    for release in [Release::V24_11, Release::V26_05] {
+    for release in releases(&[Release::V24_11, Release::V26_05]) {
         let client = alice(&cluster).release(release);
         let list = || client.run("scrontab", &["-l"]);
         assert_eq!(list().out.trim(), "no crontab for backup");
-        let text = "# twice\n#SCRON -J often --comment=hello\n* * 1 1 * true\n\n\
-            30 4 1,15 * 1-5 /bin/rarely now\n";
-        client.run_with_input("scrontab", &["-"], text).ok();
+        // A month far from today, so that the job stays pending.
+        let month = client.run("date", &["-d", "+6 months", "+%-m"]).ok();
+        let entry = format!("* * 1 {} * true", month.trim());
+        let text = format!(
+            "# twice\n#SCRON -J often --comment=hello\n{entry}\n\n\
+             30 4 1,15 * 1-5 /bin/rarely now\n"
+        );
+        client.run_with_input("scrontab", &["-"], &text).ok();
         assert_eq!(list().ok(), text);
         let often = job(&client, "often");
         assert_eq!((often.get("CronJob"), often.get("Comment")), ("Yes", "hello"));
@@ -39,7 +43,7 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
         assert!(said.contains("Cannot modify scrontab jobs"), "{said}");
         client.run("scancel", &[often.get("JobId")]).ok();
         let left = list().ok();
-        assert!(left.contains("#DISABLED: * * 1 1 * true"), "{left}");
+        assert!(left.contains(&format!("#DISABLED: {entry}")), "{left}");
         assert!(!left.contains("#DISABLED: 30 4"), "{left}");
         let wrong = "#SCRON -p nowhere\n5 5 * * * true\n";
         let said = client.run_with_input("scrontab", &["-"], wrong);
@@ -53,6 +57,9 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
 
 #[test]
 fn a_job_of_a_crontab_runs_and_waits_for_its_next_time_also_under_a_new_leader() {
+    if !full_matrix() {
+        return skip("nightly only: waits for the next full minute");
+    }
     let cluster = cluster("enable,explicit_scancel");
     let client = alice(&cluster).release(Release::V24_11);
     let file = cluster.work().join("ran");
@@ -65,17 +72,22 @@ fn a_job_of_a_crontab_runs_and_waits_for_its_next_time_also_under_a_new_leader()
     cluster.wait_leader();
     let first = job(&client, "often");
     let id: u32 = first.get("JobId").parse().unwrap();
-    let ran = eventually_within(Duration::from_secs(100), "the job has run", || {
+    let ran = eventually("the job has run", || {
         let text = std::fs::read_to_string(&file).unwrap_or_default();
         let record = client.job(id);
-        let waits = record.get("JobState") == "PENDING" && record.get("Restarts") == "1";
-        if text.trim() == id.to_string() && waits { Ok(record) } else { Err((text, record)) }
+        let restarts = record.get("Restarts");
+        let waits = record.get("JobState") == "PENDING" && restarts != first.get("Restarts");
+        if text == format!("{id}\n").repeat(restarts.parse().unwrap()) && waits {
+            Ok(record)
+        } else {
+            Err((text, record))
+        }
     });
     assert_ne!(ran.get("StartTime"), first.get("StartTime"));
     let said = client.run("scancel", &[&id.to_string()]).refused();
     assert!(said.contains("--cron"), "{said}");
     client.run("scancel", &["--cron", &id.to_string()]).ok();
-    assert_eq!(client.job(id).get("JobState"), "CANCELLED");
+    reaches(&client, id, "CANCELLED");
     cluster.assert_healthy();
 }
 

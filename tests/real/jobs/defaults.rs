@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, eventually_within};
+use flurm_tests::{Client, Cluster, Shape, eventually, eventually_within, skip};
 
 use crate::execution::programs::prepared;
 use crate::scheduling::gres::{prepare, with_devices};
@@ -62,7 +62,7 @@ fn batch_jobs_are_queued_again_by_their_exit_code() {
         let body = "if [ ${SLURM_RESTART_COUNT:-0} = 0 ]; then exit 4; else exit 5; fi";
         let again = client.sbatch(&["--requeue", "-o", "/dev/null"], body);
         // Slurm lets it wait for two minutes first.
-        let record = eventually_within(Duration::from_secs(180), "it runs again", || {
+        let record = eventually_within(Duration::from_secs(300), "it runs again", || {
             let record = client.job(again);
             if record.get("JobState") == "FAILED" { Ok(record) } else { Err(record) }
         });
@@ -116,7 +116,7 @@ fn a_job_has_so_many_steps_and_a_node_so_many_tasks_as_the_site_says() {
 #[test]
 fn a_controller_that_leads_runs_the_sites_program() {
     if against_slurm() {
-        return; // It does so for a backup that takes over only.
+        return skip("Slurm runs the program only when a backup takes over");
     }
     let shape = Shape::small().line("SlurmctldPrimaryOnProg=FOLDER/on");
     let writes = "echo $0 | sed 's,.*/,,' > WORK/leads";

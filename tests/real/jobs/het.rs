@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Shape, eventually};
+use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
 
 use crate::{alice, each_release, first_text};
 
@@ -228,7 +228,7 @@ fn components_are_named_by_their_place() {
 #[test]
 fn components_start_together_under_a_new_leader_and_outlive_the_old_one() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&shape().controllers(3));
     let client = &alice(&cluster);

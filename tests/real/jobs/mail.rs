@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
-use crate::{alice, each_release_on};
+use crate::{UNTIL_FINISHED, alice, each_release_on, finish};
 
 /// A cluster whose mail ends in a file: address, environment and subject, line by line.
 fn cluster() -> Cluster {
@@ -39,15 +39,17 @@ fn letters(cluster: &Cluster, id: u32, wanted: &[&str]) {
 #[test]
 fn a_job_tells_its_user_by_mail() {
     each_release_on(cluster(), |cluster, client| {
-        let well = client.sbatch(&["-Jgood", "--mail-type=ALL"], "exit 0");
+        let well = client.sbatch(&["-Jgood", "--mail-type=ALL"], UNTIL_FINISHED);
+        letters(cluster, well, &["Began"]);
+        finish(cluster, well);
         let name = format!("Slurm Job_id={well} Name=good");
         letters(
             cluster,
             well,
             &[
-                &format!("backup@example.org Began RUNNING {name} Began, Queued time 00:00:*"),
+                &format!("backup@example.org Began RUNNING {name} Began, Queued time 00:*"),
                 &format!(
-                    "backup@example.org Ended COMPLETED {name} Ended, Run time 00:00:*, COMPLETED, \
+                    "backup@example.org Ended COMPLETED {name} Ended, Run time 00:*, COMPLETED, \
                      ExitCode 0"
                 ),
             ],
@@ -76,16 +78,17 @@ fn a_job_tells_its_user_by_mail() {
 #[test]
 fn no_letter_is_lost_or_doubled_when_the_leader_changes() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = cluster();
     let client = alice(&cluster);
-    let id = client.sbatch(&["--mail-type=BEGIN,END"], "sleep 3");
+    let id = client.sbatch(&["--mail-type=BEGIN,END"], UNTIL_FINISHED);
     letters(&cluster, id, &["Began"]);
     // A leader that is lost before it has committed that it sent a letter leaves it to the next one.
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    crate::ended(&client, client.sbatch(&[], "sleep 1"));
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
+    finish(&cluster, id);
     letters(&cluster, id, &["Began", "Ended"]);
     cluster.start_daemon(&leader);
     cluster.wait_idle();

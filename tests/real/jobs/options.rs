@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use flurm_tests::client::repository;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Release, Shape};
+use flurm_tests::{Cluster, Release, Shape, skip};
 
 use crate::alice;
 
@@ -14,33 +15,38 @@ fn table() -> String {
     fs::read_to_string(repository().join("docs/reference/options.md")).expect("the table")
 }
 
-/// The texts of all sources in a folder.
-fn sources(folder: &str) -> String {
-    let files = fs::read_dir(repository().join(folder)).expect("the folder exists");
-    let paths = files.map(|file| file.expect("readable").path());
-    let rust = paths.filter(|path| path.extension().is_some_and(|ending| ending == "rs"));
-    rust.map(|path| fs::read_to_string(path).expect("text")).collect()
+/// File stem and text of every Rust source below `directory`.
+fn sources(directory: &Path) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).expect("list the directory") {
+        let path = entry.expect("read a directory entry").path();
+        if path.is_dir() {
+            found.extend(sources(&path));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            found.push((stem, fs::read_to_string(path).expect("read the source")));
+        }
+    }
+    found
 }
 
 #[test]
 fn every_test_that_the_table_names_exists() {
     let table = table();
-    let (real, model) = (sources("tests/real"), sources("src/model"));
+    let [real, model] = ["tests/real", "src/model"].map(|path| sources(&repository().join(path)));
     let mut named = 0;
     for quoted in table.split('`').skip(1).step_by(2) {
-        let (place, name) = match (quoted.strip_prefix("model: "), quoted.split_once("::")) {
-            (Some(name), _) if !name.contains('…') && !name.ends_with("_tests") => (&model, name),
+        let defines = |text: &str, name: &str| text.contains(&format!("fn {name}()"));
+        let exists = match (quoted.strip_prefix("model: "), quoted.split_once("::")) {
+            (Some(name), _) if !name.contains('…') && !name.ends_with("tests") => {
+                model.iter().any(|(_, text)| defines(text, name))
+            }
             (None, Some((module, name))) => {
-                let file = repository().join(format!("tests/real/{module}.rs"));
-                assert!(file.exists(), "there is no {}", file.display());
-                (&real, name)
+                real.iter().any(|(stem, text)| stem == module && defines(text, name))
             }
             _ => continue,
         };
-        assert!(
-            place.contains(&format!("fn {name}()")),
-            "docs/reference/options.md names no test: {name}"
-        );
+        assert!(exists, "docs/reference/options.md cites an unknown test: {quoted}");
         named += 1;
     }
     assert!(named > 20, "only {named} tests were found in the table");
@@ -79,7 +85,7 @@ fn the_table_leaves_out_no_option_of_any_client() {
 #[test]
 fn what_is_not_served_is_refused() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let table = table();
     let rows = table.lines().filter(|row| {
@@ -159,6 +165,7 @@ fn variables_stand_for_options() {
                 "SubmitTime=",
                 "EligibleTime=",
                 "AccrueTime=",
+                "LastSchedEval=",
                 "SubmitLine=",
                 "--",
                 "SLUID=",

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use flurm_tests::{Client, Cluster, Shape};
 
-use crate::{alice, each_release, ended, reaches};
+use crate::{alice, each_release, ended, first_text, reaches};
 
 const UNAVAILABLE: &str = "Requested node configuration is not available";
 
@@ -153,8 +153,11 @@ fn root_submits_for_others() {
 fn a_signal_announces_the_end() {
     let cluster = Cluster::start(&shape());
     let client = alice(&cluster);
-    let traps = "trap 'echo told; exit 5' USR1\nfor i in $(seq 600); do sleep 0.2; done";
-    let id = client.sbatch(&["-t1", "--signal=B:USR1@58", "-o", "told"], traps);
+    let traps = "trap 'echo told; exit 5' USR1; echo up > up; while :; do sleep 0.2; done";
+    let id = client.sbatch(&["-t60", "--signal=B:USR1@597", "-o", "told"], traps);
+    // Make the signal due only once the trap is installed.
+    first_text(&cluster.work().join("up"));
+    client.run("scontrol", &["update", &format!("JobId={id}"), "TimeLimit=10"]).ok();
     let record = ended(&client, id);
     assert_eq!(record.get("ExitCode"), "5:0");
     assert_eq!(std::fs::read_to_string(cluster.work().join("told")).unwrap(), "told\n");

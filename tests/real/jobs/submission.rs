@@ -4,9 +4,9 @@ use std::fs;
 
 use flurm_tests::client::identity;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, Shape, skip};
 
-use crate::{ALICE, alice, ended};
+use crate::{ALICE, alice, all_releases, ended};
 
 #[test]
 fn a_job_of_an_ordinary_user_runs_as_that_user_in_the_folder_it_was_submitted_from() {
@@ -119,9 +119,8 @@ fn the_submitters_limits_and_umask_reach_the_job() {
 
 #[test]
 fn folders_of_an_output_file_are_made() {
-    // Slurm does so since 24.11.
     if against_slurm() {
-        return;
+        return skip("Slurm creates output directories from 24.11");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -136,7 +135,7 @@ fn folders_of_an_output_file_are_made() {
 /// sbatch puts these into the environment before 24.11; since then it is up to the controller.
 #[test]
 fn a_job_is_told_its_name_and_options_whichever_release_submits_it() {
-    crate::each_release(&Shape::small(), |cluster, client| {
+    all_releases(&Shape::small(), |cluster, client| {
         let options = ["-J", "fit", "--open-mode=append", "--acctg-freq=20", "-o", "%x.out"];
         let id = client.sbatch(&options, "echo $SLURM_JOB_NAME $SLURM_OPEN_MODE $SLURM_ACCTG_FREQ");
         ended(client, id);

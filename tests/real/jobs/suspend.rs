@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches};
 
@@ -172,7 +172,7 @@ fn the_steps_of_a_suspended_job_stand_still_on_every_node() {
 #[test]
 fn a_suspended_job_stays_so_when_daemons_and_leaders_die() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::small().controllers(3));
     let (client, root) = (alice(&cluster), cluster.client());

@@ -1,9 +1,9 @@
 //! When jobs start: asked beforehand, not before a time, not after one, at once, before others.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
-use crate::{alice, each_release, ended, reaches};
+use crate::{alice, each_release, ended, reaches, unix_time};
 
 /// Takes all nodes for some minutes.
 fn busy(client: &Client, minutes: &str) -> u32 {
@@ -90,11 +90,11 @@ fn a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up() {
         root.run("scontrol", &["update", &job, "Deadline=now+2hours"]).ok();
         client.run("scancel", &[&id.to_string()]).ok();
         if against_slurm() {
-            // Its scheduler looks at waiting jobs once a minute only.
-            return;
+            return skip("Slurm checks deadlines only once a minute");
         }
         let taken = busy(client, "10");
-        let late = client.sbatch(&["-t", "1", "--deadline=now+64"], "exit 0");
+        let late = client.sbatch(&["-t", "1", "--deadline=now+1hour"], "exit 0");
+        root.run("scontrol", &["update", &format!("JobId={late}"), "Deadline=now+64"]).ok();
         assert_eq!(ended(client, late).get("JobState"), "DEADLINE");
         client.run("scancel", &[&taken.to_string()]).ok();
         cluster.wait_idle();
@@ -105,23 +105,25 @@ fn a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up() {
 fn a_deadline_shortens_the_time_limit_of_a_job_that_starts() {
     each_release(&Shape::small(), |cluster, client| {
         let root = cluster.client().release(client.of_release());
-        let limit = |options: &[&str]| {
-            let id = client.sbatch(options, "exit 0");
-            // Where many clients come at once a job may start a little later.
-            ended(&root, id).get("TimeLimit").to_owned()
-        };
-        let ten = limit(&["--deadline=now+605"]);
-        assert!(["00:10:00", "00:09:00"].contains(&ten.as_str()), "{ten}");
-        let hour = limit(&["--deadline=now+1hour", "--time-min=20", "-t", "120"]);
-        assert!(["01:00:00", "00:59:00"].contains(&hour.as_str()), "{hour}");
-        assert_eq!(limit(&["--deadline=now+1hour", "-t", "5"]), "00:05:00");
+        let run = |options: &[&str]| ended(&root, client.sbatch(options, "exit 0"));
+        for options in
+            [&["--deadline=now+605"][..], &["--deadline=now+1hour", "--time-min=20", "-t", "120"]]
+        {
+            let record = run(options);
+            let left_s = unix_time(&record, "Deadline") - unix_time(&record, "StartTime");
+            // StartTime is shown rounded down to a second.
+            let limits =
+                [left_s, left_s - 1].map(|s| format!("{:02}:{:02}:00", s / 3600, s / 60 % 60));
+            assert!(limits.iter().any(|limit| limit == record.get("TimeLimit")), "{record:?}");
+        }
+        assert_eq!(run(&["--deadline=now+1hour", "-t", "5"]).get("TimeLimit"), "00:05:00");
     });
 }
 
 #[test]
 fn an_immediate_allocation_is_given_at_once_or_never() {
     each_release(&Shape::small(), |cluster, client| {
-        assert_eq!(client.run("srun", &["--immediate=5", "-n1", "echo", "ran"]).ok(), "ran\n");
+        assert_eq!(client.run("srun", &["--immediate=120", "-n1", "echo", "ran"]).ok(), "ran\n");
         let id = busy(client, "10");
         let ran = client.run("salloc", &["--immediate=1", "-n1", "true"]);
         assert!(ran.status != 0 && ran.err.contains("Unable to allocate resources"), "{ran:?}");

@@ -85,7 +85,7 @@ fn sinfo_counts_cpus_and_states_as_jobs_come_and_go() {
 fn jobs_wait_for_resources_and_start_in_order() {
     let cluster = Cluster::start(&Shape::small().nodes(1));
     let client = alice(&cluster);
-    let body = "echo $SLURM_JOB_ID >> order; sleep 1";
+    let body = "echo $SLURM_JOB_ID >> order; while [ ! -e go ]; do sleep 0.1; done";
     let ids: Vec<u32> = (0..3).map(|_| client.sbatch(&["-n", "4"], body)).collect();
     let second = eventually("the second job waits for resources", || {
         let record = client.job(ids[1]);
@@ -93,6 +93,7 @@ fn jobs_wait_for_resources_and_start_in_order() {
         if waits { Ok(record) } else { Err(record) }
     });
     assert_eq!(second.get("NodeList"), "");
+    fs::write(cluster.work().join("go"), "").unwrap();
     for id in &ids {
         assert_eq!(ended(&client, *id).get("JobState"), "COMPLETED");
     }

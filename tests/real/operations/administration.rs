@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, eventually_within};
+use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases, skip};
 
-use crate::{alice, each_release, ended, reaches};
+use crate::{
+    UNTIL_FINISHED, alice, each_release, ended, finish, first_text, reaches, with_releases,
+};
 
 /// `scontrol update`, as root, of the same release as `like`.
 fn change(root: &Client, arguments: &[&str]) {
@@ -45,17 +47,16 @@ fn is_in(client: &Client, state: &str) {
 
 #[test]
 fn a_node_returns_to_service_when_its_operator_said() {
-    each_release(&Shape::small(), |cluster, client| {
-        // 22.05 does not know it yet.
-        if client.of_release() == Release::V22_05 {
-            return;
-        }
+    // 22.05 has no ResumeAfter.
+    let releases = releases(&[Release::V24_11, Release::V26_05]);
+    with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
         let root = root(cluster, client);
-        change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk", "ResumeAfter=3"]);
+        change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk", "ResumeAfter=3600"]);
         is_in(client, "IDLE+DRAIN");
         let shown = client.run("scontrol", &["show", "node", "n1"]).ok();
         let due = shown.lines().find_map(|line| line.trim().split_once("ResumeAfterTime="));
         assert!(due.is_some_and(|(_, due)| due.starts_with("20")), "{shown}");
+        change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk", "ResumeAfter=1"]);
         is_in(client, "IDLE");
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a newer disk", "ResumeAfter=3"]);
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=it takes long", "ResumeAfter=-1"]);
@@ -251,7 +252,7 @@ fn a_partition_is_made_opened_closed_and_taken_away() {
 /// Waits until a job is said to wait for something.
 #[track_caller]
 fn waits_for(client: &Client, id: u32, reason: &str) {
-    eventually_within(Duration::from_secs(90), &format!("job {id} waits for {reason}"), || {
+    eventually(&format!("job {id} waits for {reason}"), || {
         let record = client.job(id);
         if record.get("Reason") == reason { Ok(()) } else { Err(record) }
     });
@@ -325,7 +326,7 @@ fn a_partition_is_opened_to_some_and_closed_to_others() {
 #[test]
 fn changes_of_nodes_and_partitions_outlive_their_controllers() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let (client, root) = (alice(&cluster), cluster.client());
@@ -460,8 +461,9 @@ fn runs(cluster: &Cluster, name: &str) -> bool {
 fn scontrol_ends_the_daemons_and_steps_live_on() {
     let cluster = Cluster::start(&Shape::replicated());
     let (root, client) = (cluster.client(), alice(&cluster));
-    let job = client.sbatch(&[], "sleep 6; echo through > through");
-    reaches(&client, job, "RUNNING");
+    let job =
+        client.sbatch(&[], &format!("echo up > up; {UNTIL_FINISHED}; echo through > through"));
+    first_text(&cluster.work().join("up"));
     let refused = client.run("scontrol", &["shutdown"]).refused();
     assert!(refused.contains("Invalid user id"), "{refused}");
     root.run("scontrol", &["shutdown", "slurmctld"]).ok();
@@ -477,6 +479,8 @@ fn scontrol_ends_the_daemons_and_steps_live_on() {
     let every = [cluster.controller_names(), cluster.node_names()].concat();
     eventually("all daemons have ended", || all_gone(&every));
     cluster.start_all();
+    cluster.wait_leader();
+    finish(&cluster, job);
     assert_eq!(ended(&client, job).get("JobState"), "COMPLETED");
     assert_eq!(std::fs::read_to_string(cluster.work().join("through")).unwrap(), "through\n");
     cluster.assert_no_panic();
@@ -485,7 +489,7 @@ fn scontrol_ends_the_daemons_and_steps_live_on() {
 #[test]
 fn jobs_of_a_partition_have_no_more_of_a_socket_than_it_says() {
     if against_slurm() && slurm_release() == Release::V22_05 {
-        return;
+        return skip("needs a newer release of Slurm");
     }
     // Clients of 22.05, which look at the cluster first, do not know that key.
     let line = "PartitionName=gpu Nodes=n1";

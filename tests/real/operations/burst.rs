@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::{Cluster, Record, Shape, eventually};
 
-use crate::{each_release_on, reaches};
+use crate::{UNTIL_FINISHED, each_release_on, finish, reaches};
 
 /// Functions that write down that they were called.
 const FUNCTIONS: &str = r#"
@@ -61,8 +61,8 @@ fn data_come_in_before_a_job_and_out_after_it() {
     each_release_on(cluster(), |cluster, client| {
         let out = cluster.work().join(format!("out-{}", client.of_release().number()));
         let out_option = format!("-o{}", out.display());
-        let first = client
-            .sbatch(&["-t5", &out_option], "#BB_LUA pool=fast capacity=6\necho $FAST; sleep 5");
+        let body = format!("#BB_LUA pool=fast capacity=6\necho $FAST; {UNTIL_FINISHED}");
+        let first = client.sbatch(&["-t5", &out_option], &body);
         let second = client.sbatch(&["-t5"], "#BB_LUA pool=fast capacity=6\nexit 0");
         let after = format!("--dependency=afterburstbuffer:{first}");
         let third = client.sbatch(&["-t5", &after], "exit 0");
@@ -74,6 +74,7 @@ fn data_come_in_before_a_job_and_out_after_it() {
         let shown = client.run("scontrol", &["show", "burstbuffer"]).ok();
         assert!(shown.contains("Name=lua") && shown.contains("fast"), "{shown}");
         assert_eq!(client.run("scontrol", &["show", "bbstat"]).ok().trim(), "all is well");
+        finish(cluster, first);
         reaches(client, second, "COMPLETED");
         reaches(client, third, "COMPLETED");
         assert_eq!(fs::read_to_string(&out).unwrap().trim(), format!("/fast/{first}"));
@@ -163,7 +164,7 @@ fn the_site_says_who_has_them_and_what_cannot_go_out_is_kept() {
     alice.run("scontrol", &clear).refused();
     root.run("scontrol", &clear).ok();
     eventually("an operator has given them up", || says(&format!("{cleared} gone\n")));
-    let hurried = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1\nsleep 100");
+    let hurried = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1\nsleep 600");
     reaches(&alice, hurried, "RUNNING");
     alice.run("scancel", &["--hurry", &hurried.to_string()]).ok();
     eventually("its data are not brought out", || says(&format!("{hurried} gone\n")));

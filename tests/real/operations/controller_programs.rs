@@ -4,10 +4,10 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::execution::programs::{WRITES, prepared, seen};
-use crate::{alice, each_release_on, ended, first_text, reaches};
+use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, reaches};
 
 fn shape(shape: Shape) -> Shape {
     shape.line("PrologSlurmctld=FOLDER/prolog").line("EpilogSlurmctld=FOLDER/epilog")
@@ -43,13 +43,14 @@ fn a_job_is_configuring_in_its_prolog_and_completing_in_its_epilog() {
     let cluster = prepared(&shape(Shape::small()), &[("prolog", waits), ("epilog", waits)]);
     each_release_on(cluster, |cluster, client| {
         let go = cluster.work().join("go");
-        let id = client.sbatch(&["-w", "n1"], "echo ran > ran; sleep 1");
+        let id = client.sbatch(&["-w", "n1"], &format!("echo ran > ran; {UNTIL_FINISHED}"));
         first_text(&cluster.work().join("prolog"));
         reaches(client, id, "CONFIGURING");
         assert!(!cluster.work().join("ran").exists());
         fs::write(&go, "").unwrap();
         first_text(&cluster.work().join("ran"));
         fs::remove_file(&go).unwrap();
+        finish(cluster, id);
         first_text(&cluster.work().join("epilog"));
         reaches(client, id, "COMPLETING");
         // Its node does not wait for the controller.
@@ -69,7 +70,7 @@ fn a_job_is_configuring_in_its_prolog_and_completing_in_its_epilog() {
 #[test]
 fn a_failed_prolog_of_the_controller_requeues_a_job_and_ends_an_allocation() {
     if against_slurm() {
-        return; // It lets a requeued job wait for two minutes.
+        return skip("Slurm delays a requeued job by two minutes");
     }
     let once = "[ -e WORK/failed ] && exit 0; echo $SLURM_JOB_ID > WORK/failed; exit 1";
     let shape = Shape::small().line("PrologSlurmctld=FOLDER/prolog");
@@ -110,9 +111,9 @@ fn a_job_that_is_cancelled_in_the_controllers_prolog_never_runs() {
 #[test]
 fn the_next_leader_runs_a_prolog_that_was_not_over() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
-    let body = "echo begun >> WORK/begun; [ -e WORK/go ] || sleep 1000";
+    let body = "[ -e WORK/go ] || delay=1000; echo begun >> WORK/begun; sleep ${delay:-0}";
     let shape = Shape::replicated().line("PrologSlurmctld=FOLDER/prolog");
     let cluster = prepared(&shape, &[("prolog", body)]);
     let client = alice(&cluster);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{alice, ended, reaches};
 
@@ -17,9 +17,8 @@ fn cluster() -> Cluster {
 
 #[test]
 fn a_node_that_nobody_configured_joins_its_partitions_and_leaves() {
-    // slurmd takes no port for such a node, and all nodes here share a machine.
     if against_slurm() {
-        return;
+        return skip("slurmd takes no port for a dynamic node, and all nodes share one host");
     }
     let cluster = cluster();
     let (client, root) = (alice(&cluster), cluster.client());

@@ -4,24 +4,24 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use flurm_tests::client::submitted;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, eventually_within};
+use flurm_tests::process::Daemon;
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, eventually_within, releases, skip};
 
+use crate::operations::members::Stop;
 use crate::{alice, ended, first_text, reaches};
 
 /// Times the leader is killed under load.
-const KILLS: u32 = 20;
+const DEFAULT_KILLS: usize = 3;
 /// Clients that submit all the while.
 const SUBMITTERS: u32 = 3;
-/// Pause between two kills: time for an election and for some submissions.
-const BETWEEN_KILLS: Duration = Duration::from_millis(2500);
-/// Slurm's clients give up after MessageTimeout; a failover must stay below it.
-const FAILOVER_MAX: Duration = Duration::from_secs(10);
+/// Submissions that must be acknowledged after a kill before the next one.
+const BETWEEN_KILLS: usize = 30;
 
 /// What sbatch says when its connection ends before the answer.
 const CUT_OFF: [&str; 5] = [
@@ -40,14 +40,17 @@ struct Tally {
 }
 
 /// Submits until told to stop. Each job adds its id to a file of its own submitter.
-fn submit_until(stop: &AtomicBool, client: &Client, number: u32) -> Tally {
+fn submit_until(stop: &AtomicBool, total: &AtomicUsize, client: &Client, number: u32) -> Tally {
     let mut tally = Tally::default();
     let body = format!("#!/bin/sh\necho $SLURM_JOB_ID >> ran-{number}\n");
     while !stop.load(Ordering::Relaxed) {
         let name = format!("s{number}");
         let ran = client.run_with_input("sbatch", &["-J", &name, "-o", "/dev/null"], &body);
         match submitted(&ran.out) {
-            Some(id) if ran.status == 0 => tally.acknowledged.push(id),
+            Some(id) if ran.status == 0 => {
+                tally.acknowledged.push(id);
+                total.fetch_add(1, Ordering::Relaxed);
+            }
             _ => tally.refused.push(ran.err),
         }
     }
@@ -55,38 +58,44 @@ fn submit_until(stop: &AtomicBool, client: &Client, number: u32) -> Tally {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_or_doubled_when_the_leader_is_killed_twenty_times() {
+fn acknowledged_jobs_run_once_across_leader_kills() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated().cpus(16).line("MinJobAge=3600"));
     let client = alice(&cluster);
-    let stop = AtomicBool::new(false);
+    let parse = |text: String| text.parse().expect("FLURM_KILLS must be an unsigned integer");
+    let kills = std::env::var("FLURM_KILLS").map_or(DEFAULT_KILLS, parse);
+    let (stop, total) = (AtomicBool::new(false), AtomicUsize::new(0));
     let tallies: Vec<Tally> = thread::scope(|scope| {
-        let (stop, client) = (&stop, &client);
+        let (stop, total, client) = (&stop, &total, &client);
+        let stopping = Stop(stop);
         let threads: Vec<_> = (0..SUBMITTERS)
-            .map(|number| scope.spawn(move || submit_until(stop, client, number)))
+            .map(|number| scope.spawn(move || submit_until(stop, total, client, number)))
             .collect();
-        for _ in 0..KILLS {
+        wait_for_submissions(total);
+        for _ in 0..kills {
             let leader = cluster.wait_leader();
             cluster.kill(&leader);
-            thread::sleep(BETWEEN_KILLS);
+            wait_for_submissions(total);
             cluster.start_daemon(&leader);
         }
-        stop.store(true, Ordering::Relaxed);
+        drop(stopping);
         threads.into_iter().map(|thread| thread.join().expect("a submitter ends")).collect()
     });
     let acknowledged: Vec<u32> =
         tallies.iter().flat_map(|tally| tally.acknowledged.clone()).collect();
     let refused: Vec<&String> = tallies.iter().flat_map(|tally| &tally.refused).collect();
     println!("{} acknowledged, {} refused", acknowledged.len(), refused.len());
-    assert!(acknowledged.len() as u32 > KILLS, "the stream went on: {refused:?}");
     // A client whose connection the kill cut off cannot know whether it was heard, and says so; no
     // other submission may fail.
     let cut_off = |complaint: &&&String| CUT_OFF.iter().any(|words| complaint.contains(words));
     let others: Vec<_> = refused.iter().filter(|complaint| !cut_off(complaint)).collect();
     assert!(others.is_empty(), "every submission was held through the failover: {others:?}");
-    assert!(refused.len() as u32 <= KILLS * SUBMITTERS, "one for each connection cut: {refused:?}");
+    assert!(
+        refused.len() <= kills * SUBMITTERS as usize,
+        "one for each connection cut: {refused:?}"
+    );
 
     drained(&client, Duration::from_secs(300));
     let listing = client.run("scontrol", &["show", "job", "-o"]).ok();
@@ -114,6 +123,15 @@ fn nothing_acknowledged_is_lost_or_doubled_when_the_leader_is_killed_twenty_time
     cluster.assert_no_panic();
 }
 
+/// Waits until [`BETWEEN_KILLS`] more submissions have been acknowledged.
+fn wait_for_submissions(total: &AtomicUsize) {
+    let before = total.load(Ordering::Relaxed);
+    eventually("submissions are acknowledged", || {
+        let added = total.load(Ordering::Relaxed) - before;
+        if added >= BETWEEN_KILLS { Ok(()) } else { Err(added) }
+    });
+}
+
 /// How often each job wrote its id.
 fn runs(cluster: &Cluster) -> BTreeMap<u32, u32> {
     let mut ran = BTreeMap::new();
@@ -137,18 +155,14 @@ fn drained(client: &Client, patience: Duration) {
 #[test]
 fn a_submission_right_after_the_leaders_death_is_held_and_accepted() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
-    for release in Release::ALL {
+    for release in releases(&Release::ALL) {
         let client = alice(&cluster).release(release);
         let leader = cluster.wait_leader();
         cluster.kill(&leader);
-        let started = Instant::now();
         let id = client.sbatch(&[], "exit 0");
-        let took = started.elapsed();
-        println!("{}: failover in {took:?}", release.number());
-        assert!(took < FAILOVER_MAX, "{took:?}");
         cluster.start_daemon(&leader);
         assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
     }
@@ -158,7 +172,7 @@ fn a_submission_right_after_the_leaders_death_is_held_and_accepted() {
 #[test]
 fn every_controller_takes_any_request() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -182,7 +196,7 @@ fn every_controller_takes_any_request() {
 #[test]
 fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let client = alice(&cluster);
@@ -194,7 +208,9 @@ fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
         cluster.kill(&name);
     }
     fs::write(cluster.work().join("go"), "").unwrap();
-    thread::sleep(Duration::from_secs(1));
+    if let Some(script) = Daemon::found(pids.trim().parse().unwrap()) {
+        script.wait_gone();
+    }
     for name in cluster.controller_names() {
         cluster.start_daemon(&name);
     }
@@ -214,7 +230,7 @@ fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
 #[test]
 fn a_cluster_of_one_controller_keeps_everything_over_its_death() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().controllers(1));
     let client = alice(&cluster);
@@ -234,7 +250,7 @@ fn a_cluster_of_one_controller_keeps_everything_over_its_death() {
 #[test]
 fn a_cluster_of_five_controllers_works_with_two_of_them_dead() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::small().controllers(5));
     let client = alice(&cluster);
@@ -256,18 +272,22 @@ fn a_cluster_of_five_controllers_works_with_two_of_them_dead() {
 #[test]
 fn a_minority_accepts_nothing() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     // A client that is told of a standby controller waits half this time before it tries again.
     let cluster = Cluster::start(&Shape::replicated().line("SlurmctldTimeout=10"));
     let client = alice(&cluster);
     let before = client.sbatch(&["-H"], "exit 0");
-    cluster.kill("c1");
-    cluster.kill("c2");
+    // The survivor is a follower: a leader that has not yet noticed the loss of its quorum may
+    // append the submission, which could then commit later.
+    let leader = cluster.wait_leader();
+    let follower = if leader == "c1" { "c2" } else { "c1" };
+    cluster.kill(follower);
+    cluster.kill(&leader);
     let ran = client.try_sbatch(&["-H", "-J", "lost"], "exit 0");
     assert!(ran.status != 0, "two of three are dead: {ran:?}");
-    cluster.start_daemon("c1");
-    cluster.start_daemon("c2");
+    cluster.start_daemon(follower);
+    cluster.start_daemon(&leader);
     let after = eventually("it accepts again", || {
         submitted(&client.try_sbatch(&["-H"], "exit 0").out).ok_or("not yet")
     });

@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Cluster, Shape, skip};
 
 use crate::{alice, each_release_on, ended};
 
@@ -135,7 +135,7 @@ fn a_script_judges_changes_and_is_read_again_when_it_was_written() {
 #[test]
 fn a_script_that_never_ends_is_ended_and_the_next_job_is_judged() {
     if against_slurm() {
-        return; // slurmctld would hang.
+        return skip("slurmctld would hang");
     }
     let rules = RULES.replace("judged = judged + 1", "while job_desc.name == \"hang\" do end");
     let cluster = cluster("lua", &rules);

@@ -11,19 +11,19 @@ use std::thread;
 use flurm_tests::client::submitted;
 use flurm_tests::cluster::Daemons;
 use flurm_tests::conf::{against_slurm, controller};
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, ended, first_text};
 
 /// Daemons may read at any moment: they find the old text or the new one.
-fn replace(path: &Path, text: &str) {
+pub(super) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).unwrap();
     fs::rename(&new, path).unwrap();
 }
 
 /// Says stop when it goes, also when a test fails.
-struct Stop<'a>(&'a AtomicBool);
+pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for Stop<'_> {
     fn drop(&mut self) {
@@ -86,7 +86,7 @@ fn some_says(cluster: &Cluster, text: &str) {
 #[test]
 fn controllers_come_and_go_while_jobs_go_on() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let mut cluster = Cluster::start(&Shape::replicated().cpus(8).line("MinJobAge=3600"));
     let client = alice(&cluster);
@@ -129,6 +129,10 @@ fn controllers_come_and_go_while_jobs_go_on() {
             });
             says(&cluster, name, "this controller was taken out of the cluster: it stops").unwrap();
         }
+        eventually("enough jobs have run", || {
+            let ran = fs::read_to_string(cluster.work().join("ran")).unwrap_or_default();
+            if ran.lines().count() > 20 { Ok(()) } else { Err(ran) }
+        });
         drop(stopping);
         submitting.join().expect("a submitter ends")
     });
@@ -156,7 +160,7 @@ fn controllers_come_and_go_while_jobs_go_on() {
 #[test]
 fn controllers_that_could_not_go_on_are_refused() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let root = cluster.client();
@@ -192,7 +196,7 @@ fn controllers_that_could_not_go_on_are_refused() {
 #[test]
 fn a_controller_that_the_files_name_no_more_goes_on_until_it_has_left() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let (root, client) = (cluster.client(), alice(&cluster));

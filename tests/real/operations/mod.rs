@@ -6,6 +6,7 @@ pub(crate) mod controller_programs;
 pub(crate) mod diagnostics;
 pub(crate) mod dynamic;
 pub(crate) mod failover;
+pub(crate) mod isolation;
 pub(crate) mod job_submit;
 pub(crate) mod members;
 pub(crate) mod nodes;

@@ -4,7 +4,7 @@ use std::fs;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Cluster, Shape, eventually};
+use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{alice, ended, first_text, reaches};
 
@@ -61,9 +61,8 @@ fn a_job_is_cancelled_after_its_node_daemon_was_killed_and_came_back() {
 
 #[test]
 fn a_killed_step_daemon_ends_its_job_and_frees_the_node() {
-    // Slurm itself notices the loss of a step daemon only when it next asks the node for the job.
     if against_slurm() {
-        return;
+        return skip("Slurm notices a lost slurmstepd only when it next polls the node");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -107,14 +106,14 @@ fn a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere() {
     // The node daemon lives; with another setting its next registration ends the DOWN state.
     let cluster = Cluster::start(&Shape::small().line("ReturnToService=0"));
     let (client, root) = (alice(&cluster), cluster.client());
-    let id = client.sbatch(&["--requeue"], "echo $SLURMD_NODENAME >> ran; sleep 2");
+    let id = client.sbatch(&["--requeue"], "[ ${SLURM_RESTART_COUNT:-0} = 1 ] || sleep 600");
     let first = reaches(&client, id, "RUNNING").get("NodeList").to_owned();
     let update = format!("NodeName={first}");
     root.run("scontrol", &["update", &update, "State=DOWN", "Reason=smoke"]).ok();
     let state = client.node(&first).get("State").to_owned();
     assert!(state.starts_with("DOWN"), "{state}");
     let record = flurm_tests::eventually_within(
-        std::time::Duration::from_secs(180),
+        std::time::Duration::from_secs(300),
         "the second run ends",
         || {
             let record = client.job(id);

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::execution::programs::prepared;
 use crate::{alice, each_release_on, ended, first_text, reaches};
@@ -18,12 +18,23 @@ const TELLS: &str = "echo $(basename $0) $* >> WORK/told";
 fn cluster(nodes: u16) -> Cluster {
     let shape = Shape::replicated().nodes(nodes).line("RebootProgram=FOLDER/reboot");
     let shape = shape.line("SuspendProgram=FOLDER/suspend").line("ResumeProgram=FOLDER/resume");
-    let shape = shape.line("SuspendTime=10000").line("SuspendTimeout=3").line("ResumeTimeout=12");
+    let shape =
+        shape.line("SuspendTime=10000").line("SuspendTimeout=600").line("ResumeTimeout=600");
     let shape = shape.line("ResumeFailProgram=FOLDER/resume_fail");
     prepared(
         &shape,
         &[("reboot", TELLS), ("suspend", TELLS), ("resume", TELLS), ("resume_fail", TELLS)],
     )
+}
+
+/// Changes a timer in slurm.conf and reconfigures. Timers start long, so that a test can observe
+/// an intermediate state before it lets them expire.
+fn set_timer(cluster: &Cluster, key: &str, seconds: u32) {
+    let text = fs::read_to_string(cluster.slurm_conf()).expect("read slurm.conf");
+    let line = text.lines().find(|line| line.starts_with(&format!("{key}=")));
+    let text = text.replace(line.expect("the key is set"), &format!("{key}={seconds}"));
+    super::members::replace(&cluster.slurm_conf(), &text);
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
 }
 
 /// Waits until sinfo shows a node so.
@@ -82,7 +93,7 @@ fn a_node_restarts_once_its_job_has_ended_and_serves_again() {
 #[test]
 fn a_job_may_have_its_nodes_restarted_first() {
     let shape = Shape::small().nodes(2).line("RebootProgram=FOLDER/reboot");
-    let cluster = prepared(&shape.line("ResumeTimeout=20"), &[("reboot", TELLS)]);
+    let cluster = prepared(&shape.line("ResumeTimeout=600"), &[("reboot", TELLS)]);
     each_release_on(cluster, |cluster, client| {
         let said = client.try_sbatch(&["--reboot"], "exit 0").refused();
         assert!(said.contains("rebooting of nodes is only allowed for admins"), "{said}");
@@ -134,6 +145,7 @@ fn a_node_that_does_not_return_is_down_with_a_reason() {
     let state = client.node("n2").get("State").to_owned();
     assert!(state.contains("REBOOT_ISSUED") && state.starts_with("DOWN"), "{state}");
     falls(&cluster, "n2");
+    set_timer(&cluster, "ResumeTimeout", 2);
     eventually("n2 is given up", || {
         let record = client.node("n2");
         let late = record.get("Reason").contains("reboot timed out");
@@ -151,6 +163,7 @@ fn a_node_that_was_powered_down_is_powered_up_for_a_job() {
     told(&cluster, &["suspend n1"]);
     looks(&client, "n1", "idle%");
     falls(&cluster, "n1");
+    set_timer(&cluster, "SuspendTimeout", 1);
     looks(&client, "n1", "idle~");
     // Nodes that are up come first.
     let near = client.sbatch(&[], "exit 0");
@@ -176,9 +189,12 @@ fn a_node_that_is_not_powered_up_in_time_is_down_and_its_job_waits_again() {
     root.run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN_FORCE"]).ok();
     told(&cluster, &["suspend n1"]);
     falls(&cluster, "n1");
+    set_timer(&cluster, "SuspendTimeout", 1);
     looks(&client, "n1", "idle~");
     let id = client.sbatch(&["-w", "n1", "--requeue"], "exit 0");
     reaches(&client, id, "CONFIGURING");
+    told(&cluster, &["suspend n1", "resume n1"]);
+    set_timer(&cluster, "ResumeTimeout", 2);
     told(&cluster, &["suspend n1", "resume n1", "resume_fail n1"]);
     looks(&client, "n1", "down~");
     assert!(client.node("n1").get("Reason").starts_with("ResumeTimeout reached"));
@@ -189,13 +205,17 @@ fn a_node_that_is_not_powered_up_in_time_is_down_and_its_job_waits_again() {
 fn idle_nodes_are_powered_down_but_for_those_that_are_spared() {
     let shape = Shape::small().nodes(3).line("SuspendProgram=FOLDER/suspend");
     let shape = shape.line("ResumeProgram=FOLDER/resume").line("SuspendExcNodes=n2");
-    let shape = shape.line("SuspendTime=8").line("SuspendTimeout=2").line("ResumeTimeout=12");
+    let shape = shape.line("SuspendTime=600").line("SuspendTimeout=600").line("ResumeTimeout=600");
     let cluster = prepared(&shape, &[("suspend", TELLS), ("resume", TELLS)]);
     let (client, root) = (alice(&cluster), cluster.client());
     let id = client.sbatch(&["-w", "n3"], UNTIL_GO);
+    reaches(&client, id, "RUNNING");
+    set_timer(&cluster, "SuspendTime", 2);
     told(&cluster, &["suspend n1"]);
+    set_timer(&cluster, "SuspendTime", 600);
     looks(&client, "n2", "idle");
     falls(&cluster, "n1");
+    set_timer(&cluster, "SuspendTimeout", 1);
     looks(&client, "n1", "idle~");
     root.run("scontrol", &["update", "NodeName=n1", "State=POWER_UP"]).ok();
     told(&cluster, &["suspend n1", "resume n1"]);
@@ -208,7 +228,7 @@ fn idle_nodes_are_powered_down_but_for_those_that_are_spared() {
 #[test]
 fn a_new_leader_restarts_and_wakes_nodes_as_the_old_one_would_have() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = cluster(2);
     let (client, root) = (alice(&cluster), cluster.client());
@@ -220,6 +240,7 @@ fn a_new_leader_restarts_and_wakes_nodes_as_the_old_one_would_have() {
     falls(&cluster, "n2");
     cluster.kill(&cluster.wait_leader());
     cluster.wait_leader();
+    set_timer(&cluster, "SuspendTimeout", 1);
     looks(&client, "n2", "idle~");
     fs::write(cluster.work().join("go"), "").unwrap();
     told(&cluster, &["suspend n2", "reboot"]);
@@ -263,7 +284,9 @@ fn clients_of_all_releases_restart_and_wake_nodes() {
         root.run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN_ASAP"]).ok();
         told(cluster, &["reboot", "suspend n1"]);
         falls(cluster, "n1");
+        set_timer(cluster, "SuspendTimeout", 1);
         looks(&root, "n1", "idle~");
+        set_timer(cluster, "SuspendTimeout", 600);
         root.run("scontrol", &["update", "NodeName=n1", "State=POWER_UP"]).ok();
         looks(&root, "n1", "idle#");
         cluster.boot("n1");

@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
-use crate::{alice, each_release_on, ended};
+use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish};
 
 /// A cluster with a program that writes down what it is told, and who runs it.
 fn cluster() -> Cluster {
@@ -19,6 +19,14 @@ fn cluster() -> Cluster {
         let script = format!("#!/bin/sh\necho \"$(id -un) $*\" >> {}\n", told.display());
         fs::write(&program, script).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    })
+}
+
+/// Waits until exactly `count` triggers are left, and returns their listing.
+fn remaining(root: &Client, count: usize) -> String {
+    eventually(&format!("{count} triggers are left"), || {
+        let left = root.run("strigger", &["--get", "-N"]).ok();
+        if left.lines().count() == count { Ok(left) } else { Err(left) }
     })
 }
 
@@ -42,7 +50,7 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
     each_release_on(cluster(), |cluster, client| {
         let release = client.of_release().number();
         let root = cluster.client().release(client.of_release());
-        let job = client.sbatch(&["-t5"], "sleep 2");
+        let job = client.sbatch(&["-t5"], UNTIL_FINISHED);
         let id = format!("--jobid={job}");
         set(cluster, client, &[&id, "--fini"], release);
         let listed = client.run("strigger", &["--get", &id]).ok();
@@ -52,6 +60,7 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
         set(cluster, &root, &["--node=n1", "--up"], release);
         root.run("scontrol", &["update", "NodeName=n1", "State=DOWN", "Reason=test"]).ok();
         assert_eq!(told(cluster, &format!("root {release} n1")), 1);
+        finish(cluster, job);
         ended(client, job);
         assert_eq!(told(cluster, &format!("backup {release} {job}")), 1);
         root.run("scontrol", &["update", "NodeName=n1", "State=RESUME"]).ok();
@@ -59,7 +68,7 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
             let count = told(cluster, &format!("root {release} n1"));
             if count == 2 { Ok(()) } else { Err(count) }
         });
-        let left = root.run("strigger", &["--get", "-N"]).ok();
+        let left = remaining(&root, 1);
         let left: Vec<&str> = left.lines().collect();
         assert!(left.len() == 1 && left[0].contains("PERM"), "{left:?}");
         let number = left[0].split_whitespace().next().unwrap();
@@ -92,11 +101,11 @@ fn triggers_for_nothing_are_refused() {
 #[test]
 fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = cluster();
     let (client, root) = (alice(&cluster), cluster.client());
-    let job = client.sbatch(&["-t5"], "sleep 5");
+    let job = client.sbatch(&["-t5"], UNTIL_FINISHED);
     set(&cluster, &client, &[&format!("--jobid={job}"), "--fini"], "");
     let leader = cluster.wait_leader();
     let moves = ["--backup_slurmctld_assumed_control", "--primary_slurmctld_resumed_control"];
@@ -106,6 +115,7 @@ fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
     cluster.kill(&leader);
     let next = cluster.wait_leader();
     cluster.start_daemon(&leader);
+    finish(&cluster, job);
     assert_eq!(told(&cluster, &format!("backup {job}")), 1);
     if (leader == "c1") != (next == "c1") {
         let word = event.trim_start_matches("--");
@@ -117,7 +127,7 @@ fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
 #[test]
 fn controllers_that_do_not_lead_are_watched_too() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = cluster();
     let root = cluster.client();
@@ -137,7 +147,6 @@ fn controllers_that_do_not_lead_are_watched_too() {
     assert_eq!(told(&cluster, "root backup_slurmctld_failure"), 1);
     cluster.start_daemon(other);
     assert_eq!(told(&cluster, "root backup_slurmctld_resumed_operation"), 1);
-    let left = root.run("strigger", &["--get", "-N"]).ok();
-    assert_eq!(left.lines().count(), 4, "{left}");
+    remaining(&root, 4);
     cluster.assert_healthy();
 }

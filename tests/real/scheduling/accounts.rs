@@ -1,8 +1,10 @@
 //! Accounts, shares and qualities of service, as associations.conf names them. Slurm keeps them in its
 //! database, which no test cluster has, so these stories are FLURM's only.
 
+use std::time::Instant;
+
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
 
 use crate::{ALICE, BOB, ended, reaches};
 
@@ -33,14 +35,23 @@ fn accounted() -> Shape {
 
 /// Runs a story with the clients of each release.
 pub(crate) fn each_release(shape: &Shape, associations: &str, story: impl Fn(&Cluster, Release)) {
+    with_releases(&releases(&Release::ALL), shape, associations, story);
+}
+
+fn with_releases(
+    releases: &[Release],
+    shape: &Shape,
+    associations: &str,
+    story: impl Fn(&Cluster, Release),
+) {
     if against_slurm() {
-        return;
+        return skip("Slurm needs slurmdbd for associations");
     }
     let write = |folder: &std::path::Path| {
         std::fs::write(folder.join("associations.conf"), associations).expect("write it");
     };
     let cluster = Cluster::prepared(shape, write);
-    for release in Release::ALL {
+    for &release in releases {
         println!("clients of {}", release.number());
         story(&cluster, release);
     }
@@ -79,6 +90,7 @@ fn sshare_shows_the_tree_and_its_shares() {
 
 #[test]
 fn who_has_used_more_comes_later() {
+    let started = Instant::now();
     each_release(&accounted(), ASSOCIATIONS, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
         let used = alice.sbatch(&["-N2", "--exclusive"], "sleep 3");
@@ -105,7 +117,8 @@ fn who_has_used_more_comes_later() {
             line.and_then(|usage| usage.parse::<u64>().ok()).unwrap_or_default()
         };
         let mine = raw("physics|backup|");
-        assert!((24..2_000).contains(&mine), "8 CPUs for some seconds: {usage:?}");
+        let capacity = 8 * (started.elapsed().as_secs() + 1);
+        assert!((24..=capacity).contains(&mine), "8 CPUs for some seconds: {usage:?}");
         assert_eq!([raw("root||"), raw("physics||")], [mine, mine], "{usage:?}");
         assert_eq!(raw("physics|daemon|"), 0);
         assert_eq!(alice.job(first).get("Account"), "physics");
@@ -312,6 +325,7 @@ fn scontrol_shows_limits_and_what_is_used_of_them() {
     let shape = Shape::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
     each_release(&shape, LIMITED, |cluster, release| {
         let alice = of(cluster, ALICE, release);
+        let submitted = Instant::now();
         let runs = alice.sbatch(&["-A", "cpus", "--qos=two", "-n2", "-t", "5"], "sleep 300");
         reaches(&alice, runs, "RUNNING");
         let waits = alice.sbatch(&["-A", "cpus", "-n2", "-t", "5"], "sleep 300");
@@ -320,8 +334,11 @@ fn scontrol_shows_limits_and_what_is_used_of_them() {
         for part in [account, "ParentAccount=root(1)", "GrpTRES=cpu=3(2),", "UserName=backup("] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
-        // A minute of the five has begun.
-        for part in ["GrpJobs=N(1)", "GrpSubmitJobs=N(2)", "GrpTRESRunMins=cpu=N(9)"] {
+        // Two CPUs for five minutes, less one CPU minute per 30 s of run time.
+        let least = 9_u64.saturating_sub((submitted.elapsed().as_secs() + 1) / 30);
+        let left = |minutes| shown.matches(&format!("GrpTRESRunMins=cpu=N({minutes})")).count();
+        assert!((least..=10).any(|minutes| left(minutes) == 2), "{shown}");
+        for part in ["GrpJobs=N(1)", "GrpSubmitJobs=N(2)"] {
             assert_eq!(shown.matches(part).count(), 2, "{part}: {shown}");
         }
         if release != Release::V22_05 {
@@ -353,7 +370,7 @@ fn job_update_is_validated_against_associations() {
         "{ASSOCIATIONS}Parent - 'root'\nAccount - 'small':GrpSubmitJobs=2\n\
          Parent - 'small'\nUser - 'backup':Partition='main'\n"
     );
-    each_release(&shape, &associations, |cluster, release| {
+    with_releases(&Release::ALL, &shape, &associations, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
         let root = cluster.client().release(release);
         let update = |client: &Client, job: &dyn std::fmt::Display, change: &str| {

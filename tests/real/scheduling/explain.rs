@@ -4,9 +4,9 @@ use std::fs;
 
 use flurm_tests::cluster::binary;
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
-use crate::{ALICE, alice, each_release_on, reaches};
+use crate::{ALICE, UNTIL_FINISHED, alice, each_release_on, finish, reaches};
 
 /// Runs `flurm explain` from a place where every user may run it.
 #[track_caller]
@@ -30,7 +30,7 @@ fn both_nodes(cluster: &Cluster, client: &Client) -> (u32, u32) {
 #[test]
 fn a_user_is_told_all_reasons_the_expected_start_and_what_would_help() {
     if against_slurm() {
-        return;
+        return skip("Slurm has no such feature");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
@@ -65,7 +65,7 @@ fn a_user_is_told_all_reasons_the_expected_start_and_what_would_help() {
 #[test]
 fn users_without_a_key_ask_with_tokens_of_their_machine() {
     if against_slurm() {
-        return;
+        return skip("Slurm has no such feature");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     let socket = cluster.sack_folder().join("sack.socket");
@@ -79,7 +79,7 @@ fn users_without_a_key_ask_with_tokens_of_their_machine() {
 #[test]
 fn squeue_shows_what_is_missing_where_the_site_wants_it() {
     if against_slurm() {
-        return;
+        return skip("Slurm has no such feature");
     }
     let cluster = Cluster::prepared(&Shape::small(), |folder| {
         fs::write(folder.join("flurm.conf"), "ExplainInQueue=yes\n").expect("write flurm.conf");
@@ -99,12 +99,14 @@ fn squeue_shows_what_is_missing_where_the_site_wants_it() {
 #[test]
 fn the_past_of_a_cluster_is_run_through_another_configuration() {
     if against_slurm() {
-        return;
+        return skip("Slurm has no such feature");
     }
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let whole = ["--exclusive", "-t", "5"];
-    let jobs: Vec<u32> = (0..4).map(|_| client.sbatch(&whole, "sleep 1")).collect();
+    let body = format!("{UNTIL_FINISHED}; sleep 1");
+    let jobs: Vec<u32> = (0..4).map(|_| client.sbatch(&whole, &body)).collect();
+    jobs.iter().for_each(|job| finish(&cluster, *job));
     for job in jobs {
         crate::ended(&client, job);
     }

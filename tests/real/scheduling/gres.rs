@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release_on, ended, first_text, reaches};
 
@@ -182,8 +182,11 @@ fn what_cannot_be_had_is_refused() {
 fn steps_have_a_part_of_their_jobs_devices() {
     each_release(|cluster, client| {
         let one = "srun --exact --gres=gpu:1 -n1 -c1";
-        let step =
-            format!("{one} sh -c 'echo s$1=$SLURM_STEP_GPUS,$CUDA_VISIBLE_DEVICES; sleep 2' -");
+        // Each step keeps its device until both have printed theirs.
+        let step = format!(
+            "{one} sh -c 'echo s$1=$SLURM_STEP_GPUS,$CUDA_VISIBLE_DEVICES; \
+             until [ $(grep -c ^s.= slurm-$SLURM_JOB_ID.out) = 2 ]; do sleep 0.1; done' -"
+        );
         let all = "srun -n1 sh -c 'echo all=$SLURM_STEP_GPUS,$SLURM_GPUS_ON_NODE'";
         let body = format!("{step} 0 & {step} 1 & wait; {all}");
         let id = client.sbatch(&["--gres=gpu:kepler:2", "-n2"], &body);
@@ -207,7 +210,7 @@ fn steps_have_a_part_of_their_jobs_devices() {
 #[test]
 fn devices_stay_with_their_job_through_failover() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::prepared(&with_devices().controllers(3), prepare);
     let client = alice(&cluster);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches};
 
@@ -84,8 +84,7 @@ fn licenses_that_cannot_be_had_are_refused() {
 #[test]
 fn one_of_several_licenses_is_enough() {
     if against_slurm() {
-        // Slurm has this since 25.05.
-        return;
+        return skip("Slurm supports alternative licenses from 25.05");
     }
     each_release(&licensed(), |cluster, client| {
         let ids = [(); 3].map(|()| client.sbatch(&["-L", "cad|sim:2"], "sleep 300"));
@@ -102,7 +101,7 @@ fn one_of_several_licenses_is_enough() {
 #[test]
 fn licenses_are_kept_through_failover_and_a_smaller_configuration() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = flurm_tests::Cluster::start(&licensed().controllers(3));
     let client = alice(&cluster);

@@ -4,10 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Shape, eventually};
+use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
 
 use crate::jobs::suspend::{grows, stands_still};
-use crate::{alice, each_release, each_release_on, ended, first_text, reaches};
+use crate::{
+    UNTIL_FINISHED, alice, each_release, each_release_on, ended, finish, first_text, reaches,
+    unix_time,
+};
 
 /// One node of four CPUs. `main` makes room for `urgent`; `safe` has the same rank and does not.
 fn shape(mode: &str) -> Shape {
@@ -26,13 +29,6 @@ fn cancel(client: &Client, ids: &[u32]) {
     }
 }
 
-/// Seconds of a time of day that scontrol shows.
-fn seconds(record: &Record, key: &str) -> i64 {
-    let time = record.get(key).rsplit('T').next().unwrap_or_default();
-    let parts = time.split(':').map(|part| part.parse::<i64>().expect("a time"));
-    parts.fold(0, |sum, part| sum * 60 + part)
-}
-
 #[test]
 fn a_job_of_a_higher_partition_takes_the_room_of_others() {
     each_release(&shape("CANCEL"), |cluster, client| {
@@ -41,13 +37,14 @@ fn a_job_of_a_higher_partition_takes_the_room_of_others() {
         assert_eq!(runs.get("PreemptTime"), "None");
         assert_eq!(runs.get("PreemptEligibleTime"), runs.get("StartTime"));
         let equal = client.sbatch(&["-n4", "-t5"], "exit 0");
-        let high = client.sbatch(&["-n3", "-t5", "-p", "urgent"], "sleep 3");
+        let high = client.sbatch(&["-n3", "-t5", "-p", "urgent"], UNTIL_FINISHED);
         reaches(client, high, "RUNNING");
         let gone = ended(client, low);
         assert_eq!((gone.get("JobState"), gone.get("Reason")), ("PREEMPTED", "None"));
         assert_eq!(gone.get("PreemptTime"), gone.get("EndTime"));
         let short = client.run("squeue", &["-h", "-t", "all", "-o", "%t", "-j", &low.to_string()]);
         assert_eq!(short.ok().trim(), "PR");
+        finish(cluster, high);
         assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
         assert_eq!(ended(client, equal).get("JobState"), "COMPLETED");
         cluster.wait_idle();
@@ -100,14 +97,15 @@ fn a_job_that_may_run_twice_waits_again() {
 
 #[test]
 fn a_job_gets_time_to_go() {
-    each_release(&shape("CANCEL"), |cluster, client| {
+    let shape = shape("CANCEL").partition("PartitionName=patient Nodes=ALL GraceTime=600");
+    each_release(&shape, |cluster, client| {
         let told = cluster.work().join("told");
         fs::remove_file(&told).unwrap_or_default();
         let task = "trap 'echo step >> told' TERM; echo ready >> told; while :; do sleep 0.1; done";
         let script = format!(
             "trap 'echo script >> told' TERM\nsrun -n1 bash -c \"{task}\" &\nwhile :; do wait; done"
         );
-        let low = client.sbatch(&["-n4", "-t5", "-p", "kind"], &script);
+        let low = client.sbatch(&["-n4", "-t60", "-p", "patient"], &script);
         assert_eq!(first_text(&told), "ready\n");
         let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
         eventually("its step is warned, and its script is not", || {
@@ -118,10 +116,20 @@ fn a_job_gets_time_to_go() {
         });
         let warned = client.job(low);
         assert_eq!(warned.get("JobState"), "RUNNING");
-        assert_eq!(seconds(&warned, "EndTime") - seconds(&warned, "PreemptTime"), 5);
+        assert_eq!(unix_time(&warned, "EndTime") - unix_time(&warned, "PreemptTime"), 600);
+        cancel(client, &[low]);
+        assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
+
+        // A short grace time is left to expire.
+        let low = client.sbatch(&["-n4", "-t5", "-p", "kind"], "sleep 300");
+        reaches(client, low, "RUNNING");
+        let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
         let gone = ended(client, low);
         assert_eq!(gone.get("JobState"), "PREEMPTED");
-        assert!(seconds(&gone, "EndTime") - seconds(&warned, "PreemptTime") >= 5, "{gone:?}");
+        assert!(
+            unix_time(&gone, "EndTime") - unix_time(&client.job(high), "SubmitTime") >= 5,
+            "{gone:?}"
+        );
         assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
         cluster.wait_idle();
     });
@@ -133,11 +141,11 @@ fn a_job_runs_for_a_while_before_it_makes_room() {
     each_release(&shape, |cluster, client| {
         let low = client.sbatch(&["-n4", "-t5"], "sleep 300");
         let runs = reaches(client, low, "RUNNING");
-        assert_eq!(seconds(&runs, "PreemptEligibleTime") - seconds(&runs, "StartTime"), 8);
+        assert_eq!(unix_time(&runs, "PreemptEligibleTime") - unix_time(&runs, "StartTime"), 8);
         let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
         let gone = ended(client, low);
         assert_eq!(gone.get("JobState"), "PREEMPTED");
-        assert!(seconds(&gone, "EndTime") - seconds(&gone, "StartTime") >= 8, "{gone:?}");
+        assert!(unix_time(&gone, "EndTime") - unix_time(&gone, "StartTime") >= 8, "{gone:?}");
         assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
         cluster.wait_idle();
     });
@@ -197,7 +205,7 @@ fn a_job_stands_aside_while_another_has_its_cpus() {
 #[test]
 fn who_stands_aside_is_known_to_the_next_leader() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&aside().controllers(3));
     let client = alice(&cluster);
@@ -247,7 +255,7 @@ fn the_rules_are_shown() {
 #[test]
 fn a_job_of_a_better_service_takes_the_room_of_others() {
     if against_slurm() {
-        return;
+        return skip("tests FLURM only");
     }
     let qos = "QOS - normal\nQOS - urgent:Preempt=normal:Priority=10\n\
                QOS - safe:PreemptMode=within,cancel\n\
@@ -276,7 +284,7 @@ fn a_job_of_a_better_service_takes_the_room_of_others() {
         let root = cluster.client().release(client.of_release());
         for (qos, room) in [("--qos=safe", safe), ("--qos=modest", 0)] {
             let room =
-                if room > 0 { room } else { client.sbatch(&["-n2", "--qos=safe"], "sleep 99") };
+                if room > 0 { room } else { client.sbatch(&["-n2", "--qos=safe"], "sleep 600") };
             reaches(client, room, "RUNNING");
             let taker = client.sbatch(&["-n4", "-t5", qos], "exit 0");
             eventually("the planner looked at it", || {

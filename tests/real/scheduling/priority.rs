@@ -1,7 +1,9 @@
 //! Priorities of several factors: what they are, what sprio shows of them, and who goes first.
 
+use std::time::Instant;
+
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, Shape, eventually, skip};
 
 use crate::{each_release, ended, reaches};
 
@@ -122,8 +124,7 @@ fn the_heavier_job_starts_first() {
 #[test]
 fn waiting_counts() {
     if against_slurm() {
-        // Slurm lets age count with a database only.
-        return;
+        return skip("Slurm needs slurmdbd for the age factor");
     }
     let shape = Shape::small()
         .line("PriorityType=priority/multifactor")
@@ -131,14 +132,15 @@ fn waiting_counts() {
         .line("PriorityMaxAge=0-01");
     each_release(&shape, |cluster, client| {
         let all = fill(client);
+        let submitted = Instant::now();
         let job = client.sbatch(&[], "exit 0");
         let age = || {
             let text = client.run("sprio", &["-h", "-o", "%A", "-j", &job.to_string()]).ok();
-            text.trim().parse::<u32>().map_err(|_| text)
+            text.trim().parse::<u64>().map_err(|_| text)
         };
         // A second is worth 28.
         eventually("it ages", || match age() {
-            Ok(age) if (50..3_000).contains(&age) => Ok(()),
+            Ok(age) if (50..=28 * (submitted.elapsed().as_secs() + 2)).contains(&age) => Ok(()),
             other => Err(other),
         });
         for id in [job, all] {

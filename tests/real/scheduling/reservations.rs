@@ -4,9 +4,9 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually};
+use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases, skip};
 
-use crate::{ALICE, BOB, alice, each_release, ended, reaches};
+use crate::{ALICE, BOB, alice, each_release, ended, reaches, unix_time, with_releases};
 
 /// The same clients, as root and as another user.
 fn others(cluster: &Cluster, client: &Client) -> (Client, Client) {
@@ -172,11 +172,11 @@ fn reservations_that_cannot_be_are_refused() {
 #[test]
 fn a_reservation_is_kept_through_failover_and_ends_in_time() {
     if against_slurm() {
-        return;
+        return skip("needs replicated controllers");
     }
     let cluster = Cluster::start(&Shape::small().controllers(3));
     let (client, root) = (alice(&cluster), cluster.client());
-    let words = ["ReservationName=r", "StartTime=now", "EndTime=now+20", "Users=root", "Nodes=n1"];
+    let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=root", "Nodes=n1"];
     create(&root, &words).ok();
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
@@ -185,9 +185,12 @@ fn a_reservation_is_kept_through_failover_and_ends_in_time() {
     assert_eq!(shown(&client, "r").get("State"), "ACTIVE");
     let waiting = client.sbatch(&["-w", "n1", "-t", "5"], "exit 0");
     waits(&client, waiting, "ReqNodeNotAvail");
+    root.run("scontrol", &["update", "ReservationName=r", "EndTime=now+2"]).ok();
     assert_eq!(ended(&client, waiting).get("NodeList"), "n1");
-    let left = client.run("scontrol", &["show", "reservation"]).out;
-    assert!(left.contains("No reservations in the system"), "{left}");
+    eventually("the reservation is purged", || {
+        let left = client.run("scontrol", &["show", "reservation"]).out;
+        if left.contains("No reservations in the system") { Ok(()) } else { Err(left) }
+    });
     cluster.assert_healthy();
 }
 
@@ -310,10 +313,10 @@ fn reservations_keep_licenses_float_and_end_when_they_are_idle() {
         remove("f");
         assert_eq!(ended(&bob, long).get("JobState"), "COMPLETED");
         make(&["ReservationName=p", "NodeCnt=1", "Flags=PURGE_COMP=00:00:02,WEEKDAY"]).ok();
-        let first = shown(client, "p").get("StartTime").to_owned();
+        let today = unix_time(&bob.job(long), "EndTime");
         eventually("the idle reservation moves on to its next day", || {
-            let next = shown(client, "p").get("StartTime").to_owned();
-            if next != first { Ok(()) } else { Err(next) }
+            let next = shown(client, "p");
+            if unix_time(&next, "StartTime") > today + 12 * 3600 { Ok(()) } else { Err(next) }
         });
         let flags = shown(client, "p").get("Flags").to_owned();
         assert!(flags.contains("WEEKDAY") && flags.contains("PURGE_COMP"), "{flags}");
@@ -396,11 +399,9 @@ fn cores_of_a_node_are_reserved() {
 
 #[test]
 fn each_node_gives_the_cores_that_were_said_for_it() {
-    each_release(&Shape::small(), |cluster, client| {
-        // Later ones say only how many cores there are together.
-        if client.of_release() != Release::V22_05 {
-            return;
-        }
+    // Later clients send only the total number of cores.
+    let releases = releases(&[Release::V22_05]);
+    with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
         let (root, _) = others(cluster, client);
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=root"];
         let create = |cores: &str| create(&root, &[&words[..], &["Nodes=n[1-2]", cores]].concat());
@@ -423,16 +424,12 @@ fn each_node_gives_the_cores_that_were_said_for_it() {
 
 #[test]
 fn devices_of_a_node_are_reserved() {
-    // Neither has a controller of 22.05.
     if against_slurm() {
-        return;
+        return skip("Slurm 22.05 cannot reserve GRES");
     }
     let shape = Shape::small().nodes(1).line("GresTypes=gpu").node_words("Gres=gpu:3");
-    each_release(&shape, |cluster, client| {
-        // Clients of 22.05 have no such words.
-        if client.of_release() == Release::V22_05 {
-            return;
-        }
+    let releases = releases(&[Release::V24_11, Release::V26_05]);
+    with_releases(&releases, Cluster::start(&shape), |cluster, client| {
         let (root, bob) = others(cluster, client);
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &user, "NodeCnt=1"];
@@ -467,7 +464,8 @@ fn programs_are_told_when_a_reservation_begins_and_is_over() {
         .line(format!("ResvEpilog={programs}/ends"));
     let cluster = Cluster::start(&shape);
     let root = cluster.client();
-    let words = ["create", "reservation=short", "start=now", "duration=1", "nodes=n1", "user=root"];
+    let words =
+        ["create", "reservation=short", "start=now", "duration=60", "nodes=n1", "user=root"];
     root.run("scontrol", &words).ok();
     let log = || std::fs::read_to_string(told.join("log")).unwrap_or_default();
     let says = |wanted: &str| {
@@ -476,8 +474,8 @@ fn programs_are_told_when_a_reservation_begins_and_is_over() {
     };
     eventually("the program of its begin", || says("begins short 1 0\n"));
     let both = "begins short 1 0\nends short 1 0\n";
-    let long = std::time::Duration::from_secs(150);
-    flurm_tests::eventually_within(long, "the program of its end", || says(both));
+    root.run("scontrol", &["update", "ReservationName=short", "EndTime=now+2"]).ok();
+    eventually("the program of its end", || says(both));
     cluster.assert_no_panic();
     std::fs::remove_dir_all(&told).unwrap();
 }

@@ -1,9 +1,9 @@
 //! Nodes that are near each other (`TopologyPlugin=topology/tree` and `topology/block`).
 
 use flurm_tests::conf::{against_slurm, slurm_release};
-use flurm_tests::{Client, Cluster, Release, Shape};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
 
-use crate::{alice, each_release_on, ended, reaches};
+use crate::{alice, each_release_on, ended, reaches, unix_time};
 
 /// Four nodes at one switch, two at another.
 const SWITCHES: &str = "SwitchName=top Switches=s[0-1]\nSwitchName=s0 Nodes=n[1-4]\n\
@@ -41,11 +41,9 @@ fn a_job_waits_for_few_switches_as_long_as_it_says() {
     let cluster = connected(Shape::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-N5", "--switches=1@0:10"], "true");
-    std::thread::sleep(std::time::Duration::from_secs(4));
-    let record = client.job(id);
-    assert_eq!(record.get("JobState"), "PENDING", "{record:?}");
-    assert_eq!(record.get("Switches"), "1@00:00:10");
-    assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
+    let record = ended(&client, id);
+    assert_eq!((record.get("JobState"), record.get("Switches")), ("COMPLETED", "1@00:00:10"));
+    assert!(unix_time(&record, "StartTime") - unix_time(&record, "SubmitTime") >= 10, "{record:?}");
     let near = client.sbatch(&["-N4", "--switches=1"], "true");
     assert_eq!(ended(&client, near).get("NodeList"), "n[1-4]");
     cluster.assert_healthy();
@@ -75,7 +73,7 @@ fn switches_are_shown_and_told_to_jobs() {
 #[test]
 fn a_node_is_moved_to_another_switch_by_hand() {
     if against_slurm() && slurm_release() == Release::V22_05 {
-        return;
+        return skip("needs a newer release of Slurm");
     }
     let cluster = connected(Shape::small());
     let root = cluster.client().release(Release::V26_05);
@@ -108,10 +106,10 @@ fn blocks() -> Cluster {
 #[test]
 fn segments_of_a_job_stay_within_blocks() {
     if against_slurm() && slurm_release() == Release::V22_05 {
-        return;
+        return skip("needs a newer release of Slurm");
     }
     let cluster = blocks();
-    for release in [Release::V24_11, Release::V26_05] {
+    for release in releases(&[Release::V24_11, Release::V26_05]) {
         let client = alice(&cluster).release(release);
         assert_eq!(nodes_of(&client, &["-w", "n1"]), "n1");
         assert_eq!(nodes_of(&client, &["-N4", "--segment=2"]), "n[3-6]");
@@ -128,7 +126,7 @@ fn segments_of_a_job_stay_within_blocks() {
 #[test]
 fn jobs_stay_within_blocks() {
     if against_slurm() && slurm_release() == Release::V22_05 {
-        return;
+        return skip("needs a newer release of Slurm");
     }
     let cluster = blocks();
     let client = alice(&cluster).release(Release::V26_05);
@@ -147,7 +145,10 @@ fn jobs_stay_within_blocks() {
     }
     assert_eq!(nodes_of(&client, &["-N2"]), "n[5-6]");
     let waits = client.sbatch(&["-N2", "--exclusive"], "true");
-    std::thread::sleep(std::time::Duration::from_secs(4));
+    eventually("the scheduler has considered the job", || {
+        let record = client.job(waits);
+        if record.get("Reason") == "None" { Err(record) } else { Ok(()) }
+    });
     assert_eq!(client.job(waits).get("JobState"), "PENDING", "n2 and n4 are in different blocks");
     client.run("scancel", &["-u", crate::ALICE]).ok();
     cluster.wait_idle();

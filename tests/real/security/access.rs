@@ -5,9 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::token::{self, Issuer};
-use flurm_tests::{Client, Cluster, Release, Shape};
+use flurm_tests::{Client, Cluster, Release, Shape, releases};
 
 use crate::{ALICE, BOB, ended};
 
@@ -44,10 +43,7 @@ fn now_s() -> u64 {
 fn a_token_stands_for_its_user() {
     let (cluster, client) = cluster_with_tokens();
     let token = token::signed(KEY, ALICE, now_s(), now_s() + 600);
-    for release in Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    for release in releases(&Release::ALL) {
         let client = client.clone().release(release).user(ALICE).with("SLURM_JWT", &token);
         let id = client.sbatch(&["-o", "who"], "id -un");
         let record = ended(&client, id);
@@ -98,10 +94,7 @@ fn a_token_of_an_outside_issuer_stands_for_its_user() {
         format!(r#"{{"exp":{expires},"{field}":"{user}"}}"#)
     };
     let mine = claims("sun", ALICE, 600);
-    for release in Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    for release in releases(&Release::ALL) {
         for token in [
             first.sign("first", &mine),
             second.sign("second", &claims("username", ALICE, 600)),
@@ -139,10 +132,7 @@ fn printed_token(printed: &str) -> &str {
 fn controllers_make_tokens_on_demand() {
     let (cluster, tokens_only) =
         cluster_with("jwt_key=FOLDER/jwt.key,max_token_lifespan=1000", |_| {});
-    for release in Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    for release in releases(&Release::ALL) {
         let alice = cluster.client().release(release).user(ALICE);
         for arguments in [
             &["token"][..],
@@ -186,10 +176,7 @@ fn a_site_may_keep_users_from_making_tokens() {
 fn a_token_where_none_is_configured_is_refused() {
     let cluster = Cluster::start(&Shape::small());
     let token = token::signed(KEY, ALICE, now_s(), now_s() + 600);
-    for release in Release::ALL {
-        if against_slurm() && release != slurm_release() {
-            continue;
-        }
+    for release in releases(&Release::ALL) {
         let client = cluster.client().release(release).user(ALICE).with("SLURM_JWT", &token);
         assert!(!client.try_sbatch(&[], "touch forged").refused().is_empty());
     }
@@ -203,10 +190,7 @@ fn clients_without_a_configuration_fetch_it_from_a_controller() {
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
     for address in cluster.controller_addresses() {
-        for release in Release::ALL {
-            if against_slurm() && release != slurm_release() {
-                continue;
-            }
+        for release in releases(&Release::ALL) {
             let client = configless(&cluster, &format!("{address}:{port}")).release(release);
             let text = client.run("sinfo", &["-h", "-o", "%P %D %T"]).ok();
             assert_eq!(text.trim(), "main* 2 idle", "{address}, {}", release.number());

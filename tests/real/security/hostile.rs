@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::proxy::{Recorder, exchange};
-use flurm_tests::{Client, Cluster, Release, Shape, munge};
+use flurm_tests::{Client, Cluster, Release, Shape, munge, seed, skip};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use crate::security::slurm_auth::{REFUSED, Recorded, SUBMITTED, UNFIT};
 use crate::{ALICE, BOB, alice, ended};
@@ -18,14 +20,15 @@ const MUNGE: u32 = 101;
 const USER_ID_MISSING: u32 = 2010;
 
 /// A number generator that needs no seed from outside: the same bytes in every run.
-struct Noise(u64);
+struct Noise(ChaCha8Rng);
 
 impl Noise {
+    fn new() -> Self {
+        Self(ChaCha8Rng::seed_from_u64(seed()))
+    }
+
     fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
+        self.0.next_u64()
     }
 
     fn bytes(&mut self, len: usize) -> Vec<u8> {
@@ -90,7 +93,7 @@ fn job_count(cluster: &Cluster) -> usize {
 #[test]
 fn garbage_is_survived_by_controllers_and_node_daemons() {
     let cluster = Cluster::start(&Shape::replicated());
-    let mut noise = Noise(0x5eed_0001);
+    let mut noise = Noise::new();
     for target in [controller(&cluster), node(&cluster)] {
         throw(target, b"");
         throw(target, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -115,7 +118,7 @@ fn a_real_request_cut_or_changed_anywhere_is_refused_and_survived() {
     let (id, bytes) = recorded_submission(&cluster);
     ended(&alice(&cluster), id);
     let target = controller(&cluster);
-    let mut noise = Noise(0x5eed_0002);
+    let mut noise = Noise::new();
     for at in (0..bytes.len()).step_by(bytes.len().div_ceil(60)) {
         throw(target, &bytes[..at]);
         let mut cut = bytes[..at].to_vec();
@@ -132,9 +135,8 @@ fn a_real_request_cut_or_changed_anywhere_is_refused_and_survived() {
 
 #[test]
 fn a_request_sent_a_second_time_is_refused() {
-    // Debian builds Slurm for several slurmd on one host, and such a build takes replays.
     if against_slurm() {
-        return;
+        return skip("Debian's multiple-slurmd build accepts replays");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let (id, bytes) = recorded_submission(&cluster);
@@ -224,9 +226,8 @@ fn credentials_of_munge_that_do_not_hold_are_refused() {
 
 #[test]
 fn a_thousand_idle_connections_keep_nobody_out() {
-    // Slurm 22.05 has a thread for each of at most 256 connections.
     if against_slurm() {
-        return;
+        return skip("Slurm 22.05 serves at most 256 connections");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let target = controller(&cluster);

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::token::{self, Issuer};
-use flurm_tests::{Cluster, Release, Shape, eventually};
+use flurm_tests::{Cluster, Release, Shape, eventually, skip};
 
 use crate::security::slurm_auth::{REFUSED, Recorded, SUBMITTED, now_s};
 use crate::{ALICE, ended, reaches};
@@ -43,7 +43,7 @@ fn answers(cluster: &Cluster, request: &Recorded, name: &str, key: &[u8]) -> Vec
 #[test]
 fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
         jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
@@ -87,7 +87,7 @@ fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
 #[test]
 fn a_second_key_is_added_and_the_first_is_taken_away() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
         jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
@@ -117,7 +117,7 @@ fn a_second_key_is_added_and_the_first_is_taken_away() {
 #[test]
 fn a_key_of_auth_jwt_is_replaced() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key");
@@ -148,7 +148,7 @@ fn a_key_of_auth_jwt_is_replaced() {
 #[test]
 fn the_keys_of_an_outside_issuer_are_read_again() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwks=FOLDER/issuers.jwks");
@@ -186,7 +186,7 @@ fn the_keys_of_an_outside_issuer_are_read_again() {
 #[test]
 fn who_was_away_while_keys_were_replaced_takes_them_later() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
         jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
@@ -228,7 +228,7 @@ fn who_was_away_while_keys_were_replaced_takes_them_later() {
 #[test]
 fn another_kind_of_credential_counts_from_the_next_start() {
     if against_slurm() {
-        return;
+        return skip("tests key reloading in FLURM only");
     }
     let cluster = Cluster::start(&Shape::replicated());
     let conf = cluster.slurm_conf();

@@ -14,7 +14,7 @@ use flurm_tests::conf::{against_slurm, hostname};
 use flurm_tests::process::Daemon;
 use flurm_tests::proxy::{Recorder, exchange};
 use flurm_tests::token::{self, SlurmClaims};
-use flurm_tests::{Client, Cluster, Release, Shape, eventually, ports};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, ports, releases, skip};
 
 use crate::{ALICE, ended};
 
@@ -46,11 +46,11 @@ pub(crate) fn now_s() -> u64 {
 #[test]
 fn sbcast_shows_nodes_a_token() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     fs::write(cluster.work().join("source"), "text").unwrap();
-    for release in RELEASES {
+    for release in releases(&RELEASES) {
         let target = cluster.work().join(format!("target{}", release.number()));
         let copy = ["-w", "n1", "sbcast", "source", &target.display().to_string()];
         alice(&cluster, release).run("salloc", &copy).ok();
@@ -61,11 +61,11 @@ fn sbcast_shows_nodes_a_token() {
 #[test]
 fn clients_of_2311_and_later_need_no_munge() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::replicated().auth_slurm());
     assert!(!cluster.folder.join("munge").exists(), "no munged runs");
-    for release in RELEASES {
+    for release in releases(&RELEASES) {
         let client = alice(&cluster, release);
         let id = client.sbatch(&["-o", "who"], "id -un");
         let record = ended(&client, id);
@@ -99,9 +99,9 @@ fn clients_of_2311_and_later_need_no_munge() {
 #[test]
 fn tokens_are_still_made_when_the_daemon_that_made_them_dies() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
-    let cluster = Cluster::start(&Shape::small().auth_slurm());
+    let cluster = Cluster::start(&Shape::replicated().auth_slurm());
     let serving = |name: &String| {
         let log = fs::read_to_string(cluster.log(name)).unwrap_or_default();
         log.contains("serving tokens on")
@@ -126,7 +126,7 @@ fn tokens_are_still_made_when_the_daemon_that_made_them_dies() {
 #[test]
 fn named_keys_sign_and_end() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let key = |name: &str, bytes: &[u8], more: &str| {
         let bytes = URL_SAFE_NO_PAD.encode(bytes);
@@ -162,7 +162,7 @@ fn named_keys_sign_and_end() {
 #[test]
 fn tokens_that_do_not_hold_are_refused() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     let request = Recorded::submission(&cluster);
@@ -204,7 +204,7 @@ fn tokens_that_do_not_hold_are_refused() {
 #[test]
 fn a_repeated_message_is_told_from_a_second_one_where_the_token_allows_it() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     let request = Recorded::submission(&cluster);
@@ -226,7 +226,7 @@ fn a_repeated_message_is_told_from_a_second_one_where_the_token_allows_it() {
 #[test]
 fn a_node_daemon_takes_no_orders_from_a_user() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     let request = Recorded::submission(&cluster);
@@ -244,11 +244,11 @@ fn a_node_daemon_takes_no_orders_from_a_user() {
 #[test]
 fn clients_may_bring_their_names_and_use_the_other_hash() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let shape = Shape::small().auth_slurm().line("AuthInfo=use_client_ids,ttl=120");
     let cluster = Cluster::start(&shape.line("HashPlugin=hash/sha3"));
-    for release in RELEASES {
+    for release in releases(&RELEASES) {
         let client = alice(&cluster, release);
         let id = client.sbatch(&["-o", "who"], "id -un");
         assert_eq!(ended(&client, id).get("UserId"), "backup(34)");
@@ -264,7 +264,7 @@ fn clients_may_bring_their_names_and_use_the_other_hash() {
 #[test]
 fn a_node_with_nothing_but_the_key_gets_its_configuration() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let shape = Shape::replicated().nodes(1).auth_slurm();
     let cluster = Cluster::start(&shape.line("SlurmctldParameters=enable_configless"));
@@ -303,10 +303,10 @@ impl Foreign {
 #[test]
 fn tokens_of_slurms_own_sackd_are_taken() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
-    for release in RELEASES {
+    for release in releases(&RELEASES) {
         let folder = cluster.folder.join(format!("sackd-{}", release.number()));
         fs::create_dir(&folder).unwrap();
         let sackd = cluster.client().release(release).sack_at_default(&folder);
@@ -328,10 +328,10 @@ fn tokens_of_slurms_own_sackd_are_taken() {
 #[test]
 fn tokens_of_flurm_are_taken_by_slurms_own_controller() {
     if against_slurm() {
-        return;
+        return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
-    for release in RELEASES {
+    for release in releases(&RELEASES) {
         // The one before may still be saving its state.
         let port = ports::hold(ports::CONTROLLERS, 1);
         let folder = cluster.folder.join(format!("slurm-{}", release.number()));

@@ -14,7 +14,7 @@ provider.script_dir = os.getcwd()
 
 
 def reached(job, name):
-    for _ in range(600):
+    for _ in range(1800):
         state = provider.status([job])[0].state.name
         if state == name:
             return state

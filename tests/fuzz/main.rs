@@ -1,9 +1,9 @@
-//! Feeds a fuzz target whatever libFuzzer invents. `FUZZ_TARGET` names the target.
+//! libFuzzer entry point. `FUZZ_TARGET` selects the target.
 
 #![no_main]
 
 #[path = "../../src/wire/tests/targets/mod.rs"]
-#[expect(dead_code, reason = "inputs are put together by the tests")]
+#[expect(dead_code, reason = "only the tests build seed inputs")]
 mod targets;
 
 use std::sync::OnceLock;

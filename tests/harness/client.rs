@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 
 use crate::record::Record;
 
-/// Longest a client program may take, seconds.
+/// Timeout of a client command, in seconds.
 const CLIENT_MAX_S: u32 = 240;
 
-/// Which release of the clients.
+/// A release of the Slurm clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
-    /// Installed on the machine.
+    /// Installed on the host.
     V22_05,
-    /// In a side root.
+    /// Installed in a side root (see `ci/side-root`).
     V24_11,
-    /// In a side root.
+    /// Installed in a side root.
     V26_05,
 }
 
 impl Release {
-    /// All of them.
+    /// All releases, oldest first.
     pub const ALL: [Self; 3] = [Self::V22_05, Self::V24_11, Self::V26_05];
 
-    /// The release's number.
+    /// The version string, such as `22.05`.
     pub fn number(self) -> &'static str {
         match self {
             Self::V22_05 => "22.05",
@@ -35,7 +35,7 @@ impl Release {
         }
     }
 
-    /// The side root it lives in, if any.
+    /// The side root that holds this release; `None` for the host's own.
     pub(crate) fn root(self) -> Option<PathBuf> {
         match self {
             Self::V22_05 => None,
@@ -44,12 +44,12 @@ impl Release {
     }
 }
 
-/// Where scripts of `ci` keep what they install.
+/// Directory in which the `ci` scripts install tools (`FLURM_CACHE`).
 pub fn cache() -> PathBuf {
     std::env::var("FLURM_CACHE").unwrap_or("/var/cache/flurm".to_owned()).into()
 }
 
-/// Runs what follows in a side root.
+/// A command that runs its further arguments in a side root.
 pub(crate) fn in_side_root(root: &Path) -> Command {
     let mut command = Command::new(repository().join("ci/side-root"));
     command.arg("--run").arg(root);
@@ -58,32 +58,32 @@ pub(crate) fn in_side_root(root: &Path) -> Command {
 
 /// Root of the repository.
 pub fn repository() -> PathBuf {
-    let crate_folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    crate_folder.parent().expect("the crate lies in the repository").to_owned()
+    let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    crate_dir.parent().expect("the crate is inside the repository").to_owned()
 }
 
-/// What a client program did.
+/// Result of a client command.
 #[derive(Clone, Debug)]
 pub struct Ran {
-    /// Exit status; 128 and more for a signal.
+    /// Exit status; 128 or more after a signal.
     pub status: i32,
-    /// What it printed.
+    /// Standard output.
     pub out: String,
-    /// What it complained.
+    /// Standard error.
     pub err: String,
-    /// How long it took.
+    /// Elapsed wall time. For benchmarks; tests must not assert an upper bound on it.
     pub took: Duration,
 }
 
 impl Ran {
-    /// Its output; panics when it failed.
+    /// Returns stdout; panics if the command failed.
     #[track_caller]
     pub fn ok(self) -> String {
         assert!(self.status == 0, "exit status {}: {}{}", self.status, self.out, self.err);
         self.out
     }
 
-    /// Its complaint; panics when it succeeded.
+    /// Returns stderr; panics if the command succeeded.
     #[track_caller]
     pub fn refused(self) -> String {
         assert!(self.status != 0, "should have been refused: {}{}", self.out, self.err);
@@ -91,26 +91,26 @@ impl Ran {
     }
 }
 
-/// Runs clients. Cloning is cheap; the methods named after a change return a changed copy.
+/// Runs client commands with a given release, user and environment. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     release: Release,
     user: Option<String>,
     folder: PathBuf,
     environment: Vec<(String, String)>,
-    /// A command that runs the rest of the command line, as `unshare` does.
-    before: Vec<String>,
+    /// Wrapper command, such as `unshare`, that executes the rest of the command line.
+    wrapper: Vec<String>,
 }
 
 impl Client {
-    /// A client of the machine's own release, as root, with its working directory in `folder`.
+    /// A client of the host's release that runs as root in the directory `folder`.
     pub fn new(slurm_conf: &Path, folder: &Path) -> Self {
         let mut new = Self {
             release: Release::V22_05,
             user: None,
             folder: folder.to_owned(),
             environment: Vec::new(),
-            before: Vec::new(),
+            wrapper: Vec::new(),
         };
         new.set("SLURM_CONF", &slurm_conf.display().to_string());
         new.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
@@ -124,18 +124,18 @@ impl Client {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Of another release.
+    /// Selects the client release.
     pub fn release(mut self, release: Release) -> Self {
         self.release = release;
         self
     }
 
-    /// Which release it is of.
+    /// The selected release.
     pub fn of_release(&self) -> Release {
         self.release
     }
 
-    /// As another user of this machine.
+    /// Runs as the local user `name`.
     pub fn user(mut self, name: &str) -> Self {
         self.user = Some(name.to_owned());
         self.set("USER", name);
@@ -143,52 +143,52 @@ impl Client {
         self
     }
 
-    /// With another environment variable.
+    /// Sets an environment variable.
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.set(name, value);
         self
     }
 
-    /// Without an environment variable.
+    /// Unsets an environment variable.
     pub fn without(mut self, name: &str) -> Self {
         self.environment.retain(|(other, _)| other != name);
         self
     }
 
-    /// With a munge folder where clients without a configuration look for it.
+    /// Bind-mounts `folder` at `/run/munge`, where configless clients look for the MUNGE socket.
     pub fn munge_at_default(mut self, folder: &Path) -> Self {
         let mounts = "mount -t tmpfs none /run && mkdir /run/munge && \
             mount --bind \"$0\" /run/munge && exec \"$@\"";
-        self.before = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
-        self.before.push(folder.display().to_string());
+        self.wrapper = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
+        self.wrapper.push(folder.display().to_string());
         self
     }
 
-    /// With a folder where clients look for the socket that gives out tokens of auth/slurm.
+    /// Bind-mounts `folder` at `/run/slurm`, where clients look for the SACK socket of auth/slurm.
     pub fn sack_at_default(mut self, folder: &Path) -> Self {
         let mounts = "mount -t tmpfs none /run && mkdir /run/slurm && \
             mount --bind \"$0\" /run/slurm && exec \"$@\"";
-        self.before = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
-        self.before.push(folder.display().to_string());
+        self.wrapper = ["unshare", "--mount", "sh", "-c", mounts].map(str::to_owned).to_vec();
+        self.wrapper.push(folder.display().to_string());
         self
     }
 
-    /// As a client that sees the machine's own `/run`.
+    /// Removes the bind mount, so that the client sees the host's `/run`.
     pub fn without_sack(mut self) -> Self {
-        self.before.clear();
+        self.wrapper.clear();
         self
     }
 
-    /// In another working directory.
+    /// Sets the working directory.
     pub fn within(mut self, folder: &Path) -> Self {
         self.folder = folder.to_owned();
         self
     }
 
-    /// The command line that runs a program this way.
+    /// Builds the command that runs `program` with this client's settings.
     pub fn command(&self, program: &str, arguments: &[&str]) -> Command {
         let mut command = Command::new("timeout");
-        command.arg("--kill-after=5").arg(CLIENT_MAX_S.to_string()).args(&self.before);
+        command.arg("--kill-after=5").arg(CLIENT_MAX_S.to_string()).args(&self.wrapper);
         if let Some(root) = self.release.root() {
             command.arg(repository().join("ci/side-root")).arg("--run").arg(root);
         }
@@ -203,19 +203,19 @@ impl Client {
         command
     }
 
-    /// Runs a program with nothing on its standard input.
+    /// Runs a program with empty stdin.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Ran {
         self.run_with_input(program, arguments, "")
     }
 
-    /// Runs a program with a text on its standard input.
+    /// Runs a program with `input` on stdin.
     pub fn run_with_input(&self, program: &str, arguments: &[&str], input: &str) -> Ran {
         let mut command = self.command(program, arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let started = Instant::now();
         let mut child = command.spawn().unwrap_or_else(|e| panic!("could not run {program}: {e}"));
         let mut stdin = child.stdin.take().expect("stdin is a pipe");
-        // A program that ends before it has read everything is judged by its exit status.
+        // The program may exit without reading all input; its exit status reports any failure.
         let _unread = stdin.write_all(input.as_bytes());
         drop(stdin);
         let output = child.wait_with_output().expect("wait for the client");
@@ -226,44 +226,44 @@ impl Client {
         Ran { status, out: text(output.stdout), err: text(output.stderr), took }
     }
 
-    /// Submits a script (its body; the first line is added) and returns the job's id.
+    /// Submits `body` as a `/bin/sh` script and returns the job ID.
     #[track_caller]
     pub fn sbatch(&self, options: &[&str], body: &str) -> u32 {
         let printed = self.try_sbatch(options, body).ok();
         submitted(&printed).unwrap_or_else(|| panic!("no job id in {printed:?}"))
     }
 
-    /// As [`Client::sbatch`], for submissions that may be refused.
+    /// Like [`Client::sbatch`], for submissions that may be rejected.
     pub fn try_sbatch(&self, options: &[&str], body: &str) -> Ran {
         self.run_with_input("sbatch", options, &format!("#!/bin/sh\n{body}\n"))
     }
 
-    /// What `scontrol show job` says; `Err` when it says there is none.
+    /// Parsed output of `scontrol show job`, or its stderr on failure.
     pub fn find_job(&self, id: u32) -> Result<Record, String> {
         let ran = self.run("scontrol", &["show", "job", &id.to_string()]);
         if ran.status == 0 { Ok(Record::parse(&ran.out)) } else { Err(ran.err) }
     }
 
-    /// What `scontrol show job` says; panics when there is none.
+    /// Parsed output of `scontrol show job`; panics if the job is unknown.
     #[track_caller]
     pub fn job(&self, id: u32) -> Record {
         self.find_job(id).unwrap_or_else(|e| panic!("scontrol show job {id}: {e}"))
     }
 
-    /// What `scontrol show node` says.
+    /// Parsed output of `scontrol show node`.
     #[track_caller]
     pub fn node(&self, name: &str) -> Record {
         Record::parse(&self.run("scontrol", &["show", "node", name]).ok())
     }
 }
 
-/// The job id in sbatch's output.
+/// Extracts the job ID from sbatch's output.
 pub fn submitted(printed: &str) -> Option<u32> {
     let (_, after) = printed.split_once("Submitted batch job ")?;
     after.split_whitespace().next()?.parse().ok()
 }
 
-/// User and group id of a user of this machine.
+/// UID and GID of a local user.
 pub fn identity(user: &str) -> (u32, u32) {
     let passwd = fs::read_to_string("/etc/passwd").expect("read /etc/passwd");
     let found = passwd.lines().find_map(|line| {

@@ -1,4 +1,4 @@
-//! A whole cluster: munged, controllers, node daemons, in one folder.
+//! A complete cluster in one directory: munged, controllers and node daemons.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,7 +16,7 @@ use crate::selection::stable_hash;
 use crate::wait::{PATIENCE, eventually, eventually_within};
 use crate::{munge, ports};
 
-/// Whose daemons run.
+/// The implementation whose daemons run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Daemons {
     /// FLURM's, from `FLURM_BIN_DIR` or `target/release`.
@@ -26,7 +26,7 @@ pub enum Daemons {
 }
 
 impl Daemons {
-    /// The release of Slurm that they are.
+    /// The Slurm release; `None` for FLURM.
     pub fn release(self) -> Option<Release> {
         match self {
             Self::Flurm => None,
@@ -37,20 +37,20 @@ impl Daemons {
 
 /// The key of clusters with auth/slurm.
 pub const SLURM_KEY: &[u8] = b"the key of a test cluster, which keeps no secret";
-/// The number of lines of each log that a failed test prints.
+/// Number of lines of each log that a failed test prints.
 const LOG_TAIL: usize = 60;
-/// Ports from SlurmctldPort on that a controller may use: its Raft port lies 13 above.
+/// Ports reserved from `SlurmctldPort` upwards; the Raft port is at offset 13.
 const CONTROLLER_PORTS: u16 = 14;
-/// What the harness writes into a log when it starts a daemon.
+/// Marker written to a daemon's log at each start.
 const STARTED: &str = "=== started";
-/// How long a stopped daemon may take before it is killed.
+/// Grace period between SIGTERM and SIGKILL at teardown.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
-/// A running cluster. Dropping it ends every process of it and removes its folder, but keeps the
-/// folder when the test failed or `FLURM_KEEP` is set.
+/// A running cluster. Dropping it kills all its processes and removes its directory. The directory
+/// is kept if the test failed or `FLURM_KEEP` is set.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Where everything of it lives.
+    /// Directory with the cluster's configuration, state and logs.
     pub folder: PathBuf,
     /// Number of controllers.
     pub controllers: u16,
@@ -58,17 +58,17 @@ pub struct Cluster {
     pub nodes: u16,
     daemons: Daemons,
     auth_slurm: bool,
-    lasting: bool,
+    keep_running: bool,
     _ports: Vec<ports::Held>,
 }
 
 impl Cluster {
-    /// Starts a cluster in a fresh folder and waits until its nodes are idle.
+    /// Starts a cluster in a new temporary directory and waits until its nodes are idle.
     pub fn start(shape: &Shape) -> Self {
         Self::prepared(shape, |_| {})
     }
 
-    /// As [`Cluster::start`], after `prepare` has put further files into the cluster's folder.
+    /// Like [`Cluster::start`], but first lets `prepare` add files to the cluster's directory.
     pub fn prepared(shape: &Shape, prepare: impl FnOnce(&Path)) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -80,12 +80,12 @@ impl Cluster {
         cluster
     }
 
-    /// Writes the configuration of a cluster and starts its munged, but no daemon yet.
+    /// Writes the configuration and starts munged, but no other daemon.
     pub fn lay_out(shape: &Shape, folder: &Path) -> Self {
         let controller_port = ports::hold(ports::CONTROLLERS, CONTROLLER_PORTS);
         let node_port = ports::hold(ports::NODES, shape.nodes);
         for part in ["", "state", "spool", "log", "pid", "work"] {
-            fs::create_dir_all(folder.join(part)).expect("make the cluster's folder");
+            fs::create_dir_all(folder.join(part)).expect("make the cluster's directory");
         }
         open(folder, 0o755);
         open(&folder.join("work"), 0o1777);
@@ -94,7 +94,7 @@ impl Cluster {
         let newer = shape.daemons.release().is_some_and(|release| release != Release::V22_05);
         let cgroups = if newer { "disabled" } else { "cgroup/v1" };
         fs::write(folder.join("cgroup.conf"), format!("CgroupPlugin={cgroups}\n"))
-            .expect("write it");
+            .expect("write cgroup.conf");
         for node in 1..=shape.nodes {
             fs::create_dir_all(folder.join(format!("spool/n{node}"))).expect("make a spool");
         }
@@ -104,19 +104,20 @@ impl Cluster {
             nodes: shape.nodes,
             daemons: shape.daemons,
             auth_slurm: shape.auth_slurm,
-            lasting: false,
+            keep_running: false,
             _ports: vec![controller_port, node_port],
         };
         fs::write(folder.join("flurm.conf"), cluster.flurm_conf()).expect("write flurm.conf");
         if shape.auth_slurm {
             cluster.lay_out_auth_slurm();
         } else {
-            cluster.remember("munged", &munge::start(&folder.join("munge")));
+            cluster.write_pid_file("munged", &munge::start(&folder.join("munge")));
         }
         cluster
     }
 
-    /// A cluster that another program started in `folder`; it is left running when dropped.
+    /// Attaches to a cluster that another process started in `folder`. Dropping it leaves it
+    /// running.
     pub fn adopt(folder: &Path) -> Result<Self, String> {
         let text = fs::read_to_string(folder.join("slurm.conf"))
             .map_err(|e| format!("no cluster in {}: {e}", folder.display()))?;
@@ -131,14 +132,14 @@ impl Cluster {
             nodes: u16::try_from(count("n")).unwrap_or(u16::MAX),
             daemons: if flurm { Daemons::Flurm } else { Daemons::Slurm(conf::slurm_release()) },
             auth_slurm: text.contains("AuthType=auth/slurm"),
-            lasting: true,
+            keep_running: true,
             _ports: Vec::new(),
         })
     }
 
     /// Leaves the cluster running when this value is dropped.
     pub fn leave_running(&mut self) {
-        self.lasting = true;
+        self.keep_running = true;
     }
 
     /// Path of its `slurm.conf`.
@@ -146,13 +147,12 @@ impl Cluster {
         self.folder.join("slurm.conf")
     }
 
-    /// The folder in which any user may write.
+    /// The world-writable working directory of clients and jobs.
     pub fn work(&self) -> PathBuf {
         self.folder.join("work")
     }
 
-    /// Clients of the machine's release, as root; of 24.11 where those do not know how to prove who
-    /// they are.
+    /// A root client: 24.11 with auth/slurm, the daemons' release with Slurm, and otherwise 22.05.
     pub fn client(&self) -> Client {
         let client = Client::new(&self.slurm_conf(), &self.work());
         match (self.auth_slurm, self.daemons) {
@@ -162,27 +162,27 @@ impl Cluster {
         }
     }
 
-    /// The folder with the socket that gives out tokens of auth/slurm.
+    /// Directory of the SACK socket, which issues auth/slurm tokens.
     pub fn sack_folder(&self) -> PathBuf {
         self.folder.join("sack")
     }
 
-    /// Where its node daemons keep what is brief: in memory, as `/run` is on most machines.
+    /// `RunDir` of the node daemons: on tmpfs, like `/run`, and unique to the cluster's full path.
     fn run_dir(&self) -> PathBuf {
         let path = fs::canonicalize(&self.folder).unwrap_or_else(|_| self.folder.clone());
         let hash = stable_hash(path.as_os_str().as_encoded_bytes());
         Path::new("/dev/shm").join(format!("flurm-of-{hash:016x}"))
     }
 
-    /// What stands in the flurm.conf of every cluster.
+    /// The flurm.conf lines that every cluster needs.
     pub fn flurm_conf(&self) -> String {
         format!("RunDir={}\n", self.run_dir().display())
     }
 
-    /// A key, and a place of the cluster's own for the socket: many clusters run on this machine.
+    /// Writes the auth/slurm key and configures a private SACK socket, as clusters share the host.
     fn lay_out_auth_slurm(&self) {
         let sack = self.sack_folder();
-        fs::create_dir_all(&sack).expect("make the socket's folder");
+        fs::create_dir_all(&sack).expect("create the SACK directory");
         open(&sack, 0o755);
         let key = self.folder.join("slurm.key");
         fs::write(&key, SLURM_KEY).expect("write a key");
@@ -222,12 +222,12 @@ impl Cluster {
         self.start_with(name, &[]);
     }
 
-    /// Starts the daemon of a node that tells the controllers that its machine has just booted.
+    /// Starts a node daemon with `-b`, which reports a reboot to the controllers.
     pub fn boot(&self, name: &str) {
         self.start_with(name, &["-b"]);
     }
 
-    /// Starts the daemon of a node that slurm.conf does not name, with what its line is to say.
+    /// Starts a dynamic node (`-Z`) with the node parameters in `line`.
     pub fn join(&self, name: &str, line: &str) -> ports::Held {
         let port = ports::hold(ports::NODES, 1);
         let line = format!("{line} NodeAddr=127.0.0.1 Port={}", port.first);
@@ -258,7 +258,7 @@ impl Cluster {
         let mut file =
             fs::File::options().create(true).append(true).open(&log).expect("open a log");
         writeln!(file, "{STARTED} {name}").expect("write to a log");
-        self.remember(name, &Daemon::start(command, &log));
+        self.write_pid_file(name, &Daemon::start(command, &log));
     }
 
     /// The daemon of that name.
@@ -275,7 +275,7 @@ impl Cluster {
         daemon.kill();
     }
 
-    /// Asks one daemon to stop, and waits for it.
+    /// Sends SIGTERM to one daemon and waits for it to exit.
     pub fn stop(&self, name: &str) {
         let daemon = self.daemon(name).unwrap_or_else(|| panic!("no daemon {name}"));
         daemon.signal("TERM");
@@ -299,12 +299,12 @@ impl Cluster {
             if idle == nodes {
                 Ok(())
             } else {
-                Err(format!("{}{}{}", ran.out, ran.err, self.ends()))
+                Err(format!("{}{}{}", ran.out, ran.err, self.exited_daemons()))
             }
         });
     }
 
-    /// Name of the controller that leads; `None` while none does.
+    /// Name of the current leader, if there is one.
     pub fn leader(&self) -> Option<String> {
         let alive = |name: &String| self.daemon(name).is_some_and(|daemon| daemon.alive());
         let names = self.controller_names().into_iter().filter(alive);
@@ -312,7 +312,7 @@ impl Cluster {
         leading.max().map(|(_, name)| name)
     }
 
-    /// The term in which a controller leads, by what it logged since it was started.
+    /// The term in which a controller is leader, according to its log since its last start.
     fn leads_in_term(&self, name: &str) -> Option<u64> {
         let bytes = fs::read(self.log(name)).ok()?;
         let text = String::from_utf8_lossy(&bytes);
@@ -326,7 +326,7 @@ impl Cluster {
         digits.parse().ok()
     }
 
-    /// Name of the controller that leads, waiting for one.
+    /// Waits for a leader and returns its name.
     pub fn wait_leader(&self) -> String {
         eventually("some controller leads", || self.leader().ok_or("none"))
     }
@@ -344,14 +344,14 @@ impl Cluster {
         lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n")
     }
 
-    /// Which daemons have ended, and their last words.
-    fn ends(&self) -> String {
+    /// Names and log tails of the daemons that have exited.
+    fn exited_daemons(&self) -> String {
         let names = self.controller_names().into_iter().chain(self.node_names());
         let ended = names.filter(|name| self.daemon(name).is_some_and(|daemon| !daemon.alive()));
         ended.map(|name| format!("\n{name} has ended: {}", self.tail(&name))).collect()
     }
 
-    /// Panics when a daemon has ended or has logged a panic.
+    /// Panics if a daemon has exited or logged a panic.
     #[track_caller]
     pub fn assert_healthy(&self) {
         for name in self.controller_names().into_iter().chain(self.node_names()) {
@@ -371,7 +371,7 @@ impl Cluster {
         }
     }
 
-    /// Ends every process of the cluster: daemons, step daemons, jobs.
+    /// Kills every process of the cluster: daemons, step daemons and jobs.
     pub fn stop_all(&self) {
         let names = self.controller_names().into_iter().chain(self.node_names());
         let running: Vec<Daemon> = names.filter_map(|name| self.daemon(&name)).collect();
@@ -382,7 +382,7 @@ impl Cluster {
         while running.iter().any(Daemon::alive) && started.elapsed() < STOP_MAX {
             std::thread::sleep(Duration::from_millis(20));
         }
-        // A process may start another one while it is being ended: look again until none is left.
+        // A process may fork while it is being killed, so rescan until none is left.
         eventually("every process of the cluster is gone", || {
             let left = process::of_cluster(&self.folder);
             for pid in &left {
@@ -390,11 +390,11 @@ impl Cluster {
             }
             if left.is_empty() { Ok(()) } else { Err(left) }
         });
-        // It is not there where no node daemon had anything to keep.
+        // The directory exists only if a node daemon used it.
         let _ = fs::remove_dir_all(self.run_dir());
     }
 
-    fn remember(&self, name: &str, daemon: &Daemon) {
+    fn write_pid_file(&self, name: &str, daemon: &Daemon) {
         let text = format!("{} {}\n", daemon.pid, daemon.born);
         fs::write(self.folder.join("pid").join(name), text).expect("write a pid file");
     }
@@ -402,7 +402,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if self.lasting {
+        if self.keep_running {
             return;
         }
         if std::thread::panicking() {
@@ -413,7 +413,7 @@ impl Drop for Cluster {
         }
         self.stop_all();
         if !std::thread::panicking() && std::env::var_os("FLURM_KEEP").is_none() {
-            fs::remove_dir_all(&self.folder).expect("remove the cluster's folder");
+            fs::remove_dir_all(&self.folder).expect("remove the cluster's directory");
         }
     }
 }

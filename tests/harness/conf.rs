@@ -1,4 +1,4 @@
-//! The `slurm.conf` of a test cluster: one text for FLURM and for Debian's own Slurm.
+//! The `slurm.conf` of a test cluster, shared by FLURM and Debian's Slurm.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use crate::client::Release;
 use crate::cluster::Daemons;
 use crate::munge;
 
-/// How a cluster looks.
+/// Size and configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct Shape {
-    /// Whose daemons run.
+    /// The implementation whose daemons run.
     pub daemons: Daemons,
     /// Number of controllers, 1 to 5. Real Slurm gets one.
     pub controllers: u16,
@@ -19,20 +19,21 @@ pub struct Shape {
     pub cpus: u16,
     /// Memory of each node, MiB.
     pub memory_mib: u32,
-    /// Further lines, put before the node lines.
+    /// Additional slurm.conf lines, placed before the node definitions.
     pub lines: Vec<String>,
-    /// What further partitions there are, as whole lines.
+    /// Additional `PartitionName=` lines.
     pub partitions: Vec<String>,
-    /// Whether daemons and clients use auth/slurm and know nothing of munge.
+    /// Whether to use auth/slurm instead of MUNGE.
     pub auth_slurm: bool,
-    /// What else the line of the nodes says.
+    /// Additional parameters of the `NodeName=` line.
     pub node_words: String,
 }
 
 impl Shape {
-    /// One controller, for stories in which it plays no part who leads, and two nodes of four CPUs.
-    /// `FLURM_AGAINST=slurm` makes it a cluster of Debian's own Slurm, which shows whether a test states
-    /// Slurm's behaviour or only ours; `slurm-24.11` and `slurm-26.05` take those releases.
+    /// One controller and two nodes of four CPUs, for tests that do not involve failover.
+    ///
+    /// `FLURM_AGAINST=slurm` selects Debian's Slurm 22.05 instead, to verify that a test describes
+    /// Slurm's behaviour; `slurm-24.11` and `slurm-26.05` select those releases.
     pub fn small() -> Self {
         let flurm = Self {
             daemons: Daemons::Flurm,
@@ -48,66 +49,66 @@ impl Shape {
         if against_slurm() { flurm.real() } else { flurm }
     }
 
-    /// The same with three controllers.
+    /// Like [`Shape::small`], with three controllers.
     pub fn replicated() -> Self {
         Self::small().controllers(3)
     }
 
-    /// As many controllers.
+    /// Sets the number of controllers.
     pub fn controllers(mut self, count: u16) -> Self {
         self.controllers = if self.daemons.release().is_some() { 1 } else { count };
         self
     }
 
-    /// As many nodes.
+    /// Sets the number of nodes.
     pub fn nodes(mut self, count: u16) -> Self {
         self.nodes = count;
         self
     }
 
-    /// As many CPUs a node.
+    /// Sets the CPUs per node.
     pub fn cpus(mut self, count: u16) -> Self {
         self.cpus = count;
         self
     }
 
-    /// As much memory a node, MiB.
+    /// Sets the memory per node, in MiB.
     pub fn memory(mut self, mib: u32) -> Self {
         self.memory_mib = mib;
         self
     }
 
-    /// A line for `slurm.conf`, instead of the usual one with that key; `FOLDER` in it stands for the cluster's folder.
+    /// Adds a slurm.conf line, replacing the default line with the same key. `FOLDER` expands to
+    /// the cluster's directory.
     pub fn line(mut self, line: impl Into<String>) -> Self {
         self.lines.push(line.into());
         self
     }
 
-    /// Further words of the nodes' line, such as `Gres=gpu:2`.
+    /// Sets additional node parameters, such as `Gres=gpu:2`.
     pub fn node_words(mut self, words: &str) -> Self {
         self.node_words = format!(" {words}");
         self
     }
 
-    /// One more `PartitionName=` line.
+    /// Adds a `PartitionName=` line.
     pub fn partition(mut self, line: impl Into<String>) -> Self {
         self.partitions.push(line.into());
         self
     }
 
-    /// With auth/slurm instead of munge, and a key of its own. Its clients are of 24.11, because those
-    /// of 22.05 do not know it.
+    /// Uses auth/slurm instead of MUNGE. Clients then default to 24.11, as 22.05 lacks the plugin.
     pub fn auth_slurm(mut self) -> Self {
         self.auth_slurm = true;
         self.line("AuthType=auth/slurm").line("CredType=auth/slurm").line("AuthInfo=ttl=60")
     }
 
-    /// The same cluster run by Debian's own slurmctld and slurmd.
+    /// Uses Debian's slurmctld and slurmd, of the release [`slurm_release`].
     pub fn real(self) -> Self {
         self.real_of(slurm_release())
     }
 
-    /// The same of another release.
+    /// Uses slurmctld and slurmd of the given release.
     pub fn real_of(mut self, release: Release) -> Self {
         self.daemons = Daemons::Slurm(release);
         self.controllers = 1;
@@ -115,12 +116,12 @@ impl Shape {
     }
 }
 
-/// True when the tests are to judge Debian's own Slurm instead of FLURM.
+/// Whether the tests run against Slurm instead of FLURM (`FLURM_AGAINST`).
 pub fn against_slurm() -> bool {
     std::env::var("FLURM_AGAINST").is_ok_and(|value| value.starts_with("slurm"))
 }
 
-/// The release of Slurm that is judged, and of the clients that judge it: older ones take no newer clients.
+/// The Slurm release under test. Clients use it too, because Slurm rejects newer clients.
 pub fn slurm_release() -> Release {
     let asked = std::env::var("FLURM_AGAINST").unwrap_or_default();
     let number = asked.trim_start_matches("slurm").trim_start_matches('-');
@@ -129,18 +130,18 @@ pub fn slurm_release() -> Release {
     known.unwrap_or(Release::V22_05)
 }
 
-/// Name and address of a controller, from 1.
+/// Name and address of a controller, numbered from 1.
 pub fn controller(daemons: Daemons, number: u16) -> (String, String) {
     assert!((1..=5).contains(&number), "controllers are numbered from 1 to 5");
     let name = match daemons {
         Daemons::Flurm => format!("c{number}"),
-        // Real slurmctld finds itself by the machine's own name.
+        // slurmctld identifies its `SlurmctldHost` entry by the host name.
         Daemons::Slurm(_) => hostname(),
     };
     (name, format!("127.0.0.{number}"))
 }
 
-/// This machine's name without its domain.
+/// The short host name.
 pub fn hostname() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("read the host name");
     name.trim().split('.').next().unwrap_or_default().to_owned()
@@ -158,7 +159,7 @@ fn range(prefix: &str, first: u16, count: u16) -> String {
 pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port: u16) -> String {
     let key = |line: &str| line.split('=').next().unwrap_or_default().to_owned();
     let own: Vec<String> = shape.lines.iter().map(|line| key(line)).collect();
-    let mut lines = usual_lines(shape, folder, controller_port);
+    let mut lines = default_lines(shape, folder, controller_port);
     lines.retain(|line| !own.contains(&key(line)));
     let folder_name = folder.display().to_string();
     lines.extend(shape.lines.iter().map(|line| line.replace("FOLDER", &folder_name)));
@@ -176,8 +177,8 @@ pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port:
     lines.join("\n") + "\n"
 }
 
-/// What stands in every cluster's file unless the shape says otherwise.
-fn usual_lines(shape: &Shape, folder: &Path, controller_port: u16) -> Vec<String> {
+/// Default lines, which [`Shape::line`] can override.
+fn default_lines(shape: &Shape, folder: &Path, controller_port: u16) -> Vec<String> {
     let controllers = (1..=shape.controllers).map(|number| controller(shape.daemons, number));
     let mut lines: Vec<String> =
         controllers.map(|(name, address)| format!("SlurmctldHost={name}({address})")).collect();

@@ -1,8 +1,8 @@
-//! Whole clusters on the loopback interface, made of real processes, for tests and for trying out.
+//! Clusters of real processes on the loopback interface, for tests and `ci/try`.
 //!
-//! A [`Cluster`] has its own folder, munged, ports, controllers and node daemons: FLURM's, or
-//! Debian's own Slurm to compare with. [`Client`] runs unmodified Slurm clients of three releases
-//! as any user. This crate knows the daemons only as programs; it links none of their code.
+//! A [`Cluster`] has its own directory, munged, ports, controllers and node daemons: FLURM's, or
+//! Debian's Slurm for comparison. [`Client`] runs unmodified Slurm clients of three releases as any
+//! user. This crate executes the daemons and links none of their code.
 
 pub mod client;
 pub mod cluster;

@@ -1,4 +1,4 @@
-//! `flurm-cluster`: starts, changes and ends a cluster in a folder. `ci/try` drives it.
+//! `flurm-cluster`: starts, controls and stops a cluster in a directory. Used by `ci/try`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -9,25 +9,25 @@ use std::process::Command;
 use crate::process::Daemon;
 use crate::wait::eventually;
 
-/// Bytes in a fresh key.
+/// Length of a generated key, in bytes.
 const KEY_LEN: u64 = 128;
 
-/// Path of the socket in a munge folder.
+/// Path of the socket in a munged directory.
 pub fn socket(folder: &Path) -> PathBuf {
     folder.join("munge.socket.2")
 }
 
-/// Starts a munged that keeps everything in `folder`; a key already there is used.
+/// Starts a munged with all its files in `folder`, reusing an existing key.
 pub fn start(folder: &Path) -> Daemon {
-    fs::create_dir_all(folder).expect("make the munge folder");
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).expect("open the folder");
+    fs::create_dir_all(folder).expect("create the munge directory");
+    fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).expect("set permissions");
     let key = folder.join("key");
     if !key.exists() {
         let mut bytes = Vec::new();
         let source = fs::File::open("/dev/urandom").expect("open /dev/urandom");
         source.take(KEY_LEN).read_to_end(&mut bytes).expect("read /dev/urandom");
         fs::write(&key, bytes).expect("write the key");
-        fs::set_permissions(&key, fs::Permissions::from_mode(0o400)).expect("close the key");
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o400)).expect("protect the key");
     }
     let mut command = Command::new("munged");
     command.args(["--foreground", "--force", "--num-threads=10"]);

@@ -1,7 +1,7 @@
-//! Port numbers that no other cluster of this machine uses at the same time.
+//! Port reservation among the clusters of one host.
 //!
-//! A number is held by listening on it at an address that clusters do not use, so the hold ends
-//! with its owner, however that ends.
+//! A port is reserved by listening on it at a loopback address that clusters do not use, so the
+//! kernel releases the reservation when its owner exits.
 
 use std::net::TcpListener;
 use std::ops::Range;
@@ -15,20 +15,20 @@ pub const NODES: Range<u16> = 17_001..17_101;
 const HOLDER: &str = "127.0.0.99";
 const USED: [&str; 5] = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"];
 
-/// A run of consecutive port numbers, held until dropped.
+/// Consecutive ports, reserved until dropped.
 #[derive(Debug)]
 pub struct Held {
-    /// The lowest one.
+    /// The lowest port.
     pub first: u16,
     _holders: Vec<TcpListener>,
 }
 
-/// One search at a time: two that go on side by side take each other's ports away to the end.
+/// Serializes searches: concurrent ones could block each other through the whole range.
 static SEARCH: Mutex<()> = Mutex::new(());
 
-/// Holds `count` consecutive free ports of `range`; panics when there are none.
+/// Reserves `count` consecutive free ports in `range`; panics if there are none.
 pub fn hold(range: Range<u16>, count: u16) -> Held {
-    assert!(count > 0, "no port wanted");
+    assert!(count > 0, "count must be positive");
     let _alone = SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
     let mut first = range.start;
     while first + count <= range.end {
@@ -64,9 +64,9 @@ mod tests {
         let two = hold(range.clone(), 3);
         assert!(two.first >= one.first + 3);
         drop(one);
-        // A process that another test is about to start has the listeners too, until it runs its
-        // program: for a moment nobody may have the numbers.
-        eventually("numbers that were let go are free again", || {
+        // A child forked by another test inherits the listeners until it calls exec, so the ports
+        // may stay bound briefly.
+        eventually("released ports are free again", || {
             let again = hold(range.clone(), 3);
             assert!(again.first + 3 <= two.first || again.first >= two.first + 3);
             let lowest = again.first;
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "no 11 consecutive ports")]
-    fn a_range_without_room_is_told() {
+    fn an_exhausted_range_panics() {
         hold(21_980..21_990, 11);
     }
 }

@@ -1,4 +1,4 @@
-//! Processes of a cluster: started in their own session, found again by the cluster's folder.
+//! Processes of a cluster: started in their own process group, found by the cluster's directory.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -7,17 +7,17 @@ use std::process::{Command, Stdio};
 
 use crate::wait::eventually;
 
-/// A daemon that was started and is known by its process id, also to a later program.
+/// Handle to a daemon process. It remains valid in another program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Daemon {
     /// Process id.
     pub pid: u32,
-    /// Its start time in clock ticks, so that a reused id is not taken for it.
+    /// Start time in clock ticks, which guards against PID reuse.
     pub born: u64,
 }
 
 impl Daemon {
-    /// Starts `command` in a process group of its own; what it prints goes to `log`, appended.
+    /// Starts `command` in a new process group and appends its output to `log`.
     pub fn start(mut command: Command, log: &Path) -> Self {
         let out = File::options().create(true).append(true).open(log).expect("open the log");
         let err = out.try_clone().expect("share the log");
@@ -29,34 +29,34 @@ impl Daemon {
             .spawn()
             .unwrap_or_else(|e| panic!("could not start {:?}: {e}", command.get_program()));
         let pid = child.id();
-        let born = born(pid).expect("a process that nobody waited for is in /proc");
-        // Somebody must wait for it, or it stays as a zombie after its end.
+        let born = born(pid).expect("an unreaped child is in /proc");
+        // Reap the child so that it does not become a zombie.
         std::thread::spawn(move || child.wait());
         Self { pid, born }
     }
 
-    /// A daemon that another program started; `None` when it has ended.
+    /// Handle to a running process; `None` if it has exited.
     pub fn found(pid: u32) -> Option<Self> {
         Some(Self { pid, born: born(pid)? })
     }
 
-    /// True while it runs.
+    /// Whether the process is running.
     pub fn alive(&self) -> bool {
         born(self.pid) == Some(self.born)
     }
 
-    /// Sends a signal by name, such as `KILL`; false when it has ended already.
+    /// Sends a signal by name, such as `KILL`; returns false if the process has exited.
     pub fn signal(&self, name: &str) -> bool {
         self.alive() && signal(self.pid, name)
     }
 
-    /// Kills it without warning and waits until it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&self) {
         self.signal("KILL");
         self.wait_gone();
     }
 
-    /// Waits until it is gone.
+    /// Waits for the process to exit.
     pub fn wait_gone(&self) {
         eventually(&format!("process {} is gone", self.pid), || {
             if self.alive() { Err("still there") } else { Ok(()) }
@@ -64,7 +64,7 @@ impl Daemon {
     }
 }
 
-/// Sends a signal to a process; false when there is none.
+/// Sends a signal; returns false if the process does not exist.
 pub fn signal(pid: u32, name: &str) -> bool {
     let status = Command::new("kill")
         .args([&format!("-{name}"), &pid.to_string()])
@@ -74,13 +74,13 @@ pub fn signal(pid: u32, name: &str) -> bool {
     status.success()
 }
 
-/// Start time of a process in clock ticks since boot; `None` for one that ended or is a zombie.
+/// Start time in clock ticks since boot; `None` if the process has exited or is a zombie.
 fn born(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name in parentheses may hold anything; the fields are counted after it.
+    // The command name in parentheses may contain any character, so count fields after it.
     let (_, fields) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = fields.split_whitespace().collect();
-    // A process whose first thread has ended holds its ports until the last one has.
+    // A process whose main thread has exited keeps its sockets until the last thread exits.
     let threads: u32 = fields.get(17)?.parse().ok()?;
     let ended = match *fields.first()? {
         "X" => true,
@@ -90,12 +90,12 @@ fn born(pid: u32) -> Option<u64> {
     if ended { None } else { fields.get(19)?.parse().ok() }
 }
 
-/// Programs that belong to a cluster when their arguments or environment name its folder.
+/// Programs that belong to a cluster if their arguments or environment mention its directory.
 const DAEMONS: [&str; 7] =
     ["flurmctld", "flurmd", "flurmstepd", "munged", "slurmctld", "slurmd", "slurmstepd"];
 
-/// Every process of the cluster in `folder`: daemons that name it, and everything its jobs started.
-/// A shell or a client that merely has `SLURM_CONF` set is none of them.
+/// PIDs of the daemons and job processes of the cluster in `folder`. Shells and clients that merely
+/// have `SLURM_CONF` set are excluded.
 pub fn of_cluster(folder: &Path) -> Vec<u32> {
     let needle = folder.display().to_string();
     let needle = needle.trim_end_matches('/');
@@ -135,7 +135,7 @@ fn mentions_directory(text: &str, directory: &str) -> bool {
     })
 }
 
-/// Argument strings of a process; empty when it has ended.
+/// Command line of a process; empty if it has exited.
 pub fn arguments(pid: u32) -> Vec<String> {
     let bytes = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     bytes

@@ -1,25 +1,25 @@
-//! A recording relay between a client and a controller, to keep real bytes and send them again.
+//! A recording proxy between a client and a controller, to capture requests for replay.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Longest a reply is waited for.
+/// Timeout for a reply.
 const REPLY_MAX: Duration = crate::wait::PATIENCE;
-/// Longest reply kept, bytes.
+/// Maximum reply size, in bytes.
 const REPLY_LEN_MAX: u64 = 16 << 20;
 
-/// Relays connections to one address and keeps what the clients sent.
+/// Forwards connections to one address and records the requests.
 #[derive(Debug)]
 pub struct Recorder {
-    /// Where clients connect.
+    /// The listening port.
     pub port: u16,
     sent: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
 impl Recorder {
-    /// Listens on `address` at a port the system chooses. It relays until the test program ends.
+    /// Listens on an ephemeral port of `address` until the test process exits.
     pub fn start(address: &str, target: SocketAddr) -> Self {
         let listener = TcpListener::bind((address, 0)).expect("listen");
         let port = listener.local_addr().expect("a listener has an address").port();
@@ -34,7 +34,7 @@ impl Recorder {
         Self { port, sent }
     }
 
-    /// What each connection sent so far, in order of arrival.
+    /// The recorded requests, in order of arrival.
     pub fn sent(&self) -> Vec<Vec<u8>> {
         self.sent.lock().expect("no relay panics while it holds the lock").clone()
     }
@@ -44,12 +44,12 @@ fn relay(mut client: TcpStream, target: SocketAddr, keep: &Mutex<Vec<Vec<u8>>>) 
     let Ok(request) = read_frame(&mut client) else { return };
     keep.lock().expect("no relay panics while it holds the lock").push(request.clone());
     if let Ok(reply) = exchange(target, &request) {
-        // A client that has gone away needs no reply.
+        // The client may have disconnected.
         let _gone = client.write_all(&reply);
     }
 }
 
-/// Reads one frame with its length word.
+/// Reads one frame, including its length prefix.
 fn read_frame(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     stream.set_read_timeout(Some(REPLY_MAX))?;
     let mut length = [0; 4];
@@ -59,12 +59,12 @@ fn read_frame(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Sends bytes and returns everything that comes back until the other side closes or falls silent.
+/// Sends `request` and returns the first reply frame.
 pub fn exchange(target: SocketAddr, request: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(target)?;
     stream.set_read_timeout(Some(REPLY_MAX))?;
     stream.write_all(request)?;
     let first = read_frame(&mut stream)?;
-    assert!(first.len() as u64 <= REPLY_LEN_MAX, "a reply without bound");
+    assert!(first.len() as u64 <= REPLY_LEN_MAX, "reply exceeds the size limit");
     Ok(first)
 }

@@ -1,4 +1,4 @@
-//! `scontrol show …` output as fields.
+//! Parser for the output of `scontrol show`.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct Record(BTreeMap<String, String>);
 
 impl Record {
-    /// Reads one record: `Key=value` pairs in lines; a value may hold blanks when it ends a line.
+    /// Parses the `Key=value` pairs of one record. Values may contain spaces.
     pub fn parse(text: &str) -> Self {
         let mut fields = BTreeMap::new();
         for line in text.lines() {
@@ -16,7 +16,7 @@ impl Record {
                 let start = line[..at].rfind(' ').map_or(0, |blank| blank + 1);
                 let key = &line[start..at];
                 let first = key.chars().next().is_some_and(|c| c.is_ascii_uppercase());
-                // A key is a capitalised word; `cpu=1,mem=1M` and `a=b` inside a value are none.
+                // Keys are capitalised, unlike `cpu=1,mem=1M` or `a=b` inside a value.
                 if first && !key.contains(['=', ',', '"']) && starts.last() != Some(&start) {
                     starts.push(start);
                 }
@@ -36,12 +36,12 @@ impl Record {
         text.split("\n\n").map(Self::parse).filter(|record| !record.0.is_empty()).collect()
     }
 
-    /// A field; panics when the record has none of that name.
+    /// The value of a field; panics if it is missing.
     pub fn get(&self, key: &str) -> &str {
         self.find(key).unwrap_or_else(|| panic!("no {key} in {:?}", self.0))
     }
 
-    /// A field, if there is one of that name.
+    /// The value of a field, if present.
     pub fn find(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str)
     }
@@ -51,7 +51,7 @@ impl Record {
         self.0.keys().map(String::as_str)
     }
 
-    /// True for a job that has ended for good.
+    /// Whether the job is in a terminal state.
     pub fn ended(&self) -> bool {
         let state = self.get("JobState");
         !matches!(
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_fields_of_a_line_are_told_apart() {
+    fn a_line_may_hold_several_fields() {
         let record = Record::parse("JobId=7 JobName=a b\n   TRES=cpu=1,mem=2M UserId=me(1)\n");
         assert_eq!(record.get("JobId"), "7");
         assert_eq!(record.get("JobName"), "a b");

@@ -1,5 +1,5 @@
-//! Tokens as others than the daemons make them: an issuer of auth/jwt tokens (HS256 with a shared key,
-//! RS256 with OpenSSL), and a thief of the cluster's key, or of another's, for auth/slurm.
+//! Token generation independent of the daemons: auth/jwt (HS256 with a shared key, RS256 with
+//! OpenSSL) and auth/slurm with any key.
 
 use std::fs;
 use std::io::Write as _;
@@ -28,29 +28,29 @@ fn hs256_with(key: &[u8], header: &str, claims: &str) -> String {
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()))
 }
 
-/// What an auth/slurm token says.
+/// Claims of an auth/slurm token.
 #[derive(Clone, Debug)]
 pub struct SlurmClaims<'a> {
     /// Name of the cluster.
     pub cluster: &'a str,
-    /// What for: `sack` for a client's message.
+    /// Purpose of the token: `sack` for a client request.
     pub context: &'a str,
-    /// Whose it is.
+    /// UID of the sender.
     pub uid: u32,
-    /// When it was made, seconds since the epoch.
+    /// Issue time, in seconds since the epoch.
     pub issued_s: u64,
-    /// When it ends.
+    /// Expiry time, in seconds since the epoch.
     pub expires_s: u64,
-    /// Whose eyes it is for.
+    /// UID allowed to decode the token (`ruid`).
     pub reader: u32,
 }
 
-/// A token of auth/slurm as Slurm itself makes it, around a payload.
+/// An auth/slurm token in Slurm's format, carrying `payload`.
 pub fn slurm(key: &[u8], claims: &SlurmClaims<'_>, payload: &[u8]) -> String {
     hs256(key, &slurm_claims(claims, payload))
 }
 
-/// As [`slurm`], with a key that has a name.
+/// Like [`slurm`], with `name` as the key ID.
 pub fn slurm_named(key: &[u8], name: &str, claims: &SlurmClaims<'_>, payload: &[u8]) -> String {
     let header = format!(r#"{{"alg":"HS256","kid":"{name}","typ":"JWT"}}"#);
     hs256_with(key, &header, &slurm_claims(claims, payload))
@@ -66,7 +66,7 @@ fn slurm_claims(claims: &SlurmClaims<'_>, payload: &[u8]) -> String {
     format!("{{{texts},{times},{numbers}}}")
 }
 
-/// An outside issuer with an RSA key of its own, which OpenSSL holds.
+/// An external token issuer with its own RSA key, implemented with OpenSSL.
 #[derive(Debug)]
 pub struct Issuer {
     pem: std::path::PathBuf,
@@ -74,7 +74,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Makes a key in `folder`; tokens name it `name`.
+    /// Generates a key with the ID `name` in `folder`.
     pub fn new(folder: &Path, name: &str) -> Self {
         let pem = folder.join(format!("{name}.pem"));
         let made = Command::new("openssl").args(["genrsa", "-out"]).arg(&pem).arg("2048").output();
@@ -83,13 +83,13 @@ impl Issuer {
         Self { pem, name: name.to_owned() }
     }
 
-    /// The public half as an entry of a JSON web key set.
+    /// The public key as a JWK.
     pub fn jwk(&self) -> String {
         let mut openssl = Command::new("openssl");
         openssl.args(["rsa", "-noout", "-modulus", "-in"]).arg(&self.pem);
-        let told = openssl.output().expect("run openssl").stdout;
-        let told = String::from_utf8(told).expect("a modulus is text");
-        let hex = told.trim().strip_prefix("Modulus=").expect("a modulus").to_owned();
+        let output = openssl.output().expect("run openssl").stdout;
+        let output = String::from_utf8(output).expect("a modulus is text");
+        let hex = output.trim().strip_prefix("Modulus=").expect("a modulus").to_owned();
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
         let modulus: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
         let (name, modulus) = (&self.name, URL_SAFE_NO_PAD.encode(modulus));

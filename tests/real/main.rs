@@ -1,8 +1,8 @@
-//! Real clients against real daemons: what a user of Slurm sees of FLURM.
+//! End-to-end tests with unmodified Slurm clients and real daemons.
 //!
-//! Run by `ci/test` as root with built daemons. With `FLURM_AGAINST=slurm` the same tests judge
-//! Debian's own Slurm 22.05, which shows that they state Slurm's behaviour; the modules about
-//! failover and restarts of several controllers then have nothing to judge.
+//! `ci/test` runs them as root. With `FLURM_AGAINST=slurm` they run against Debian's Slurm 22.05,
+//! to verify that they describe Slurm's behaviour; tests specific to FLURM are then skipped. See
+//! [`flurm_tests::selection`] for the other variables.
 
 mod compatibility;
 mod execution;
@@ -17,9 +17,9 @@ use std::process::Command;
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases};
 
-/// An ordinary user that every Debian machine has.
+/// An unprivileged user that exists on every Debian system.
 const ALICE: &str = "backup";
-/// Another one.
+/// A second unprivileged user.
 const BOB: &str = "daemon";
 
 /// Script of a job that runs until the test calls [`finish`].
@@ -39,7 +39,7 @@ fn unix_time(record: &Record, key: &str) -> i64 {
     seconds.unwrap_or_else(|_| panic!("{key} is not a timestamp: {record:?}"))
 }
 
-/// Waits for a job's end and returns its last record.
+/// Waits until a job has finished and returns its record.
 #[track_caller]
 fn ended(client: &Client, id: u32) -> Record {
     eventually(&format!("job {id} ends"), || {
@@ -57,7 +57,7 @@ fn reaches(client: &Client, id: u32, state: &str) -> Record {
     })
 }
 
-/// The text of a file once it holds at least one line.
+/// Waits until a file ends with a complete line and returns its contents.
 #[track_caller]
 fn first_text(path: &Path) -> String {
     eventually(&format!("{} has a line", path.display()), || {
@@ -66,32 +66,32 @@ fn first_text(path: &Path) -> String {
     })
 }
 
-/// Runs a story with the clients of each release. Slurm 22.05 itself refuses newer clients.
-fn each_release(shape: &Shape, story: impl Fn(&Cluster, &Client)) {
-    each_release_on(Cluster::start(shape), story);
+/// Starts a cluster and runs a test with each client release that [`releases`] selects.
+fn each_release(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+    each_release_on(Cluster::start(shape), test);
 }
 
-/// The same on a cluster of its own.
-fn each_release_on(cluster: Cluster, story: impl Fn(&Cluster, &Client)) {
-    with_releases(&releases(&Release::ALL), cluster, story);
+/// Like [`each_release`], on a cluster that the caller has started.
+fn each_release_on(cluster: Cluster, test: impl Fn(&Cluster, &Client)) {
+    with_releases(&releases(&Release::ALL), cluster, test);
 }
 
 /// Like [`each_release`], but with all three releases regardless of `FLURM_MATRIX`.
-fn all_releases(shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+fn all_releases(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
     let all = if against_slurm() { vec![slurm_release()] } else { Release::ALL.to_vec() };
-    with_releases(&all, Cluster::start(shape), story);
+    with_releases(&all, Cluster::start(shape), test);
 }
 
 /// Runs a test as [`ALICE`] once per given release, then checks that no daemon has failed.
-fn with_releases(releases: &[Release], cluster: Cluster, story: impl Fn(&Cluster, &Client)) {
+fn with_releases(releases: &[Release], cluster: Cluster, test: impl Fn(&Cluster, &Client)) {
     for &release in releases {
         println!("clients of {}", release.number());
-        story(&cluster, &alice(&cluster).release(release));
+        test(&cluster, &alice(&cluster).release(release));
     }
     cluster.assert_healthy();
 }
 
-/// Clients of the ordinary user.
+/// A client that runs as [`ALICE`].
 fn alice(cluster: &Cluster) -> Client {
     cluster.client().user(ALICE)
 }

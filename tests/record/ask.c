@@ -1,6 +1,6 @@
-/* Calls Slurm's own library where no program of Slurm's makes the call from a command line.
- * Sees no header of any release: what it passes are numbers, texts and records that the library
- * itself gave out.
+/* Calls libslurm functions that no Slurm command exposes.
+ * Uses no Slurm headers: it passes only integers, strings and records that the library
+ * itself returned.
  *
  *   ask <libslurmfull.so> <call> [argument...]
  */
@@ -19,7 +19,7 @@ struct step {
 
 static void *library;
 
-/* The call of this name, as a function of anything. */
+/* Looks up a function by name, without a prototype. */
 static void *call(const char *name)
 {
 	void *found = dlsym(library, name);
@@ -40,7 +40,7 @@ static int names_steps(void)
 /* Numbers of slurmdb messages that `slurmdb_usage_get` takes. */
 enum { ASSOC_USAGE = 1411, CLUSTER_USAGE = 1413, WCKEY_USAGE = 1457 };
 
-/* First record of what a listing call of the accounting daemon gives. */
+/* First record returned by a slurmdb listing call. */
 static void *first(void *connection, const char *listing, void **list)
 {
 	void *(*get)(void *, void *) = call(listing);

@@ -104,14 +104,14 @@ CONF
     chmod 600 "$work/slurmdbd.conf"
 }
 
-# Further controllers and what else only some stories need.
+# Additional controllers and settings that only some recordings need.
 widen_conf() {
     local conf="$work/slurm.conf"
     sed -i -e '/^SlurmctldHost=/a SlurmctldHost=second(127.0.0.2)\nSlurmctldHost=third(127.0.0.3)' \
         -e 's/^PrologFlags=.*/PrologFlags=Alloc,Contain,X11/' \
         -e 's/^ProctrackType=.*/ProctrackType=proctrack\/pgid/' "$conf"
     sed -i 's/^PreemptMode=.*/PreemptMode=CANCEL/' "$conf"
-    # Programs without a configuration know no other way than munge.
+    # Configless programs can authenticate only with MUNGE.
     sed -i 's|^AuthAltTypes=.*|AuthAltTypes=auth/jwt,auth/munge|' "$conf"
     mount -t tmpfs run /run
     chmod 755 /run
@@ -136,7 +136,7 @@ CONF
     [ "$release" != 22.05 ] || stand_in_for_meter
 }
 
-# 22.05 has no answer about energy where nothing measures it.
+# 22.05 does not answer energy requests without an energy plugin.
 stand_in_for_meter() {
     local part
     mkdir "$work/sys"
@@ -152,7 +152,7 @@ stand_in_for_meter() {
         >> "$work/slurm.conf"
 }
 
-# Says that there is a cookie for every display. Daemons see what is mounted before they start.
+# A mock xauth that has a cookie for every display. Daemons see only mounts made before they start.
 stand_in_for_xauth() {
     mkdir "$work/over" "$work/under"
     mount -t overlay programs "$root/usr/bin" \
@@ -213,14 +213,14 @@ start_daemons() {
         answers sinfo -h -N -p main -o %T | grep -c idle | grep -q 3"
 }
 
-# A further controller, on a machine of that name. It would end the process in another's pid file.
+# Starts another controller under this host name. With a shared PID file it would kill the first.
 stand_by() { # name
     sed "s|^SlurmctldPidFile=.*|SlurmctldPidFile=$work/$1.pid|" "$work/slurm.conf" > "$work/$1.conf"
     unshare --uts sh -c 'hostname "$1"; shift; exec "$@"' sh "$1" env SLURM_CONF="$work/$1.conf" \
         ${root:+"$here/ci/side-root" --run "$root"} slurmctld -D -v > "$work/log/$1.out" 2>&1 &
 }
 
-# Ends a controller as a power failure does.
+# Kills a controller without a clean shutdown.
 lose_controller() { # pid file
     kill -9 "$(cat "$1")" || true
     sleep 1

@@ -1,5 +1,5 @@
-# What scrun and the process that it leaves with a container say to each other, through a socket that
-# a network does not see: the way leads over a port instead. Sourced by `ci/record`.
+# RPCs between scrun and its anchor process. Their Unix socket is relayed through a TCP port
+# so that they can be captured. Sourced by `ci/record`.
 # shellcheck shell=bash disable=SC2154,SC2034 # set by ci/record, read by it
 
 more=""

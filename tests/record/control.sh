@@ -1,4 +1,4 @@
-# Questions and changes to a controller and to nodes. Sourced by `ci/record`.
+# Queries and updates sent to the controller and to nodes. Sourced by `ci/record`.
 # shellcheck shell=bash
 
 more=""

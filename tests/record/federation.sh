@@ -1,4 +1,4 @@
-# What controllers of two clusters in a federation say to each other. Sourced by `ci/record`.
+# RPCs between the controllers of two federated clusters. Sourced by `ci/record`.
 # shellcheck shell=bash disable=SC2154,SC2034 # set by ci/record, read by it
 
 more=""
@@ -23,8 +23,8 @@ do_ sacctmgr -i add federation both clusters=capture,far
 sleep 8
 do_ scontrol show federation
 
-# What both could run the first one runs, until its nodes are closed: then the other one asks it for
-# each job.
+# The origin runs the jobs that either cluster could, until its nodes are unavailable; then the
+# sibling requests each job from it.
 do_ sbatch -n1 --mem=10 --wrap "sleep 5"
 do_ scontrol update nodename=n[1-3] state=drain reason=why
 do_ sbatch -n1 --mem=10 --wrap "sleep 20"
@@ -38,7 +38,8 @@ do_ scancel "$job"
 do_ sbatch -H -n1 --mem=10 --wrap "sleep 1"
 do_ scancel "$(id)"
 
-# The other one's nodes are busy: what it has asked for it gives back. A job here waits for one there.
+# The sibling's nodes are busy, so it returns the jobs it requested. A local job depends on a remote
+# one.
 do_ sbatch -M far -N3 --mem=3900 --wrap "sleep 20"
 other="$(far squeue -h -o %A -t all --sort=-i | head -1)"
 sleep 5

@@ -1,4 +1,4 @@
-# What needs another controller, another cluster or Slurm's library itself. Sourced by `ci/record`.
+# RPCs that need a second controller, a second cluster or libslurm. Sourced by `ci/record`.
 # shellcheck shell=bash disable=SC2154 # set by ci/record
 
 library="$(find "$root/usr/lib" -name libslurmfull.so | head -1)"
@@ -7,7 +7,7 @@ cc -O1 -o "$work/ask" "$here/tests/record/ask.c" -ldl 2> "$work/log/cc" || true
 ask() { do_ "$work/ask" "$library" "$@"; }
 more=""
 
-# One that waits for its time to run out, and is pinged while it does.
+# An allocation that is pinged until it reaches its time limit.
 (printf 'salloc ends by its limit\n' > "$note"; cd "$work/run" && of_release env \
     SLURM_CONF="$work/slurm.conf" timeout 110 salloc -t 1 -n1 --mem=1 sleep 100 > /dev/null 2>&1) &
 
@@ -68,13 +68,13 @@ if [ "$release" != 22.05 ]; then
     sleep 2
     do_ scancel "$managed"
 fi
-# One whose node fails before it ends.
+# A job whose node fails.
 do_ sbatch -p low -w n3 -n4 --mem=10 --wrap "sleep 200"
 sleep 2
 do_ sbatch -p high -w n3 -n4 --mem=10 --wrap "sleep 1"
 sleep 3
 
-# Where requests of old commands end: a login node's keeper of keys.
+# Requests to sackd on a login node.
 if [ "$release" != 22.05 ]; then
     of_release env -u SLURM_CONF RUNTIME_DIRECTORY="$work/run/sackd" \
         sh -c "mkdir -p $work/run/sackd; exec timeout 60 sackd -D --conf-server 127.0.0.1:6817" \
@@ -104,7 +104,7 @@ echo "the primary controller starts again" > "$note"
 daemon slurmctld -v
 sleep 8
 
-# Nobody remembers the job: nodes are told to end it, and accounting has it as running.
+# The controller has lost the job: nodes get an order to end it, and accounting shows it as running.
 echo "a controller starts clean" > "$note"
 answers scontrol shutdown slurmctld > /dev/null 2>&1 || answers scontrol shutdown controller > /dev/null 2>&1 || true
 sleep 4

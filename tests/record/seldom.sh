@@ -1,4 +1,4 @@
-# What is said when controllers stand by and lose their memory, and by options that few use.
+# RPCs of backup controllers, of state loss and of rarely used options.
 # Sourced by `ci/record`.
 # shellcheck shell=bash disable=SC2154,SC2034 # set by ci/record, read by it
 
@@ -15,7 +15,7 @@ if [ "$release" = 26.05 ]; then
     sleep 2
 fi
 
-# A task that opens a display. No server is behind it: the request is what counts.
+# A task opens an X11 display. No server is needed to capture the request.
 cat > "$work/run/display" <<'DISPLAY'
 #!/bin/bash
 number="${DISPLAY##*:}"
@@ -29,7 +29,7 @@ more="DISPLAY=localhost:7.0"
 do_ srun --x11 -n1 -w n1 --mem=10 ./display
 more=""
 
-# A login node's keeper of keys is told of a change.
+# sackd on a login node is notified of a change.
 if [ "$release" != 22.05 ]; then
     mkdir /run/slurm
     of_release env -u SLURM_CONF RUNTIME_DIRECTORY=/run/slurm \
@@ -39,7 +39,7 @@ if [ "$release" != 22.05 ]; then
     sleep 3
 fi
 
-# Two that stand by ask the first how it is, and one of them takes over.
+# Two backup controllers poll the primary, and one takes over.
 echo "controllers stand by" > "$note"
 stand_by second
 stand_by third
@@ -52,8 +52,8 @@ lose_controller "$work/second.pid"
 daemon slurmctld -v
 wait_for slurmctld answers scontrol ping
 
-# The controller forgets a job that runs, but not the nodes, whose release it would have to learn
-# anew. The node has the job, and accounting has some that nobody has.
+# The controller loses its job state but keeps the node state, which holds the nodes' protocol
+# versions. The node still runs the job, and accounting has runaway jobs.
 sleep 3
 cp -a "$work/state" "$work/earlier"
 do_ sbatch -w n2 --mem=10 --wrap "sleep 100"
@@ -71,7 +71,7 @@ mariadb --no-defaults --user=root --socket="$work/db.sock" slurm_acct \
 echo "sacctmgr show runawayjobs" > "$note"
 (echo y | answers timeout 20 sacctmgr show runawayjobs > "$work/log/runaway.out" 2>&1) || true
 
-# One without nodes has nothing but this to say to accounting, which so gets it in a message of its own.
+# A controller without nodes has nothing else for slurmdbd, so this message is not batched.
 if [ "$release" = 26.05 ]; then
     mkdir "$work/bare"
     sed -e "s|$work/state|$work/bare|" -e "s|$work/slurmctld.pid|$work/bare/pid|" -e /^NodeName=/d \

@@ -1,4 +1,4 @@
-# Steps that wait for others, and what is asked about them. Sourced by `ci/record`.
+# Pending steps and queries about them. Sourced by `ci/record`.
 # shellcheck shell=bash disable=SC2154,SC2034 # set by ci/record, read by it
 
 more=""
@@ -7,7 +7,7 @@ library="${library#"$root"}"
 cc -O1 -o "$work/ask" "$here/tests/record/ask.c" -ldl 2> "$work/log/cc" || true
 echo hello > "$work/run/greeting"
 
-# The second step waits for the only processor, and its srun is told when that is free.
+# The second step waits for the only CPU; its srun is notified when that is free.
 do_ sbatch -n1 -w n2 --mem=10 --wrap "srun -n1 --mem=10 sleep 8 & sleep 1; srun -n1 --mem=10 sleep 1; wait"
 waiting="$(id)"
 sleep 3
@@ -28,7 +28,7 @@ if [ "$release" = 26.05 ]; then
     do_ sbatch --stepmgr -N1 -w n1 --mem=20 \
         --wrap "srun -n1 --mem=10 sleep 4 & sleep 1; swait --timeout=20; wait"
 fi
-# A controller that stands by asks the first one how it is.
+# A backup controller polls the primary.
 echo "a controller stands by" > "$note"
 unshare --uts sh -c "hostname second; exec \"\$@\"" sh env SLURM_CONF="$work/slurm.conf" \
     ${root:+"$here/ci/side-root" --run "$root"} slurmctld -D -v > "$work/log/backup.out" 2>&1 &

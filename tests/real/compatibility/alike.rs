@@ -1,5 +1,15 @@
-//! Scripts of `tests/alike`, played against slurmctld and against FLURM: what the clients print is compared
-//! word by word, but for times and what `docs/reference/slurm-differences.md` justifies.
+//! Runs the scripts in `tests/alike` against FLURM and Slurm in lockstep and compares the clients'
+//! output word by word, except for times and the entries of `docs/reference/slurm-differences.md`.
+//!
+//! A line is a shell command, run once as an unprivileged user. Read-only queries are polled until
+//! both clusters agree. Prefixes, in this order, and directives:
+//! - `22.05: ` runs the line only against that release; later ones differ as documented.
+//! - `unordered: ` sorts the output, for concurrent tasks.
+//! - `root: ` runs the command as root.
+//! - `state JOB STATE` and `until COMMAND` wait for a job state or a successful command.
+//! - `settle` pauses, so that the next query does not match before the schedulers have run.
+//! - `mask KEY=...` ignores the values of these keys.
+//! - `backfill` enables Slurm's backfill passes for the script.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,9 +23,9 @@ use flurm_tests::{
 
 use crate::ALICE;
 
-/// Slurm's main scheduler has looked at a new job after this time.
+/// Duration of `settle`: two intervals of Slurm's main scheduler.
 const SETTLED: Duration = Duration::from_secs(2);
-/// Words of which the value differs between any two runs, or with the program that answers.
+/// Keys whose values depend on the run or on the implementation.
 const VARYING: &[&str] = &[
     "AllocNode:Sid=",
     "BatchHost=",
@@ -53,8 +63,8 @@ fn shape(script: &str) -> Shape {
         .line("PriorityType=priority/basic")
 }
 
-/// What one command of a script printed.
-struct Said {
+/// Normalized output of one command.
+struct Output {
     command: String,
     lines: Vec<String>,
 }
@@ -79,7 +89,7 @@ fn wait_until(client: &Client, command: &str) {
 }
 
 /// Runs one command of a script, once the nodes have cleaned up after earlier jobs.
-fn run(cluster: &Cluster, release: Release, varying: &[&str], line: &str) -> Said {
+fn run(cluster: &Cluster, release: Release, varying: &[&str], line: &str) -> Output {
     let root = cluster.client().release(release);
     wait_until(&root, "! squeue -h -t COMPLETING | grep .");
     let command = line.trim_start_matches("unordered: ");
@@ -96,7 +106,7 @@ fn run(cluster: &Cluster, release: Release, varying: &[&str], line: &str) -> Sai
         lines.sort();
     }
     lines.push(format!("exit status {}", ran.status));
-    Said { command: line.to_owned(), lines }
+    Output { command: line.to_owned(), lines }
 }
 
 /// The lines of stdout, then of stderr, that take part in the comparison.
@@ -110,14 +120,14 @@ fn compared_lines(ran: &Ran) -> impl Iterator<Item = &str> {
     ran.out.lines().chain(err).filter(|line| !PROGRESS.iter().any(|text| line.contains(text)))
 }
 
-/// A line without what differs between any two runs.
+/// Masks the run-dependent parts of a line.
 fn masked(cluster: &Cluster, varying: &[&str], line: &str) -> String {
-    // Listings begin with the time.
+    // Long listings start with a timestamp.
     if WEEKDAYS.iter().any(|day| line.starts_with(day)) {
         return "TIME".to_owned();
     }
     let line = line.replace(&cluster.folder.display().to_string(), "FOLDER");
-    // With several node daemons a machine Slurm's step daemons name their node.
+    // With several slurmd per host, slurmstepd adds its node name.
     let line =
         line.replace("slurmstepd-n1:", "slurmstepd:").replace("slurmstepd-n2:", "slurmstepd:");
     let mut words: Vec<String> = Vec::new();
@@ -140,7 +150,7 @@ fn masked(cluster: &Cluster, varying: &[&str], line: &str) -> String {
     words.join(" ")
 }
 
-/// Whether a word is a time that squeue tells, as `0:05`.
+/// Whether a word is a duration in squeue's format, such as `0:05`.
 fn is_span(word: &str) -> bool {
     let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     word.split_once(':').is_some_and(|(minutes, seconds)| {
@@ -148,10 +158,10 @@ fn is_span(word: &str) -> bool {
     })
 }
 
-/// The lines that only one of both has; where both have the same ones in another order, that.
-fn difference(own: &Said, slurm: &Said) -> String {
+/// Describes the lines that only one side printed, or else the difference in order.
+fn difference(own: &Output, slurm: &Output) -> String {
     let mut text = format!("$ {}\n", own.command);
-    let lacking = |some: &Said, others: &Said| {
+    let lacking = |some: &Output, others: &Output| {
         let mut left = others.lines.clone();
         let is_lacking = |line: &&String| match left.iter().position(|other| other == *line) {
             Some(at) => {
@@ -172,15 +182,15 @@ fn difference(own: &Said, slurm: &Said) -> String {
     text
 }
 
-/// A command may ask in the moment in which something changes: what counts differs each time.
+/// Runs the script `name` and fails on any difference.
 fn compare(name: &str) {
-    // With `FLURM_AGAINST=slurm-26.05` that release is the one to look like.
+    // `FLURM_AGAINST=slurm-26.05` selects that release as the reference.
     compare_with(name, conf::slurm_release());
 }
 
 fn compare_with(name: &str, release: Release) {
     let path = client::repository().join("tests/alike").join(name).with_extension("txt");
-    let script = fs::read_to_string(path).expect("there is such a script");
+    let script = fs::read_to_string(path).expect("read the script");
     let shapes =
         [Shape { daemons: Daemons::Flurm, ..shape(&script) }, shape(&script).real_of(release)];
     let clusters = on_both(&shapes, Cluster::start);
@@ -274,12 +284,12 @@ fn tools_answer_as_with_slurm() {
 }
 
 #[test]
-fn tasks_find_what_they_find_with_slurm() {
+fn task_environment_matches_slurm() {
     compare("environment");
 }
 
 #[test]
-fn tasks_find_what_they_find_with_slurm_26_05() {
+fn task_environment_matches_slurm_26_05() {
     compare_with("environment", Release::V26_05);
 }
 

@@ -1,6 +1,5 @@
-//! The command lines of workflow tools and portals, letter by letter, and what those tools look for in
-//! the answers. Sources: the tools' own code, as each test names it. Tools that ask `sacct` are here
-//! only with what they ask the controllers.
+//! The exact command lines of workflow tools and portals, and the output they parse. Each test
+//! names its source. Calls to `sacct` are left out.
 
 use std::fs;
 
@@ -8,14 +7,14 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually};
 
 use crate::{ALICE, alice, each_release, ended, reaches};
 
-/// The number alone, as `--parsable` prints it.
+/// Extracts the job ID from the output of `--parsable`.
 #[track_caller]
 fn parsable(printed: &str) -> u32 {
     let first = printed.trim().split(';').next().unwrap_or("");
-    first.parse().unwrap_or_else(|_| panic!("no job number in {printed:?}"))
+    first.parse().unwrap_or_else(|_| panic!("no job ID in {printed:?}"))
 }
 
-/// Lines that a command prints, without blanks at their ends.
+/// Trimmed output lines of a command.
 #[track_caller]
 fn lines(client: &Client, program: &str, arguments: &[&str]) -> Vec<String> {
     let printed = client.run(program, arguments).ok();
@@ -31,7 +30,7 @@ fn nextflow_submits_polls_and_cancels() {
                       #SBATCH -t 01:00:00\n#SBATCH --mem 200M\n#SBATCH -p main\nsleep 300\n";
         fs::write(cluster.work().join(".command.run"), script).unwrap();
         let id = flurm_tests::client::submitted(&client.run("sbatch", &[".command.run"]).ok());
-        let id = id.expect("a number after the words that it looks for");
+        let id = id.expect("sbatch prints the job ID");
         reaches(client, id, "RUNNING");
         let poll = ["--noheader", "-o", "%i %t", "-t", "all", "-p", "main", "-u", ALICE];
         let listed = lines(client, "squeue", &poll);
@@ -46,7 +45,7 @@ fn nextflow_submits_polls_and_cancels() {
         assert!(lines(client, "squeue", &poll).contains(&format!("{id} CA")));
         let array = ["--array", "0-1", "-o", "/dev/null", "--no-requeue", "-t", "00:01:00"];
         let array = client.sbatch(&array, "exit 0");
-        eventually("both tasks are told apart", || {
+        eventually("both tasks are listed separately", || {
             let listed = lines(client, "squeue", &poll);
             let has = |task: u32| listed.contains(&format!("{array}_{task} CD"));
             if has(0) && has(1) { Ok(()) } else { Err(listed) }
@@ -223,7 +222,7 @@ fn portals_and_exporters_are_answered() {
     });
 }
 
-/// Tools that are Python packages, with their own parsers of what the clients print.
+/// Runs the actual Python packages, which parse the clients' output themselves.
 #[test]
 fn python_tools_run_jobs_of_their_own() {
     let cluster = Cluster::start(&Shape::small());
@@ -238,7 +237,7 @@ fn python_tools_run_jobs_of_their_own() {
         fs::copy(script, cluster.work().join(name)).unwrap();
         let python = flurm_tests::client::cache().join("tools/bin/python3");
         let ran = client.run(&python.display().to_string(), &[name]);
-        // submitit misses sacct and goes on without.
+        // submitit warns that sacct is unavailable, and continues.
         let lines = ran.out.lines().filter(|line| !line.contains("WARNING"));
         let lines: Vec<&str> = lines.collect();
         assert_eq!((ran.status, &*lines.join(" ")), (0, printed), "{name}: {}", ran.err);

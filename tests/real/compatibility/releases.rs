@@ -76,10 +76,10 @@ fn clients_of_every_release_cancel_hold_release_update_and_requeue() {
 #[test]
 fn clients_of_every_release_are_refused_with_the_same_words() {
     all_releases(&Shape::replicated(), |_, client| {
-        let complaint = client.try_sbatch(&["-p", "nowhere"], "exit 0").refused();
-        assert!(complaint.contains("Invalid partition name specified"), "{complaint}");
-        let complaint = client.find_job(4_000_000).unwrap_err();
-        assert!(complaint.contains("Invalid job id specified"), "{complaint}");
+        let stderr = client.try_sbatch(&["-p", "nowhere"], "exit 0").refused();
+        assert!(stderr.contains("Invalid partition name specified"), "{stderr}");
+        let stderr = client.find_job(4_000_000).unwrap_err();
+        assert!(stderr.contains("Invalid job id specified"), "{stderr}");
         let foreign = client.run("scontrol", &["shutdown"]);
         assert!(foreign.status != 0, "{foreign:?}");
     });

@@ -1,4 +1,5 @@
-//! The same jobs through slurmctld and through FLURM: who is taken, who waits and why, and who gets what.
+//! Submits generated jobs to FLURM and Slurm and compares rejections, pending reasons and
+//! allocations.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,15 +14,15 @@ use crate::compatibility::alike::{converged, on_both};
 use crate::scheduling::gres::prepare;
 use crate::{ALICE, alice};
 
-/// Jobs that are submitted one by one to an idle cluster. `FLURM_WORKLOAD=SEED:COUNT` takes others, and
-/// `FLURM_WORKLOAD=FILE` those of which it has the options, a line each.
-const ALONE: usize = 150;
+/// Number of jobs submitted one at a time to an idle cluster. `FLURM_WORKLOAD=SEED:COUNT` generates
+/// others; `FLURM_WORKLOAD=FILE` reads sbatch options, one job per line.
+const SINGLE_JOBS: usize = 150;
 /// The same without `FLURM_MATRIX=full`.
-const ALONE_IN_GATE: usize = 25;
-/// A job that has no reason yet gets one within this time, or has none.
+const SINGLE_JOBS_IN_GATE: usize = 25;
+/// Time for which one observation waits for a job to start or get a pending reason.
 const REASON_MAX: Duration = Duration::from_secs(2);
 
-/// Options of sbatch, in groups of which a job has at most one member.
+/// Groups of sbatch options; a job takes at most one from each.
 const GROUPS: &[&[&str]] = &[
     &["-n2", "-n3", "-n5", "-n8", "-n12", "-n20", "-n33", "-n64", "-n65"],
     &["-N1", "-N2", "-N3", "-N4", "-N5", "-N1-2", "-N2-4", "-N3-9"],
@@ -55,13 +56,13 @@ const GROUPS: &[&[&str]] = &[
     &["--contiguous", "--spread-job", "--use-min-nodes", "-mplane=2", "-mcyclic", "--mincpus=6"],
 ];
 
-/// Queues, each planned as a whole; `FLURM_QUEUE=SEED:COUNT` takes others.
+/// Number of generated queues. `FLURM_QUEUE=SEED:COUNT` generates others.
 const QUEUES: usize = 8;
-/// Jobs of each.
+/// Jobs per queue.
 const QUEUE_JOBS: usize = 30;
-/// Nothing has changed for so long when a queue is compared: Slurm plans ahead once a second here.
+/// Time for which a queue must be unchanged before it is compared; `bf_interval` is 1 s.
 const SETTLED: Duration = Duration::from_secs(4);
-/// Options of jobs in a queue: all of them can run.
+/// Options of queued jobs. Every combination is satisfiable.
 const QUEUED: &[&[&str]] = &[
     &[
         "-n2",
@@ -104,9 +105,9 @@ fn shape() -> Shape {
 }
 
 fn start(shape: &Shape) -> Cluster {
-    let cluster = Cluster::prepared(shape, |folder| {
-        prepare(folder);
-        let path = folder.join("gres.conf");
+    let cluster = Cluster::prepared(shape, |dir| {
+        prepare(dir);
+        let path = dir.join("gres.conf");
         let text = std::fs::read_to_string(&path).unwrap().replace("n[1-2]", "n[1-4]");
         std::fs::write(path, text).unwrap();
     });
@@ -120,7 +121,7 @@ fn start(shape: &Shape) -> Cluster {
 
 fn jobs() -> Vec<Vec<String>> {
     let Ok(asked) = std::env::var("FLURM_WORKLOAD") else {
-        return generated(seed(), if full_matrix() { ALONE } else { ALONE_IN_GATE });
+        return generated(seed(), if full_matrix() { SINGLE_JOBS } else { SINGLE_JOBS_IN_GATE });
     };
     if let Some((seed, count)) = asked.split_once(':') {
         return generated(seed.parse().expect("a seed"), count.parse().expect("a count"));
@@ -146,10 +147,10 @@ fn is_compared(options: &[String]) -> bool {
 }
 
 fn generated(seed: u64, count: usize) -> Vec<Vec<String>> {
-    drawn(GROUPS, seed, count)
+    generate_from(GROUPS, seed, count)
 }
 
-fn drawn(groups: &[&[&str]], seed: u64, count: usize) -> Vec<Vec<String>> {
+fn generate_from(groups: &[&[&str]], seed: u64, count: usize) -> Vec<Vec<String>> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut below = |bound: usize| random.next_u32() as usize % bound;
     let job = |_| -> Vec<String> {
@@ -164,24 +165,24 @@ fn drawn(groups: &[&[&str]], seed: u64, count: usize) -> Vec<Vec<String>> {
     (0..count).map(job).filter(|options: &Vec<String>| is_compared(options)).collect()
 }
 
-/// What became of a job, as its user sees it.
+/// Result of a submission, as its user sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     Refused(String),
-    Waits(String),
-    Runs(Place),
+    Pending(String),
+    Running(Allocation),
 }
 
-/// What a job has.
+/// Resources allocated to a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Place {
-    /// Its size, its nodes, and what it has of each beside CPUs and memory.
+struct Allocation {
+    /// Node and task counts, nodes, and GRES per node.
     shape: String,
-    /// What it has of all nodes.
+    /// Total TRES.
     tres: String,
     /// CPUs and memory of each node.
     amounts: String,
-    /// CPUs of all nodes.
+    /// Total CPUs.
     cpus: u32,
 }
 
@@ -196,10 +197,10 @@ fn submit(client: &Client, options: &[String]) -> Result<u32, String> {
     Ok(flurm_tests::client::submitted(&ran.out).expect("sbatch prints the job ID"))
 }
 
-fn fate(client: &Client, submission: &Result<u32, String>) -> Fate {
+fn outcome(client: &Client, submission: &Result<u32, String>) -> Outcome {
     let id = match submission {
         Ok(id) => id,
-        Err(why) => return Fate::Refused(why.clone()),
+        Err(why) => return Outcome::Refused(why.clone()),
     };
     let begun = Instant::now();
     loop {
@@ -207,35 +208,35 @@ fn fate(client: &Client, submission: &Result<u32, String>) -> Fate {
         let job = flurm_tests::Record::parse(&text);
         let reason = job.get("Reason").to_owned();
         if job.get("JobState") == "RUNNING" {
-            return Fate::Runs(places(&job, &text));
+            return Outcome::Running(parse_allocation(&job, &text));
         }
         if reason != "None" && begun.elapsed() > REASON_MAX / 2 || begun.elapsed() > REASON_MAX {
-            return Fate::Waits(reason);
+            return Outcome::Pending(reason);
         }
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn places(job: &flurm_tests::Record, text: &str) -> Place {
-    let mut place = Place::default();
+fn parse_allocation(job: &flurm_tests::Record, text: &str) -> Allocation {
+    let mut allocation = Allocation::default();
     for key in ["NumNodes", "NumTasks", "CPUs/Task"] {
-        write!(place.shape, "{key}={} ", job.get(key)).unwrap();
+        write!(allocation.shape, "{key}={} ", job.get(key)).unwrap();
     }
-    job.get("TRES").clone_into(&mut place.tres);
+    job.get("TRES").clone_into(&mut allocation.tres);
     for line in text.lines().filter(|line| line.contains(" CPU_IDs=")) {
         let part = flurm_tests::Record::parse(line);
         let (nodes, gres) = (part.get("Nodes"), part.find("GRES").unwrap_or_default());
         let cpus = numbers(part.get("CPU_IDs")).len();
         for node in numbers(nodes.trim_matches(['n', '[', ']'])) {
-            write!(place.shape, "n{node}:{} ", without_places(gres)).unwrap();
-            write!(place.amounts, "{cpus}/{} ", part.get("Mem")).unwrap();
+            write!(allocation.shape, "n{node}:{} ", without_indices(gres)).unwrap();
+            write!(allocation.amounts, "{cpus}/{} ", part.get("Mem")).unwrap();
         }
     }
-    place.cpus = job.get("NumCPUs").parse().unwrap();
-    place
+    allocation.cpus = job.get("NumCPUs").parse().unwrap();
+    allocation
 }
 
-/// The numbers that a list such as `0-3,8` means.
+/// Expands a list such as `0-3,8`.
 pub(crate) fn numbers(list: &str) -> Vec<u32> {
     let one = |range: &str| {
         let (low, high) = range.split_once('-').unwrap_or((range, range));
@@ -244,8 +245,8 @@ pub(crate) fn numbers(list: &str) -> Vec<u32> {
     list.split(',').flat_map(one).collect()
 }
 
-/// Devices without their numbers.
-fn without_places(gres: &str) -> String {
+/// Strips the device indices from a GRES string.
+fn without_indices(gres: &str) -> String {
     let parts = gres.split('(').map(|part| part.split_once(')').map_or(part, |(_, rest)| rest));
     parts.collect()
 }
@@ -260,14 +261,14 @@ fn cancel_all(cluster: &Cluster) {
     });
 }
 
-/// Differences that `docs/reference/slurm-differences.md` tells and justifies.
-fn is_known(own: &Fate, slurm: &Fate) -> bool {
+/// Whether `docs/reference/slurm-differences.md` documents this difference.
+fn is_known(own: &Outcome, slurm: &Outcome) -> bool {
     match (own, slurm) {
-        (Fate::Refused(own), Fate::Waits(_)) => {
+        (Outcome::Refused(own), Outcome::Pending(_)) => {
             own == "Requested node configuration is not available"
         }
-        // Where tasks are fewer than the CPUs of the cores that they have.
-        (Fate::Runs(own), Fate::Runs(slurm)) => {
+        // The job has fewer tasks than its cores have CPUs.
+        (Outcome::Running(own), Outcome::Running(slurm)) => {
             own.shape == slurm.shape && (own.cpus < slurm.cpus || own.tres == slurm.tres)
         }
         _ => false,
@@ -277,41 +278,42 @@ fn is_known(own: &Fate, slurm: &Fate) -> bool {
 #[test]
 fn jobs_fare_as_with_slurm() {
     let clusters = on_both(&[shape(), shape().real()], start);
-    let agree = |own: &Fate, slurm: &Fate| own == slurm || is_known(own, slurm);
+    let agree = |own: &Outcome, slurm: &Outcome| own == slurm || is_known(own, slurm);
     for options in jobs() {
         let jobs =
             on_both(&clusters, |cluster| (alice(cluster), submit(&alice(cluster), &options)));
-        let [own, slurm] = converged(|| on_both(&jobs, |(client, job)| fate(client, job)), agree);
+        let [own, slurm] =
+            converged(|| on_both(&jobs, |(client, job)| outcome(client, job)), agree);
         assert!(agree(&own, &slurm), "{}\n  flurm {own:?}\n  slurm {slurm:?}", options.join(" "));
         on_both(&clusters, cancel_all);
     }
 }
 
-/// A job of a queue.
+/// State of one queued job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Standing {
-    /// Nodes and CPUs of one that runs.
+struct QueueEntry {
+    /// Node and CPU counts, if the job is running.
     runs: Option<(u32, u32)>,
     reason: String,
 }
 
-fn standing(root: &Client) -> Vec<Standing> {
+fn list_queue(root: &Client) -> Vec<QueueEntry> {
     let format = "%T %D %C %r";
     let listed = root.run("squeue", &["-h", "-S", "i", "-t", "R,PD", "-o", format]).ok();
     let one = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |at: usize| words[at].parse::<u32>().unwrap();
         let runs = (words[0] == "RUNNING").then(|| (number(1), number(2)));
-        Standing { runs, reason: words[3].to_owned() }
+        QueueEntry { runs, reason: words[3].to_owned() }
     };
     listed.lines().map(one).collect()
 }
 
-fn settled(root: &Client) -> Vec<Standing> {
-    let (mut seen, mut since) = (standing(root), Instant::now());
+fn settled(root: &Client) -> Vec<QueueEntry> {
+    let (mut seen, mut since) = (list_queue(root), Instant::now());
     while since.elapsed() < SETTLED {
         thread::sleep(Duration::from_millis(250));
-        let now = standing(root);
+        let now = list_queue(root);
         if now != seen {
             (seen, since) = (now, Instant::now());
         }
@@ -319,7 +321,7 @@ fn settled(root: &Client) -> Vec<Standing> {
     seen
 }
 
-/// Has a queue planned as a whole.
+/// Submits jobs while the partition is down, so that the scheduler sees them all at once.
 fn queue(cluster: &Cluster, jobs: &[Vec<String>]) {
     let (client, root) = (alice(cluster), cluster.client());
     root.run("scontrol", &["update", "PartitionName=main", "State=DOWN"]).ok();
@@ -341,7 +343,7 @@ fn queues_fare_as_with_slurm() {
     });
     let clusters = on_both(&[shape(), shape().real()], start);
     for seed in (seed..).take(count) {
-        let jobs = drawn(QUEUED, seed, QUEUE_JOBS);
+        let jobs = generate_from(QUEUED, seed, QUEUE_JOBS);
         on_both(&clusters, |cluster| queue(cluster, &jobs));
         let observe = || on_both(&clusters, |cluster| settled(&cluster.client()));
         let [own, slurm] = converged(observe, |own, slurm| is_alike(own, slurm, jobs.len()));
@@ -350,22 +352,22 @@ fn queues_fare_as_with_slurm() {
     }
 }
 
-fn table(own: &[Standing], slurm: &[Standing], jobs: &[Vec<String>]) -> String {
+fn table(own: &[QueueEntry], slurm: &[QueueEntry], jobs: &[Vec<String>]) -> String {
     let rows = own.iter().zip(slurm).zip(jobs);
-    let row = |((own, slurm), options): ((&Standing, &Standing), &Vec<String>)| {
+    let row = |((own, slurm), options): ((&QueueEntry, &QueueEntry), &Vec<String>)| {
         format!("{}\n  flurm {own:?}\n  slurm {slurm:?}\n", options.join(" "))
     };
     rows.map(row).collect::<String>() + "\n"
 }
 
-/// Up to the first job that waits for resources all is the same. Behind it jobs start that delay nobody: there
-/// FLURM looks at exact intervals, and makes at least as much of what is free.
-fn is_alike(own: &[Standing], slurm: &[Standing], count: usize) -> bool {
+/// The queues must be equal up to the first job pending on `Resources`. Later jobs are backfilled;
+/// FLURM uses exact intervals there and must allocate at least as many CPUs.
+fn is_alike(own: &[QueueEntry], slurm: &[QueueEntry], count: usize) -> bool {
     let first = slurm.iter().position(|job| job.reason == "Resources");
-    let used = |queue: &[Standing]| -> u32 {
+    let used = |queue: &[QueueEntry]| -> u32 {
         queue.iter().filter_map(|job| job.runs).map(|(_, cpus)| cpus).sum()
     };
-    // A queue is longer than what can run at once.
+    // Every generated queue exceeds the cluster's capacity.
     first.is_some_and(|first| {
         (own.len(), slurm.len()) == (count, count)
             && own[..=first] == slurm[..=first]

@@ -1,4 +1,4 @@
-//! Cores: which ones jobs and steps have, and what they are shown to have.
+//! Core allocation, CPU binding and `OverMemoryKill`.
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Cluster, Shape};
@@ -11,8 +11,8 @@ fn sockets() -> Shape {
     Shape::small().cpus(8).node_words("Sockets=2 CoresPerSocket=4").line(core)
 }
 
-/// What a job has of each node: `n1 0-1,4 300`.
-fn held(client: &Client, id: u32) -> Vec<String> {
+/// A job's CPU IDs and memory per node, such as `n1 0-1,4 300`.
+fn allocation(client: &Client, id: u32) -> Vec<String> {
     let text = client.run("scontrol", &["-d", "show", "job", &id.to_string()]).ok();
     let lines = text.lines().filter(|line| line.contains("CPU_IDs="));
     let short = |line: &str| {
@@ -23,11 +23,11 @@ fn held(client: &Client, id: u32) -> Vec<String> {
     lines.map(short).collect()
 }
 
-/// Starts a job that stays, and says what it has.
+/// Starts a long-running job and returns its ID and allocation.
 fn starts(client: &Client, options: &[&str]) -> (u32, Vec<String>) {
     let id = client.sbatch(options, "sleep 300");
     reaches(client, id, "RUNNING");
-    (id, held(client, id))
+    (id, allocation(client, id))
 }
 
 fn cancel(client: &Client, ids: &[u32]) {
@@ -36,18 +36,18 @@ fn cancel(client: &Client, ids: &[u32]) {
     ids.iter().for_each(|id| drop(ended(client, *id)));
 }
 
-fn story(shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+fn run_test(shape: &Shape, test: impl Fn(&Cluster, &Client)) {
     each_release(shape, |cluster, client| {
-        story(cluster, client);
+        test(cluster, client);
         cluster.wait_idle();
     });
 }
 
 #[test]
 fn jobs_have_cores_of_their_own() {
-    story(&sockets(), |_, client| {
+    run_test(&sockets(), |_, client| {
         let (a, has) = starts(client, &["-w", "n1", "-n3", "--mem=300"]);
-        assert_eq!(has, ["n1 0-1,4 300"], "from the sockets in turns");
+        assert_eq!(has, ["n1 0-1,4 300"], "cyclic over sockets");
         let (b, has) = starts(client, &["-w", "n1", "-n2"]);
         assert_eq!(has, ["n1 2,5 200"]);
         let (c, has) = starts(client, &["-w", "n1", "-c3"]);
@@ -59,7 +59,11 @@ fn jobs_have_cores_of_their_own() {
         let (e, has) = starts(client, &["-N2", "-n3"]);
         assert_eq!(has, ["n1 0,4 200", "n2 0 100"]);
         cancel(client, &[e]);
-        assert_eq!(held(client, e), ["n1 0,4 200", "n2 0 100"], "as it was");
+        assert_eq!(
+            allocation(client, e),
+            ["n1 0,4 200", "n2 0 100"],
+            "still shown after the job ends"
+        );
         let (f, has) = starts(client, &["-N2", "--exclusive", "--mem=100"]);
         assert_eq!(has, ["n[1-2] 0-7 100"]);
         cancel(client, &[f]);
@@ -71,7 +75,7 @@ fn the_threads_of_a_core_stay_together() {
     let words = "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2";
     let core = "SelectTypeParameters=CR_Core_Memory";
     let shape = Shape::small().nodes(1).cpus(16).node_words(words).line(core);
-    story(&shape, |_, client| {
+    run_test(&shape, |_, client| {
         let (a, has) = starts(client, &["-n1", "--mem=10"]);
         assert_eq!(has, ["n1 0-1 10"]);
         assert_eq!(client.job(a).get("NumCPUs"), "2");
@@ -83,26 +87,26 @@ fn the_threads_of_a_core_stay_together() {
     });
 }
 
-/// A node of two cores, whose tasks are bound.
+/// One node with two cores and `task/affinity`.
 fn bound() -> Shape {
     let shape = Shape::small().nodes(1).cpus(2).node_words("Sockets=1 CoresPerSocket=2");
     shape.line("SelectTypeParameters=CR_Core_Memory").line("TaskPlugin=task/affinity")
 }
 
-/// Prints the CPUs that a process may run on, and what it is told of them.
+/// Prints the CPU affinity of the process and `SLURM_CPU_BIND`.
 const SHOW: &str = "echo $(sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status) $SLURM_CPU_BIND";
 
 #[test]
 fn tasks_are_bound_to_cpus_of_their_own() {
-    story(&bound(), |_, client| {
-        let said = |options: &[&str]| {
+    run_test(&bound(), |_, client| {
+        let output = |options: &[&str]| {
             let ran =
                 client.run("srun", &[options, &["-l", "--mem=10", "sh", "-c", SHOW]].concat());
             let mut lines: Vec<String> = ran.ok().lines().map(str::to_owned).collect();
             lines.sort_unstable();
             lines
         };
-        assert_eq!(said(&["-n1"]), ["0: 0 quiet,mask_cpu:0x1"]);
+        assert_eq!(output(&["-n1"]), ["0: 0 quiet,mask_cpu:0x1"]);
         for (bind, cpus, told) in [
             ("quiet", ["0", "1"], "mask_cpu:0x1,0x2"),
             ("cores", ["0", "1"], "mask_cpu:0x1,0x2"),
@@ -114,9 +118,9 @@ fn tasks_are_bound_to_cpus_of_their_own() {
             ("mask_cpu:0x2,0x1", ["1", "0"], "mask_cpu:2,1"),
         ] {
             let lines = [0, 1].map(|task| format!("{task}: {} quiet,{told}", cpus[task]));
-            assert_eq!(said(&["-n2", &format!("--cpu-bind={bind}")]), lines, "{bind}");
+            assert_eq!(output(&["-n2", &format!("--cpu-bind={bind}")]), lines, "{bind}");
         }
-        assert_eq!(said(&["-n1", "-c2"]), ["0: 0-1 quiet,mask_cpu:0x3"]);
+        assert_eq!(output(&["-n1", "-c2"]), ["0: 0-1 quiet,mask_cpu:0x3"]);
         let ran = client.run("srun", &["-n2", "--cpu-bind=verbose", "--mem=10", "true"]);
         for (task, mask) in [(0, "0x1"), (1, "0x2")] {
             let begin = format!("cpu-bind=MASK - n1, task  {task}  {task} [");
@@ -137,12 +141,12 @@ fn tasks_are_bound_to_cpus_of_their_own() {
 
 #[test]
 fn scripts_are_bound_to_what_their_job_has() {
-    story(&bound(), |cluster, client| {
+    run_test(&bound(), |cluster, client| {
         let body = format!("{SHOW}; sleep 300");
         let ids = [(); 2].map(|()| client.sbatch(&["-n1", "--mem=10"], &body));
         let cpus = ids.map(|id| {
             let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
-            assert_eq!(held(client, id), [format!("n1 {} 10", text.trim())]);
+            assert_eq!(allocation(client, id), [format!("n1 {} 10", text.trim())]);
             text
         });
         assert_eq!(cpus, ["0\n", "1\n"]);
@@ -151,13 +155,13 @@ fn scripts_are_bound_to_what_their_job_has() {
 }
 
 #[test]
-fn what_uses_more_memory_than_it_has_is_ended() {
+fn over_memory_kill_ends_jobs_and_steps() {
     let shape = Shape::small().nodes(1).line("JobAcctGatherType=jobacct_gather/linux");
     let shape = shape.line("JobAcctGatherFrequency=1").line("JobAcctGatherParams=OverMemoryKill");
-    story(&shape, |cluster, client| {
+    run_test(&shape, |cluster, client| {
         let eats = "perl -e '$x = q(a) x 200000000; sleep 600'; echo went on";
         let id = client.sbatch(&["--mem=50"], eats);
-        // Slurm knows a want of memory only where cgroups tell it.
+        // Slurm reports OUT_OF_MEMORY only with cgroups.
         let state = if against_slurm() { "FAILED" } else { "OUT_OF_MEMORY" };
         assert_eq!(ended(client, id).get("JobState"), state);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
@@ -173,13 +177,13 @@ fn what_uses_more_memory_than_it_has_is_ended() {
 
 #[test]
 fn nodes_and_partitions_say_how_tasks_are_bound() {
-    story(&bound(), |cluster, client| {
+    run_test(&bound(), |cluster, client| {
         let root = cluster.client();
         let update = |words: &[&str]| root.run("scontrol", &[&["update"], words].concat()).ok();
         let bound = || {
             let ran = client.run("srun", &["-v", "-n1", "true"]);
-            let said = ran.err.split("CpuBindType=").nth(1).unwrap_or_default();
-            said.split_whitespace().next().unwrap_or_default().to_owned()
+            let output = ran.err.split("CpuBindType=").nth(1).unwrap_or_default();
+            output.split_whitespace().next().unwrap_or_default().to_owned()
         };
         update(&["partitionname=main", "cpubind=threads"]);
         assert!(root.run("scontrol", &["show", "partition"]).ok().contains("CpuBind=threads"));

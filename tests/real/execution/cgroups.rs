@@ -1,4 +1,4 @@
-//! What the kernel holds jobs and steps to: memory, cores, device files (cgroup.conf).
+//! cgroup constraints on memory, cores and devices (cgroup.conf).
 
 use std::fs;
 
@@ -8,22 +8,27 @@ use flurm_tests::{Client, Cluster, Release, Shape, releases, skip};
 use crate::execution::programs::program;
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, with_releases};
 
-/// Takes 200 MB, and says so.
-const EATS: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n)'";
-/// Prints the CPUs that a process may run on.
+/// Allocates 200 MB, then prints `ate`.
+const ALLOCATE: &str = "perl -e '$n = 200000000; $x = q(a) x $n; print qq(ate\\n)'";
+/// Prints the CPU affinity of the process.
 const CPUS: &str = "sed -n 's/Cpus_allowed_list:\\t//p' /proc/self/status";
 
-fn held(conf: &str, shape: &Shape, story: impl Fn(&Cluster, &Client)) {
-    held_with(&Release::ALL, conf, shape, story);
+fn constrained(conf: &str, shape: &Shape, test: impl Fn(&Cluster, &Client)) {
+    constrained_with(&Release::ALL, conf, shape, test);
 }
 
-fn held_with(applicable: &[Release], conf: &str, shape: &Shape, story: impl Fn(&Cluster, &Client)) {
+fn constrained_with(
+    applicable: &[Release],
+    conf: &str,
+    shape: &Shape,
+    test: impl Fn(&Cluster, &Client),
+) {
     let conf = format!("CgroupPlugin=cgroup/v1\n{conf}\n");
-    let prepare = |folder: &std::path::Path| {
-        fs::write(folder.join("cgroup.conf"), &conf).expect("cgroup.conf");
+    let prepare = |dir: &std::path::Path| {
+        fs::write(dir.join("cgroup.conf"), &conf).expect("cgroup.conf");
     };
     with_releases(&releases(applicable), Cluster::prepared(shape, prepare), |cluster, client| {
-        story(cluster, client);
+        test(cluster, client);
         cluster.wait_idle();
     });
 }
@@ -33,9 +38,9 @@ fn node() -> Shape {
 }
 
 #[test]
-fn memory_is_held_to_what_was_given() {
-    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
-        let id = client.sbatch(&["--mem=60"], &format!("{EATS}; echo went on"));
+fn memory_is_constrained_to_the_allocation() {
+    constrained("ConstrainRAMSpace=yes", &node(), |cluster, client| {
+        let id = client.sbatch(&["--mem=60"], &format!("{ALLOCATE}; echo went on"));
         let job = ended(client, id);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
         assert!(!text.contains("ate"), "{text}");
@@ -43,25 +48,25 @@ fn memory_is_held_to_what_was_given() {
         let words = if against_slurm() { "oom-kill event" } else { "oom_kill event" };
         assert!(text.contains(words) && text.contains(&format!("StepId={id}.batch")), "{text}");
 
-        let ran = client.run("srun", &["--mem=60", "sh", "-c", EATS]);
+        let ran = client.run("srun", &["--mem=60", "sh", "-c", ALLOCATE]);
         assert_ne!(ran.status, 0);
         assert!(ran.err.contains(words), "{}", ran.err);
         assert!(ran.err.to_lowercase().contains("out of memory"), "{}", ran.err);
-        assert_eq!(client.run("srun", &["--mem=400", "sh", "-c", EATS]).ok(), "ate\n");
+        assert_eq!(client.run("srun", &["--mem=400", "sh", "-c", ALLOCATE]).ok(), "ate\n");
     });
 }
 
 #[test]
-fn a_prolog_in_its_job_has_the_memory_of_that() {
+fn run_in_job_prolog_has_the_jobs_memory_limit() {
     if against_slurm() {
         return skip("Slurm 22.05 has no PrologFlags=RunInJob");
     }
     let shape = node().auth_slurm().line("PrologFlags=RunInJob").line("Prolog=FOLDER/prolog");
-    let cluster = Cluster::prepared(&shape, |folder| {
+    let cluster = Cluster::prepared(&shape, |dir| {
         let conf = "CgroupPlugin=cgroup/v1\nConstrainRAMSpace=yes\n";
-        fs::write(folder.join("cgroup.conf"), conf).expect("cgroup.conf");
-        let said = folder.join("work/said").display().to_string();
-        program(&folder.join("prolog"), &format!("{{ {EATS} || echo held; }} > {said}"));
+        fs::write(dir.join("cgroup.conf"), conf).expect("cgroup.conf");
+        let output = dir.join("work/said").display().to_string();
+        program(&dir.join("prolog"), &format!("{{ {ALLOCATE} || echo held; }} > {output}"));
     });
     let client = alice(&cluster);
     for (memory, expected) in [("--mem=60", "held\n"), ("--mem=400", "ate\n")] {
@@ -76,17 +81,18 @@ fn a_prolog_in_its_job_has_the_memory_of_that() {
 fn a_task_without_memory_ends_its_whole_step_on_demand() {
     // 22.05 has no --oom-kill-step.
     let applicable = [Release::V24_11, Release::V26_05];
-    held_with(&applicable, "ConstrainRAMSpace=yes", &node(), |cluster, client| {
+    constrained_with(&applicable, "ConstrainRAMSpace=yes", &node(), |cluster, client| {
         for (options, goes_on) in
             [(&["--mem=60"][..], true), (&["--mem=60", "--oom-kill-step"], false)]
         {
-            let script = format!("{EATS}; sleep {}; echo went on", if goes_on { 3 } else { 600 });
+            let script =
+                format!("{ALLOCATE}; sleep {}; echo went on", if goes_on { 3 } else { 600 });
             let id = client.sbatch(options, &script);
             ended(client, id);
             let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
             assert_eq!(text.contains("went on"), goes_on, "{options:?}: {text}");
         }
-        let tasks = format!("if [ $SLURM_PROCID = 0 ]; then {EATS}; else sleep 600; fi");
+        let tasks = format!("if [ $SLURM_PROCID = 0 ]; then {ALLOCATE}; else sleep 600; fi");
         let options = ["-n2", "--mem=60", "--oom-kill-step", "--wait=0", "sh", "-c", &tasks];
         let ran = client.run("srun", &options);
         assert_ne!(ran.status, 0, "{}", ran.err);
@@ -95,8 +101,8 @@ fn a_task_without_memory_ends_its_whole_step_on_demand() {
 
 #[test]
 fn the_steps_of_a_job_share_its_memory() {
-    held("ConstrainRAMSpace=yes", &node(), |cluster, client| {
-        // Each would fit alone.
+    constrained("ConstrainRAMSpace=yes", &node(), |cluster, client| {
+        // Each step fits alone. It keeps its memory until the other has allocated too, or has died.
         let step = |own: &str, other: &str| {
             format!(
                 "(srun -n1 --overlap --mem=300 perl -e '$n = 2e8; $x = q(a) x $n; mkdir q({own}); \
@@ -104,7 +110,7 @@ fn the_steps_of_a_job_share_its_memory() {
             )
         };
         let (one, two) = (step("one", "two"), step("two", "one"));
-        let script = format!("{one}\n{two}\nwait; rmdir one two; {EATS}");
+        let script = format!("{one}\n{two}\nwait; rmdir one two; {ALLOCATE}");
         let id = client.sbatch(&["-n2", "--mem=300"], &script);
         let job = ended(client, id);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
@@ -119,7 +125,7 @@ fn the_steps_of_a_job_share_its_memory() {
 fn cores_of_others_cannot_be_used() {
     let shape = node().cpus(2).node_words("Sockets=1 CoresPerSocket=2");
     let shape = shape.line("SelectTypeParameters=CR_Core_Memory");
-    held("ConstrainCores=yes", &shape, |cluster, client| {
+    constrained("ConstrainCores=yes", &shape, |cluster, client| {
         let escape = format!("taskset -pc 0-1 $$ > /dev/null 2>&1; {CPUS}; {UNTIL_FINISHED}");
         let jobs = [(); 2].map(|()| client.sbatch(&["-n1", "--mem=10"], &escape));
         let mut cpus = jobs.map(|id| first_text(&cluster.work().join(format!("slurm-{id}.out"))));
@@ -134,28 +140,28 @@ fn cores_of_others_cannot_be_used() {
 }
 
 #[test]
-fn devices_of_others_are_closed() {
+fn unallocated_devices_are_denied() {
     let shape = node().line("GresTypes=gpu").node_words("Gres=gpu:2");
     let conf = "CgroupPlugin=cgroup/v1\nConstrainDevices=yes\n";
-    let prepare = |folder: &std::path::Path| {
-        fs::write(folder.join("cgroup.conf"), conf).expect("cgroup.conf");
-        // Two devices that every machine has, and that nothing of a job needs.
-        fs::write(folder.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
+    let prepare = |dir: &std::path::Path| {
+        fs::write(dir.join("cgroup.conf"), conf).expect("cgroup.conf");
+        // Two devices that exist everywhere and that jobs do not need.
+        fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
             .expect("gres.conf");
     };
     each_release_on(Cluster::prepared(&shape, prepare), |cluster, client| {
         let reads = "for file in full zero null; do head -c1 /dev/$file > /dev/null 2>&1 \
                      && printf \"$file \"; done; echo gpu $CUDA_VISIBLE_DEVICES";
-        let said = |options: &[&str]| {
+        let output = |options: &[&str]| {
             client.run("srun", &[options, &["--mem=10", "sh", "-c", reads]].concat()).ok()
         };
-        assert_eq!(said(&["--gres=gpu:2"]), "full zero null gpu 0,1\n");
-        assert_eq!(said(&["--gres=gpu:1"]), "full null gpu 0\n");
-        assert_eq!(said(&[]), "null gpu\n");
+        assert_eq!(output(&["--gres=gpu:2"]), "full zero null gpu 0,1\n");
+        assert_eq!(output(&["--gres=gpu:1"]), "full null gpu 0\n");
+        assert_eq!(output(&[]), "null gpu\n");
         let first = client.sbatch(&["--gres=gpu:1", "--mem=10"], "sleep 300");
         crate::reaches(client, first, "RUNNING");
-        // The second device, which is the only one that this job sees.
-        assert_eq!(said(&["--gres=gpu:1"]), "zero null gpu 0\n");
+        // The job gets the second device and sees it as index 0.
+        assert_eq!(output(&["--gres=gpu:1"]), "zero null gpu 0\n");
         client.run("scancel", &[&first.to_string()]).ok();
         ended(client, first);
         cluster.wait_idle();
@@ -163,26 +169,30 @@ fn devices_of_others_are_closed() {
 }
 
 #[test]
-fn clients_are_shown_what_is_held() {
-    held("ConstrainCores=yes\nAllowedRAMSpace=95.5\nMinRAMSpace=12", &node(), |_, client| {
-        let text = client.run("scontrol", &["show", "config"]).ok();
-        let (_, section) = text.split_once("Cgroup Support Configuration:").expect("is shown");
-        let section = section.split("\n\n").next().unwrap_or_default();
-        let own = |name: &str| {
-            let found = section.lines().filter_map(|line| line.split_once(" = "));
-            let mut found = found.filter(|(key, _)| key.trim() == name).map(|(_, value)| value);
-            found.next().unwrap_or_default().to_owned()
-        };
-        println!("{section}");
-        for (name, value) in [
-            ("ConstrainCores", "yes"),
-            ("ConstrainDevices", "no"),
-            ("AllowedRAMSpace", "95.5%"),
-            ("MaxRAMPercent", "100.0%"),
-            ("CgroupPlugin", "cgroup/v1"),
-        ] {
-            assert_eq!(own(name), value, "{name}");
-        }
-        assert!(["12 MB", "12MB"].contains(&own("MinRAMSpace").as_str()), "{section}");
-    });
+fn show_config_includes_cgroup_conf() {
+    constrained(
+        "ConstrainCores=yes\nAllowedRAMSpace=95.5\nMinRAMSpace=12",
+        &node(),
+        |_, client| {
+            let text = client.run("scontrol", &["show", "config"]).ok();
+            let (_, section) = text.split_once("Cgroup Support Configuration:").expect("is shown");
+            let section = section.split("\n\n").next().unwrap_or_default();
+            let own = |name: &str| {
+                let found = section.lines().filter_map(|line| line.split_once(" = "));
+                let mut found = found.filter(|(key, _)| key.trim() == name).map(|(_, value)| value);
+                found.next().unwrap_or_default().to_owned()
+            };
+            println!("{section}");
+            for (name, value) in [
+                ("ConstrainCores", "yes"),
+                ("ConstrainDevices", "no"),
+                ("AllowedRAMSpace", "95.5%"),
+                ("MaxRAMPercent", "100.0%"),
+                ("CgroupPlugin", "cgroup/v1"),
+            ] {
+                assert_eq!(own(name), value, "{name}");
+            }
+            assert!(["12 MB", "12MB"].contains(&own("MinRAMSpace").as_str()), "{section}");
+        },
+    );
 }

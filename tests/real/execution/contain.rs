@@ -1,5 +1,5 @@
-//! What is started on a job's nodes outside of its steps (`PrologFlags=Contain`), nodes that are made
-//! ready as soon as a job starts (`Alloc`), and windows (`X11`).
+//! `PrologFlags`: the extern step (`Contain`), prologs at allocation (`Alloc`) and X11 forwarding
+//! (`X11`).
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,8 +12,8 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 use crate::execution::programs::prepared;
 use crate::{BOB, alice, each_release, ended, first_text, reaches};
 
-/// Asks PAM to let a user in, as sshd does, says how that went, and stays.
-const VISITOR: &str = r#"
+/// Runs PAM account management as sshd does, prints the result and keeps running.
+const PAM_LOGIN: &str = r#"
 import ctypes, sys, time
 pam = ctypes.CDLL("libpam.so.0", mode=ctypes.RTLD_GLOBAL)
 folder, user = [text.encode() for text in sys.argv[1:]]
@@ -28,21 +28,21 @@ time.sleep(1000)
 "#;
 const MODULE: &str = "/lib/security/pam_slurm_adopt.so";
 
-/// Somebody comes to node `n1` over ssh, so to say.
-fn visits(cluster: &Cluster, user: &str) -> (Child, String) {
-    let folder = cluster.folder.join("pam");
-    fs::create_dir_all(&folder).unwrap();
+/// Simulates an SSH login to `n1`.
+fn log_in(cluster: &Cluster, user: &str) -> (Child, String) {
+    let dir = cluster.folder.join("pam");
+    fs::create_dir_all(&dir).unwrap();
     let options = "service=* nodename=n1 action_generic_failure=deny action_adopt_failure=deny";
-    fs::write(folder.join("visit"), format!("account required {MODULE} {options}\n")).unwrap();
-    let folder = folder.display().to_string();
-    let mut visitor = cluster.client().command("python3", &["-c", VISITOR, &folder, user]);
-    let mut visitor = visitor.stdout(Stdio::piped()).spawn().unwrap();
+    fs::write(dir.join("visit"), format!("account required {MODULE} {options}\n")).unwrap();
+    let dir = dir.display().to_string();
+    let mut session = cluster.client().command("python3", &["-c", PAM_LOGIN, &dir, user]);
+    let mut session = session.stdout(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
-    BufReader::new(visitor.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    (visitor, line.trim().to_owned())
+    BufReader::new(session.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    (session, line.trim().to_owned())
 }
 
-/// Rows of `scontrol listpids`: process, step, task. The extern step's task is process -1.
+/// Rows of `scontrol listpids`: PID, step, task. The extern step's task has PID -1.
 fn processes(client: &Client, job: u32) -> Vec<(i32, String, String)> {
     let ran = client.run("scontrol", &["listpids", &job.to_string(), "n1"]);
     let rows = ran.out.lines().skip(1).map(|line| {
@@ -53,7 +53,7 @@ fn processes(client: &Client, job: u32) -> Vec<(i32, String, String)> {
 }
 
 #[test]
-fn who_comes_over_ssh_is_put_into_a_job_and_leaves_with_it() {
+fn ssh_session_is_adopted_and_ends_with_the_job() {
     if against_slurm() {
         return skip("slurmd needs its own cgroups for pam_slurm_adopt");
     }
@@ -66,10 +66,10 @@ fn who_comes_over_ssh_is_put_into_a_job_and_leaves_with_it() {
         let has = |step: &str| steps.lines().any(|line| line == format!("{id}.{step}"));
         if has("extern") && has("batch") { Ok(()) } else { Err(steps) }
     });
-    let (_stranger, said) = visits(&cluster, BOB);
-    assert_eq!(said, "kept out: 6", "a user without a job there");
-    let (mut visitor, said) = visits(&cluster, crate::ALICE);
-    assert_eq!(said, "let in");
+    let (_stranger, output) = log_in(&cluster, BOB);
+    assert_eq!(output, "kept out: 6", "a user without a job there");
+    let (mut session, output) = log_in(&cluster, crate::ALICE);
+    assert_eq!(output, "let in");
     let rows = processes(&cluster.client(), id);
     let inside = rows.iter().filter(|(pid, step, _)| *pid > 0 && step == "extern");
     let names = inside.map(|(pid, ..)| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap());
@@ -79,7 +79,7 @@ fn who_comes_over_ssh_is_put_into_a_job_and_leaves_with_it() {
     let script = rows.iter().find(|(_, step, task)| step == "batch" && task == "0");
     assert!(script.is_some(), "{rows:?}");
     client.run("scancel", &[&id.to_string()]).ok();
-    assert!(!visitor.wait().unwrap().success(), "it was ended with the job");
+    assert!(!session.wait().unwrap().success(), "it was ended with the job");
     cluster.wait_idle();
     let left = fs::read_dir(cluster.folder.join("spool/n1"));
     let left = left.into_iter().flatten().flatten().map(|entry| entry.file_name());
@@ -89,7 +89,7 @@ fn who_comes_over_ssh_is_put_into_a_job_and_leaves_with_it() {
 }
 
 #[test]
-fn a_nodes_steps_tell_of_their_processes_and_users() {
+fn step_daemons_answer_listpids_and_getent() {
     let shape = Shape::small().line("PrologFlags=Contain");
     let shape = shape.line("LaunchParameters=enable_nss_slurm");
     each_release(&shape, |cluster, client| {
@@ -140,16 +140,16 @@ fn prologs_run_on_all_nodes_before_an_allocation_is_used() {
     cluster.assert_healthy();
 }
 
-/// Leaves a process behind, says so, and gives others the time to look.
-const LEAVES_SOMETHING: &str =
+/// Starts a background process and records its PID.
+const SPAWN_BACKGROUND: &str =
     "sleep 1000 & echo $! > WORK/NAME.pid; chmod 644 WORK/NAME.pid; sleep 2";
 
 #[test]
 fn prologs_and_epilogs_may_belong_to_their_job() {
-    // Clients of 22.05 refuse a slurm.conf with that flag: these are of 24.11.
+    // 22.05 clients reject this flag in slurm.conf; auth/slurm selects 24.11 clients.
     let shape = Shape::small().auth_slurm().line("PrologFlags=RunInJob");
     let shape = shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
-    let programs = ["prolog", "epilog"].map(|name| (name, LEAVES_SOMETHING.replace("NAME", name)));
+    let programs = ["prolog", "epilog"].map(|name| (name, SPAWN_BACKGROUND.replace("NAME", name)));
     let programs = programs.each_ref().map(|(name, body)| (*name, body.as_str()));
     let cluster = prepared(&shape, &programs);
     let client = alice(&cluster);
@@ -163,7 +163,7 @@ fn prologs_and_epilogs_may_belong_to_their_job() {
         first_text(&cluster.work().join(format!("{name}.pid"))).trim().parse().unwrap()
     };
     let of_prolog = pid("prolog");
-    eventually("what a prolog has left belongs to the job", || is_inside(of_prolog));
+    eventually("the prolog's background process belongs to the job", || is_inside(of_prolog));
     reaches(&client, id, "RUNNING");
     client.run("scancel", &[&id.to_string()]).ok();
     let of_epilog = pid("epilog");
@@ -173,7 +173,7 @@ fn prologs_and_epilogs_may_belong_to_their_job() {
     cluster.assert_healthy();
 }
 
-/// Whether a process is there and has not ended.
+/// Whether a process exists and is not a zombie.
 fn is_alive(pid: i32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -211,12 +211,12 @@ fn a_node_whose_prolog_fails_takes_the_allocation_with_it() {
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
 }
 
-/// Shows a "window": says its name on the display and prints what that answers.
-const WINDOW: &str = "xauth list; exec 3<>/dev/tcp/localhost/$((6000 + $(echo $DISPLAY | tr -dc 0-9) / 10)); \
+/// A mock X11 client: sends a line to `DISPLAY` and prints the reply.
+const X11_CLIENT: &str = "xauth list; exec 3<>/dev/tcp/localhost/$((6000 + $(echo $DISPLAY | tr -dc 0-9) / 10)); \
     echo window $SLURM_PROCID >&3; head -n1 <&3";
 
-/// Has a step show a window on a display that this test holds, and returns what it printed.
-fn shows_a_window(cluster: &Cluster, client: Client, cookie: &str) -> String {
+/// Runs the mock client in a step, against a mock display, and returns the step's output.
+fn run_x11_client(cluster: &Cluster, client: Client, cookie: &str) -> String {
     let display = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = display.local_addr().unwrap().port();
     let screen = format!("localhost:{}", port - 6000);
@@ -230,7 +230,7 @@ fn shows_a_window(cluster: &Cluster, client: Client, cookie: &str) -> String {
         window.write_all(b"shown\n").unwrap();
         line
     });
-    let out = client.run("srun", &["--x11", "-w", "n2", "bash", "-c", WINDOW]).ok();
+    let out = client.run("srun", &["--x11", "-w", "n2", "bash", "-c", X11_CLIENT]).ok();
     assert_eq!(shown.join().unwrap(), "window 0\n");
     assert!(out.contains("MIT-MAGIC-COOKIE-1") && out.contains(cookie), "{out}");
     assert!(out.ends_with("shown\n"), "{out}");
@@ -239,24 +239,24 @@ fn shows_a_window(cluster: &Cluster, client: Client, cookie: &str) -> String {
     out
 }
 
-/// A site that shows windows.
-fn with_windows() -> Shape {
+/// A cluster with X11 forwarding.
+fn with_x11() -> Shape {
     Shape::small().line("PrologFlags=X11").line("ProctrackType=proctrack/pgid")
 }
 
 #[test]
 fn windows_of_a_step_are_shown_where_its_srun_runs() {
-    let cluster = Cluster::start(&with_windows());
-    shows_a_window(&cluster, alice(&cluster), "0123456789abcdef0123456789abcdef");
+    let cluster = Cluster::start(&with_x11());
+    run_x11_client(&cluster, alice(&cluster), "0123456789abcdef0123456789abcdef");
 }
 
 #[test]
-fn windows_may_be_allowed_by_the_file_in_the_users_home() {
-    let cluster = Cluster::start(&with_windows().line("X11Parameters=home_xauthority"));
-    // Of all users that every machine has, root alone can write to its home.
+fn x11_forwarding_supports_home_xauthority() {
+    let cluster = Cluster::start(&with_x11().line("X11Parameters=home_xauthority"));
+    // root is the only standard user with a writable home directory.
     let client = cluster.client();
     let cookie = format!("{:032x}", std::process::id());
-    shows_a_window(&cluster, cluster.client(), &cookie);
+    run_x11_client(&cluster, cluster.client(), &cookie);
     let home = client.run("sh", &["-c", "echo ~root"]).ok();
     let file = format!("{}/.Xauthority", home.trim());
     assert!(fs::exists(&file).unwrap(), "{file}");
@@ -265,7 +265,7 @@ fn windows_may_be_allowed_by_the_file_in_the_users_home() {
 }
 
 #[test]
-fn windows_are_refused_where_the_site_shows_none() {
+fn x11_forwarding_is_rejected_when_disabled() {
     let cluster = Cluster::start(&Shape::small());
     let authority = cluster.work().join("authority").display().to_string();
     let client = alice(&cluster).with("DISPLAY", "localhost:5").with("XAUTHORITY", &authority);

@@ -10,7 +10,7 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{ALICE, alice, each_release_on, ended, first_text};
 
-/// What rootless runc needs; the root of its state must be the user's.
+/// oci.conf for rootless runc, whose state directory must belong to the user.
 const OCI_CONF: &str = "\
 CreateEnvFile=newline
 EnvExclude=\"^HIDDEN=\"
@@ -23,22 +23,22 @@ const CREATE: &str = "\
 RunTimeCreate=\"runc --rootless=true --root WORK/runc.%u create %n.%j.%s.%t -b %b\"
 RunTimeStart=\"runc --rootless=true --root WORK/runc.%u start %n.%j.%s.%t\"
 ";
-/// The programs of the bundle, all of them busybox.
+/// Busybox applets in the bundle.
 const PROGRAMS: [&str; 6] = ["cat", "echo", "id", "ls", "sh", "sleep"];
 
 fn cluster(how: &str) -> Cluster {
-    Cluster::prepared(&Shape::small(), |folder| {
-        let work = folder.join("work").display().to_string();
+    Cluster::prepared(&Shape::small(), |dir| {
+        let work = dir.join("work").display().to_string();
         let conf = format!("{OCI_CONF}{how}").replace("WORK", &work);
-        fs::write(folder.join("oci.conf"), conf).unwrap();
+        fs::write(dir.join("oci.conf"), conf).unwrap();
     })
 }
 
-/// A bundle of the user's own, as `runc spec --rootless` makes it for them.
+/// Creates a bundle owned by the user, with `runc spec --rootless`.
 fn bundle(cluster: &Cluster) {
     let bundle = cluster.work().join("bundle");
-    for folder in ["bin", "dev", "proc", "sys", "tmp"] {
-        fs::create_dir_all(bundle.join("rootfs").join(folder)).unwrap();
+    for dir in ["bin", "dev", "proc", "sys", "tmp"] {
+        fs::create_dir_all(bundle.join("rootfs").join(dir)).unwrap();
     }
     fs::copy("/usr/bin/busybox", bundle.join("rootfs/bin/busybox")).unwrap();
     for program in PROGRAMS {
@@ -58,8 +58,8 @@ fn bundle(cluster: &Cluster) {
     assert!(spec.success());
 }
 
-fn is_empty(folder: &Path) -> bool {
-    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn jobs_and_steps_run_in_their_bundles() {
 }
 
 #[test]
-fn a_runtime_may_create_and_start_by_turns() {
+fn runtime_may_use_separate_create_and_start() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -110,7 +110,7 @@ fn a_runtime_may_create_and_start_by_turns() {
 }
 
 #[test]
-fn what_is_no_bundle_is_said() {
+fn missing_bundle_is_reported() {
     if against_slurm() {
         return skip("tests FLURM only");
     }

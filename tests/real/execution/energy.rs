@@ -1,4 +1,4 @@
-//! Energy that the kernel counts of processors (`AcctGatherEnergyType=acct_gather_energy/rapl`).
+//! Energy accounting from RAPL counters (`AcctGatherEnergyType=acct_gather_energy/rapl`).
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,20 +12,20 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::each_release_on;
 
-/// Counters of one processor's energy, as the kernel keeps them, that say what `joules` does.
+/// Writes a mock powercap zone whose counter reads `joules`.
 fn count(counters: &Path, joules: u64) {
     let zone = counters.join("intel-rapl:0");
     fs::create_dir_all(&zone).unwrap();
     let files = [("name", "package-0".to_owned()), ("max_energy_range_uj", u64::MAX.to_string())];
     for (name, text) in files.into_iter().chain([("energy_uj", (joules * 1_000_000).to_string())]) {
-        // A file that is half written would be read as 0.
+        // Replace atomically: a partly written file would read as 0.
         fs::write(zone.join("next"), text).unwrap();
         fs::rename(zone.join("next"), zone.join(name)).unwrap();
     }
 }
 
 #[test]
-fn nodes_and_steps_tell_their_energy() {
+fn nodes_and_steps_report_energy() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -33,12 +33,12 @@ fn nodes_and_steps_tell_their_energy() {
         .line("AcctGatherEnergyType=acct_gather_energy/rapl")
         .line("AcctGatherNodeFreq=1")
         .line("JobAcctGatherType=jobacct_gather/linux");
-    // Beside the cluster's folder, which goes with the cluster while these still count.
+    // Outside the cluster's directory, which is removed while the counter is still being updated.
     let counters = std::env::temp_dir().join(format!("flurm-energy-{}", std::process::id()));
     count(&counters, 0);
-    let cluster = Cluster::prepared(&shape, |folder| {
+    let cluster = Cluster::prepared(&shape, |dir| {
         let line = format!("EnergyCounters={}\n", counters.display());
-        fs::write(folder.join("flurm.conf"), line).unwrap();
+        fs::write(dir.join("flurm.conf"), line).unwrap();
     });
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -49,29 +49,29 @@ fn nodes_and_steps_tell_their_energy() {
                 thread::sleep(Duration::from_millis(50));
             }
         });
-        let told = catch_unwind(AssertUnwindSafe(|| tell_energy(cluster)));
+        let result = catch_unwind(AssertUnwindSafe(|| check_energy(cluster)));
         stop.store(true, Ordering::Relaxed);
-        told.unwrap_or_else(|panic| resume_unwind(panic));
+        result.unwrap_or_else(|panic| resume_unwind(panic));
     });
     fs::remove_dir_all(counters).unwrap();
 }
 
-/// Fifty watts are used.
-fn tell_energy(cluster: Cluster) {
+/// Checks the reported power and energy; the mock counter advances at 50 W.
+fn check_energy(cluster: Cluster) {
     each_release_on(cluster, |_, client| {
         let job = client.sbatch(&["-w", "n1"], "srun sleep 600 & sleep 600");
-        eventually("the node tells its watts", || {
+        eventually("the node reports its watts", || {
             let shown = client.run("scontrol", &["show", "node", "n1"]).ok();
             let watts =
                 shown.split_whitespace().find_map(|word| word.strip_prefix("CurrentWatts="));
             let watts = watts.and_then(|watts| watts.parse::<u32>().ok());
             if watts.is_some_and(|watts| (25..100).contains(&watts)) { Ok(()) } else { Err(shown) }
         });
-        eventually("the job tells its joules", || {
+        eventually("the job reports its joules", || {
             let asked = ["-n", "-P", "-o", "ConsumedEnergyRaw", "-j", &format!("{job}.batch")];
-            let said = client.run("sstat", &asked);
-            let joules = said.out.trim().parse::<u64>().unwrap_or(0);
-            if (20..100_000).contains(&joules) { Ok(()) } else { Err(said) }
+            let output = client.run("sstat", &asked);
+            let joules = output.out.trim().parse::<u64>().unwrap_or(0);
+            if (20..100_000).contains(&joules) { Ok(()) } else { Err(output) }
         });
         client.run("scancel", &[&job.to_string()]).ok();
     });

@@ -9,34 +9,33 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, first_text};
 
-/// A shell line of a client before a terminal of its own.
+/// A command that runs a shell line on a new pseudo-terminal.
 fn terminal(client: &Client, line: &str) -> Command {
     let line = format!("stty rows 30 cols 100; {line}");
     let inner = client.command("sh", &["-c", &line]);
     let words = [inner.get_program()].into_iter().chain(inner.get_args());
     let quoted = words.map(|word| format!("'{}'", word.to_string_lossy().replace('\'', "'\\''")));
     let quoted: Vec<String> = quoted.collect();
-    // In place of the shell that `script` starts, which may be any of the caller's: behind a shell
-    // that stays, `timeout` would move the client out of the terminal's foreground group, and the
-    // client would be stopped as soon as it set the terminal.
+    // Replace the shell that `script` starts. Otherwise `timeout` would move the client out of the
+    // foreground process group, and the client would get SIGTTOU when it configures the terminal.
     let line = format!("exec {}", quoted.join(" "));
     let mut command = Command::new("script");
     command.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("SHELL", "/bin/sh");
-    command.current_dir(inner.get_current_dir().expect("clients run in a folder"));
+    command.current_dir(inner.get_current_dir().expect("clients have a working directory"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 
-/// Runs a shell line before a terminal of its own, and returns what appears there.
-fn before_terminal(client: &Client, line: &str) -> String {
+/// Runs a shell line on a pseudo-terminal and returns the terminal's output.
+fn run_in_terminal(client: &Client, line: &str) -> String {
     let mut child = terminal(client, line).spawn().expect("script runs");
-    // Open until the end: an end of its input would appear as a key pressed.
+    // Keep stdin open: EOF would arrive as a keystroke.
     let _stdin = child.stdin.take();
     let output = child.wait_with_output().expect("wait for script");
     String::from_utf8_lossy(&output.stdout).replace('\r', "")
 }
 
-/// Puts a shell script where the tasks find it.
+/// Writes a script into the tasks' working directory.
 fn script(cluster: &Cluster, name: &str, text: &str) {
     fs::write(cluster.work().join(name), text).unwrap();
 }
@@ -47,8 +46,9 @@ fn the_first_task_has_a_terminal_as_large_as_sruns() {
         let body = "test -t 0 && test -t 1 && test -t 2 && echo all; stty size; ps -o tty= -p $$; \
             stat -c %U $(tty); echo error >&2; exit 3\n";
         script(cluster, "task.sh", body);
-        let seen = before_terminal(client, "srun --pty sh task.sh; echo status $?");
-        // srun hears of the end on another connection, and may tell it before the last output.
+        let seen = run_in_terminal(client, "srun --pty sh task.sh; echo status $?");
+        // srun receives the exit status on another connection and may report it before the last
+        // output.
         let lines = seen.lines().map(str::trim).filter(|line| !line.starts_with("srun: "));
         let lines: Vec<&str> = lines.collect();
         let [all, size, tty, owner, error, rest @ ..] = &lines[..] else { panic!("{seen}") };
@@ -64,7 +64,7 @@ fn only_the_first_task_has_the_terminal() {
         let body = "if test -t 0; then tty=yes; else tty=no; fi; \
             echo $SLURM_PROCID $tty > tty.$SLURM_PROCID; echo out\n";
         script(cluster, "task.sh", body);
-        let seen = before_terminal(client, "srun -n2 --pty sh task.sh");
+        let seen = run_in_terminal(client, "srun -n2 --pty sh task.sh");
         assert_eq!(seen.lines().filter(|line| *line == "out").count(), 1, "{seen}");
         assert_eq!(first_text(&cluster.work().join("tty.0")), "0 yes\n");
         assert_eq!(first_text(&cluster.work().join("tty.1")), "1 no\n");
@@ -79,13 +79,13 @@ fn a_window_that_grows_is_seen_by_the_task() {
         let body = "trap 'stty size; touch seen; exit 0' WINCH; \
             echo up > up; while :; do sleep 0.1; done\n";
         script(cluster, "task.sh", body);
-        // srun forgets a change that comes while it tells of the one before (`_pty_thread`), and hears of
-        // no other when the second signal went to another of its threads. So each is one change (stty
-        // sets rows and columns one after the other), and like a hand at the window, this goes on.
+        // srun loses a resize that arrives while it forwards the previous one (`_pty_thread`), or
+        // whose signal goes to another thread. So change one dimension at a time (stty sets rows
+        // and columns separately), and repeat until the task has seen it.
         let resize = "(while [ ! -e up ]; do sleep 0.1; done; columns=120; while [ ! -e seen ]; do \
             sleep 0.5; stty cols $columns <&3; columns=$((columns + 10)); done) & \
             srun --pty sh task.sh";
-        let seen = before_terminal(client, &format!("exec 3<&0; {resize}"));
+        let seen = run_in_terminal(client, &format!("exec 3<&0; {resize}"));
         let size = seen.lines().find_map(|line| line.trim().strip_prefix("30 "));
         let columns = size.and_then(|columns| columns.parse::<u32>().ok());
         assert!(columns.is_some_and(|columns| columns >= 120 && columns % 10 == 0), "{seen}");
@@ -95,7 +95,7 @@ fn a_window_that_grows_is_seen_by_the_task() {
 }
 
 #[test]
-fn a_shell_before_a_terminal_takes_input_and_signals() {
+fn pty_forwards_input_and_signals() {
     each_release(&Shape::small(), |cluster, client| {
         let body = "stty noflsh; trap 'echo caught; exit 5' INT; echo ready > up; read line; \
                     echo \"got $line\"; echo yes > got; while :; do sleep 0.1; done\n";
@@ -108,7 +108,7 @@ fn a_shell_before_a_terminal_takes_input_and_signals() {
         stdin.flush().unwrap();
         first_text(&cluster.work().join("got"));
         fs::remove_file(cluster.work().join("got")).unwrap();
-        // What Ctrl-C sends, which is for the task and not for srun.
+        // Ctrl-C, which must reach the task rather than srun.
         stdin.write_all(b"\x03").unwrap();
         stdin.flush().unwrap();
         let output = child.wait_with_output().unwrap();
@@ -130,7 +130,7 @@ fn unbuffered_output_is_written_to_a_terminal() {
     });
 }
 
-/// Starts a step that writes a line, waits for a file, echoes a line of its input, and fails.
+/// Starts a step that prints a line, waits for the file `go`, prints another and exits with 7.
 fn start_step(cluster: &Cluster, client: &Client) -> (std::process::Child, String) {
     let body =
         "echo first; echo up > up; while [ ! -e go ]; do sleep 0.1; done; echo second; exit 7";
@@ -184,7 +184,7 @@ fn sattach_of_another_user_or_of_no_step_is_refused() {
 }
 
 #[test]
-fn a_client_that_is_gone_holds_up_no_task() {
+fn dead_sattach_does_not_block_the_task() {
     if against_slurm() {
         return skip("tests FLURM only");
     }

@@ -1,5 +1,4 @@
-//! Programs of MPI: Debian's MPICH and OpenMPI, and Slurm's own libpmi2, compiled here and started
-//! across several nodes.
+//! Multi-node MPI programs, compiled against Debian's MPICH, OpenMPI and libpmi2.
 
 use std::process::Command;
 
@@ -8,7 +7,7 @@ use flurm_tests::{Cluster, Shape};
 
 use crate::{alice, ended};
 
-/// Every task adds its part, and hears the sum. With an argument the second one aborts instead.
+/// Sums over all ranks with `MPI_Allreduce`. Given an argument, rank 1 aborts instead.
 const SUM: &str = r#"
 #include <mpi.h>
 #include <stdio.h>
@@ -29,7 +28,7 @@ int main(int argc, char **argv)
 }
 "#;
 
-/// Every task shows what the next one has put, what it has heard of its node, and a published name.
+/// Each rank prints the next rank's KVS value, a node attribute and a published name.
 const EXCHANGE: &str = r#"
 #include <slurm/pmi2.h>
 #include <stdio.h>
@@ -57,29 +56,28 @@ int main(void)
 }
 "#;
 
-/// Compiles a program into the folder where jobs run.
+/// Compiles a program into the jobs' working directory.
 fn build(cluster: &Cluster, compiler: &str, text: &str, name: &str, library: &[&str]) {
     let source = cluster.folder.join(format!("{name}.c"));
-    std::fs::write(&source, text).expect("the folder can be written to");
+    std::fs::write(&source, text).expect("write the source");
     let mut command = Command::new(compiler);
     command.arg("-o").arg(cluster.work().join(name)).arg(&source).args(library);
     let output = command.output().expect("ci/packages has installed the compiler");
     assert!(output.status.success(), "{compiler}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// The lines of a text in order.
+/// The lines of `text`, sorted.
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().map(str::trim_end).collect();
     lines.sort_unstable();
     lines
 }
 
-/// OpenMPI names its shared memory by host and by a task's number on its node, and so takes nodes that
-/// share a machine for one.
+/// OpenMPI names shared memory by host and local rank, which collides when nodes share a host.
 const NO_SHARED_MEMORY: &str = "^vader";
 /// Two tasks on each of two nodes.
 const FOUR: [&str; 2] = ["-N2", "--ntasks-per-node=2"];
-/// What they find.
+/// Expected output of [`SUM`] with [`FOUR`].
 const SUMS: [&str; 4] = ["0 of 4: 10 n1", "1 of 4: 10 n1", "2 of 4: 10 n2", "3 of 4: 10 n2"];
 
 #[test]
@@ -92,7 +90,7 @@ fn mpirun_reaches_all_nodes_of_allocations_and_batch_jobs() {
         let ran = client.run("salloc", &[FOUR[0], FOUR[1], &run, &program]);
         assert_eq!(sorted(&ran.ok()), SUMS, "{library}");
         cluster.wait_idle();
-        // Processes of MPICH are told the environment of mpirun itself, and with it another node.
+        // MPICH ranks inherit mpirun's environment, including its node name.
         let script = format!("SLURMD_NODENAME= {run} {program} > sums; echo ended $? >> sums");
         let id = client.sbatch(&FOUR, &script);
         assert_eq!(ended(&client, id).get("JobState"), "COMPLETED", "{library}");
@@ -122,7 +120,7 @@ fn srun_starts_programs_of_mpich_and_an_abort_ends_them() {
 }
 
 #[test]
-fn tasks_that_speak_pmi2_hear_of_each_other() {
+fn pmi2_tasks_exchange_data() {
     let cluster = Cluster::start(&Shape::small());
     build(&cluster, "cc", EXCHANGE, "exchange", &["-lpmi2"]);
     crate::each_release_on(cluster, |cluster, client| {
@@ -139,7 +137,7 @@ fn tasks_that_speak_pmi2_hear_of_each_other() {
 }
 
 #[test]
-fn tasks_of_more_nodes_than_srun_talks_to_itself_hear_of_each_other() {
+fn pmi2_works_beyond_tree_width() {
     let cluster = Cluster::start(&Shape::small().nodes(5).line("TreeWidth=2"));
     build(&cluster, "mpicc.mpich", SUM, "sum", &[]);
     crate::each_release_on(cluster, |cluster, client| {

@@ -1,5 +1,5 @@
-//! Programs that a site has run around jobs and tasks: when, as whom, with which environment, and
-//! what becomes of a job when one of them fails.
+//! Prologs, epilogs, `UnkillableStepProgram` and PAM: order, user, environment and failure
+//! handling.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,13 +11,13 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, first_text, reaches};
 
-/// Puts programs into the folder of a cluster that is to start.
+/// Starts a cluster with these scripts in its directory. `WORK` and `FOLDER` expand to its paths.
 pub(crate) fn prepared(shape: &Shape, programs: &[(&str, &str)]) -> Cluster {
-    Cluster::prepared(shape, |folder| {
+    Cluster::prepared(shape, |dir| {
         for (name, body) in programs {
-            let body = body.replace("WORK", &folder.join("work").display().to_string());
-            let body = body.replace("FOLDER", &folder.display().to_string());
-            program(&folder.join(name), &body);
+            let body = body.replace("WORK", &dir.join("work").display().to_string());
+            let body = body.replace("FOLDER", &dir.display().to_string());
+            program(&dir.join(name), &body);
         }
     })
 }
@@ -27,8 +27,7 @@ pub(crate) fn program(path: &Path, body: &str) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// What a program of the site found in its environment, in order, without what differs between any
-/// two clusters.
+/// The sorted environment that a script recorded, without cluster-specific variables.
 pub(crate) fn seen(cluster: &Cluster, name: &str) -> Vec<String> {
     let path = cluster.folder.join("work").join(name);
     let text = eventually(&format!("{name} is there"), || {
@@ -45,7 +44,7 @@ pub(crate) fn seen(cluster: &Cluster, name: &str) -> Vec<String> {
     lines
 }
 
-/// Variables that Slurm sets since later releases.
+/// Variables that only releases after 22.05 set.
 const NEWER: [&str; 10] = [
     "SLURM_JOB_NODELIST=",
     "SLURM_JOB_CORE_SPEC_COUNT=",
@@ -59,8 +58,8 @@ const NEWER: [&str; 10] = [
     "SLURM_JOB_RESERVATION=",
 ];
 
-/// Leaves its environment and who it ran as.
-pub(crate) const WRITES: &str = "name=$(basename $0).$SLURM_JOB_ID; (env; echo user=$(id -un)) > FOLDER/new.$name; \
+/// Script that records its environment and user.
+pub(crate) const RECORD_ENV: &str = "name=$(basename $0).$SLURM_JOB_ID; (env; echo user=$(id -un)) > FOLDER/new.$name; \
     mv FOLDER/new.$name WORK/$name";
 
 fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
@@ -80,7 +79,7 @@ fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
 #[test]
 fn prolog_and_epilog_run_once_a_job_as_root_with_slurms_environment() {
     let shape = |shape: Shape| shape.line("Prolog=FOLDER/prolog").line("Epilog=FOLDER/epilog");
-    let programs = [("prolog", WRITES), ("epilog", WRITES)];
+    let programs = [("prolog", RECORD_ENV), ("epilog", RECORD_ENV)];
     let ours = prepared(&shape(Shape::small()), &programs);
     let real = prepared(&shape(Shape::small().real()), &programs);
     let found = around_jobs(&ours);
@@ -127,7 +126,7 @@ fn a_failed_prolog_drains_its_node_and_holds_the_job() {
     assert!(node.get("State").contains("DRAIN"), "{node:?}");
     assert!(node.get("Reason").starts_with("Prolog error"), "{node:?}");
     assert!(!cluster.work().join("ran").exists());
-    // Another node is none the worse for it.
+    // Other nodes are unaffected.
     let other = client.sbatch(&["-w", "n2"], "true");
     assert_eq!(ended(&client, other).get("JobState"), "COMPLETED");
     client.run("scancel", &[&id.to_string()]).ok();
@@ -216,13 +215,13 @@ fn a_prolog_begins_again_where_its_node_daemon_died() {
 }
 
 #[test]
-fn programs_of_a_folder_run_from_the_last_name_to_the_first() {
+fn prolog_glob_runs_in_reverse_order() {
     let shape = Shape::small().line("Prolog=FOLDER/prolog.d/*.sh");
-    let cluster = Cluster::prepared(&shape, |folder| {
-        fs::create_dir(folder.join("prolog.d")).unwrap();
+    let cluster = Cluster::prepared(&shape, |dir| {
+        fs::create_dir(dir.join("prolog.d")).unwrap();
         for name in ["a.sh", "b.sh", "c.sh", "d.txt"] {
-            let body = format!("echo {name} >> {}/order", folder.join("work").display());
-            program(&folder.join("prolog.d").join(name), &body);
+            let body = format!("echo {name} >> {}/order", dir.join("work").display());
+            program(&dir.join("prolog.d").join(name), &body);
         }
     });
     alice(&cluster).run("srun", &["true"]).ok();
@@ -230,29 +229,29 @@ fn programs_of_a_folder_run_from_the_last_name_to_the_first() {
     assert_eq!(order, "c.sh\nb.sh\na.sh\n");
 }
 
-/// A task prolog that changes the environment and says something.
+/// A task prolog that uses `print`, `export` and `unset`.
 const TASK_PROLOG: &str = "echo print hello from $SLURM_SCRIPT_CONTEXT $(id -un); echo nonsense; \
     echo export ADDED=by prolog; echo unset DROPPED";
 
 #[test]
-fn a_task_prolog_changes_what_its_task_finds() {
+fn task_prolog_changes_the_environment() {
     let shape = Shape::small().line("TaskProlog=FOLDER/prolog").line("TaskEpilog=FOLDER/epilog");
     let epilog = "echo $SLURM_SCRIPT_CONTEXT $SLURM_PROCID $(id -un) >> epilogs";
     let programs = [("prolog", TASK_PROLOG), ("epilog", epilog)];
     let cluster = prepared(&shape, &programs);
     let client = alice(&cluster).with("DROPPED", "yes");
     let body = "echo $ADDED ${DROPPED-dropped} $SLURM_SCRIPT_CONTEXT";
-    let said = "hello from prolog_task backup\nby prolog dropped prolog_task\n";
+    let output = "hello from prolog_task backup\nby prolog dropped prolog_task\n";
     let epilogs = cluster.work().join("epilogs");
-    assert_eq!(client.run("srun", &["sh", "-c", body]).ok(), said);
+    assert_eq!(client.run("srun", &["sh", "-c", body]).ok(), output);
     assert_eq!(first_text(&epilogs), "epilog_task 0 backup\n");
     fs::remove_file(&epilogs).unwrap();
     client.run("srun", &["-o", "out", "sh", "-c", body]).ok();
-    assert_eq!(fs::read_to_string(cluster.work().join("out")).unwrap(), said);
+    assert_eq!(fs::read_to_string(cluster.work().join("out")).unwrap(), output);
     fs::remove_file(&epilogs).unwrap();
     let id = client.sbatch(&["-o", "batch"], body);
     ended(&client, id);
-    assert_eq!(fs::read_to_string(cluster.work().join("batch")).unwrap(), said);
+    assert_eq!(fs::read_to_string(cluster.work().join("batch")).unwrap(), output);
     assert_eq!(first_text(&epilogs), "epilog_task 0 backup\n");
 }
 
@@ -294,13 +293,13 @@ fn srun_runs_its_own_prolog_and_epilog() {
     assert_eq!(order, "before\ntask\nafter\nepilog_srun\n");
 }
 
-/// Holds processes where even SIGKILL does not reach them, as a broken disk does.
-struct Stuck {
+/// Makes a process unkillable with the cgroup v1 freezer, like one blocked on a failed disk.
+struct Frozen {
     mount: PathBuf,
     group: PathBuf,
 }
 
-impl Stuck {
+impl Frozen {
     fn hold(cluster: &Cluster, pid: &str) -> Self {
         let mount = cluster.folder.join("freezer");
         fs::create_dir(&mount).unwrap();
@@ -327,10 +326,10 @@ impl Stuck {
     }
 }
 
-impl Drop for Stuck {
+impl Drop for Frozen {
     fn drop(&mut self) {
         self.set("THAWED");
-        // Whoever was held may need a moment to go.
+        // The thawed process may take a moment to exit.
         for _ in 0..100 {
             if fs::remove_dir(&self.group).is_ok() {
                 break;
@@ -342,7 +341,7 @@ impl Drop for Stuck {
 }
 
 #[test]
-fn a_process_that_cannot_be_killed_drains_its_node_and_a_program_is_told() {
+fn unkillable_step_drains_the_node_and_runs_the_program() {
     let shape = Shape::small().line("UnkillableStepTimeout=2").line("KillWait=1");
     let shape = shape.line("UnkillableStepProgram=FOLDER/unkillable");
     let cluster =
@@ -350,7 +349,7 @@ fn a_process_that_cannot_be_killed_drains_its_node_and_a_program_is_told() {
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo $$ > pid.new; mv pid.new pid; exec sleep 1000");
     let pid = first_text(&cluster.work().join("pid"));
-    let stuck = Stuck::hold(&cluster, pid.trim());
+    let stuck = Frozen::hold(&cluster, pid.trim());
     client.run("scancel", &[&id.to_string()]).ok();
     let told = seen(&cluster, "told");
     let job = format!("SLURM_JOB_ID={id}");
@@ -372,14 +371,14 @@ fn a_process_that_cannot_be_killed_drains_its_node_and_a_program_is_told() {
     assert_eq!(ended(&client, id).get("JobState"), "CANCELLED");
 }
 
-/// The rules of the service `slurm`; at the end the machine's own are there again. The machine has one such file: only one
-/// test may have it.
-struct Rules {
+/// Overrides the PAM service `slurm` until dropped. The file is global, so a lock serializes its
+/// users.
+struct PamConfig {
     before: Option<Vec<u8>>,
     _only: std::sync::MutexGuard<'static, ()>,
 }
 
-impl Rules {
+impl PamConfig {
     const FILE: &str = "/etc/pam.d/slurm";
 
     fn set(text: &str) -> Self {
@@ -391,7 +390,7 @@ impl Rules {
     }
 }
 
-impl Drop for Rules {
+impl Drop for PamConfig {
     fn drop(&mut self) {
         let restored = match &self.before {
             Some(text) => fs::write(Self::FILE, text),
@@ -402,20 +401,20 @@ impl Drop for Rules {
 }
 
 #[test]
-fn jobs_run_in_sessions_by_the_rules_for_logins() {
+fn jobs_run_in_pam_sessions() {
     let cluster = Cluster::start(&Shape::small().line("UsePAM=yes"));
     let (limits, told) = (cluster.folder.join("limits.conf"), cluster.folder.join("sessions"));
-    fs::write(&limits, "backup hard nofile 444\n").expect("write it");
-    let teller = cluster.folder.join("teller");
-    program(&teller, &format!("echo $PAM_TYPE $PAM_USER >> {}", told.display()));
-    let _rules = Rules::set(&format!(
+    fs::write(&limits, "backup hard nofile 444\n").expect("write the file");
+    let recorder = cluster.folder.join("teller");
+    program(&recorder, &format!("echo $PAM_TYPE $PAM_USER >> {}", told.display()));
+    let _rules = PamConfig::set(&format!(
         "auth required pam_permit.so\nsession required pam_limits.so conf={}\n\
          session required pam_exec.so {}\n",
         limits.display(),
-        teller.display(),
+        recorder.display(),
     ));
     crate::each_release_on(cluster, |cluster, client| {
-        fs::write(&told, "").expect("write it");
+        fs::write(&told, "").expect("write the file");
         let id = client.sbatch(&["-o", "limit"], "ulimit -H -n");
         assert_eq!(ended(client, id).get("JobState"), "COMPLETED");
         assert_eq!(first_text(&cluster.work().join("limit")).trim(), "444");
@@ -431,9 +430,9 @@ fn jobs_run_in_sessions_by_the_rules_for_logins() {
 }
 
 #[test]
-fn where_the_rules_allow_no_session_no_task_runs_and_the_node_is_drained() {
+fn denied_pam_session_fails_the_launch_and_drains_the_node() {
     let cluster = Cluster::start(&Shape::small().nodes(1).line("UsePAM=yes"));
-    let _rules = Rules::set("auth required pam_permit.so\nsession required pam_deny.so\n");
+    let _rules = PamConfig::set("auth required pam_permit.so\nsession required pam_deny.so\n");
     let client = alice(&cluster);
     let ran = client.run("srun", &["-t1", "sh", "-c", "echo ran"]);
     assert!(ran.err.contains("task 0 launch failed: Slurmd could not execve job"), "{}", ran.err);

@@ -1,4 +1,4 @@
-//! Tools around steps: sstat, sbcast.
+//! Step utilities: sstat, sbcast and scontrol's queries to node daemons.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,12 +9,12 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually};
 
 use crate::{alice, each_release, ended, first_text};
 
-/// A cluster whose clients believe that what steps use is counted.
-fn counting() -> Shape {
+/// A cluster with `jobacct_gather/linux`, which sstat requires.
+fn with_accounting() -> Shape {
     Shape::small().line("JobAcctGatherType=jobacct_gather/linux").line("JobAcctGatherFrequency=1")
 }
 
-/// What sstat says in its columns.
+/// Rows of sstat with the given columns.
 fn sstat(client: &Client, options: &[&str], columns: &str) -> Vec<String> {
     let mut all = vec!["-n", "-P", "--noconvert", "-o", columns];
     all.extend(options);
@@ -24,8 +24,8 @@ fn sstat(client: &Client, options: &[&str], columns: &str) -> Vec<String> {
 }
 
 #[test]
-fn sstat_tells_what_a_step_uses() {
-    each_release(&counting(), |cluster, client| {
+fn sstat_reports_step_usage() {
+    each_release(&with_accounting(), |cluster, client| {
         let body = "x=$(head -c 30000000 /dev/zero | tr '\\0' x); \
             i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done; \
             echo up.$SLURM_PROCID > up.$SLURM_PROCID; while [ ! -e go ]; do sleep 0.1; done";
@@ -66,8 +66,8 @@ fn sstat_tells_what_a_step_uses() {
 }
 
 #[test]
-fn sstat_looks_at_batch_scripts_and_only_at_ones_own() {
-    let cluster = Cluster::start(&counting());
+fn sstat_shows_the_batch_step_only_to_its_owner() {
+    let cluster = Cluster::start(&with_accounting());
     let client = alice(&cluster);
     let id = client.sbatch(&["-w", "n1"], "echo up > up; while [ ! -e go ]; do sleep 0.1; done");
     first_text(&cluster.work().join("up"));
@@ -94,7 +94,7 @@ fn sbcast_copies_a_file_to_every_node_of_a_job_as_its_user() {
         fs::set_permissions(&source, fs::Permissions::from_mode(0o640)).unwrap();
         let target = cluster.work().join("target");
         let target_name = target.display().to_string();
-        // Both nodes are this machine, so one is enough to look at the file.
+        // The nodes share a file system, so use only one.
         let body = format!(
             "export SBCAST_SIZE=2m; chmod 755 source; sbcast -p source {target_name} && sbcast source \
             {target_name}; echo again $?; sbcast -f source {target_name}; echo forced $?"
@@ -116,12 +116,12 @@ fn sbcast_copies_a_file_to_every_node_of_a_job_as_its_user() {
 }
 
 #[test]
-fn sbcast_packs_what_it_sends() {
+fn sbcast_supports_compression() {
     each_release(&Shape::small(), |cluster, client| {
         let (source, target) = (cluster.work().join("source"), cluster.work().join("target"));
         let content: Vec<u8> = (0..400_000u32).flat_map(|n| (n / 7).to_le_bytes()).collect();
         fs::write(&source, &content).unwrap();
-        // Several blocks, of which each is unpacked by itself.
+        // Several blocks, each decompressed separately.
         let body = format!("sbcast -v --compress=lz4 -s 64k source {}", target.display());
         let ran = client.run("salloc", &["-w", "n1", "sh", "-c", &body]);
         ran.clone().ok();
@@ -132,34 +132,34 @@ fn sbcast_packs_what_it_sends() {
 }
 
 #[test]
-fn srun_takes_its_program_to_the_nodes_and_the_libraries_of_it() {
+fn srun_broadcasts_its_program_and_libraries() {
     each_release(&Shape::small(), |cluster, client| {
         let there = cluster.work().join("there");
         fs::create_dir_all(&there).unwrap();
         std::os::unix::fs::chown(&there, Some(34), Some(34)).unwrap();
-        let folder = format!("--bcast={}/", there.display());
+        let dir = format!("--bcast={}/", there.display());
         fs::write(cluster.work().join("program"), "#!/bin/sh\necho I am $0\n").unwrap();
         let program = cluster.work().join("program");
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        let said = client.run("srun", &["-w", "n1", &folder, &program.display().to_string()]).ok();
+        let output = client.run("srun", &["-w", "n1", &dir, &program.display().to_string()]).ok();
         let beginning = format!("I am {}/slurm_bcast_", there.display());
-        assert!(said.starts_with(&beginning) && said.trim().ends_with(".0_n1"), "{said}");
-        // Libraries of the system are left out unless one says otherwise.
+        assert!(output.starts_with(&beginning) && output.trim().ends_with(".0_n1"), "{output}");
+        // System libraries are excluded by default.
         let name = there.join("env");
         let target = format!("--bcast={}", name.display());
         let libraries = ["--send-libs=yes", "--bcast-exclude=NONE"];
         let arguments = [&["-w", "n1", &target], &libraries[..], &["/usr/bin/env"]].concat();
         let ran = client.run("srun", &arguments);
-        let folder = format!("{}_libs", name.display());
-        assert!(fs::exists(format!("{folder}/libc.so.6")).unwrap(), "{ran:?}");
-        // Clients of later releases bring the C library of a later system, which does not fit this one's loader.
+        let dir = format!("{}_libs", name.display());
+        assert!(fs::exists(format!("{dir}/libc.so.6")).unwrap(), "{ran:?}");
+        // Clients in a side root send a newer libc, which is incompatible with the host's loader.
         if ran.status == 127 && ran.err.contains("GLIBC_PRIVATE") {
-            assert!(ran.err.contains(&folder), "it is the one that is found first: {ran:?}");
+            assert!(ran.err.contains(&dir), "it is the one that is found first: {ran:?}");
         } else {
-            let said = ran.ok();
-            let path = said.lines().find_map(|line| line.strip_prefix("LD_LIBRARY_PATH="));
+            let output = ran.ok();
+            let path = output.lines().find_map(|line| line.strip_prefix("LD_LIBRARY_PATH="));
             let first = path.and_then(|path| path.split(':').find(|one| !one.is_empty()));
-            assert_eq!(first, Some(&*folder));
+            assert_eq!(first, Some(&*dir));
         }
         fs::remove_dir_all(&there).unwrap();
     });
@@ -213,7 +213,7 @@ fn the_job_of_a_connection_is_known_to_its_user() {
         let body = format!("bash -c 'exec 3<>/dev/tcp/127.0.0.1/{port}; sleep 1000'");
         let id = client.sbatch(&["-w", "n1"], &body);
         let (_connection, job) = listener.accept().unwrap();
-        // scontrol asks the node daemon of the address from where the connection comes.
+        // scontrol queries the node daemon at the connection's source address.
         let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
         let line = text.lines().find(|line| line.starts_with("NodeName=")).unwrap();
         let first = line.split("Port=[").nth(1).and_then(|rest| rest.split('-').next()).unwrap();
@@ -235,18 +235,18 @@ fn the_job_of_a_connection_is_known_to_its_user() {
 }
 
 #[test]
-fn a_node_daemon_says_how_it_is() {
+fn show_slurmd_reports_status() {
     each_release(&Shape::small(), |cluster, client| {
-        let said = client.run("srun", &["-n1", "-wn1", "scontrol", "show", "slurmd"]).ok();
+        let output = client.run("srun", &["-n1", "-wn1", "scontrol", "show", "slurmd"]).ok();
         let told = |key: &str| {
-            let mut lines = said.lines().filter_map(|line| line.split_once(" = "));
+            let mut lines = output.lines().filter_map(|line| line.split_once(" = "));
             let found = lines.find(|(name, _)| name.trim() == key);
             found.map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
         };
-        assert!(told("Active Steps").ends_with(".0"), "{said}");
-        assert_eq!(told("Hostname"), "n1", "{said}");
-        assert!(told("Slurmd PID").parse::<u32>().is_ok(), "{said}");
-        assert!(!told("Last slurmctld msg time").is_empty(), "{said}");
+        assert!(told("Active Steps").ends_with(".0"), "{output}");
+        assert_eq!(told("Hostname"), "n1", "{output}");
+        assert!(told("Slurmd PID").parse::<u32>().is_ok(), "{output}");
+        assert!(!told("Last slurmctld msg time").is_empty(), "{output}");
         cluster.wait_idle();
     });
 }

@@ -1,4 +1,4 @@
-//! Allocations and steps: salloc, srun, and what becomes of them when something dies.
+//! Allocations and steps: salloc, srun, and their behaviour when a daemon or client dies.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,15 +12,15 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually, full_matrix, rele
 use crate::compatibility::workload::numbers;
 use crate::{alice, all_releases, first_text};
 
-/// Runs a story with the clients of each release. Slurm 22.05 itself refuses newer clients.
-fn each_release(story: impl Fn(&Cluster, &Client)) {
+/// Runs a test on four nodes with each selected client release.
+fn each_release(test: impl Fn(&Cluster, &Client)) {
     crate::each_release(&Shape::small().nodes(4), |cluster, client| {
-        story(cluster, client);
+        test(cluster, client);
         cluster.wait_idle();
     });
 }
 
-/// The lines of a text in order.
+/// The lines of `text`, sorted.
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
@@ -247,7 +247,7 @@ fn another_user_gets_no_step_in_a_job_and_cannot_end_one() {
 }
 
 #[test]
-fn what_steps_do_not_do_yet_is_refused_and_not_ignored() {
+fn unconfigured_gres_is_rejected() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -261,9 +261,9 @@ fn what_steps_do_not_do_yet_is_refused_and_not_ignored() {
 }
 
 #[test]
-fn srun_hears_of_a_step_daemons_work_as_much_as_it_wants() {
+fn slurmd_debug_sets_the_forwarded_log_level() {
     all_releases(&Shape::small(), |cluster, client| {
-        // Later releases keep it for root.
+        // Later releases restrict `--slurmd-debug` to root.
         let root = cluster.client().release(client.of_release());
         let said = |level: &str| {
             let ran = root.run("srun", &["-n1", &format!("--slurmd-debug={level}"), "true"]);
@@ -284,9 +284,9 @@ fn srun_hears_of_a_step_daemons_work_as_much_as_it_wants() {
     });
 }
 
-/// Slurm mostly does so too.
+/// Slurm usually batches these too, but not reliably.
 #[test]
-fn tasks_that_end_together_are_told_together() {
+fn simultaneous_task_exits_are_batched() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -334,7 +334,7 @@ fn steps_have_ports_of_their_own() {
 }
 
 #[test]
-fn an_allocation_ends_when_its_client_is_gone_without_a_word() {
+fn inactive_limit_ends_an_allocation_whose_client_died() {
     let cluster = Cluster::start(&Shape::small().line("InactiveLimit=10"));
     crate::each_release_on(cluster, |cluster, client| {
         // The command prints its job ID and salloc's PID, then runs until stdin is closed.
@@ -377,9 +377,9 @@ fn an_external_job_has_its_nodes_and_no_steps() {
     cluster.wait_idle();
 }
 
-/// Slurm looks every half minute.
+/// Slurm checks time limits only every 30 s.
 #[test]
-fn salloc_hears_when_its_time_is_nearly_over() {
+fn salloc_is_warned_of_its_time_limit() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -392,7 +392,7 @@ fn salloc_hears_when_its_time_is_nearly_over() {
 }
 
 #[test]
-fn a_text_of_scontrol_notify_appears_at_the_client_of_an_allocation() {
+fn scontrol_notify_reaches_salloc() {
     each_release(|cluster, client| {
         let line = "salloc -n1 sh -c 'touch up; until grep -q cake err; do sleep 0.1; done' \
                     2> err; cat err >&2";
@@ -429,15 +429,15 @@ const RUN_DEPENDENT: [&str; 9] = [
     "SLURM_WORKING_CLUSTER",
 ];
 
-/// What a task of a step finds in its environment.
+/// The sorted environment of task 0.
 fn variables(cluster: &Cluster, options: &[&str]) -> Vec<String> {
     let mut all = vec!["-w", "n1", "-J", "env"];
     all.extend(options);
     all.extend(["sh", "-c", "[ $SLURM_PROCID = 0 ] && env -0 > env; true"]);
     alice(cluster).run("srun", &all).ok();
     let text = fs::read_to_string(cluster.work().join("env")).unwrap();
-    let folder = cluster.folder.display().to_string();
-    let text = text.replace(&folder, "FOLDER");
+    let dir = cluster.folder.display().to_string();
+    let text = text.replace(&dir, "FOLDER");
     let name = |pair: &str| pair.split('=').next().unwrap_or_default().to_owned();
     let kept = text.split('\0').filter(|pair| !RUN_DEPENDENT.contains(&name(pair).as_str()));
     let mut kept: Vec<String> = kept.map(str::to_owned).collect();
@@ -508,7 +508,7 @@ fn tasks_are_laid_out_over_nodes_as_slurm_does() {
             (&["-N2", "-n4", "-O", "--exclusive", "-m", "pack"], "0001"),
             (&["-N2", "-n5", "-O", "--exclusive", "-m", "nopack"], "00011"),
         ] {
-            // What is left of the last one would take nodes out of the row.
+            // A completing job would change the node selection.
             cluster.wait_idle();
             let show = ["sh", "-c", "echo $SLURM_PROCID:$SLURM_NODEID"];
             let said = client.run("srun", &[options, &show].concat()).ok();
@@ -519,7 +519,7 @@ fn tasks_are_laid_out_over_nodes_as_slurm_does() {
 }
 
 #[test]
-fn files_say_which_task_wrote_a_line() {
+fn output_files_are_labelled() {
     each_release(|cluster, client| {
         let body = "echo a; echo b >&2; printf c";
         let files = ["-o", "own-%t", "-e", "err-%t", "sh", "-c", body];
@@ -538,20 +538,20 @@ fn files_say_which_task_wrote_a_line() {
 }
 
 #[test]
-fn tasks_stand_still_until_a_debugger_has_them() {
+fn tasks_stop_for_a_debugger() {
     each_release(|_, client| {
         let told =
             ["-n2", "-N2", "--debugger-test", "--task-prolog=/bin/true", "sh", "-c", "echo runs"];
         let mut srun = client.command("srun", &told);
         let mut srun = srun.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let said = BufReader::new(srun.stderr.take().unwrap()).lines().map(Result::unwrap);
-        // What debuggers read in srun's memory: each task with its host and process. An srun also
-        // complains of whoever takes its port for that of a client that was there before.
+        // The process table that debuggers read from srun: host and PID per task. Other lines may
+        // report stray connections meant for an earlier user of srun's port.
         let mut tasks = said.filter(|line| line.contains("pid:"));
         for _ in 0..2 {
             let line = tasks.next().expect("srun names its tasks");
             let pid = line.split("pid:").nth(1).and_then(|rest| rest.split(',').next()).unwrap();
-            eventually("the task stands still", || {
+            eventually("the task is stopped", || {
                 let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
                 if stat.contains("(sh) T ") { Ok(()) } else { Err(stat) }
             });

@@ -1,10 +1,10 @@
-//! Steps on more nodes than their srun talks to itself: requests travel through a tree of nodes.
+//! Steps on more nodes than `TreeWidth`, where nodes forward requests to other nodes.
 
 use flurm_tests::{Cluster, Shape};
 
 use crate::{alice, each_release, ended, first_text};
 
-/// srun talks to two nodes; each tells one or two others.
+/// srun contacts two nodes; each forwards to one or two others.
 fn tree() -> Shape {
     Shape::small().nodes(5).line("TreeWidth=2")
 }
@@ -22,7 +22,7 @@ fn steps_reach_nodes_through_nodes() {
         let failed = client.run("srun", &["-N5", "--mem=10", "sh", "-c", "exit $SLURM_NODEID"]);
         assert_eq!(failed.status, 4, "the exit code of the last node: {}", failed.err);
 
-        // Signals travel the same way.
+        // Signals are forwarded too.
         let script = "srun -N5 --mem=10 sh -c 'trap \"echo told; exit 0\" USR1; echo on; \
                       while :; do sleep 0.1; done' & \
             until [ $(grep -cx on slurm-$SLURM_JOB_ID.out) = 5 ]; do sleep 0.1; done; \
@@ -40,12 +40,13 @@ fn steps_reach_nodes_through_nodes() {
 fn a_dead_node_in_the_tree_is_named_and_cuts_nobody_off() {
     let cluster = Cluster::start(&tree());
     let client = alice(&cluster);
-    // The first of a branch.
+    // The root of a subtree.
     cluster.kill("n1");
     let ran = client.run("srun", &["-N5", "--mem=10", "sleep", "5"]);
     assert_ne!(ran.status, 0);
     assert!(ran.err.contains("failed on node n1: "), "{}", ran.err);
-    // srun ends the step once it has heard of all nodes, perhaps before a task could write anything.
+    // srun aborts the step once all nodes have replied, possibly before any task prints, so check
+    // the logs.
     for node in ["n2", "n3", "n4", "n5"] {
         let log = first_text(&cluster.log(node));
         assert!(log.contains("launching step 0"), "{node}: {log}\n{}", ran.err);

@@ -1,4 +1,4 @@
-//! Job arrays as users see them: numbers, environment, squeue, and acts on parts of them.
+//! Job arrays: IDs, environment, squeue output and operations on individual tasks.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use flurm_tests::{Client, Cluster, Record, Shape, eventually};
 
 use crate::{alice, each_release, first_text};
 
-/// What squeue says of an array, one line for each record or task, sorted.
+/// Sorted squeue lines of an array, one per record or task.
 fn queue(client: &Client, id: u32, options: &[&str]) -> Vec<String> {
     let id = id.to_string();
     let fixed = ["-h", "-t", "all", "-o", "%i %T %r", "-j", &id];
@@ -18,7 +18,7 @@ fn queue(client: &Client, id: u32, options: &[&str]) -> Vec<String> {
     lines
 }
 
-/// All records that scontrol shows of an array, by task.
+/// All scontrol records of an array.
 fn records(client: &Client, id: u32) -> Vec<Record> {
     let text = client.run("scontrol", &["show", "job", &id.to_string()]).ok();
     Record::parse_all(&text)
@@ -46,7 +46,7 @@ fn each_task_runs_with_its_own_number_environment_and_output() {
             numbers.insert(number.parse::<u32>().unwrap());
         }
         let expected: BTreeSet<u32> = (id..id + 5).collect();
-        assert_eq!(numbers, expected, "the array's number and the next ones");
+        assert_eq!(numbers, expected, "consecutive IDs from the array's");
         all_ended(client, id);
         let last = records(client, id).into_iter().find(|one| one.get("ArrayTaskId") == "20");
         assert_eq!(last.unwrap().get("JobId"), id.to_string(), "the last one keeps it");
@@ -80,7 +80,7 @@ fn tasks_are_held_released_changed_and_cancelled_alone() {
         control(&["hold", &format!("{id}_2")]);
         control(&["update", &format!("JobId={id}_[4-5]"), "JobName=other"]);
         client.run("scancel", &[&format!("{id}_[3,6]")]).ok();
-        // Slurm says why a task waits only once its planner has looked at it.
+        // Slurm sets a pending reason only after a scheduling pass.
         let states = |line: &String| line.rsplit_once(' ').unwrap().0.to_owned();
         let lines: Vec<String> = queue(client, id, &["-r"]).iter().map(states).collect();
         assert_eq!(lines, [1, 2, 4, 5].map(|task| format!("{id}_{task} PENDING")));
@@ -112,8 +112,8 @@ fn no_more_tasks_run_at_once_than_the_percent_sign_allows() {
     first_text(&began(1));
     eventually("the rest waits for the limit", || {
         let lines = queue(&client, id, &["-t", "PENDING"]);
-        let said = lines == [format!("{id}_[2-4%2] PENDING JobArrayTaskLimit")];
-        if said { Ok(()) } else { Err(lines) }
+        let output = lines == [format!("{id}_[2-4%2] PENDING JobArrayTaskLimit")];
+        if output { Ok(()) } else { Err(lines) }
     });
     assert!(!began(2).exists());
     fs::write(cluster.work().join("go"), "").unwrap();
@@ -157,8 +157,8 @@ fn arrays_that_the_site_does_not_take_are_refused_in_slurms_words() {
     let cluster = Cluster::start(&Shape::small().line("MaxArraySize=20"));
     let client = alice(&cluster);
     for bad in ["20", "1-", "5-3", "x", "1-9:0"] {
-        let complaint = client.try_sbatch(&[&format!("--array={bad}")], "exit 0").refused();
-        assert!(complaint.contains("Invalid job array specification"), "{bad}: {complaint}");
+        let stderr = client.try_sbatch(&[&format!("--array={bad}")], "exit 0").refused();
+        assert!(stderr.contains("Invalid job array specification"), "{bad}: {stderr}");
     }
     let id = client.sbatch(&["-H", "--array=0-19"], "exit 0");
     assert_eq!(queue(&client, id, &["-r"]).len(), 20);

@@ -31,7 +31,7 @@ fn scancel_ends_the_whole_process_tree() {
     assert_eq!(ended(&client, id).get("JobState"), "CANCELLED");
     cluster.wait_idle();
     let left: Vec<_> = running.iter().filter(|one| one.alive()).collect();
-    // Slurm's own linuxproc tracker loses the one that was orphaned into a session of its own.
+    // Slurm's proctrack/linuxproc loses the orphan that has its own session.
     let lost = usize::from(against_slurm());
     assert!(left.len() <= lost, "still running: {left:?}");
     left.iter().for_each(|one| one.kill());
@@ -191,8 +191,8 @@ fn pending_jobs_can_be_changed_by_their_owner() {
 fn what_a_waiting_job_asks_for_can_be_changed() {
     let shape = Shape::small().line("GresTypes=gpu").node_words("Gres=gpu:2 Features=fast");
     let shape = shape.line("AllowSpecResourcesUsage=yes").line("PriorityType=priority/multifactor");
-    let prepare = |folder: &std::path::Path| {
-        fs::write(folder.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
+    let prepare = |dir: &std::path::Path| {
+        fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
             .expect("gres.conf");
     };
     crate::each_release_on(Cluster::prepared(&shape, prepare), |cluster, client| {
@@ -217,9 +217,9 @@ fn what_a_waiting_job_asks_for_can_be_changed() {
         root.run("scontrol", &["update", "JobId", &number, "SiteFactor=500"]).ok();
         let after = priority();
         assert!((490..=501).contains(&(after - before)), "{before} {after}");
-        let said =
+        let output =
             root.run("scontrol", &["update", "JobId", &number, "Gres=none_such:1"]).refused();
-        assert!(said.contains("Invalid generic resource (gres) specification"), "{said}");
+        assert!(output.contains("Invalid generic resource (gres) specification"), "{output}");
         client.run("scancel", &[&number]).ok();
         cluster.wait_idle();
     });
@@ -231,7 +231,7 @@ fn a_job_over_its_time_limit_is_ended() {
     let client = alice(&cluster);
     let id = client.sbatch(&["-t", "1"], "trap '' TERM; sleep 1000 & wait; sleep 1000");
     reaches(&client, id, "RUNNING");
-    let record = eventually("the time limit strikes", || {
+    let record = eventually("the time limit is reached", || {
         let record = client.job(id);
         if record.ended() { Ok(record) } else { Err(record) }
     });
@@ -276,7 +276,7 @@ fn a_running_job_gives_nodes_back_that_others_get() {
         let again = "
             resize NodeList=n1
             scontrol update JobId=$SLURM_JOB_ID NumNodes=2 2>&1 | head -1";
-        // Without a database Slurm shrinks a job only once.
+        // Without slurmdbd, Slurm shrinks a job only once.
         let body = if against_slurm() { body.to_owned() } else { format!("{body}{again}") };
         let ran = client.run("salloc", &["-N3", "--exclusive", "sh", "-c", &body]);
         let out = ran.ok();
@@ -290,12 +290,12 @@ fn a_running_job_gives_nodes_back_that_others_get() {
     });
 }
 
-/// What step daemons say in a file, without the time of each line.
-fn last_words(text: &str) -> Vec<String> {
+/// The step daemons' termination messages in `text`, sorted and without timestamps.
+fn termination_messages(text: &str) -> Vec<String> {
     let lines = text.lines().filter_map(|line| line.split_once("error: *** "));
     let mut all: Vec<String> = lines
-        .map(|(_, said)| {
-            let (who, when) = said.split_once(" AT ").expect("it says when");
+        .map(|(_, output)| {
+            let (who, when) = output.split_once(" AT ").expect("the message has a timestamp");
             let why = when.split_once(' ').map_or("", |(_, why)| why);
             format!("{who} {why}")
         })
@@ -305,7 +305,7 @@ fn last_words(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
+fn termination_message_goes_to_stderr() {
     each_release(&Shape::small(), |cluster, client| {
         let errors = cluster.work().join("errors");
         let options = ["-e", "errors", "-w", "n1"];
@@ -319,18 +319,18 @@ fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
         client.run("scancel", &[&id.to_string()]).ok();
         ended(client, id);
         cluster.wait_idle();
-        let said = last_words(&fs::read_to_string(&errors).unwrap());
+        let output = termination_messages(&fs::read_to_string(&errors).unwrap());
         let job = format!("JOB {id} ON n1 CANCELLED ***");
-        assert_eq!(said, [job, format!("STEP {id}.1 ON n1 CANCELLED ***")]);
+        assert_eq!(output, [job, format!("STEP {id}.1 ON n1 CANCELLED ***")]);
         fs::remove_file(&errors).unwrap();
         let id = client.sbatch(&options, "echo yes > runs; sleep 600");
         first_text(&runs);
         client.run("scontrol", &["requeuehold", &id.to_string()]).ok();
         reaches(client, id, "PENDING");
         eventually("it was requeued", || {
-            let said = last_words(&fs::read_to_string(&errors).unwrap_or_default());
-            let told = said == [format!("JOB {id} ON n1 CANCELLED DUE TO JOB REQUEUE ***")];
-            if told { Ok(()) } else { Err(said) }
+            let output = termination_messages(&fs::read_to_string(&errors).unwrap_or_default());
+            let told = output == [format!("JOB {id} ON n1 CANCELLED DUE TO JOB REQUEUE ***")];
+            if told { Ok(()) } else { Err(output) }
         });
         client.run("scancel", &[&id.to_string()]).ok();
         cluster.wait_idle();
@@ -340,7 +340,7 @@ fn a_job_that_somebody_ends_says_so_where_its_errors_go() {
 }
 
 #[test]
-fn a_job_that_reaches_its_time_limit_says_so() {
+fn termination_message_names_the_time_limit() {
     if !full_matrix() {
         return skip("nightly only: waits for a one-minute time limit");
     }
@@ -352,12 +352,12 @@ fn a_job_that_reaches_its_time_limit_says_so() {
         if state == "TIMEOUT" { Ok(()) } else { Err(state) }
     });
     cluster.wait_idle();
-    let said = last_words(&first_text(&cluster.work().join("errors")));
-    assert_eq!(said, [format!("JOB {id} ON n1 CANCELLED DUE TO TIME LIMIT ***")]);
+    let output = termination_messages(&first_text(&cluster.work().join("errors")));
+    assert_eq!(output, [format!("JOB {id} ON n1 CANCELLED DUE TO TIME LIMIT ***")]);
 }
 
 #[test]
-fn the_srun_of_a_script_hears_that_its_job_is_cancelled() {
+fn srun_in_a_script_is_notified_of_cancellation() {
     each_release(&Shape::small(), |cluster, client| {
         let id = client.sbatch(&["-o", "out"], "trap '' TERM; srun sh -c 'echo up; sleep 1000'");
         first_text(&cluster.work().join("out"));
@@ -371,7 +371,7 @@ fn the_srun_of_a_script_hears_that_its_job_is_cancelled() {
 }
 
 #[test]
-fn a_text_for_a_batch_job_is_in_its_output() {
+fn scontrol_notify_reaches_batch_output() {
     each_release(&Shape::small(), |cluster, client| {
         let id = client.sbatch(&["-o", "out"], "echo up; while [ ! -e go ]; do sleep 0.1; done");
         first_text(&cluster.work().join("out"));
@@ -380,7 +380,7 @@ fn a_text_for_a_batch_job_is_in_its_output() {
             let text = fs::read_to_string(cluster.work().join("out")).unwrap();
             if text.lines().count() > 1 { Ok(text) } else { Err(text) }
         });
-        // Slurm's names its node where several share a machine.
+        // slurmstepd adds its node name when nodes share a host.
         let daemon = if against_slurm() { "slurmstepd-n1" } else { "slurmstepd" };
         assert_eq!(text, format!("up\n{daemon}: error: the disk is full\n"));
         fs::write(cluster.work().join("go"), "").unwrap();
@@ -392,7 +392,7 @@ fn a_text_for_a_batch_job_is_in_its_output() {
 }
 
 #[test]
-fn who_waits_for_an_allocation_hears_why() {
+fn pending_srun_prints_the_reason() {
     each_release(&Shape::small().nodes(1), |cluster, client| {
         let root = cluster.client().release(client.of_release());
         let becomes = |state: &str| {
@@ -401,10 +401,10 @@ fn who_waits_for_an_allocation_hears_why() {
         becomes("DOWN");
         let mut srun = client.command("srun", &["-n1", "true"]);
         let mut srun = srun.stderr(Stdio::piped()).spawn().unwrap();
-        let said = BufReader::new(srun.stderr.take().unwrap()).lines().map(Result::unwrap);
-        let said: Vec<String> = said.take(2).collect();
-        assert!(said[0].contains("Partition in DOWN state"), "{said:?}");
-        assert!(said[1].contains("queued and waiting for resources"), "{said:?}");
+        let output = BufReader::new(srun.stderr.take().unwrap()).lines().map(Result::unwrap);
+        let output: Vec<String> = output.take(2).collect();
+        assert!(output[0].contains("Partition in DOWN state"), "{output:?}");
+        assert!(output[1].contains("queued and waiting for resources"), "{output:?}");
         becomes("UP");
         assert!(srun.wait().unwrap().success());
         cluster.wait_idle();

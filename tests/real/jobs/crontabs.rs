@@ -1,4 +1,4 @@
-//! `scrontab`: jobs that run at the times of a crontab. Debian's package of 22.05 has no such client.
+//! Recurring jobs with `scrontab`, which Debian's 22.05 package lacks.
 
 use flurm_tests::{
     Client, Cluster, Record, Release, Shape, eventually, full_matrix, releases, skip,
@@ -10,7 +10,7 @@ fn cluster(parameters: &str) -> Cluster {
     Cluster::start(&Shape::replicated().line(format!("ScronParameters={parameters}")))
 }
 
-/// Jobs of the user, by name.
+/// Looks up a job by name.
 fn job(client: &Client, name: &str) -> Record {
     let listed = client.run("squeue", &["-h", "-n", name, "-o", "%i"]).ok();
     client.job(listed.trim().parse().unwrap_or_else(|_| panic!("jobs named {name}: {listed:?}")))
@@ -39,15 +39,15 @@ fn a_crontab_is_taken_shown_changed_and_taken_away() {
         let shown = client.run("scontrol", &["show", "job", rarely.get("JobId")]).ok();
         assert!(shown.contains("CrontabSpec=\"30 4 1,15 * 1-5\""), "{shown}");
         let id = format!("JobId={}", often.get("JobId"));
-        let said = client.run("scontrol", &["update", &id, "TimeLimit=3"]).refused();
-        assert!(said.contains("Cannot modify scrontab jobs"), "{said}");
+        let output = client.run("scontrol", &["update", &id, "TimeLimit=3"]).refused();
+        assert!(output.contains("Cannot modify scrontab jobs"), "{output}");
         client.run("scancel", &[often.get("JobId")]).ok();
         let left = list().ok();
         assert!(left.contains(&format!("#DISABLED: {entry}")), "{left}");
         assert!(!left.contains("#DISABLED: 30 4"), "{left}");
         let wrong = "#SCRON -p nowhere\n5 5 * * * true\n";
-        let said = client.run_with_input("scrontab", &["-"], wrong);
-        assert!(said.out.contains("Invalid partition name specified"), "{said:?}");
+        let output = client.run_with_input("scrontab", &["-"], wrong);
+        assert!(output.out.contains("Invalid partition name specified"), "{output:?}");
         assert_eq!(job(&client, "/bin/rarely").get("JobId"), rarely.get("JobId"), "as it was");
         client.run("scrontab", &["-r"]).ok();
         assert_eq!(client.job(rarely.get("JobId").parse().unwrap()).get("JobState"), "CANCELLED");
@@ -84,17 +84,17 @@ fn a_job_of_a_crontab_runs_and_waits_for_its_next_time_also_under_a_new_leader()
         }
     });
     assert_ne!(ran.get("StartTime"), first.get("StartTime"));
-    let said = client.run("scancel", &[&id.to_string()]).refused();
-    assert!(said.contains("--cron"), "{said}");
+    let output = client.run("scancel", &[&id.to_string()]).refused();
+    assert!(output.contains("--cron"), "{output}");
     client.run("scancel", &["--cron", &id.to_string()]).ok();
     reaches(&client, id, "CANCELLED");
     cluster.assert_healthy();
 }
 
 #[test]
-fn a_site_without_crontabs_says_so() {
+fn scrontab_is_rejected_when_disabled() {
     let cluster = Cluster::start(&Shape::replicated());
     let client = alice(&cluster).release(Release::V24_11);
-    let said = client.run("scrontab", &["-l"]).refused();
-    assert!(said.contains("scrontab is disabled on this cluster"), "{said}");
+    let output = client.run("scrontab", &["-l"]).refused();
+    assert!(output.contains("scrontab is disabled on this cluster"), "{output}");
 }

@@ -1,4 +1,4 @@
-//! What a site decides for jobs that do not say it themselves.
+//! Site-wide and per-partition defaults and limits for jobs.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::execution::programs::prepared;
 use crate::scheduling::gres::{prepare, with_devices};
 use crate::{each_release, each_release_on, ended, first_text, reaches};
 
-/// Waits until a job that runs is done with, and gives what is shown of it.
+/// Cancels a job and waits until the cluster is idle.
 fn cancel(cluster: &Cluster, client: &Client, id: u32) {
     client.run("scancel", &[&id.to_string()]).ok();
     ended(client, id);
@@ -45,12 +45,12 @@ fn jobs_with_gpus_get_the_cpus_and_memory_that_their_partition_says() {
             root.run("scontrol", &["update", "PartitionName=large", &text])
         };
         change("DefCpuPerGPU=3").ok();
-        // Slurm shows the change at once, and has it for jobs once it was restarted.
+        // Slurm shows the change at once but applies it only after a restart.
         assert!(against_slurm() || large(&[]) == is("3", "300M"));
         let shown = client.run("scontrol", &["show", "partition", "large"]).ok();
         assert!(shown.contains("JobDefaults=DefCpuPerGPU=3\n"), "{shown}");
-        let said = change("DefCpuPerDisk=3").refused();
-        assert!(said.contains("Invalid JobDefaults specification"), "{said}");
+        let rejection = change("DefCpuPerDisk=3").refused();
+        assert!(rejection.contains("Invalid JobDefaults specification"), "{rejection}");
         change("DefCpuPerGPU=2,DefMemPerGPU=100").ok();
     });
 }
@@ -61,13 +61,13 @@ fn batch_jobs_are_queued_again_by_their_exit_code() {
     each_release(&shape, |cluster, client| {
         let body = "if [ ${SLURM_RESTART_COUNT:-0} = 0 ]; then exit 4; else exit 5; fi";
         let again = client.sbatch(&["--requeue", "-o", "/dev/null"], body);
-        // Slurm lets it wait for two minutes first.
+        // Slurm delays a requeued job by two minutes.
         let record = eventually_within(Duration::from_secs(300), "it runs again", || {
             let record = client.job(again);
             if record.get("JobState") == "FAILED" { Ok(record) } else { Err(record) }
         });
         assert_eq!((record.get("Restarts"), record.get("ExitCode")), ("1", "5:0"));
-        // The manual's rule, which Slurm 22.05 does not know yet.
+        // Documented behaviour that Slurm 22.05 does not implement.
         if !against_slurm() {
             let never = client.sbatch(&["--no-requeue", "-o", "/dev/null"], "exit 4");
             assert_eq!(ended(client, never).get("Restarts"), "0");
@@ -93,14 +93,14 @@ fn jobs_go_to_the_alternate_of_a_partition_that_takes_none() {
         let job = client.sbatch(&["-p", "old", "-o", "/dev/null"], "exit 0");
         let record = ended(client, job);
         assert_eq!((record.get("JobState"), record.get("Partition")), ("COMPLETED", "main"));
-        let said = client.try_sbatch(&["-p", "closed"], "exit 0").refused();
-        assert!(said.contains("Required partition not available"), "{said}");
+        let rejection = client.try_sbatch(&["-p", "closed"], "exit 0").refused();
+        assert!(rejection.contains("Required partition not available"), "{rejection}");
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn a_job_has_so_many_steps_and_a_node_so_many_tasks_as_the_site_says() {
+fn max_step_count_and_max_tasks_per_node_are_enforced() {
     let shape = Shape::small().line("MaxStepCount=2").line("MaxTasksPerNode=3");
     each_release(&shape, |cluster, client| {
         let line = "srun -N1 -O -n4 true; srun -N1 -n3 true && srun -n1 true; srun -n1 true";
@@ -114,7 +114,7 @@ fn a_job_has_so_many_steps_and_a_node_so_many_tasks_as_the_site_says() {
 }
 
 #[test]
-fn a_controller_that_leads_runs_the_sites_program() {
+fn leader_runs_primary_on_prog() {
     if against_slurm() {
         return skip("Slurm runs the program only when a backup takes over");
     }
@@ -135,8 +135,8 @@ fn jobs_get_no_cores_that_are_kept_for_the_system() {
         reaches(client, job, "RUNNING");
         let shown = client.run("scontrol", &["-d", "show", "job", &job.to_string()]).ok();
         assert!(shown.contains("CPU_IDs=1,3 "), "{shown}");
-        let said = client.try_sbatch(&["-n3"], "exit 0").refused();
-        assert!(said.contains("Requested node configuration is not available"), "{said}");
+        let rejection = client.try_sbatch(&["-n3"], "exit 0").refused();
+        assert!(rejection.contains("Requested node configuration is not available"), "{rejection}");
         cancel(cluster, client, job);
     });
 }

@@ -1,4 +1,4 @@
-//! Dependencies as users see them: what waits, why, and what becomes of it.
+//! Job dependencies: pending reasons, satisfaction and failure.
 
 use std::fs;
 
@@ -7,15 +7,15 @@ use flurm_tests::{Client, Shape, eventually};
 use crate::{each_release, ended, reaches};
 
 /// The state, the reason and the dependency of a job.
-fn said(client: &Client, id: u32) -> String {
+fn status(client: &Client, id: u32) -> String {
     let text = client.run("squeue", &["-h", "-o", "%T %r %E", "-j", &id.to_string()]).ok();
     text.trim().to_owned()
 }
 
 #[track_caller]
-fn says(client: &Client, id: u32, wanted: &str) {
+fn wait_status(client: &Client, id: u32, wanted: &str) {
     eventually(&format!("job {id} is {wanted}"), || {
-        let now = said(client, id);
+        let now = status(client, id);
         if now == wanted { Ok(()) } else { Err(now) }
     });
 }
@@ -35,9 +35,9 @@ fn a_chain_runs_in_order_and_breaks_where_a_link_fails() {
         let any = after(client, &format!("afterany:{first}:{bad}"), &[]);
         let begun = after(client, &format!("after:{first}"), &[]);
         let either = after(client, &format!("afterok:{first}?afterany:{bad}"), &[]);
-        says(client, ok, &format!("PENDING Dependency afterok:{first}(unfulfilled)"));
+        wait_status(client, ok, &format!("PENDING Dependency afterok:{first}(unfulfilled)"));
         let both = format!("afterany:{first}(unfulfilled),afterany:{bad}(unfulfilled)");
-        says(client, any, &format!("PENDING Dependency {both}"));
+        wait_status(client, any, &format!("PENDING Dependency {both}"));
         let shown = client.job(either);
         let text = format!("afterok:{first}(unfulfilled)?afterany:{bad}(unfulfilled)");
         assert_eq!(shown.get("Dependency"), text);
@@ -47,7 +47,7 @@ fn a_chain_runs_in_order_and_breaks_where_a_link_fails() {
             assert_eq!(ended(client, job).get("JobState"), "COMPLETED");
         }
         let never = format!("PENDING DependencyNeverSatisfied afterok:{first}(failed)");
-        says(client, ok, &never);
+        wait_status(client, ok, &never);
         client.run("scontrol", &["update", &format!("JobId={ok}"), "Dependency="]).ok();
         assert_eq!(ended(client, ok).get("JobState"), "COMPLETED");
         fs::remove_file(cluster.work().join("go")).unwrap();
@@ -61,7 +61,7 @@ fn singletons_run_one_after_the_other() {
         let first = client.sbatch(&["-J", "alone"], "sleep 300");
         reaches(client, first, "RUNNING");
         let second = after(client, "singleton", &["-J", "alone"]);
-        says(client, second, "PENDING Dependency singleton(unfulfilled)");
+        wait_status(client, second, "PENDING Dependency singleton(unfulfilled)");
         client.run("scancel", &[&first.to_string()]).ok();
         assert_eq!(ended(client, second).get("JobState"), "COMPLETED");
     });
@@ -76,8 +76,8 @@ fn arrays_depend_as_a_whole_and_task_by_task() {
         let all = after(client, &format!("afterok:{id}"), &[]);
         let one = after(client, &format!("afterok:{id}_2"), &[]);
         let each = after(client, &format!("aftercorr:{id}"), &["--array=1-2"]);
-        says(client, all, &format!("PENDING Dependency afterok:{id}_*(unfulfilled)"));
-        says(client, one, &format!("PENDING Dependency afterok:{id}_2(unfulfilled)"));
+        wait_status(client, all, &format!("PENDING Dependency afterok:{id}_*(unfulfilled)"));
+        wait_status(client, one, &format!("PENDING Dependency afterok:{id}_2(unfulfilled)"));
         fs::write(go(2), "").unwrap();
         assert_eq!(ended(client, one).get("JobState"), "COMPLETED");
         eventually("the corresponding task runs", || {
@@ -86,7 +86,7 @@ fn arrays_depend_as_a_whole_and_task_by_task() {
             let waits = text.contains(&format!("{each}_1 PENDING"));
             if followed && waits { Ok(()) } else { Err(text) }
         });
-        says(client, all, &format!("PENDING Dependency afterok:{id}_*(unfulfilled)"));
+        wait_status(client, all, &format!("PENDING Dependency afterok:{id}_*(unfulfilled)"));
         fs::write(go(1), "").unwrap();
         assert_eq!(ended(client, all).get("JobState"), "COMPLETED");
         [1, 2].iter().for_each(|task| fs::remove_file(go(*task)).unwrap());
@@ -115,8 +115,8 @@ fn circles_and_nonsense_are_refused_in_slurms_words() {
         let itself = format!("Dependency=afterany:{first}");
         let ran = client.run("scontrol", &["update", &format!("JobId={first}"), &itself]);
         assert!(ran.refused().contains("Job dependency problem"));
-        let complaint = client.try_sbatch(&["--dependency=afterwards:1"], "exit 0").refused();
-        assert!(complaint.contains("Job dependency problem"), "{complaint}");
+        let stderr = client.try_sbatch(&["--dependency=afterwards:1"], "exit 0").refused();
+        assert!(stderr.contains("Job dependency problem"), "{stderr}");
         client.run("scancel", &[&first.to_string(), &second.to_string()]).ok();
     });
 }

@@ -1,4 +1,4 @@
-//! The environment a job finds is the one Slurm gives, variable by variable.
+//! Compares the environment of jobs with Slurm's, variable by variable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +12,7 @@ const RUN_DEPENDENT: [(&str, &str); 7] = [
     ("SLURM_SRUN_COMM_PORT", "a port of srun"),
     ("SLURM_STEP_LAUNCHER_PORT", "a port of srun"),
     ("SLURM_TASK_PID", "a process id"),
-    ("SLURM_CONF", "the cluster's folder"),
+    ("SLURM_CONF", "the cluster's directory"),
     ("SLURM_WORKING_CLUSTER", "holds the controller's port"),
     ("SLURM_TOPOLOGY_ADDR", "the node that was chosen"),
     ("SLURM_NODE_ALIASES", "the node that was chosen"),
@@ -37,19 +37,19 @@ const NEWER: [(&str, &str); 14] = [
     ("PRTE_MCA_plm_slurm_args", "23.11"),
 ];
 
-/// Variables of 22.05 that later releases set no more, with the release that dropped them.
+/// Variables that 22.05 sets and later releases do not, with the release that dropped them.
 const DROPPED: [(&str, &str); 2] =
     [("SLURM_NODE_ALIASES", "23.11"), ("SLURM_WORKING_CLUSTER", "24.05")];
 
 type Variables = BTreeMap<String, String>;
 
-/// Submits a job with the same options and returns what it found in its environment.
+/// The environment of a batch job with these options.
 fn variables(cluster: &Cluster, options: &[&str]) -> Variables {
-    told(cluster, options, "env -0")
+    variables_of(cluster, options, "env -0")
 }
 
-/// What a command of a job prints that shows its environment.
-fn told(cluster: &Cluster, options: &[&str], command: &str) -> Variables {
+/// Runs `command` in a batch job and parses its output as that of `env -0`.
+fn variables_of(cluster: &Cluster, options: &[&str], command: &str) -> Variables {
     let client = alice(cluster).with("MARK", "two words").with("SLURM_MARK", "kept");
     let mut all = vec!["-J", "env", "-w", "n1", "-o", "env"];
     all.extend(options);
@@ -57,8 +57,8 @@ fn told(cluster: &Cluster, options: &[&str], command: &str) -> Variables {
     let record = ended(&client, id);
     assert_eq!(record.get("JobState"), "COMPLETED", "{record:?}");
     let bytes = fs::read(cluster.work().join("env")).unwrap();
-    let folder = cluster.folder.display().to_string();
-    let text = String::from_utf8(bytes).unwrap().replace(&folder, "FOLDER");
+    let dir = cluster.folder.display().to_string();
+    let text = String::from_utf8(bytes).unwrap().replace(&dir, "FOLDER");
     let pairs = text.split('\0').filter_map(|pair| pair.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
@@ -67,7 +67,7 @@ fn listed(list: &[(&str, &str)]) -> BTreeSet<String> {
     list.iter().map(|(name, _)| (*name).to_owned()).collect()
 }
 
-/// What differs, one line a variable.
+/// One line per differing variable.
 fn differences(ours: &Variables, real: &Variables) -> Vec<String> {
     let (newer, dropped, varying) = (listed(&NEWER), listed(&DROPPED), listed(&RUN_DEPENDENT));
     let names: BTreeSet<&String> = ours.keys().chain(real.keys()).collect();
@@ -110,7 +110,7 @@ fn the_environment_of_a_batch_job_is_that_of_slurm() {
 }
 
 #[test]
-fn jobs_are_told_the_same_of_cores_with_two_threads() {
+fn environment_with_two_threads_per_core_matches_slurm() {
     let shape = |shape: Shape| {
         let words = "Sockets=1 CoresPerSocket=4 ThreadsPerCore=2";
         shape.cpus(8).node_words(words).line("SelectTypeParameters=CR_Core_Memory")
@@ -131,7 +131,7 @@ fn jobs_are_told_the_same_of_cores_with_two_threads() {
             "srun --exact -N1 -n1 env -0 2>/dev/null",
             "srun sh -c '[ $SLURM_PROCID != 0 ] || env -0' 2>/dev/null",
         ] {
-            let of = |cluster: &Cluster| told(cluster, options, program);
+            let of = |cluster: &Cluster| variables_of(cluster, options, program);
             let found = differences(&of(&ours), &of(&real));
             lines.extend(found.iter().map(|line| format!("{options:?} {program}: {line}")));
         }

@@ -8,11 +8,11 @@ use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
 use crate::{alice, each_release, first_text};
 
 fn shape() -> Shape {
-    // Slurm starts them in backfill only.
+    // Slurm starts heterogeneous jobs only through backfill.
     Shape::small().nodes(3).line("SchedulerParameters=bf_interval=1")
 }
 
-/// What squeue says of all components, one line for each, sorted.
+/// Sorted squeue lines, one per component.
 fn queue(client: &Client, id: u32, format: &str) -> Vec<String> {
     let id = id.to_string();
     let text = client.run("squeue", &["-h", "-t", "all", "-o", format, "-j", &id]).ok();
@@ -21,9 +21,9 @@ fn queue(client: &Client, id: u32, format: &str) -> Vec<String> {
     lines
 }
 
-/// Waits until squeue says this of the components.
+/// Waits until all `count` components are in `state`.
 #[track_caller]
-fn shows(client: &Client, id: u32, state: &str, count: u32) {
+fn wait_state(client: &Client, id: u32, state: &str, count: u32) {
     let wanted: Vec<String> = (0..count).map(|offset| format!("{id}+{offset} {state}")).collect();
     eventually(&format!("{id} is {state}"), || {
         let shown = queue(client, id, "%i %T");
@@ -38,7 +38,7 @@ fn components_start_together_and_know_of_each_other() {
             mv env.$SLURM_JOB_ID.tmp env.$SLURM_JOB_ID; sleep 600";
         let options = ["-Jmixed", "-n1", "-wn1", ":", "-n2", "-N2", "-wn[2-3]"];
         let id = client.sbatch(&options, names);
-        shows(client, id, "RUNNING", 2);
+        wait_state(client, id, "RUNNING", 2);
         let text = first_text(&cluster.work().join(format!("env.{id}")));
         let told: BTreeMap<&str, &str> = text.lines().filter_map(|l| l.split_once('=')).collect();
         let component = (id + 1).to_string();
@@ -64,7 +64,7 @@ fn components_start_together_and_know_of_each_other() {
         assert_eq!(shown[1].get("HetJobIdSet"), format!("{id}-{component}"));
         assert_eq!(shown[1].get("StartTime"), shown[0].get("StartTime"));
         client.run("scancel", &[&id.to_string()]).ok();
-        shows(client, id, "CANCELLED", 2);
+        wait_state(client, id, "CANCELLED", 2);
         cluster.wait_idle();
     });
 }
@@ -75,13 +75,13 @@ fn no_component_starts_before_all_can() {
         let blocker = client.sbatch(&["--exclusive", "-wn3"], "sleep 600");
         crate::reaches(client, blocker, "RUNNING");
         let id = client.sbatch(&["-wn1", ":", "-wn3"], "exit 0");
-        eventually("the components say why they wait", || {
+        eventually("the components have a pending reason", || {
             let shown = queue(client, id, "%i %T %r");
             let waits = |line: &String| line.contains(" PENDING ") && !line.ends_with(" None");
             if shown.len() == 2 && shown.iter().all(waits) { Ok(()) } else { Err(shown) }
         });
         client.run("scancel", &[&blocker.to_string()]).ok();
-        shows(client, id, "COMPLETED", 2);
+        wait_state(client, id, "COMPLETED", 2);
         cluster.wait_idle();
     });
 }
@@ -90,13 +90,13 @@ fn no_component_starts_before_all_can() {
 fn a_job_is_held_released_requeued_and_cancelled_as_a_whole() {
     each_release(&shape(), |cluster, client| {
         let id = client.sbatch(&["-H", "-n1", ":", "-H", "-n1"], "sleep 600");
-        shows(client, id, "PENDING", 2);
+        wait_state(client, id, "PENDING", 2);
         let name = id.to_string();
         let part = client.run("scancel", &[&format!("{id}+1")]).refused();
         let words = "Operation not permitted on individual component of heterogeneous job";
         assert!(part.contains(words), "{part}");
         client.run("scontrol", &["release", &name]).ok();
-        shows(client, id, "RUNNING", 2);
+        wait_state(client, id, "RUNNING", 2);
         client.run("scancel", &[&format!("{id}+1")]).ok();
         eventually("one component is cancelled", || {
             let shown = queue(client, id, "%i %T");
@@ -104,14 +104,14 @@ fn a_job_is_held_released_requeued_and_cancelled_as_a_whole() {
             if shown == wanted { Ok(()) } else { Err(shown) }
         });
         client.run("scontrol", &["requeuehold", &name]).ok();
-        shows(client, id, "PENDING", 2);
+        wait_state(client, id, "PENDING", 2);
         if !against_slurm() {
-            // Slurm lets a requeued job wait for two minutes.
+            // Slurm delays a requeued job by two minutes.
             client.run("scontrol", &["release", &name]).ok();
-            shows(client, id, "RUNNING", 2);
+            wait_state(client, id, "RUNNING", 2);
         }
         client.run("scancel", &[&name]).ok();
-        shows(client, id, "CANCELLED", 2);
+        wait_state(client, id, "CANCELLED", 2);
         cluster.wait_idle();
     });
 }
@@ -123,7 +123,7 @@ fn what_cannot_be_is_refused() {
         let array = refused(&["-n1", ":", "--array=1-2", "-n1"]);
         assert!(array.contains("Invalid job array specification"), "{array}");
         if !against_slurm() {
-            // Slurm takes it, and it waits for ever.
+            // Slurm accepts the job and leaves it pending forever.
             let never = refused(&["-n1", ":", "-N50"]);
             assert!(never.contains("Requested node configuration is not available"), "{never}");
         }
@@ -146,8 +146,8 @@ fn salloc_waits_for_all_components_and_srun_runs_in_the_first() {
     });
 }
 
-/// What a task says of its place in the step and in the job.
-const PLACE: &str = "echo $SLURM_PROCID $SLURM_NODEID $SLURM_JOB_ID $SLURMD_NODENAME";
+/// Prints a task's rank, node index, job ID and node name.
+const PRINT_RANK: &str = "echo $SLURM_PROCID $SLURM_NODEID $SLURM_JOB_ID $SLURMD_NODENAME";
 
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
@@ -160,7 +160,7 @@ fn a_step_runs_in_the_components_that_it_names() {
     each_release(&shape(), |cluster, client| {
         let body = format!(
             "echo $SLURM_JOB_ID
-            srun --het-group=0,1 sh -c '{PLACE}' | sort
+            srun --het-group=0,1 sh -c '{PRINT_RANK}' | sort
             srun --het-group=1 -n1 -N1 -wn3 sh -c 'echo $SLURM_STEP_ID $SLURMD_NODENAME'"
         );
         let options = ["-n1", "-wn1", ":", "-n2", "-N2", "-wn[2-3]", "sh", "-c", &body];
@@ -178,9 +178,11 @@ fn a_step_runs_in_the_components_that_it_names() {
 #[test]
 fn srun_starts_different_programs_in_components_of_its_own() {
     each_release(&shape(), |cluster, client| {
-        let second = format!("{PLACE}; exit 3");
-        let options =
-            ["-l", "-n1", "-wn1", "sh", "-c", PLACE, ":", "-l", "-n2", "-wn2", "sh", "-c", &second];
+        let second = format!("{PRINT_RANK}; exit 3");
+        let options = [
+            "-l", "-n1", "-wn1", "sh", "-c", PRINT_RANK, ":", "-l", "-n2", "-wn2", "sh", "-c",
+            &second,
+        ];
         let ran = client.run("srun", &options);
         assert_eq!(ran.status, 3, "{}", ran.err);
         let places: Vec<String> = sorted(&ran.out)
@@ -193,7 +195,7 @@ fn srun_starts_different_programs_in_components_of_its_own() {
     });
 }
 
-/// Waits until nothing runs; Slurm's own controller is not asked.
+/// Waits until the cluster is idle, unless it runs Slurm.
 fn settled(cluster: &Cluster) {
     if !against_slurm() {
         cluster.wait_idle();
@@ -216,7 +218,7 @@ fn components_are_named_by_their_place() {
         let one = client.run("scontrol", &["show", "job", &format!("{id}+1")]).ok();
         assert_eq!(Record::parse_all(&one).len(), 1, "{one}");
         client.run("scancel", &[&format!("{id}+0")]).ok();
-        shows(client, id, "CANCELLED", 2);
+        wait_state(client, id, "CANCELLED", 2);
         let other = client.sbatch(&["-H"], "exit 0");
         let none = update(&format!("{other}+1"), "TimeLimit=3").refused();
         assert!(none.contains("Invalid job id specified"), "{none}");
@@ -233,15 +235,15 @@ fn components_start_together_under_a_new_leader_and_outlive_the_old_one() {
     let cluster = Cluster::start(&shape().controllers(3));
     let client = &alice(&cluster);
     let id = client.sbatch(&["-wn1", ":", "-wn[2-3]", "-N2"], "sleep 600");
-    shows(client, id, "RUNNING", 2);
+    wait_state(client, id, "RUNNING", 2);
     let waits = client.sbatch(&["--exclusive", "-wn1", ":", "--exclusive", "-wn2"], "echo ran");
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
-    shows(client, id, "RUNNING", 2);
-    shows(client, waits, "PENDING", 2);
+    wait_state(client, id, "RUNNING", 2);
+    wait_state(client, waits, "PENDING", 2);
     client.run("scancel", &[&id.to_string()]).ok();
-    shows(client, id, "CANCELLED", 2);
-    shows(client, waits, "COMPLETED", 2);
+    wait_state(client, id, "CANCELLED", 2);
+    wait_state(client, waits, "COMPLETED", 2);
     cluster.start_daemon(&leader);
     cluster.wait_idle();
     cluster.assert_no_panic();

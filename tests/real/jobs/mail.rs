@@ -1,4 +1,4 @@
-//! Mail about jobs, by the site's `MailProg`.
+//! Job notifications through `MailProg`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,21 +8,21 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, each_release_on, finish};
 
-/// A cluster whose mail ends in a file: address, environment and subject, line by line.
+/// A cluster whose `MailProg` logs recipient, mail type, job state and subject, one line per mail.
 fn cluster() -> Cluster {
     let shape = Shape::replicated().line("MailProg=FOLDER/mail").line("MailDomain=example.org");
-    Cluster::prepared(&shape, |folder| {
-        let letters = folder.join("letters").display().to_string();
-        let said = "$3 $SLURM_JOB_MAIL_TYPE $SLURM_JOB_STATE $2";
-        let program = folder.join("mail");
-        fs::write(&program, format!("#!/bin/sh\necho \"{said}\" >> {letters}\n")).unwrap();
+    Cluster::prepared(&shape, |dir| {
+        let mails = dir.join("letters").display().to_string();
+        let output = "$3 $SLURM_JOB_MAIL_TYPE $SLURM_JOB_STATE $2";
+        let program = dir.join("mail");
+        fs::write(&program, format!("#!/bin/sh\necho \"{output}\" >> {mails}\n")).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     })
 }
 
-/// The letters about a job.
+/// Waits until the mails about a job match `wanted`, in which `*` separates required fragments.
 #[track_caller]
-fn letters(cluster: &Cluster, id: u32, wanted: &[&str]) {
+fn mails(cluster: &Cluster, id: u32, wanted: &[&str]) {
     eventually(&format!("mail about job {id}"), || {
         let text = fs::read_to_string(cluster.folder.join("letters")).unwrap_or_default();
         let about = |line: &&str| line.contains(&format!("Job_id={id}"));
@@ -40,10 +40,10 @@ fn letters(cluster: &Cluster, id: u32, wanted: &[&str]) {
 fn a_job_tells_its_user_by_mail() {
     each_release_on(cluster(), |cluster, client| {
         let well = client.sbatch(&["-Jgood", "--mail-type=ALL"], UNTIL_FINISHED);
-        letters(cluster, well, &["Began"]);
+        mails(cluster, well, &["Began"]);
         finish(cluster, well);
         let name = format!("Slurm Job_id={well} Name=good");
-        letters(
+        mails(
             cluster,
             well,
             &[
@@ -56,9 +56,9 @@ fn a_job_tells_its_user_by_mail() {
         );
         let options = ["--mail-type=FAIL", "--mail-user=me@home"];
         let badly = client.sbatch(&options, "exit 3");
-        letters(cluster, badly, &["me@home Failed FAILED *Failed, Run time *, FAILED, ExitCode 3"]);
+        mails(cluster, badly, &["me@home Failed FAILED *Failed, Run time *, FAILED, ExitCode 3"]);
         let array = client.sbatch(&["-a1-3", "--mail-type=END"], "exit 0");
-        letters(cluster, array, &["Slurm Array Summary *Ended*COMPLETED, ExitCode [0-0]"]);
+        mails(cluster, array, &["Slurm Array Summary *Ended*COMPLETED, ExitCode [0-0]"]);
         let held = client.sbatch(&["-H"], "exit 0");
         let update = |what: &[&str]| {
             let job = format!("JobId={held}");
@@ -76,20 +76,21 @@ fn a_job_tells_its_user_by_mail() {
 }
 
 #[test]
-fn no_letter_is_lost_or_doubled_when_the_leader_changes() {
+fn mail_is_sent_once_across_failover() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
     let cluster = cluster();
     let client = alice(&cluster);
     let id = client.sbatch(&["--mail-type=BEGIN,END"], UNTIL_FINISHED);
-    letters(&cluster, id, &["Began"]);
-    // A leader that is lost before it has committed that it sent a letter leaves it to the next one.
+    mails(&cluster, id, &["Began"]);
+    // A mail whose delivery is not yet committed is sent again by the next leader. Run a whole job
+    // first, so that later entries have been committed.
     crate::ended(&client, client.sbatch(&[], "sleep 1"));
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     finish(&cluster, id);
-    letters(&cluster, id, &["Began", "Ended"]);
+    mails(&cluster, id, &["Began", "Ended"]);
     cluster.start_daemon(&leader);
     cluster.wait_idle();
 }

@@ -1,5 +1,5 @@
-//! The table of options: that it leaves out none, that what it says is refused is refused, and that
-//! the tests that it names exist.
+//! Checks `docs/reference/options.md`: it lists every option, unsupported options are rejected as
+//! stated, and the tests it cites exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -94,8 +94,7 @@ fn what_is_not_served_is_refused() {
     let cluster = Cluster::start(&Shape::small().nodes(1));
     let mut asked = 0;
     for row in rows {
-        let (_, after) =
-            row.split_once("| refused: ").expect("the row says what it is refused with");
+        let (_, after) = row.split_once("| refused: ").expect("the row gives the error message");
         let (words, _) = after.split_once(" |").expect("the cell ends");
         let example = row.rsplit('`').nth(1).expect("the row ends with an example");
         let options: Vec<&str> = example.split(' ').collect();
@@ -115,8 +114,8 @@ fn what_is_not_served_is_refused() {
     cluster.assert_healthy();
 }
 
-/// Variables that programs are told, in place of options that they are given.
-const TOLD: &[&str] = &["SRUN_DEBUG", "SALLOC_NOTIFY_JOB_SIGNAL"];
+/// Variables that the clients set rather than read.
+const OUTPUT_VARIABLES: &[&str] = &["SRUN_DEBUG", "SALLOC_NOTIFY_JOB_SIGNAL"];
 
 #[test]
 fn the_table_leaves_out_no_variable_of_any_client() {
@@ -132,7 +131,7 @@ fn the_table_leaves_out_no_variable_of_any_client() {
             let own = |name: &&str| {
                 let input =
                     ["SBATCH_", "SALLOC_", "SRUN_"].iter().any(|start| name.starts_with(start));
-                input && !TOLD.contains(name)
+                input && !OUTPUT_VARIABLES.contains(name)
             };
             for name in found.lines().filter(own) {
                 let shown = table.contains(&format!("`{name}`"));
@@ -176,10 +175,11 @@ fn variables_stand_for_options() {
         let options: Vec<String> =
             pairs.iter().map(|(_, to, value)| format!("{to}={value}")).collect();
         let options: Vec<&str> = options.iter().map(String::as_str).collect();
-        let told =
-            pairs.iter().fold(client.clone(), |told, (name, _, value)| told.with(name, value));
-        let (given, meant) = (shown(&told, &[]), shown(client, &options));
-        // Priorities fall from job to job.
+        let with_env = pairs
+            .iter()
+            .fold(client.clone(), |with_env, (name, _, value)| with_env.with(name, value));
+        let (given, meant) = (shown(&with_env, &[]), shown(client, &options));
+        // Each job gets a lower priority than the previous one.
         let differs = |one: &[String], other: &[String]| -> Vec<String> {
             let own = one.iter().filter(|word| !other.contains(word));
             own.filter(|word| !word.starts_with("Priority=")).cloned().collect()

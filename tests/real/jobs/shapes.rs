@@ -1,4 +1,4 @@
-//! The size of a job, and what it says of itself.
+//! Job geometry and miscellaneous submit options.
 
 use std::time::Instant;
 
@@ -75,9 +75,9 @@ fn a_script_with_more_tasks_than_cpus_starts_them_all() {
 #[test]
 fn an_unknown_partition_is_named_as_slurm_names_it() {
     each_release(&shape(), |_, client| {
-        let said = client.try_sbatch(&["-p", "nosuch"], "exit 0").refused();
-        assert!(said.contains("invalid partition specified: nosuch"), "{said}");
-        assert!(said.contains("Invalid partition name specified"), "{said}");
+        let rejection = client.try_sbatch(&["-p", "nosuch"], "exit 0").refused();
+        assert!(rejection.contains("invalid partition specified: nosuch"), "{rejection}");
+        assert!(rejection.contains("Invalid partition name specified"), "{rejection}");
     });
 }
 
@@ -90,8 +90,8 @@ fn sizes_choose_the_nodes_that_can_give_them() {
         client.run("scancel", &[&blocker.to_string()]).ok();
         ended(client, blocker);
         for options in [["--sockets-per-node=9"], ["--threads-per-core=9"], ["-B9:1:1"]] {
-            let said = client.try_sbatch(&options, "exit 0").refused();
-            assert!(said.contains(UNAVAILABLE), "{options:?}: {said}");
+            let rejection = client.try_sbatch(&options, "exit 0").refused();
+            assert!(rejection.contains(UNAVAILABLE), "{options:?}: {rejection}");
         }
     });
 }
@@ -100,8 +100,8 @@ fn sizes_choose_the_nodes_that_can_give_them() {
 fn sizes_that_no_node_has_are_refused() {
     each_release(&shape(), |_, client| {
         for options in [&["--mem=4001"][..], &["--tmp=1T"], &["-N1", "--mincpus=9"], &["-c9"]] {
-            let said = client.try_sbatch(options, "exit 0").refused();
-            assert!(said.contains(UNAVAILABLE), "{options:?}: {said}");
+            let rejection = client.try_sbatch(options, "exit 0").refused();
+            assert!(rejection.contains(UNAVAILABLE), "{options:?}: {rejection}");
         }
     });
 }
@@ -126,8 +126,8 @@ fn users_may_only_be_nice() {
     each_release(&shape(), |cluster, client| {
         let nice = client.sbatch(&["--nice=7", "-H"], "exit 0");
         assert_eq!(client.job(nice).get("Nice"), "7");
-        let said = client.try_sbatch(&["--nice=-7"], "exit 0").refused();
-        assert!(said.contains("Invalid --nice value"), "{said}");
+        let rejection = client.try_sbatch(&["--nice=-7"], "exit 0").refused();
+        assert!(rejection.contains("Invalid --nice value"), "{rejection}");
         let root = cluster.client().release(client.of_release());
         let first = root.sbatch(&["--priority=4321", "--begin=now+1hour"], "exit 0");
         assert_eq!(root.job(first).get("Priority"), "4321");

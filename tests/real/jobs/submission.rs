@@ -9,7 +9,7 @@ use flurm_tests::{Cluster, Shape, skip};
 use crate::{ALICE, alice, all_releases, ended};
 
 #[test]
-fn a_job_of_an_ordinary_user_runs_as_that_user_in_the_folder_it_was_submitted_from() {
+fn job_runs_as_its_user_in_the_submit_directory() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let id = client.sbatch(&["-J", "mine"], "id -u; id -g; id -G; pwd; umask; echo $0 >&2");
@@ -61,7 +61,7 @@ fn open_mode_decides_whether_output_is_kept() {
 }
 
 #[test]
-fn exit_codes_and_signals_are_told_as_slurm_tells_them() {
+fn exit_codes_and_signals_match_slurm() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     for (body, state, code) in [
@@ -118,7 +118,7 @@ fn the_submitters_limits_and_umask_reach_the_job() {
 }
 
 #[test]
-fn folders_of_an_output_file_are_made() {
+fn output_directories_are_created() {
     if against_slurm() {
         return skip("Slurm creates output directories from 24.11");
     }
@@ -132,9 +132,9 @@ fn folders_of_an_output_file_are_made() {
     assert_eq!(ended(&client, id).get("ExitCode"), "0:53");
 }
 
-/// sbatch puts these into the environment before 24.11; since then it is up to the controller.
+/// Before 24.11 sbatch sets these variables; from then on the controller does.
 #[test]
-fn a_job_is_told_its_name_and_options_whichever_release_submits_it() {
+fn submit_options_are_exported_with_every_release() {
     all_releases(&Shape::small(), |cluster, client| {
         let options = ["-J", "fit", "--open-mode=append", "--acctg-freq=20", "-o", "%x.out"];
         let id = client.sbatch(&options, "echo $SLURM_JOB_NAME $SLURM_OPEN_MODE $SLURM_ACCTG_FREQ");
@@ -177,7 +177,7 @@ fn a_job_whose_output_cannot_be_opened_fails_and_the_node_stays_up() {
 }
 
 #[test]
-fn a_job_whose_folder_is_gone_runs_in_tmp() {
+fn job_with_a_missing_work_directory_runs_in_tmp() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let output = cluster.work().join("where").display().to_string();
@@ -207,8 +207,8 @@ fn requests_that_can_never_run_are_refused_with_slurms_words() {
         (&["-w", "n99"], "Invalid node name specified"),
         (&["--mem=1T"], "Requested node configuration is not available"),
     ] {
-        let complaint = client.try_sbatch(options, "exit 0").refused();
-        assert!(complaint.contains(words), "{options:?}: {complaint}");
+        let stderr = client.try_sbatch(options, "exit 0").refused();
+        assert!(stderr.contains(words), "{options:?}: {stderr}");
     }
     cluster.assert_healthy();
 }

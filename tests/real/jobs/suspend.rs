@@ -1,4 +1,4 @@
-//! Suspended jobs: what stands still, what others get meanwhile, and how it goes on.
+//! Suspending and resuming jobs, and reuse of their CPUs.
 
 use std::fs;
 use std::path::Path;
@@ -10,9 +10,9 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches};
 
-/// Adds to the file `ticks` for ever, or until there is a file `go`.
+/// Appends to the file `ticks` until the file `go` exists.
 const TICKS: &str = "while [ ! -e go ]; do echo x >> ticks; sleep 0.1; done";
-/// How long a file must stay as it is, to be taken for one that nobody writes to.
+/// Time without growth after which a file's writer counts as stopped.
 const STILL: Duration = Duration::from_millis(700);
 
 fn length(path: &Path) -> u64 {
@@ -26,7 +26,7 @@ pub(crate) fn grows(path: &Path) {
 }
 
 #[track_caller]
-pub(crate) fn stands_still(path: &Path) {
+pub(crate) fn stops_growing(path: &Path) {
     eventually("nothing is written any more", || {
         let before = length(path);
         thread::sleep(STILL);
@@ -34,7 +34,7 @@ pub(crate) fn stands_still(path: &Path) {
     });
 }
 
-/// The same clients, as root.
+/// A root client of the same release.
 fn root(cluster: &Cluster, client: &Client) -> Client {
     cluster.client().release(client.of_release())
 }
@@ -58,7 +58,7 @@ fn a_suspended_job_stands_still_gives_its_cpus_away_and_goes_on() {
         let shown = client.job(id);
         assert_eq!((shown.get("JobState"), shown.get("Priority")), ("SUSPENDED", "0"));
         assert!(!shown.get("SuspendTime").starts_with("None"), "{shown:?}");
-        stands_still(&ticks);
+        stops_growing(&ticks);
         assert_eq!(client.run("squeue", &["-h", "-o", "%t", "-j", &name]).ok().trim(), "S");
         assert_eq!(client.run("sinfo", &["-h", "-n", "n1", "-o", "%T"]).ok().trim(), "idle");
         let other = client.sbatch(&["-n4", "-w", "n1"], "exit 0");
@@ -78,8 +78,8 @@ fn what_does_not_run_is_not_suspended() {
     each_release(&Shape::small(), |cluster, client| {
         let root = root(cluster, client);
         let refused = |what: &str, id: u32, words: &str| {
-            let said = root.run("scontrol", &[what, &id.to_string()]).refused();
-            assert!(said.contains(words), "{what}: {said}");
+            let output = root.run("scontrol", &[what, &id.to_string()]).refused();
+            assert!(output.contains(words), "{what}: {output}");
         };
         let held = client.sbatch(&["-H"], "exit 0");
         refused("suspend", held, "Job is pending execution");
@@ -132,19 +132,19 @@ fn tasks_of_an_array_are_suspended_alone_or_all_at_once() {
             lines.sort();
             lines
         };
-        let become_so = |wanted: [&str; 3]| {
+        let wait_states = |wanted: [&str; 3]| {
             eventually("the tasks' states", || {
                 if states() == wanted { Ok(()) } else { Err(states()) }
             });
         };
-        become_so(["1 R", "2 R", "3 PD"]);
+        wait_states(["1 R", "2 R", "3 PD"]);
         root.run("scontrol", &["suspend", &format!("{id}_2")]).ok();
-        become_so(["1 R", "2 S", "3 PD"]);
-        let said = root.run("scontrol", &["suspend", &id.to_string()]);
-        assert!(said.err.contains("Job is pending execution"), "{said:?}");
-        become_so(["1 S", "2 S", "3 PD"]);
+        wait_states(["1 R", "2 S", "3 PD"]);
+        let output = root.run("scontrol", &["suspend", &id.to_string()]);
+        assert!(output.err.contains("Job is pending execution"), "{output:?}");
+        wait_states(["1 S", "2 S", "3 PD"]);
         root.run("scontrol", &["resume", &format!("{id}_[1-2]")]);
-        become_so(["1 R", "2 R", "3 PD"]);
+        wait_states(["1 R", "2 R", "3 PD"]);
         client.run("scancel", &[&id.to_string()]).ok();
         cluster.wait_idle();
     });
@@ -159,7 +159,7 @@ fn the_steps_of_a_suspended_job_stand_still_on_every_node() {
         let id = client.sbatch(&["-N2", "-n2"], &format!("srun -N2 -n2 sh -c '{task}'"));
         [1, 2].iter().for_each(|node| grows(&ticks(*node)));
         root.run("scontrol", &["suspend", &id.to_string()]).ok();
-        [1, 2].iter().for_each(|node| stands_still(&ticks(*node)));
+        [1, 2].iter().for_each(|node| stops_growing(&ticks(*node)));
         root.run("scontrol", &["resume", &id.to_string()]).ok();
         [1, 2].iter().for_each(|node| grows(&ticks(*node)));
         fs::write(cluster.work().join("go"), "").unwrap();
@@ -180,7 +180,7 @@ fn a_suspended_job_stays_so_when_daemons_and_leaders_die() {
     let id = client.sbatch(&["-w", "n1"], TICKS);
     grows(&ticks);
     root.run("scontrol", &["suspend", &id.to_string()]).ok();
-    stands_still(&ticks);
+    stops_growing(&ticks);
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.kill("n1");
@@ -188,7 +188,7 @@ fn a_suspended_job_stays_so_when_daemons_and_leaders_die() {
     cluster.start_daemon(&leader);
     cluster.wait_leader();
     reaches(&client, id, "SUSPENDED");
-    stands_still(&ticks);
+    stops_growing(&ticks);
     root.run("scontrol", &["resume", &id.to_string()]).ok();
     grows(&ticks);
     fs::write(cluster.work().join("go"), "").unwrap();

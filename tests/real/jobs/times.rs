@@ -1,25 +1,25 @@
-//! When jobs start: asked beforehand, not before a time, not after one, at once, before others.
+//! Start times and order: `--test-only`, `--begin`, `--deadline`, `--immediate`, `scontrol top`.
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release, ended, reaches, unix_time};
 
-/// Takes all nodes for some minutes.
+/// Occupies all nodes with a job of this time limit.
 fn busy(client: &Client, minutes: &str) -> u32 {
     let id = client.sbatch(&["-N2", "--exclusive", "-t", minutes], "sleep 300");
     reaches(client, id, "RUNNING");
     id
 }
 
-/// The time, the CPUs and the nodes in what `--test-only` prints.
+/// Start time, CPU count and nodes from the output of `--test-only`.
 #[track_caller]
-fn foreseen(said: &str) -> (String, String, String) {
-    let (_, after) = said.split_once(" to start at ").unwrap_or_else(|| panic!("{said}"));
-    // 24.11 puts one more word behind the time.
+fn parse_estimate(output: &str) -> (String, String, String) {
+    let (_, after) = output.split_once(" to start at ").unwrap_or_else(|| panic!("{output}"));
+    // 24.11 prints a stray `a` after the time.
     let words: Vec<&str> = after.split_whitespace().filter(|word| *word != "a").collect();
     let [time, "using", cpus, "processors", "on", "nodes", nodes, ..] = words[..] else {
-        panic!("{said}")
+        panic!("{output}")
     };
     (time.to_owned(), cpus.to_owned(), nodes.to_owned())
 }
@@ -27,24 +27,25 @@ fn foreseen(said: &str) -> (String, String, String) {
 #[test]
 fn test_only_says_when_and_where_a_job_would_start() {
     each_release(&Shape::small(), |cluster, client| {
-        let (_, cpus, nodes) = foreseen(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
+        let (_, cpus, nodes) =
+            parse_estimate(&client.try_sbatch(&["--test-only", "-n2"], "exit 0").err);
         assert_eq!((&*cpus, &*nodes), ("2", "n1"));
         let id = busy(client, "10");
-        let said = client.try_sbatch(&["--test-only", "-w", "n2"], "exit 0").err;
-        let (time, cpus, nodes) = foreseen(&said);
+        let output = client.try_sbatch(&["--test-only", "-w", "n2"], "exit 0").err;
+        let (time, cpus, nodes) = parse_estimate(&output);
         assert_eq!((&*cpus, &*nodes), ("1", "n2"));
-        assert_eq!(time, client.job(id).get("EndTime"), "{said}");
-        let said = client.run("srun", &["--test-only", "-N2", "true"]).err;
-        assert_eq!(foreseen(&said).2, "n[1-2]");
+        assert_eq!(time, client.job(id).get("EndTime"), "{output}");
+        let output = client.run("srun", &["--test-only", "-N2", "true"]).err;
+        assert_eq!(parse_estimate(&output).2, "n[1-2]");
         let waiting = client.sbatch(&["-N2", "--exclusive", "-t", "20"], "exit 0");
         if !against_slurm() {
-            let later = foreseen(&client.try_sbatch(&["--test-only"], "exit 0").err).0;
-            assert!(later > time, "{later}: the one that waits comes first");
+            let later = parse_estimate(&client.try_sbatch(&["--test-only"], "exit 0").err).0;
+            assert!(later > time, "{later}: the pending job comes first");
         }
         let jobs = client.run("squeue", &["-h", "-o", "%i"]).ok();
         assert_eq!(jobs.lines().count(), 2, "nothing was submitted: {jobs}");
-        let said = client.try_sbatch(&["--test-only", "-C", "none"], "exit 0").refused();
-        assert!(said.contains("Invalid feature specification"), "{said}");
+        let output = client.try_sbatch(&["--test-only", "-C", "none"], "exit 0").refused();
+        assert!(output.contains("Invalid feature specification"), "{output}");
         client.run("scancel", &[&id.to_string(), &waiting.to_string()]).ok();
         cluster.wait_idle();
     });
@@ -54,19 +55,19 @@ fn test_only_says_when_and_where_a_job_would_start() {
 fn a_begin_time_can_be_changed_while_a_job_waits() {
     each_release(&Shape::small(), |cluster, client| {
         let id = client.sbatch(&["-b", "now+1hour"], "exit 0");
-        let says = |wanted: &str| {
+        let wait_reason = |wanted: &str| {
             eventually("the reason", || {
                 let record = client.job(id);
                 if record.get("Reason") == wanted { Ok(record) } else { Err(record) }
             })
         };
-        let first = says("BeginTime").get("StartTime").to_owned();
+        let first = wait_reason("BeginTime").get("StartTime").to_owned();
         let update = |time: &str| {
             let (job, time) = (format!("JobId={id}"), format!("StartTime={time}"));
             client.run("scontrol", &["update", &job, &time]).ok();
         };
         update("now+2hours");
-        assert!(*says("BeginTime").get("StartTime") > *first);
+        assert!(*wait_reason("BeginTime").get("StartTime") > *first);
         update("now");
         assert_eq!(ended(client, id).get("JobState"), "COMPLETED");
         cluster.wait_idle();
@@ -78,8 +79,8 @@ fn a_job_that_cannot_end_before_its_deadline_is_refused_or_given_up() {
     each_release(&Shape::small(), |cluster, client| {
         if !against_slurm() {
             let ran = client.try_sbatch(&["-t", "10", "--deadline=now+5minutes"], "exit 0");
-            let said = ran.refused();
-            assert!(said.contains("Requested time limit is invalid"), "{said}");
+            let output = ran.refused();
+            assert!(output.contains("Requested time limit is invalid"), "{output}");
         }
         let id = client.sbatch(&["-H", "-t", "1", "--deadline=now+1hour"], "exit 0");
         assert!(!client.job(id).get("Deadline").starts_with("N/A"));
@@ -132,10 +133,10 @@ fn an_immediate_allocation_is_given_at_once_or_never() {
     });
 }
 
-/// Jobs that wait, first things first.
+/// Pending jobs, highest priority first.
 fn queue(client: &Client) -> Vec<u32> {
     let text = client.run("squeue", &["-h", "-t", "PD", "-S", "-p", "-o", "%i"]).ok();
-    text.lines().map(|line| line.trim().parse().expect("a job's number")).collect()
+    text.lines().map(|line| line.trim().parse().expect("a job ID")).collect()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! squeue, scontrol and sinfo tell the truth about jobs, nodes and partitions throughout.
+//! Job, node and partition state as reported by squeue, scontrol and sinfo.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use flurm_tests::{Cluster, Shape, eventually};
 use crate::{alice, ended, first_text, reaches};
 
 #[test]
-fn a_job_is_told_pending_then_running_then_completed() {
+fn job_is_shown_pending_then_running_then_completed() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);
     let options = ["-H", "-J", "story", "-o", "story", "-n", "2", "-t", "7"];

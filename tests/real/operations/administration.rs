@@ -1,4 +1,4 @@
-//! What operators do to nodes and partitions while the cluster runs.
+//! Runtime administration of nodes, partitions, logging and daemons.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use crate::{
     UNTIL_FINISHED, alice, each_release, ended, finish, first_text, reaches, with_releases,
 };
 
-/// `scontrol update`, as root, of the same release as `like`.
+/// Runs `scontrol update`, which must succeed.
 fn change(root: &Client, arguments: &[&str]) {
     root.run("scontrol", &[&["update"], arguments].concat()).ok();
 }
 
-/// The complaint of a change that is refused.
+/// Output of an scontrol command that must fail.
 #[track_caller]
-fn complaint(client: &Client, arguments: &[&str]) -> String {
+fn error_of(client: &Client, arguments: &[&str]) -> String {
     let ran = client.run("scontrol", arguments);
     assert!(ran.status != 0, "{arguments:?}: {ran:?}");
     ran.err + &ran.out
@@ -24,12 +24,12 @@ fn complaint(client: &Client, arguments: &[&str]) -> String {
 
 #[track_caller]
 fn refused(client: &Client, arguments: &[&str], words: &str) {
-    let said = complaint(client, arguments);
-    assert!(said.contains(words), "{arguments:?}: {said}");
+    let output = error_of(client, arguments);
+    assert!(output.contains(words), "{arguments:?}: {output}");
 }
 
-/// What sinfo says of the node `n1` in one field.
-fn told(client: &Client, field: &str) -> String {
+/// One sinfo field of node `n1`.
+fn sinfo_field(client: &Client, field: &str) -> String {
     client.run("sinfo", &["-h", "-p", "main", "-n", "n1", "-o", field]).ok().trim().to_owned()
 }
 
@@ -92,28 +92,28 @@ fn a_node_goes_through_every_state_that_an_operator_can_give_it() {
         change(&root, &["NodeName=n1", "State=DRAIN", "Reason=a new disk"]);
         is_in(client, "IDLE+DRAIN");
         assert!(client.node("n1").get("Reason").starts_with("a new disk [root@"));
-        assert_eq!(told(client, "%T"), "drained");
+        assert_eq!(sinfo_field(client, "%T"), "drained");
         let listed = client.run("sinfo", &["-h", "-R", "-o", "%E|%u|%N"]).ok();
         assert_eq!(listed.trim(), "a new disk|root|n1");
         change(&root, &["NodeName=n1", "Reason=a newer disk"]);
-        assert_eq!(told(client, "%E"), "a newer disk");
+        assert_eq!(sinfo_field(client, "%E"), "a newer disk");
         change(&root, &["NodeName=n1", "State=UNDRAIN"]);
         is_in(client, "IDLE");
-        assert_eq!(told(client, "%E"), "none");
+        assert_eq!(sinfo_field(client, "%E"), "none");
         change(&root, &["NodeName=n1", "State=FAIL", "Reason=it smells"]);
         is_in(client, "IDLE+FAIL");
-        assert_eq!(told(client, "%T"), "fail");
+        assert_eq!(sinfo_field(client, "%T"), "fail");
         change(&root, &["NodeName=n1", "State=RESUME"]);
         is_in(client, "IDLE");
         change(&root, &["NodeName=n1", "State=DOWN", "Reason=smoke"]);
         assert!(client.node("n1").get("State").starts_with("DOWN"));
-        assert_eq!(told(client, "%T %E"), "down smoke");
+        assert_eq!(sinfo_field(client, "%T %E"), "down smoke");
         change(&root, &["NodeName=n1", "State=IDLE"]);
         is_in(client, "IDLE");
         assert_eq!(client.run("sinfo", &["-h", "-R", "-o", "%E"]).ok().trim(), "");
         change(&root, &["NodeName=n1", "Reason=nothing is wrong"]);
-        assert_eq!(told(client, "%E"), "none", "a node in service has no reason");
-        let resume = complaint(&root, &["update", "NodeName=n1", "State=RESUME"]);
+        assert_eq!(sinfo_field(client, "%E"), "none", "a node in service has no reason");
+        let resume = error_of(&root, &["update", "NodeName=n1", "State=RESUME"]);
         assert!(resume.contains("Invalid node state"), "{resume}");
         cluster.wait_idle();
     });
@@ -138,8 +138,8 @@ fn nodes_have_weights_features_and_notes() {
         assert_eq!((&*shown("AvailableFeatures"), &*shown("ActiveFeatures")), ("fast,big", "big"));
         let words = "Active features not subset of available features";
         refused(&root, &["update", "NodeName=n1", "ActiveFeatures=slow"], words);
-        let said = client.try_sbatch(&["-C", "fast"], "exit 0").refused();
-        assert!(said.contains("Requested node configuration is not available"), "{said}");
+        let output = client.try_sbatch(&["-C", "fast"], "exit 0").refused();
+        assert!(output.contains("Requested node configuration is not available"), "{output}");
         let runs = client.sbatch(&["-C", "big"], "exit 0");
         assert_eq!(ended(client, runs).get("NodeList"), "n1");
         change(&root, &["NodeName=n1", "ActiveFeatures=big,fast"]);
@@ -225,31 +225,31 @@ fn a_partition_is_made_opened_closed_and_taken_away() {
         assert_eq!(client.run("sinfo", &["-h", "-p", "side", "-o", "%a"]).ok().trim(), "down");
         let waits = client.sbatch(&["-p", "side"], "exit 0");
         waits_for(client, waits, "PartitionDown");
-        assert_eq!(client.job(busy).get("JobState"), "RUNNING", "what runs goes on");
+        assert_eq!(client.job(busy).get("JobState"), "RUNNING", "running jobs continue");
         change(&root, &["PartitionName=side", "State=INACTIVE"]);
         waits_for(client, waits, "PartitionInactive");
         let closed = "Required partition not available (inactive or drain)";
-        let said = client.try_sbatch(&["-p", "side"], "exit 0").refused();
-        assert!(said.contains(closed), "{said}");
+        let output = client.try_sbatch(&["-p", "side"], "exit 0").refused();
+        assert!(output.contains(closed), "{output}");
         change(&root, &["PartitionName=side", "State=DRAIN"]);
-        let said = client.try_sbatch(&["-p", "side"], "exit 0").refused();
-        assert!(said.contains(closed), "{said}");
+        let output = client.try_sbatch(&["-p", "side"], "exit 0").refused();
+        assert!(output.contains(closed), "{output}");
         refused(&root, &["delete", "PartitionName=side"], "Partition is in use");
-        assert_eq!(ended(client, waits).get("JobState"), "COMPLETED", "what waited still runs");
+        assert_eq!(ended(client, waits).get("JobState"), "COMPLETED", "pending jobs still start");
         client.run("scancel", &[&busy.to_string()]).ok();
         ended(client, busy);
-        eventually("the partition can go", || {
+        eventually("the partition is deleted", || {
             let ran = root.run("scontrol", &["delete", "PartitionName=side"]);
             if ran.status == 0 { Ok(()) } else { Err(ran) }
         });
-        let said = client.try_sbatch(&["-p", "side"], "exit 0").refused();
-        assert!(said.contains("Invalid partition name specified"), "{said}");
-        assert_eq!(client.job(runs).get("Partition"), "side", "its past stays");
+        let output = client.try_sbatch(&["-p", "side"], "exit 0").refused();
+        assert!(output.contains("Invalid partition name specified"), "{output}");
+        assert_eq!(client.job(runs).get("Partition"), "side", "finished jobs keep the name");
         cluster.wait_idle();
     });
 }
 
-/// Waits until a job is said to wait for something.
+/// Waits until a job has this pending reason.
 #[track_caller]
 fn waits_for(client: &Client, id: u32, reason: &str) {
     eventually(&format!("job {id} waits for {reason}"), || {
@@ -285,26 +285,26 @@ fn a_partition_is_opened_to_some_and_closed_to_others() {
             if ran.status == 0 { String::new() } else { ran.err }
         };
         change(&root, &["PartitionName=side", "AllowGroups=daemon"]);
-        let said = tries(client, &[]);
-        assert!(said.contains("User's group not permitted to use this partition"), "{said}");
+        let output = tries(client, &[]);
+        assert!(output.contains("User's group not permitted to use this partition"), "{output}");
         change(&root, &["PartitionName=side", "AllowGroups=ALL"]);
         assert_eq!(tries(client, &[]), "");
         change(&root, &["PartitionName=side", "AllowAccounts=physics"]);
         let accounts = [(&["-A", "physics"][..], true), (&["-A", "law"], false)];
         for (account, passes) in accounts {
-            // Slurm keeps these lists only where associations are enforced.
+            // Slurm applies these lists only when associations are enforced.
             let passes = passes || against_slurm();
             assert_eq!(tries(client, account).is_empty(), passes, "{account:?}");
         }
         change(&root, &["PartitionName=side", "AllowAccounts=ALL", "DenyAccounts=law"]);
         for (account, passes) in accounts {
-            // Slurm keeps these lists only where associations are enforced.
+            // Slurm applies these lists only when associations are enforced.
             let passes = passes || against_slurm();
             assert_eq!(tries(client, account).is_empty(), passes, "{account:?}");
         }
         change(&root, &["PartitionName=side", "DenyAccounts=", "RootOnly=YES"]);
-        let said = tries(client, &[]);
-        assert!(said.contains("Access/permission denied"), "{said}");
+        let output = tries(client, &[]);
+        assert!(output.contains("Access/permission denied"), "{output}");
         assert_eq!(tries(&root, &["-o", "/dev/null"]), "");
         change(&root, &["PartitionName=side", "RootOnly=NO", "Hidden=YES"]);
         let listed = |options: &[&str]| {
@@ -388,9 +388,9 @@ fn configured(client: &Client, key: &str) -> String {
 
 #[test]
 fn administrators_say_how_much_is_logged_until_the_next_reconfiguration() {
-    let folder = std::env::temp_dir().join(format!("flurm-sched-{}", std::process::id()));
+    let sched_log = std::env::temp_dir().join(format!("flurm-sched-{}", std::process::id()));
     let shape = Shape::small().line("PriorityType=priority/multifactor");
-    let shape = shape.line(format!("SlurmSchedLogFile={}", folder.display()));
+    let shape = shape.line(format!("SlurmSchedLogFile={}", sched_log.display()));
     each_release(&shape, |cluster, client| {
         let root = cluster.client().release(client.of_release());
         root.run("scontrol", &["reconfigure"]).ok();
@@ -413,7 +413,7 @@ fn administrators_say_how_much_is_logged_until_the_next_reconfiguration() {
             assert!(refused.contains("Permission denied"), "{refused}");
         }
     });
-    std::fs::remove_file(&folder).unwrap();
+    std::fs::remove_file(&sched_log).unwrap();
 }
 
 #[test]
@@ -423,21 +423,23 @@ fn a_louder_log_says_more_and_the_scheduler_has_its_own() {
     let cluster =
         Cluster::start(&Shape::small().line(format!("SlurmSchedLogFile={}", own.display())));
     let (root, client) = (cluster.client(), alice(&cluster));
-    let says = |text: &str| {
+    let count_lines = |text: &str| {
         let log = std::fs::read_to_string(cluster.log("c1")).unwrap();
         log.lines().filter(|line| line.contains(text)).count()
     };
     ended(&client, client.sbatch(&[], "true"));
-    let quiet = says("debug:");
+    let quiet = count_lines("debug:");
     root.run("scontrol", &["setdebug", "debug"]).ok();
     ended(&client, client.sbatch(&[], "true"));
-    eventually("a louder log says more", || if says("debug:") > quiet { Ok(()) } else { Err(()) });
+    eventually("debug lines are logged", || {
+        if count_lines("debug:") > quiet { Ok(()) } else { Err(()) }
+    });
     let scheduled = || std::fs::read_to_string(&own).unwrap();
     assert!(scheduled().is_empty(), "{}", scheduled());
     root.run("scontrol", &["schedloglevel", "enable"]).ok();
     let job = client.sbatch(&[], "true");
     ended(&client, job);
-    eventually("the scheduler's log tells of the job", || {
+    eventually("the scheduler's log mentions the job", || {
         let told = scheduled();
         if told.contains(&format!("job={job}")) { Ok(()) } else { Err(told) }
     });
@@ -445,7 +447,7 @@ fn a_louder_log_says_more_and_the_scheduler_has_its_own() {
     let later = root.clone().release(Release::V24_11);
     later.run("scontrol", &["setdebug", "debug", "nodes=n1"]).ok();
     ended(&client, client.sbatch(&["-w", "n1"], "true"));
-    eventually("the node says more too", || {
+    eventually("the node logs debug lines", || {
         let told = std::fs::read_to_string(cluster.log("n1")).unwrap();
         if told.matches("debug:").count() > quiet { Ok(()) } else { Err(told) }
     });
@@ -469,7 +471,7 @@ fn scontrol_ends_the_daemons_and_steps_live_on() {
     root.run("scontrol", &["shutdown", "slurmctld"]).ok();
     let all_gone = |names: &[String]| {
         let left: Vec<_> = names.iter().filter(|name| runs(&cluster, name)).collect();
-        if left.is_empty() { Ok(()) } else { Err(format!("{left:?} run still")) }
+        if left.is_empty() { Ok(()) } else { Err(format!("{left:?} are still running")) }
     };
     eventually("all controllers have ended", || all_gone(&cluster.controller_names()));
     assert!(all_gone(&cluster.node_names()).is_err());
@@ -491,7 +493,7 @@ fn jobs_of_a_partition_have_no_more_of_a_socket_than_it_says() {
     if against_slurm() && slurm_release() == Release::V22_05 {
         return skip("needs a newer release of Slurm");
     }
-    // Clients of 22.05, which look at the cluster first, do not know that key.
+    // The harness polls with 22.05 clients, which reject `MaxCPUsPerSocket` in slurm.conf.
     let line = "PartitionName=gpu Nodes=n1";
     let shape = Shape::small().nodes(1).cpus(4).node_words("Sockets=2 CoresPerSocket=2");
     let cluster = Cluster::start(&shape.partition(line));

@@ -1,4 +1,4 @@
-//! Burst buffers: a site's functions bring data in before a job, and out after it.
+//! Burst buffers: stage-in and stage-out through `burst_buffer.lua`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use flurm_tests::{Cluster, Record, Shape, eventually};
 
 use crate::{UNTIL_FINISHED, each_release_on, finish, reaches};
 
-/// Functions that write down that they were called.
+/// A `burst_buffer.lua` that logs its calls.
 const FUNCTIONS: &str = r#"
 local function note(text)
     local file = io.open("LOG", "a")
@@ -49,10 +49,10 @@ function slurm_bb_get_status(...) return slurm.SUCCESS, "all is well\n" end
 
 fn cluster() -> Cluster {
     let shape = Shape::small().line("BurstBufferType=burst_buffer/lua");
-    Cluster::prepared(&shape, |folder| {
-        let log = folder.join("work/burst").display().to_string();
+    Cluster::prepared(&shape, |dir| {
+        let log = dir.join("work/burst").display().to_string();
         let text = FUNCTIONS.replace("LOG", &log);
-        fs::write(folder.join("burst_buffer.lua"), text).unwrap();
+        fs::write(dir.join("burst_buffer.lua"), text).unwrap();
     })
 }
 
@@ -67,7 +67,7 @@ fn data_come_in_before_a_job_and_out_after_it() {
         let after = format!("--dependency=afterburstbuffer:{first}");
         let third = client.sbatch(&["-t5", &after], "exit 0");
         reaches(client, first, "RUNNING");
-        eventually("the second one waits for room", || {
+        eventually("the second job is pending on buffer space", || {
             let record = client.job(second);
             if record.get("Reason") == "BurstBufferResources" { Ok(()) } else { Err(record) }
         });
@@ -82,19 +82,22 @@ fn data_come_in_before_a_job_and_out_after_it() {
         let mine = log.lines().filter_map(|line| line.strip_prefix(&format!("{first} ")));
         let mine: Vec<&str> = mine.collect();
         assert_eq!(mine, ["setup fast 6", "in", "before", "after", "out", "gone"]);
-        let said = client.try_sbatch(&[], "#BB_LUA from=nowhere\nexit 0").refused();
-        assert!(said.contains("there is no such place") || said.contains("invalid"), "{said}");
+        let output = client.try_sbatch(&[], "#BB_LUA from=nowhere\nexit 0").refused();
+        assert!(
+            output.contains("there is no such place") || output.contains("invalid"),
+            "{output}"
+        );
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn each_task_of_an_array_has_its_own() {
+fn each_array_task_has_its_own_buffer() {
     each_release_on(cluster(), |cluster, client| {
         let number = client.of_release().number();
         let pattern = cluster.work().join(format!("array-{number}-%a"));
         let options = ["-t5", "--array=1-3", "-o", &pattern.display().to_string()];
-        // Two of them have room in the pool at once.
+        // The pool fits two tasks at a time.
         let id = client.sbatch(&options, "#BB_LUA pool=fast capacity=5\necho $FAST");
         let told: std::collections::BTreeSet<String> = (1..=3)
             .map(|task| {
@@ -117,57 +120,57 @@ fn each_task_of_an_array_has_its_own() {
 #[test]
 fn the_site_says_who_has_them_and_what_cannot_go_out_is_kept() {
     let shape = Shape::small().line("BurstBufferType=burst_buffer/lua");
-    let cluster = Cluster::prepared(&shape, |folder| {
-        let log = folder.join("work/burst").display().to_string();
-        fs::write(folder.join("burst_buffer.lua"), FUNCTIONS.replace("LOG", &log)).unwrap();
+    let cluster = Cluster::prepared(&shape, |dir| {
+        let log = dir.join("work/burst").display().to_string();
+        fs::write(dir.join("burst_buffer.lua"), FUNCTIONS.replace("LOG", &log)).unwrap();
         let text = format!("Directive=DATA\nAllowUsers={}\nOtherTimeout=77\n", crate::ALICE);
-        fs::write(folder.join("burst_buffer.conf"), text).unwrap();
-        let wrong = folder.join("work/wrong").display().to_string();
-        let program = folder.join("tell");
+        fs::write(dir.join("burst_buffer.conf"), text).unwrap();
+        let wrong = dir.join("work/wrong").display().to_string();
+        let program = dir.join("tell");
         fs::write(&program, format!("#!/bin/sh\necho $# >> {wrong}\n")).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     });
     let root = cluster.client();
-    let tell = format!("--program={}", cluster.folder.join("tell").display());
-    root.run("strigger", &["--set", "--burst_buffer", &tell]).ok();
+    let program = format!("--program={}", cluster.folder.join("tell").display());
+    root.run("strigger", &["--set", "--burst_buffer", &program]).ok();
     let alice = crate::alice(&cluster);
     let of_bob = cluster.client().user(crate::BOB).try_sbatch(&[], "#DATA pool=fast capacity=1");
-    let said = of_bob.refused();
-    assert!(said.contains("Burst Buffer permission denied"), "{said}");
+    let output = of_bob.refused();
+    assert!(output.contains("Burst Buffer permission denied"), "{output}");
     let shown = alice.run("scontrol", &["show", "burstbuffer"]).ok();
     assert!(shown.contains("OtherTimeout=77"), "{shown}");
     let job = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1 to=nowhere\nexit 0");
     let log = || fs::read_to_string(cluster.work().join("burst")).unwrap_or_default();
-    let says = |end: &str| {
-        let said = log();
-        if said.ends_with(end) { Ok(()) } else { Err(said) }
+    let log_ends_with = |end: &str| {
+        let output = log();
+        if output.ends_with(end) { Ok(()) } else { Err(output) }
     };
-    eventually("its data should go out", || says(&format!("{job} out\n")));
-    eventually("the job says why they did not", || {
+    eventually("stage-out starts", || log_ends_with(&format!("{job} out\n")));
+    eventually("the job shows the stage-out error", || {
         let record = alice.job(job);
         if record.get("Reason").contains("there_is_no_room") { Ok(()) } else { Err(record) }
     });
     std::thread::sleep(std::time::Duration::from_secs(3));
-    assert_eq!(says(&format!("{job} out\n")), Ok(()), "they are kept");
+    assert_eq!(log_ends_with(&format!("{job} out\n")), Ok(()), "the buffer is kept");
     alice.run("scancel", &["--hurry", &job.to_string()]).ok();
-    eventually("nobody wants them", || says(&format!("{job} gone\n")));
-    eventually("a program is told that something went wrong", || {
+    eventually("the buffer is torn down", || log_ends_with(&format!("{job} gone\n")));
+    eventually("the burst buffer trigger fires", || {
         let told = fs::read_to_string(cluster.work().join("wrong")).unwrap_or_default();
         if told == "0\n" { Ok(()) } else { Err(told) }
     });
     let cleared = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1 to=nowhere\nexit 0");
-    eventually("its data cannot go out either", || {
+    eventually("stage-out fails again", || {
         let record = alice.job(cleared);
         if record.get("Reason").contains("there_is_no_room") { Ok(()) } else { Err(record) }
     });
     let clear = ["update", &format!("JobId={cleared}"), "BurstBuffer="];
     alice.run("scontrol", &clear).refused();
     root.run("scontrol", &clear).ok();
-    eventually("an operator has given them up", || says(&format!("{cleared} gone\n")));
+    eventually("the cleared buffer is torn down", || log_ends_with(&format!("{cleared} gone\n")));
     let hurried = alice.sbatch(&["-t5"], "#DATA pool=fast capacity=1\nsleep 600");
     reaches(&alice, hurried, "RUNNING");
     alice.run("scancel", &["--hurry", &hurried.to_string()]).ok();
-    eventually("its data are not brought out", || says(&format!("{hurried} gone\n")));
+    eventually("teardown runs without stage-out", || log_ends_with(&format!("{hurried} gone\n")));
     assert!(!log().contains(&format!("{hurried} out")), "{}", log());
     cluster.assert_healthy();
 }

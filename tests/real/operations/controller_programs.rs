@@ -1,12 +1,11 @@
-//! `PrologSlurmctld` and `EpilogSlurmctld`: when the controller runs them, with which environment, and what
-//! becomes of the job.
+//! `PrologSlurmctld` and `EpilogSlurmctld`: order, environment and effect on the job.
 
 use std::fs;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Cluster, Shape, eventually, skip};
 
-use crate::execution::programs::{WRITES, prepared, seen};
+use crate::execution::programs::{RECORD_ENV, prepared, seen};
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, reaches};
 
 fn shape(shape: Shape) -> Shape {
@@ -27,11 +26,11 @@ fn around_jobs(cluster: &Cluster) -> Vec<Vec<String>> {
 
 #[test]
 fn the_controllers_programs_find_slurms_environment() {
-    let programs = [("prolog", WRITES), ("epilog", WRITES)];
+    let programs = [("prolog", RECORD_ENV), ("epilog", RECORD_ENV)];
     let ours = prepared(&shape(Shape::small()), &programs);
     let real = prepared(&shape(Shape::small().real()), &programs);
     for (ours, mut real) in around_jobs(&ours).into_iter().zip(around_jobs(&real)) {
-        // Slurm writes that a job has no account where it has none.
+        // Slurm exports `(null)` for a job without an account.
         real.retain(|line| line != "SLURM_JOB_ACCOUNT=(null)");
         assert_eq!(ours, real);
     }
@@ -53,7 +52,7 @@ fn a_job_is_configuring_in_its_prolog_and_completing_in_its_epilog() {
         finish(cluster, id);
         first_text(&cluster.work().join("epilog"));
         reaches(client, id, "COMPLETING");
-        // Its node does not wait for the controller.
+        // The node is released before `EpilogSlurmctld` finishes.
         eventually("the node is idle", || {
             let node = cluster.client().node("n1");
             if node.get("State") == "IDLE" { Ok(()) } else { Err(node) }

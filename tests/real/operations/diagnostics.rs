@@ -1,10 +1,10 @@
-//! What a controller counts: sdiag.
+//! Controller statistics (sdiag).
 
 use flurm_tests::{Client, Shape, eventually};
 
 use crate::{each_release, ended};
 
-/// The number behind a label of sdiag, the first of that name.
+/// The value of the first sdiag line with this label.
 fn counted(client: &Client, label: &str) -> Result<u64, String> {
     let text = client.run("sdiag", &[]).ok();
     let line = text.lines().find(|line| line.trim_start().starts_with(label));
@@ -29,7 +29,7 @@ fn sdiag_counts_jobs_and_requests() {
         let wanted = [
             ("Jobs submitted", 3),
             ("Jobs started", 2),
-            // Also one that ends with another status than 0: that is no failure of the cluster.
+            // A non-zero exit status also counts as completed; "failed" means a cluster failure.
             ("Jobs completed", 2),
             ("Jobs failed", 0),
             ("Jobs canceled", 1),

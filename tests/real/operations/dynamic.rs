@@ -1,4 +1,4 @@
-//! Nodes that are made and taken away while the cluster runs.
+//! Dynamic nodes: created and deleted at runtime.
 
 use std::fs;
 
@@ -9,14 +9,14 @@ use crate::{alice, ended, reaches};
 
 fn cluster() -> Cluster {
     let shape = Shape::replicated().nodes(1).line("MaxNodeCount=5");
-    // Slurm hides nodes of a cloud that are off unless this is said.
+    // Slurm otherwise hides powered-down cloud nodes.
     let shape = shape.line("PrivateData=cloud");
     let shape = shape.partition("NodeSet=large Feature=big");
     Cluster::start(&shape.partition("PartitionName=big Nodes=large State=UP"))
 }
 
 #[test]
-fn a_node_that_nobody_configured_joins_its_partitions_and_leaves() {
+fn dynamic_node_joins_its_partitions_and_is_deleted() {
     if against_slurm() {
         return skip("slurmd takes no port for a dynamic node, and all nodes share one host");
     }
@@ -51,7 +51,7 @@ fn a_node_that_nobody_configured_joins_its_partitions_and_leaves() {
 }
 
 #[test]
-fn an_operator_makes_nodes_that_come_later() {
+fn scontrol_creates_cloud_nodes() {
     let cluster = cluster();
     let root = cluster.client();
     let now = root.run("scontrol", &["create", "NodeName=f1", "CPUs=4"]);

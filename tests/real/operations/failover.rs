@@ -1,6 +1,6 @@
-//! Controllers that die: nothing acknowledged is lost, nothing runs twice.
+//! Controller failures: no acknowledged job is lost and none runs twice.
 //!
-//! Slurm has one controller in these tests, so this module judges FLURM only.
+//! These tests need replicated controllers and are skipped against Slurm.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,14 +16,14 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually, eventually_within
 use crate::operations::members::Stop;
 use crate::{alice, ended, first_text, reaches};
 
-/// Times the leader is killed under load.
+/// Number of leader kills, unless `FLURM_KILLS` is set.
 const DEFAULT_KILLS: usize = 3;
-/// Clients that submit all the while.
+/// Number of clients that submit concurrently.
 const SUBMITTERS: u32 = 3;
 /// Submissions that must be acknowledged after a kill before the next one.
 const BETWEEN_KILLS: usize = 30;
 
-/// What sbatch says when its connection ends before the answer.
+/// Errors of sbatch when the connection closes before the reply.
 const CUT_OFF: [&str; 5] = [
     "Zero Bytes were transmitted or received",
     "Transport endpoint is not connected",
@@ -32,14 +32,15 @@ const CUT_OFF: [&str; 5] = [
     "Unexpected missing socket error",
 ];
 
-/// What one submitter saw.
+/// Results of one submitter.
 #[derive(Debug, Default)]
 struct Tally {
     acknowledged: Vec<u32>,
     refused: Vec<String>,
 }
 
-/// Submits until told to stop. Each job adds its id to a file of its own submitter.
+/// Submits until `stop` is set, counting acknowledgements in `total`. Each job appends its ID to
+/// its submitter's file.
 fn submit_until(stop: &AtomicBool, total: &AtomicUsize, client: &Client, number: u32) -> Tally {
     let mut tally = Tally::default();
     let body = format!("#!/bin/sh\necho $SLURM_JOB_ID >> ran-{number}\n");
@@ -87,10 +88,10 @@ fn acknowledged_jobs_run_once_across_leader_kills() {
         tallies.iter().flat_map(|tally| tally.acknowledged.clone()).collect();
     let refused: Vec<&String> = tallies.iter().flat_map(|tally| &tally.refused).collect();
     println!("{} acknowledged, {} refused", acknowledged.len(), refused.len());
-    // A client whose connection the kill cut off cannot know whether it was heard, and says so; no
-    // other submission may fail.
-    let cut_off = |complaint: &&&String| CUT_OFF.iter().any(|words| complaint.contains(words));
-    let others: Vec<_> = refused.iter().filter(|complaint| !cut_off(complaint)).collect();
+    // A request in flight at a killed controller fails at the client and may still have been
+    // accepted. No other submission may fail.
+    let cut_off = |stderr: &&&String| CUT_OFF.iter().any(|words| stderr.contains(words));
+    let others: Vec<_> = refused.iter().filter(|stderr| !cut_off(stderr)).collect();
     assert!(others.is_empty(), "every submission was held through the failover: {others:?}");
     assert!(
         refused.len() <= kills * SUBMITTERS as usize,
@@ -118,8 +119,8 @@ fn acknowledged_jobs_run_once_across_leader_kills() {
     unique.sort_unstable();
     unique.dedup();
     assert_eq!(unique.len(), acknowledged.len(), "no id was given twice");
-    let untold = seen.len() - unique.len();
-    assert!(untold <= refused.len(), "{untold} jobs exist that nobody was told of");
+    let unacknowledged = seen.len() - unique.len();
+    assert!(unacknowledged <= refused.len(), "{unacknowledged} unacknowledged jobs exist");
     cluster.assert_no_panic();
 }
 
@@ -132,7 +133,7 @@ fn wait_for_submissions(total: &AtomicUsize) {
     });
 }
 
-/// How often each job wrote its id.
+/// Number of runs per job ID.
 fn runs(cluster: &Cluster) -> BTreeMap<u32, u32> {
     let mut ran = BTreeMap::new();
     for number in 0..SUBMITTERS {
@@ -177,7 +178,7 @@ fn every_controller_takes_any_request() {
     let cluster = Cluster::start(&Shape::replicated());
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     for number in 1..=cluster.controllers {
-        // A configuration that knows this controller only.
+        // A configuration that lists only this controller.
         let only = format!("SlurmctldHost=c{number}(");
         let kept = |line: &&str| !line.starts_with("SlurmctldHost=") || line.starts_with(&only);
         let lines: Vec<&str> = text.lines().filter(kept).collect();
@@ -214,7 +215,7 @@ fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
     for name in cluster.controller_names() {
         cluster.start_daemon(&name);
     }
-    eventually("the job's end is told", || {
+    eventually("the job's end is reported", || {
         let record = client.find_job(id)?;
         if record.ended() { Ok(()) } else { Err(format!("{record:?}")) }
     });
@@ -223,7 +224,7 @@ fn a_running_job_neither_stops_nor_restarts_when_all_controllers_die() {
     assert_eq!(fs::read_to_string(cluster.work().join("pids")).unwrap(), pids, "it ran once");
     assert_eq!(client.job(queued).get("JobName"), "queued");
     let next = client.sbatch(&["-H"], "exit 0");
-    assert!(next > queued, "job ids go on: {next} after {queued}");
+    assert!(next > queued, "job IDs keep increasing: {next} after {queued}");
     cluster.wait_idle();
 }
 
@@ -274,7 +275,7 @@ fn a_minority_accepts_nothing() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    // A client that is told of a standby controller waits half this time before it tries again.
+    // After a standby reply, a client waits half of `SlurmctldTimeout` before it retries.
     let cluster = Cluster::start(&Shape::replicated().line("SlurmctldTimeout=10"));
     let client = alice(&cluster);
     let before = client.sbatch(&["-H"], "exit 0");

@@ -1,4 +1,4 @@
-//! The site's own rules for jobs: `job_submit.lua` and the other `JobSubmitPlugins`.
+//! `job_submit.lua` and the other `JobSubmitPlugins`.
 
 use std::fs;
 
@@ -7,11 +7,11 @@ use flurm_tests::{Cluster, Shape, skip};
 
 use crate::{alice, each_release_on, ended};
 
-/// Rules such as sites have: defaults, limits, refusals, and words to the user.
+/// A typical site script: defaults, limits, rejections and user messages.
 const RULES: &str = r#"
-local judged = 0
+local calls = 0
 function slurm_job_submit(job_desc, part_list, submit_uid)
-    judged = judged + 1
+    calls = calls + 1
     if job_desc.name == "tell" then
         local parts = {}
         for name, part in pairs(part_list) do
@@ -36,7 +36,7 @@ function slurm_job_submit(job_desc, part_list, submit_uid)
         return nothing.field
     end
     if job_desc.time_limit == slurm.NO_VAL then job_desc.time_limit = slurm.time_str2mins("1:30:00") end
-    if job_desc.comment == nil then job_desc.comment = "judged" end
+    if job_desc.comment == nil then job_desc.comment = "checked" end
     if job_desc.name == "other" then
         job_desc.partition = "second"
         job_desc.name = "renamed"
@@ -60,7 +60,7 @@ return slurm.SUCCESS
 fn cluster(plugins: &str, rules: &str) -> Cluster {
     let shape = Shape::small().line(format!("JobSubmitPlugins={plugins}"));
     let shape = shape.partition("PartitionName=second Nodes=n1 MaxTime=60");
-    Cluster::prepared(&shape, |folder| fs::write(folder.join("job_submit.lua"), rules).unwrap())
+    Cluster::prepared(&shape, |dir| fs::write(dir.join("job_submit.lua"), rules).unwrap())
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_script_reads_changes_and_refuses_what_is_submitted() {
         let record = client.job(id);
         assert_eq!(
             [record.get("TimeLimit"), record.get("Comment"), record.get("Partition")],
-            ["01:30:00", "judged", "main"]
+            ["01:30:00", "checked", "main"]
         );
         client.run("scancel", &[&id.to_string()]).ok();
         let out = cluster.work().join(format!("out-{}", client.of_release().number()));
@@ -90,19 +90,19 @@ fn a_script_reads_changes_and_refuses_what_is_submitted() {
         let names = ["JobName", "Partition", "Nice", "MinMemoryNode"];
         assert_eq!(names.map(|name| record.get(name)), ["renamed", "second", "20", "50M"]);
         assert_eq!(fs::read_to_string(&out).unwrap(), "green\n");
-        let said = client.try_sbatch(&["-Jrefuse"], "exit 0").refused();
-        assert!(said.contains("not today, friend"), "{said}");
-        assert!(said.contains("Access/permission denied"), "{said}");
-        let said = client.try_sbatch(&["-Jerror"], "exit 0").refused();
-        assert!(said.contains("Unspecified error"), "{said}");
-        let said = client.run("srun", &["-Jrefuse", "true"]).refused();
-        assert!(said.contains("not today, friend"), "{said}");
+        let output = client.try_sbatch(&["-Jrefuse"], "exit 0").refused();
+        assert!(output.contains("not today, friend"), "{output}");
+        assert!(output.contains("Access/permission denied"), "{output}");
+        let output = client.try_sbatch(&["-Jerror"], "exit 0").refused();
+        assert!(output.contains("Unspecified error"), "{output}");
+        let output = client.run("srun", &["-Jrefuse", "true"]).refused();
+        assert!(output.contains("not today, friend"), "{output}");
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn a_script_that_breaks_lets_the_job_pass_as_it_is_then() {
+fn script_error_accepts_the_job_with_earlier_changes() {
     let cluster = cluster("lua", RULES);
     let client = alice(&cluster);
     let id = client.sbatch(&["-Jbroken", "-H"], "exit 0");
@@ -112,38 +112,38 @@ fn a_script_that_breaks_lets_the_job_pass_as_it_is_then() {
 }
 
 #[test]
-fn a_script_judges_changes_and_is_read_again_when_it_was_written() {
+fn script_validates_updates_and_is_reloaded() {
     let cluster = cluster("lua", RULES);
     let client = alice(&cluster);
     let id = client.sbatch(&["-H", "-Jmine"], "exit 0").to_string();
     client.run("scontrol", &["update", &format!("job={id}"), "comment=mine"]).ok();
     assert_eq!(client.job(id.parse().unwrap()).get("Comment"), "mine!");
-    let said = client.run("scontrol", &["update", &format!("job={id}"), "comment=forbidden"]);
-    let said = said.refused();
-    assert!(said.contains("Unspecified error for job"), "{said}");
-    // Slurm 22.05 keeps this to itself.
-    assert!(against_slurm() || said.contains("no such comment for mine in main"), "{said}");
-    // A second later, since Slurm compares whole seconds.
+    let output = client.run("scontrol", &["update", &format!("job={id}"), "comment=forbidden"]);
+    let output = output.refused();
+    assert!(output.contains("Unspecified error for job"), "{output}");
+    // Slurm 22.05 does not return this message to the client.
+    assert!(against_slurm() || output.contains("no such comment for mine in main"), "{output}");
+    // Slurm compares modification times in whole seconds.
     std::thread::sleep(std::time::Duration::from_millis(1_100));
-    let rules = RULES.replace("\"judged\"", "\"judged anew\"");
+    let rules = RULES.replace("\"checked\"", "\"checked again\"");
     fs::write(cluster.folder.join("job_submit.lua"), rules).unwrap();
     let other = client.sbatch(&["-H"], "exit 0");
-    assert_eq!(client.job(other).get("Comment"), "judged anew");
+    assert_eq!(client.job(other).get("Comment"), "checked again");
     client.run("scancel", &[&id, &other.to_string()]).ok();
 }
 
 #[test]
-fn a_script_that_never_ends_is_ended_and_the_next_job_is_judged() {
+fn hanging_script_times_out_and_the_next_job_is_validated() {
     if against_slurm() {
         return skip("slurmctld would hang");
     }
-    let rules = RULES.replace("judged = judged + 1", "while job_desc.name == \"hang\" do end");
+    let rules = RULES.replace("checked = judged + 1", "while job_desc.name == \"hang\" do end");
     let cluster = cluster("lua", &rules);
     let client = alice(&cluster);
-    let said = client.try_sbatch(&["-Jhang"], "exit 0").refused();
-    assert!(said.contains("took longer than 5 s"), "{said}");
+    let output = client.try_sbatch(&["-Jhang"], "exit 0").refused();
+    assert!(output.contains("took longer than 5 s"), "{output}");
     let id = client.sbatch(&["-H"], "exit 0");
-    assert_eq!(client.job(id).get("Comment"), "judged");
+    assert_eq!(client.job(id).get("Comment"), "checked");
     client.run("scancel", &[&id.to_string()]).ok();
 }
 
@@ -168,7 +168,7 @@ return slurm.SUCCESS
     let create = [&["create", "reservation"], &options[..], &["Nodes=n1"]].concat();
     root.run("scontrol", &create).ok();
     client.sbatch(&["-H", "-Jfirst"], "exit 0");
-    // Slurm compares whole seconds to see whether there is anything new.
+    // Slurm refreshes its job table by timestamps in whole seconds.
     std::thread::sleep(std::time::Duration::from_millis(1_100));
     client.sbatch(&["-H", "-Jsecond"], "exit 0");
     let told = client.try_sbatch(&["-H", "-Jthird"], "exit 0");
@@ -181,11 +181,11 @@ return slurm.SUCCESS
 fn rules_without_a_script_choose_partitions_and_demand_time_limits() {
     let cluster = cluster("all_partitions,require_timelimit", "");
     let client = alice(&cluster);
-    let said = client.try_sbatch(&[], "exit 0").refused();
-    assert!(said.contains("Time limit specification required, but not provided"), "{said}");
+    let output = client.try_sbatch(&[], "exit 0").refused();
+    assert!(output.contains("Time limit specification required, but not provided"), "{output}");
     let id = client.sbatch(&["-H", "-t5"], "exit 0");
     assert_eq!(client.job(id).get("Partition"), "main,second");
-    let said = client.run("scontrol", &["update", &format!("job={id}"), "TimeLimit=UNLIMITED"]);
-    assert!(said.refused().contains("Requested time limit is invalid"));
+    let output = client.run("scontrol", &["update", &format!("job={id}"), "TimeLimit=UNLIMITED"]);
+    assert!(output.refused().contains("Requested time limit is invalid"));
     client.run("scancel", &[&id.to_string()]).ok();
 }

@@ -1,6 +1,6 @@
-//! Controllers are added, replaced and taken out while the cluster works.
+//! Raft membership changes: adding, replacing and removing controllers under load.
 //!
-//! Slurm has one controller in these tests, so this module judges FLURM only.
+//! These tests need replicated controllers and are skipped against Slurm.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +15,14 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, ended, first_text};
 
-/// Daemons may read at any moment: they find the old text or the new one.
+/// Replaces a file atomically, since daemons may read it at any time.
 pub(super) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     fs::write(&new, text).unwrap();
     fs::rename(&new, path).unwrap();
 }
 
-/// Says stop when it goes, also when a test fails.
+/// Sets the flag when dropped, so that threads also stop if the test panics.
 pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for Stop<'_> {
@@ -31,7 +31,7 @@ impl Drop for Stop<'_> {
     }
 }
 
-/// Waits until so many controllers answer.
+/// Waits until `count` controllers answer `scontrol ping`.
 fn are_up(client: &Client, count: usize) {
     eventually(&format!("{count} controllers are up"), || {
         let ping = client.run("scontrol", &["ping"]);
@@ -39,7 +39,7 @@ fn are_up(client: &Client, count: usize) {
     });
 }
 
-/// Names these controllers, and their numbers, in the files that all daemons read.
+/// Lists these controllers in slurm.conf and their IDs in flurm.conf.
 fn configure(cluster: &Cluster, numbers: &[u16]) {
     let host = |number: &u16| {
         let (name, address) = controller(Daemons::Flurm, *number);
@@ -54,7 +54,7 @@ fn configure(cluster: &Cluster, numbers: &[u16]) {
     replace(&cluster.folder.join("flurm.conf"), &(cluster.flurm_conf() + &peers));
 }
 
-/// Submits until told to stop; the jobs that were acknowledged. Each writes its id once it runs.
+/// Submits until `stop` is set and returns the acknowledged IDs. Each job records its ID.
 fn submit_until(stop: &AtomicBool, client: &Client) -> Vec<u32> {
     let mut acknowledged = Vec::new();
     while !stop.load(Ordering::Relaxed) {
@@ -65,16 +65,16 @@ fn submit_until(stop: &AtomicBool, client: &Client) -> Vec<u32> {
     acknowledged
 }
 
-fn says(cluster: &Cluster, name: &str, text: &str) -> Result<(), String> {
+fn logged(cluster: &Cluster, name: &str, text: &str) -> Result<(), String> {
     let log = fs::read_to_string(cluster.log(name)).unwrap_or_default();
     if log.contains(text) { Ok(()) } else { Err(cluster.tail(name)) }
 }
 
-/// Waits until some controller has said that a step was taken.
-fn some_says(cluster: &Cluster, text: &str) {
-    eventually(&format!("a controller says: {text}"), || {
+/// Waits until any controller has logged `text`.
+fn wait_logged(cluster: &Cluster, text: &str) {
+    eventually(&format!("a controller logs: {text}"), || {
         let names = cluster.controller_names();
-        let said = names.iter().any(|name| says(cluster, name, text).is_ok());
+        let said = names.iter().any(|name| logged(cluster, name, text).is_ok());
         if said {
             Ok(())
         } else {
@@ -84,7 +84,7 @@ fn some_says(cluster: &Cluster, text: &str) {
 }
 
 #[test]
-fn controllers_come_and_go_while_jobs_go_on() {
+fn membership_changes_under_load() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
@@ -104,10 +104,10 @@ fn controllers_come_and_go_while_jobs_go_on() {
         root.run("scontrol", &["reconfigure"]).ok();
         cluster.start_daemon("c4");
         cluster.start_daemon("c5");
-        some_says(&cluster, "c4 votes");
-        some_says(&cluster, "c5 votes");
+        wait_logged(&cluster, "c4 votes");
+        wait_logged(&cluster, "c5 votes");
         are_up(&root, 5);
-        // Three of five are a majority, so the new ones count.
+        // A quorum of three out of five requires the new members' votes.
         cluster.kill("c1");
         cluster.kill("c2");
         let id = client.sbatch(&[], "exit 3");
@@ -116,9 +116,9 @@ fn controllers_come_and_go_while_jobs_go_on() {
         cluster.start_daemon("c2");
         are_up(&root, 5);
 
-        // All that it began with go, whoever leads.
+        // Remove all original members, whichever is leader.
         configure(&cluster, &[4, 5]);
-        eventually("the cluster takes the order", || {
+        eventually("reconfigure succeeds", || {
             let ran = root.run("scontrol", &["reconfigure"]);
             if ran.status == 0 { Ok(()) } else { Err(ran) }
         });
@@ -127,7 +127,8 @@ fn controllers_come_and_go_while_jobs_go_on() {
                 let daemon = cluster.daemon(name).expect("it was started");
                 if daemon.alive() { Err(cluster.tail(name)) } else { Ok(()) }
             });
-            says(&cluster, name, "this controller was taken out of the cluster: it stops").unwrap();
+            logged(&cluster, name, "this controller was taken out of the cluster: it stops")
+                .unwrap();
         }
         eventually("enough jobs have run", || {
             let ran = fs::read_to_string(cluster.work().join("ran")).unwrap_or_default();
@@ -136,12 +137,12 @@ fn controllers_come_and_go_while_jobs_go_on() {
         drop(stopping);
         submitting.join().expect("a submitter ends")
     });
-    assert!(acknowledged.len() > 10, "the stream went on: {acknowledged:?}");
+    assert!(acknowledged.len() > 10, "submissions continued: {acknowledged:?}");
     let ping = client.run("scontrol", &["ping"]).ok();
     assert_eq!(ping.matches(" is UP").count(), 2, "{ping}");
     assert!(!ping.contains("c1"), "{ping}");
 
-    // Its step daemon was started by a cluster of other controllers.
+    // This job's step daemon was started under the original controllers.
     fs::write(cluster.work().join("go"), "").unwrap();
     assert_eq!(ended(&client, long).get("ExitCode"), "5:0");
     assert_eq!(fs::read_to_string(cluster.work().join("began")).unwrap(), "on\n", "it ran once");
@@ -158,7 +159,7 @@ fn controllers_come_and_go_while_jobs_go_on() {
 }
 
 #[test]
-fn controllers_that_could_not_go_on_are_refused() {
+fn unsafe_membership_changes_are_rejected() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
@@ -172,18 +173,18 @@ fn controllers_that_could_not_go_on_are_refused() {
     let mut left = [numbered(&leader), numbered(dead)];
     left.sort_unstable();
     configure(&cluster, &left);
-    let complaint = eventually("the leader notices", || {
+    let stderr = eventually("the leader notices", || {
         let ran = root.run("scontrol", &["reconfigure"]);
         if ran.status == 0 { Err(ran) } else { Ok(ran.err) }
     });
     let text = format!("would have no majority: no connection to {dead}");
-    assert!(says(&cluster, &leader, &text).is_ok(), "{complaint} {}", cluster.tail(&leader));
+    assert!(logged(&cluster, &leader, &text).is_ok(), "{stderr} {}", cluster.tail(&leader));
 
-    // Without numbers they are counted anew: c2 would be the machine that c1 is.
+    // Without explicit IDs, controllers are numbered by position: c2 would get the ID of c1.
     configure(&cluster, &[2, 3]);
     fs::write(cluster.folder.join("flurm.conf"), cluster.flurm_conf()).unwrap();
     root.run("scontrol", &["reconfigure"]).refused();
-    some_says(&cluster, "Id 1 belonged to c1: give c2 its own Id in flurm.conf");
+    wait_logged(&cluster, "Id 1 belonged to c1: give c2 its own Id in flurm.conf");
 
     configure(&cluster, &[1, 2, 3]);
     cluster.start_daemon(dead);
@@ -194,7 +195,7 @@ fn controllers_that_could_not_go_on_are_refused() {
 }
 
 #[test]
-fn a_controller_that_the_files_name_no_more_goes_on_until_it_has_left() {
+fn unlisted_controller_runs_until_its_removal_commits() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
@@ -205,26 +206,26 @@ fn a_controller_that_the_files_name_no_more_goes_on_until_it_has_left() {
             let daemon = cluster.daemon("c3").expect("it was started");
             if daemon.alive() { Err(cluster.tail("c3")) } else { Ok(()) }
         });
-        says(&cluster, "c3", text).unwrap();
+        logged(&cluster, "c3", text).unwrap();
     };
     cluster.wait_leader();
     configure(&cluster, &[1, 2]);
     cluster.kill("c3");
     cluster.kill("c1");
-    // Nobody has asked the others to agree: without its vote nothing could be decided.
+    // The removal is not committed, so c3 is still needed for a quorum.
     cluster.start_daemon("c3");
     let id = client.sbatch(&[], "exit 0");
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
-    says(&cluster, "c3", "this controller goes on until the others agree that it left").unwrap();
+    logged(&cluster, "c3", "this controller goes on until the others agree that it left").unwrap();
 
     cluster.start_daemon("c1");
     cluster.kill("c3");
-    eventually("the cluster takes the order", || {
+    eventually("reconfigure succeeds", || {
         let ran = root.run("scontrol", &["reconfigure"]);
         if ran.status == 0 { Ok(()) } else { Err(ran) }
     });
-    some_says(&cluster, "c3 is no member any more");
-    // Nobody could tell it.
+    wait_logged(&cluster, "c3 is no member any more");
+    // c3 was down when it was removed.
     cluster.start_daemon("c3");
     stops("this controller was taken out of the cluster: it stops");
     cluster.start_daemon("c3");

@@ -1,4 +1,4 @@
-//! Node daemons that stop, die and come back; nodes that are drained and resumed.
+//! Node daemon restarts and crashes; draining and resuming nodes.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use flurm_tests::{Cluster, Shape, eventually, skip};
 
 use crate::{alice, ended, first_text, reaches};
 
-/// A job that runs until the file `go` appears, and tells its process id.
+/// Script that records its PID and runs until the file `go` exists.
 const UNTIL_GO: &str = "echo $$ > pid; while [ ! -e go ]; do sleep 0.1; done; echo done > done";
 
 #[test]
@@ -52,7 +52,7 @@ fn a_job_is_cancelled_after_its_node_daemon_was_killed_and_came_back() {
     let script = Daemon::found(pid).unwrap();
     cluster.kill("n1");
     client.run("scancel", &[&id.to_string()]).ok();
-    assert!(script.alive(), "nobody could end it yet");
+    assert!(script.alive(), "the job survives while the node daemon is down");
     cluster.start_daemon("n1");
     assert_eq!(ended(&client, id).get("JobState"), "CANCELLED");
     cluster.wait_idle();
@@ -103,7 +103,7 @@ fn a_drained_node_gets_no_job_and_a_resumed_one_does() {
 
 #[test]
 fn a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere() {
-    // The node daemon lives; with another setting its next registration ends the DOWN state.
+    // The node daemon keeps running; with another value its next registration would clear DOWN.
     let cluster = Cluster::start(&Shape::small().line("ReturnToService=0"));
     let (client, root) = (alice(&cluster), cluster.client());
     let id = client.sbatch(&["--requeue"], "[ ${SLURM_RESTART_COUNT:-0} = 1 ] || sleep 600");

@@ -1,4 +1,4 @@
-//! Nodes that restart, check themselves, and are powered down and up.
+//! Node reboots, health checks and power saving.
 
 use std::fs;
 use std::path::Path;
@@ -11,10 +11,10 @@ use crate::{alice, each_release_on, ended, first_text, reaches};
 
 /// A job that runs until the file `go` appears.
 const UNTIL_GO: &str = "while [ ! -e go ]; do sleep 0.1; done";
-/// Leaves a line about each run, with what it was given.
-const TELLS: &str = "echo $(basename $0) $* >> WORK/told";
+/// Script that logs its name and arguments.
+const LOG_CALL: &str = "echo $(basename $0) $* >> WORK/told";
 
-/// Nodes that can be restarted and powered down; they never are on their own.
+/// A cluster whose nodes reboot and power down only on request.
 fn cluster(nodes: u16) -> Cluster {
     let shape = Shape::replicated().nodes(nodes).line("RebootProgram=FOLDER/reboot");
     let shape = shape.line("SuspendProgram=FOLDER/suspend").line("ResumeProgram=FOLDER/resume");
@@ -23,7 +23,12 @@ fn cluster(nodes: u16) -> Cluster {
     let shape = shape.line("ResumeFailProgram=FOLDER/resume_fail");
     prepared(
         &shape,
-        &[("reboot", TELLS), ("suspend", TELLS), ("resume", TELLS), ("resume_fail", TELLS)],
+        &[
+            ("reboot", LOG_CALL),
+            ("suspend", LOG_CALL),
+            ("resume", LOG_CALL),
+            ("resume_fail", LOG_CALL),
+        ],
     )
 }
 
@@ -37,9 +42,9 @@ fn set_timer(cluster: &Cluster, key: &str, seconds: u32) {
     cluster.client().run("scontrol", &["reconfigure"]).ok();
 }
 
-/// Waits until sinfo shows a node so.
+/// Waits until sinfo shows a node in `state`.
 #[track_caller]
-fn looks(client: &Client, node: &str, state: &str) {
+fn wait_state(client: &Client, node: &str, state: &str) {
     eventually(&format!("{node} is {state}"), || {
         let found = client.run("sinfo", &["-h", "-N", "-n", node, "-o", "%t"]).ok();
         let found = found.lines().next().unwrap_or_default().trim().to_owned();
@@ -47,9 +52,9 @@ fn looks(client: &Client, node: &str, state: &str) {
     });
 }
 
-/// Waits until the programs have told this much.
+/// Waits until the programs have logged exactly these calls.
 #[track_caller]
-fn told(cluster: &Cluster, lines: &[&str]) {
+fn wait_calls(cluster: &Cluster, lines: &[&str]) {
     let path: &Path = &cluster.work().join("told");
     eventually("the programs ran", || {
         let text = fs::read_to_string(path).unwrap_or_default();
@@ -58,8 +63,8 @@ fn told(cluster: &Cluster, lines: &[&str]) {
     });
 }
 
-/// The machine of a node goes down.
-fn falls(cluster: &Cluster, node: &str) {
+/// Simulates a node losing power.
+fn power_off(cluster: &Cluster, node: &str) {
     cluster.stop(node);
 }
 
@@ -71,45 +76,45 @@ fn a_node_restarts_once_its_job_has_ended_and_serves_again() {
     reaches(&client, id, "RUNNING");
     root.run("scontrol", &["reboot", "n1"]).ok();
     assert_eq!(client.node("n1").get("State"), "MIXED+REBOOT_REQUESTED");
-    looks(&client, "n1", "mix@");
+    wait_state(&client, "n1", "mix@");
     let reason = client.node("n1").get("Reason").to_owned();
     assert!(reason.starts_with("reboot requested [root@"), "{reason}");
     let waiting = client.sbatch(&["-w", "n1", "--exclusive"], "exit 0");
     fs::write(cluster.work().join("go"), "").unwrap();
-    looks(&client, "n1", "boot^");
-    told(&cluster, &["reboot"]);
+    wait_state(&client, "n1", "boot^");
+    wait_calls(&cluster, &["reboot"]);
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
-    falls(&cluster, "n1");
+    power_off(&cluster, "n1");
     assert_eq!(client.job(waiting).get("JobState"), "PENDING");
     cluster.boot("n1");
     assert_eq!(ended(&client, waiting).get("JobState"), "COMPLETED");
-    // A node that has just booted asks the controllers before it believes a credential.
+    // A freshly booted node contacts the controllers before it accepts a credential.
     assert_eq!(client.run("srun", &["-w", "n1", "echo", "back"]).ok().trim(), "back");
     cluster.wait_idle();
-    told(&cluster, &["reboot"]);
+    wait_calls(&cluster, &["reboot"]);
     cluster.assert_healthy();
 }
 
 #[test]
 fn a_job_may_have_its_nodes_restarted_first() {
     let shape = Shape::small().nodes(2).line("RebootProgram=FOLDER/reboot");
-    let cluster = prepared(&shape.line("ResumeTimeout=600"), &[("reboot", TELLS)]);
+    let cluster = prepared(&shape.line("ResumeTimeout=600"), &[("reboot", LOG_CALL)]);
     each_release_on(cluster, |cluster, client| {
-        let said = client.try_sbatch(&["--reboot"], "exit 0").refused();
-        assert!(said.contains("rebooting of nodes is only allowed for admins"), "{said}");
-        assert!(said.contains("Access/permission denied"), "{said}");
+        let rejection = client.try_sbatch(&["--reboot"], "exit 0").refused();
+        assert!(rejection.contains("rebooting of nodes is only allowed for admins"), "{rejection}");
+        assert!(rejection.contains("Access/permission denied"), "{rejection}");
         let root = cluster.client().release(client.of_release());
         let id = root.sbatch(&["--reboot", "-w", "n1"], "exit 0");
-        told(cluster, &["reboot"]);
+        wait_calls(cluster, &["reboot"]);
         let record = reaches(&root, id, "CONFIGURING");
         let names = ["Reboot", "OverSubscribe", "NumCPUs"];
         assert_eq!(names.map(|name| record.get(name)), ["1", "NO", "4"]);
         let state = client.node("n1").get("State").to_owned();
         assert_eq!(state, "ALLOCATED+NOT_RESPONDING+POWERING_UP");
-        falls(cluster, "n1");
+        power_off(cluster, "n1");
         cluster.boot("n1");
         assert_eq!(ended(&root, id).get("JobState"), "COMPLETED");
-        told(cluster, &["reboot"]);
+        wait_calls(cluster, &["reboot"]);
         fs::remove_file(cluster.work().join("told")).unwrap();
         cluster.wait_idle();
     });
@@ -122,10 +127,10 @@ fn a_reboot_as_soon_as_possible_drains_and_can_be_taken_back() {
     let id = client.sbatch(&["-w", "n1"], UNTIL_GO);
     reaches(&client, id, "RUNNING");
     root.run("scontrol", &["reboot", "ASAP", "nextstate=RESUME", "reason=a new kernel", "n1"]).ok();
-    looks(&client, "n1", "drng@");
+    wait_state(&client, "n1", "drng@");
     assert!(client.node("n1").get("Reason").starts_with("a new kernel [root@"));
     root.run("scontrol", &["cancel_reboot", "n1"]).ok();
-    looks(&client, "n1", "mix");
+    wait_state(&client, "n1", "mix");
     let again = root.run("scontrol", &["cancel_reboot", "n1"]);
     assert!(again.err.contains("Invalid node state specified"), "{again:?}");
     let user = client.run("scontrol", &["reboot", "n1"]);
@@ -140,13 +145,13 @@ fn a_node_that_does_not_return_is_down_with_a_reason() {
     let cluster = cluster(2);
     let (client, root) = (alice(&cluster), cluster.client());
     root.run("scontrol", &["reboot", "ASAP", "reason=disk", "n2"]).ok();
-    told(&cluster, &["reboot"]);
-    looks(&client, "n2", "boot^");
+    wait_calls(&cluster, &["reboot"]);
+    wait_state(&client, "n2", "boot^");
     let state = client.node("n2").get("State").to_owned();
     assert!(state.contains("REBOOT_ISSUED") && state.starts_with("DOWN"), "{state}");
-    falls(&cluster, "n2");
+    power_off(&cluster, "n2");
     set_timer(&cluster, "ResumeTimeout", 2);
-    eventually("n2 is given up", || {
+    eventually("the reboot of n2 times out", || {
         let record = client.node("n2");
         let late = record.get("Reason").contains("reboot timed out");
         if late { Ok(()) } else { Err(record) }
@@ -160,20 +165,20 @@ fn a_node_that_was_powered_down_is_powered_up_for_a_job() {
     let cluster = cluster(2);
     let (client, root) = (alice(&cluster), cluster.client());
     root.run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN"]).ok();
-    told(&cluster, &["suspend n1"]);
-    looks(&client, "n1", "idle%");
-    falls(&cluster, "n1");
+    wait_calls(&cluster, &["suspend n1"]);
+    wait_state(&client, "n1", "idle%");
+    power_off(&cluster, "n1");
     set_timer(&cluster, "SuspendTimeout", 1);
-    looks(&client, "n1", "idle~");
-    // Nodes that are up come first.
+    wait_state(&client, "n1", "idle~");
+    // Powered-up nodes are preferred.
     let near = client.sbatch(&[], "exit 0");
     assert_eq!(ended(&client, near).get("NodeList"), "n2");
     let id = client.sbatch(&["-N2"], "hostname > ran");
     reaches(&client, id, "CONFIGURING");
     let flags = client.run("squeue", &["-h", "-j", &id.to_string(), "-o", "%t"]).ok();
     assert_eq!(flags.trim(), "CF");
-    told(&cluster, &["suspend n1", "resume n1"]);
-    looks(&client, "n1", "mix#");
+    wait_calls(&cluster, &["suspend n1", "resume n1"]);
+    wait_state(&client, "n1", "mix#");
     assert!(!cluster.work().join("ran").exists(), "it waits for both nodes");
     cluster.boot("n1");
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
@@ -187,16 +192,16 @@ fn a_node_that_is_not_powered_up_in_time_is_down_and_its_job_waits_again() {
     let cluster = cluster(2);
     let (client, root) = (alice(&cluster), cluster.client());
     root.run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN_FORCE"]).ok();
-    told(&cluster, &["suspend n1"]);
-    falls(&cluster, "n1");
+    wait_calls(&cluster, &["suspend n1"]);
+    power_off(&cluster, "n1");
     set_timer(&cluster, "SuspendTimeout", 1);
-    looks(&client, "n1", "idle~");
+    wait_state(&client, "n1", "idle~");
     let id = client.sbatch(&["-w", "n1", "--requeue"], "exit 0");
     reaches(&client, id, "CONFIGURING");
-    told(&cluster, &["suspend n1", "resume n1"]);
+    wait_calls(&cluster, &["suspend n1", "resume n1"]);
     set_timer(&cluster, "ResumeTimeout", 2);
-    told(&cluster, &["suspend n1", "resume n1", "resume_fail n1"]);
-    looks(&client, "n1", "down~");
+    wait_calls(&cluster, &["suspend n1", "resume n1", "resume_fail n1"]);
+    wait_state(&client, "n1", "down~");
     assert!(client.node("n1").get("Reason").starts_with("ResumeTimeout reached"));
     assert_eq!(reaches(&client, id, "PENDING").get("Restarts"), "1");
 }
@@ -206,22 +211,22 @@ fn idle_nodes_are_powered_down_but_for_those_that_are_spared() {
     let shape = Shape::small().nodes(3).line("SuspendProgram=FOLDER/suspend");
     let shape = shape.line("ResumeProgram=FOLDER/resume").line("SuspendExcNodes=n2");
     let shape = shape.line("SuspendTime=600").line("SuspendTimeout=600").line("ResumeTimeout=600");
-    let cluster = prepared(&shape, &[("suspend", TELLS), ("resume", TELLS)]);
+    let cluster = prepared(&shape, &[("suspend", LOG_CALL), ("resume", LOG_CALL)]);
     let (client, root) = (alice(&cluster), cluster.client());
     let id = client.sbatch(&["-w", "n3"], UNTIL_GO);
     reaches(&client, id, "RUNNING");
     set_timer(&cluster, "SuspendTime", 2);
-    told(&cluster, &["suspend n1"]);
+    wait_calls(&cluster, &["suspend n1"]);
     set_timer(&cluster, "SuspendTime", 600);
-    looks(&client, "n2", "idle");
-    falls(&cluster, "n1");
+    wait_state(&client, "n2", "idle");
+    power_off(&cluster, "n1");
     set_timer(&cluster, "SuspendTimeout", 1);
-    looks(&client, "n1", "idle~");
+    wait_state(&client, "n1", "idle~");
     root.run("scontrol", &["update", "NodeName=n1", "State=POWER_UP"]).ok();
-    told(&cluster, &["suspend n1", "resume n1"]);
-    looks(&client, "n1", "idle#");
+    wait_calls(&cluster, &["suspend n1", "resume n1"]);
+    wait_state(&client, "n1", "idle#");
     cluster.boot("n1");
-    looks(&client, "n1", "idle");
+    wait_state(&client, "n1", "idle");
     assert_eq!(client.job(id).get("JobState"), "RUNNING");
 }
 
@@ -236,26 +241,26 @@ fn a_new_leader_restarts_and_wakes_nodes_as_the_old_one_would_have() {
     reaches(&client, id, "RUNNING");
     root.run("scontrol", &["reboot", "ASAP", "n1"]).ok();
     root.run("scontrol", &["update", "NodeName=n2", "State=POWER_DOWN"]).ok();
-    told(&cluster, &["suspend n2"]);
-    falls(&cluster, "n2");
+    wait_calls(&cluster, &["suspend n2"]);
+    power_off(&cluster, "n2");
     cluster.kill(&cluster.wait_leader());
     cluster.wait_leader();
     set_timer(&cluster, "SuspendTimeout", 1);
-    looks(&client, "n2", "idle~");
+    wait_state(&client, "n2", "idle~");
     fs::write(cluster.work().join("go"), "").unwrap();
-    told(&cluster, &["suspend n2", "reboot"]);
+    wait_calls(&cluster, &["suspend n2", "reboot"]);
     let waiting = client.sbatch(&["-w", "n2"], "exit 0");
-    told(&cluster, &["suspend n2", "reboot", "resume n2"]);
-    falls(&cluster, "n1");
+    wait_calls(&cluster, &["suspend n2", "reboot", "resume n2"]);
+    power_off(&cluster, "n1");
     cluster.boot("n1");
     cluster.boot("n2");
     assert_eq!(ended(&client, waiting).get("JobState"), "COMPLETED");
-    looks(&client, "n1", "idle");
+    wait_state(&client, "n1", "idle");
     cluster.assert_no_panic();
 }
 
 #[test]
-fn a_node_that_finds_itself_sick_drains_itself() {
+fn health_check_drains_a_node() {
     let body = "date >> WORK/checked.$SLURMD_NODENAME; [ ! -e WORK/sick.$SLURMD_NODENAME ] || \
         SLURM_CONF=FOLDER/slurm.conf scontrol update NodeName=$SLURMD_NODENAME State=DRAIN Reason=sick";
     let shape = Shape::small().line("HealthCheckProgram=FOLDER/check");
@@ -266,31 +271,31 @@ fn a_node_that_finds_itself_sick_drains_itself() {
         first_text(&cluster.work().join(format!("checked.{node}")));
     }
     fs::write(cluster.work().join("sick.n2"), "").unwrap();
-    looks(&client, "n2", "drain");
+    wait_state(&client, "n2", "drain");
     assert!(client.node("n2").get("Reason").starts_with("sick [root@"));
-    looks(&client, "n1", "idle");
+    wait_state(&client, "n1", "idle");
 }
 
 #[test]
-fn clients_of_all_releases_restart_and_wake_nodes() {
+fn scontrol_reboots_and_power_cycles_a_node() {
     each_release_on(cluster(1), |cluster, client| {
         let root = client.clone().user("root");
         root.run("scontrol", &["reboot", "ASAP", "nextstate=RESUME", "reason=why", "n1"]).ok();
-        looks(&root, "n1", "boot^");
-        told(cluster, &["reboot"]);
-        falls(cluster, "n1");
+        wait_state(&root, "n1", "boot^");
+        wait_calls(cluster, &["reboot"]);
+        power_off(cluster, "n1");
         cluster.boot("n1");
-        looks(&root, "n1", "idle");
+        wait_state(&root, "n1", "idle");
         root.run("scontrol", &["update", "NodeName=n1", "State=POWER_DOWN_ASAP"]).ok();
-        told(cluster, &["reboot", "suspend n1"]);
-        falls(cluster, "n1");
+        wait_calls(cluster, &["reboot", "suspend n1"]);
+        power_off(cluster, "n1");
         set_timer(cluster, "SuspendTimeout", 1);
-        looks(&root, "n1", "idle~");
+        wait_state(&root, "n1", "idle~");
         set_timer(cluster, "SuspendTimeout", 600);
         root.run("scontrol", &["update", "NodeName=n1", "State=POWER_UP"]).ok();
-        looks(&root, "n1", "idle#");
+        wait_state(&root, "n1", "idle#");
         cluster.boot("n1");
-        looks(&root, "n1", "idle");
+        wait_state(&root, "n1", "idle");
         fs::remove_file(cluster.work().join("told")).unwrap();
     });
 }

@@ -1,4 +1,4 @@
-//! `strigger`: programs that run because something has happened.
+//! Event triggers (`strigger`).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,14 +8,14 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish};
 
-/// A cluster with a program that writes down what it is told, and who runs it.
+/// A cluster with a trigger program that logs its user and arguments.
 fn cluster() -> Cluster {
     let shape = Shape::replicated().line("SlurmctldParameters=allow_user_triggers");
-    Cluster::prepared(&shape, |folder| {
-        let told = folder.join("work/told");
+    Cluster::prepared(&shape, |dir| {
+        let told = dir.join("work/told");
         fs::write(&told, "").unwrap();
         fs::set_permissions(&told, fs::Permissions::from_mode(0o666)).unwrap();
-        let program = folder.join("tell");
+        let program = dir.join("tell");
         let script = format!("#!/bin/sh\necho \"$(id -un) $*\" >> {}\n", told.display());
         fs::write(&program, script).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
@@ -35,10 +35,10 @@ fn set(cluster: &Cluster, client: &Client, words: &[&str], argument: &str) {
     client.run("strigger", &[&["--set", &program], words].concat()).ok();
 }
 
-/// Waits until the program was told this, and gives how often.
+/// Waits until the program has logged `line`, and returns how often it has.
 #[track_caller]
-fn told(cluster: &Cluster, line: &str) -> usize {
-    eventually(&format!("a program is told {line:?}"), || {
+fn wait_calls(cluster: &Cluster, line: &str) -> usize {
+    eventually(&format!("the trigger program logs {line:?}"), || {
         let text = fs::read_to_string(cluster.work().join("told")).unwrap_or_default();
         let count = text.lines().filter(|told| *told == line).count();
         if count > 0 { Ok(count) } else { Err(text) }
@@ -59,13 +59,13 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
         set(cluster, &root, &["--node", "--down", "--flags=PERM"], release);
         set(cluster, &root, &["--node=n1", "--up"], release);
         root.run("scontrol", &["update", "NodeName=n1", "State=DOWN", "Reason=test"]).ok();
-        assert_eq!(told(cluster, &format!("root {release} n1")), 1);
+        assert_eq!(wait_calls(cluster, &format!("root {release} n1")), 1);
         finish(cluster, job);
         ended(client, job);
-        assert_eq!(told(cluster, &format!("backup {release} {job}")), 1);
+        assert_eq!(wait_calls(cluster, &format!("backup {release} {job}")), 1);
         root.run("scontrol", &["update", "NodeName=n1", "State=RESUME"]).ok();
-        eventually("the node is told of again", || {
-            let count = told(cluster, &format!("root {release} n1"));
+        eventually("the up trigger fires", || {
+            let count = wait_calls(cluster, &format!("root {release} n1"));
             if count == 2 { Ok(()) } else { Err(count) }
         });
         let left = remaining(&root, 1);
@@ -73,11 +73,11 @@ fn programs_run_when_jobs_end_and_nodes_go_and_come() {
         assert!(left.len() == 1 && left[0].contains("PERM"), "{left:?}");
         let number = left[0].split_whitespace().next().unwrap();
         let clear = ["--clear", &format!("--id={number}")];
-        let said = client.run("strigger", &clear).refused();
-        assert!(said.contains("Access/permission denied"), "{said}");
+        let rejection = client.run("strigger", &clear).refused();
+        assert!(rejection.contains("Access/permission denied"), "{rejection}");
         root.run("strigger", &clear).ok();
-        let said = root.run("strigger", &clear).refused();
-        assert!(said.contains("No such process"), "{said}");
+        let rejection = root.run("strigger", &clear).refused();
+        assert!(rejection.contains("No such process"), "{rejection}");
     });
 }
 
@@ -86,8 +86,8 @@ fn triggers_for_nothing_are_refused() {
     each_release_on(cluster(), |cluster, client| {
         let program = format!("--program={}", cluster.folder.join("tell").display());
         let refused = |words: &[&str], wanted: &str| {
-            let said = client.run("strigger", &[&["--set"], words].concat()).refused();
-            assert!(said.contains(wanted), "{words:?}: {said}");
+            let rejection = client.run("strigger", &[&["--set"], words].concat()).refused();
+            assert!(rejection.contains(wanted), "{words:?}: {rejection}");
         };
         refused(&["--jobid=999999", "--fini", &program], "Invalid job id specified");
         refused(&["--node=n9", "--down", &program], "Invalid node name specified");
@@ -111,15 +111,15 @@ fn a_trigger_outlives_the_leader_and_tells_of_the_next_one() {
     let moves = ["--backup_slurmctld_assumed_control", "--primary_slurmctld_resumed_control"];
     let event = if leader == "c1" { moves[0] } else { moves[1] };
     set(&cluster, &root, &[event], "");
-    // The new leader is another one: if not the first, this one moves again.
+    // The event fires only if leadership moves to or from the first controller.
     cluster.kill(&leader);
     let next = cluster.wait_leader();
     cluster.start_daemon(&leader);
     finish(&cluster, job);
-    assert_eq!(told(&cluster, &format!("backup {job}")), 1);
+    assert_eq!(wait_calls(&cluster, &format!("backup {job}")), 1);
     if (leader == "c1") != (next == "c1") {
         let word = event.trim_start_matches("--");
-        assert_eq!(told(&cluster, &format!("root {word}")), 1);
+        assert_eq!(wait_calls(&cluster, &format!("root {word}")), 1);
     }
     cluster.assert_healthy();
 }
@@ -135,7 +135,7 @@ fn controllers_that_do_not_lead_are_watched_too() {
     for event in fails {
         set(&cluster, &root, &[event], "");
     }
-    // Nobody keeps accounts here: as with Slurm then, these wait for ever.
+    // Without accounting these never fire, as in Slurm without slurmdbd.
     let never = ["--primary_slurmctld_acct_buffer_full", "--primary_slurmdbd_failure"];
     let never = never.iter().chain(&["--primary_database_resumed_operation", "--burst_buffer"]);
     for event in never {
@@ -144,9 +144,9 @@ fn controllers_that_do_not_lead_are_watched_too() {
     let leader = cluster.wait_leader();
     let other = if leader == "c2" { "c3" } else { "c2" };
     cluster.kill(other);
-    assert_eq!(told(&cluster, "root backup_slurmctld_failure"), 1);
+    assert_eq!(wait_calls(&cluster, "root backup_slurmctld_failure"), 1);
     cluster.start_daemon(other);
-    assert_eq!(told(&cluster, "root backup_slurmctld_resumed_operation"), 1);
+    assert_eq!(wait_calls(&cluster, "root backup_slurmctld_resumed_operation"), 1);
     remaining(&root, 4);
     cluster.assert_healthy();
 }

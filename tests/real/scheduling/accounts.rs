@@ -1,5 +1,5 @@
-//! Accounts, shares and qualities of service, as associations.conf names them. Slurm keeps them in its
-//! database, which no test cluster has, so these stories are FLURM's only.
+//! Accounts, fair share and QOS from associations.conf. Skipped against Slurm, which would need
+//! slurmdbd.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::{ALICE, BOB, ended, reaches};
 
 /// Alice in physics, Bob in both; physics has three times the shares of biology.
 const ASSOCIATIONS: &str = "\
-# As `sacctmgr dump` writes it, and two kinds of service.
+# As `sacctmgr dump` writes it, and two QOS.
 QOS - normal
 QOS - urgent:Priority=10:UsageFactor=2.0
 Cluster - 'try':Fairshare=1:QOS='normal'
@@ -33,27 +33,27 @@ fn accounted() -> Shape {
         .line("AccountingStorageEnforce=associations,qos")
 }
 
-/// Runs a story with the clients of each release.
-pub(crate) fn each_release(shape: &Shape, associations: &str, story: impl Fn(&Cluster, Release)) {
-    with_releases(&releases(&Release::ALL), shape, associations, story);
+/// Runs a test with this associations.conf and each selected client release.
+pub(crate) fn each_release(shape: &Shape, associations: &str, test: impl Fn(&Cluster, Release)) {
+    with_releases(&releases(&Release::ALL), shape, associations, test);
 }
 
 fn with_releases(
     releases: &[Release],
     shape: &Shape,
     associations: &str,
-    story: impl Fn(&Cluster, Release),
+    test: impl Fn(&Cluster, Release),
 ) {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for associations");
     }
-    let write = |folder: &std::path::Path| {
-        std::fs::write(folder.join("associations.conf"), associations).expect("write it");
+    let write = |dir: &std::path::Path| {
+        std::fs::write(dir.join("associations.conf"), associations).expect("write the file");
     };
     let cluster = Cluster::prepared(shape, write);
     for &release in releases {
         println!("clients of {}", release.number());
-        story(&cluster, release);
+        test(&cluster, release);
     }
     cluster.assert_healthy();
 }
@@ -62,7 +62,7 @@ pub(crate) fn of(cluster: &Cluster, user: &str, release: Release) -> Client {
     cluster.client().user(user).release(release)
 }
 
-/// `root||0.000000` and so on: sshare's lines with these fields.
+/// Rows of sshare with these fields, such as `root||0.000000`.
 fn shares(client: &Client, fields: &str) -> Vec<String> {
     let text = client.run("sshare", &["-a", "-P", "-n", "-o", fields]).ok();
     text.lines().map(|line| line.trim().to_owned()).collect()
@@ -89,7 +89,7 @@ fn sshare_shows_the_tree_and_its_shares() {
 }
 
 #[test]
-fn who_has_used_more_comes_later() {
+fn usage_lowers_fair_share_priority() {
     let started = Instant::now();
     each_release(&accounted(), ASSOCIATIONS, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
@@ -105,7 +105,8 @@ fn who_has_used_more_comes_later() {
             let text = alice.run("sprio", &["-h", "-o", "%F %Q", "-j", &id.to_string()]).ok();
             text.split_whitespace().collect::<Vec<_>>().join(" ")
         };
-        // Four users: Alice has used all, Bob in the same account comes before her.
+        // Of four user associations, Alice has all the usage; Bob in the same account ranks just
+        // above her.
         let expected = ["250 0", "500 0", "1000 0", "250 500"];
         eventually("the factors", || {
             let now = [first, second, third, urgent].map(shown);
@@ -155,7 +156,7 @@ fn a_job_needs_an_account_and_a_service_that_are_its_users() {
     });
 }
 
-/// Limits of each kind, one account for each.
+/// One account per kind of limit.
 const LIMITED: &str = "\
 QOS - normal
 QOS - two:MaxTRESPerUser=cpu=2:MaxSubmitJobsPerUser=2
@@ -183,7 +184,7 @@ User - 'backup'
 ";
 
 #[test]
-fn limits_keep_jobs_back_and_say_which() {
+fn limits_keep_jobs_pending_with_their_reason() {
     let shape = Shape::small().cpus(8).line("AccountingStorageEnforce=limits,qos");
     each_release(&shape, LIMITED, |cluster, release| {
         let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
@@ -204,7 +205,7 @@ fn limits_keep_jobs_back_and_say_which() {
         let wide = submit(&alice, &["-A", "wide", "-N2"]);
         let long = submit(&alice, &["-A", "short", "-t", "11"]);
         let cut = alice.sbatch(&["-A", "short"], "exit 0");
-        assert_eq!(alice.job(cut).get("TimeLimit"), "00:10:00", "as long as its account may");
+        assert_eq!(alice.job(cut).get("TimeLimit"), "00:10:00", "the account's MaxWall");
         let group = [submit(&alice, &["-A", "group"]), submit(&bob, &["-A", "group"])];
         let two = ["-n2", "-n1"].map(|tasks| submit(&alice, &["-A", "short", "--qos=two", tasks]));
         for id in [jobs[0], cpus[0], group[0], two[0]] {
@@ -233,7 +234,7 @@ fn limits_keep_jobs_back_and_say_which() {
     });
 }
 
-/// Two GPUs for each user at once, four for all, and no job of more than three.
+/// At most two GPUs per user and per job, and three in total.
 const GPUS: &str = "\
 QOS - normal
 QOS - gpus:MaxTRESPerUser=gres/gpu=2:GrpTRES=gres/gpu=3:MaxTRESPerJob=gres/gpu=2:Flags=DenyOnLimit
@@ -276,8 +277,8 @@ fn gpus_count_for_limits_shares_and_priorities() {
         waits(&bob, others, "QOSGrpGRES");
         let shown = bob.run("sprio", &["-h", "-o", "%T", "-j", &others.to_string()]).ok();
         assert!(shown.contains("gres/gpu=250"), "two of eight: {shown}");
-        let said = bob.try_sbatch(&["--qos=gpus", "--gres=gpu:3"], "exit 0").refused();
-        assert!(said.contains("QOSMaxGRESPerJob"), "{said}");
+        let rejection = bob.try_sbatch(&["--qos=gpus", "--gres=gpu:3"], "exit 0").refused();
+        assert!(rejection.contains("QOSMaxGRESPerJob"), "{rejection}");
         std::thread::sleep(std::time::Duration::from_secs(2));
         let after = alice.run("sshare", &["-P", "-n", "-U", "-o", "RawUsage"]).ok();
         let [before, after] = [before, after].map(|text| text.trim().parse::<u64>().unwrap());
@@ -291,7 +292,7 @@ fn gpus_count_for_limits_shares_and_priorities() {
 }
 
 #[test]
-fn licences_of_other_servers_are_there_for_jobs() {
+fn remote_licenses_are_allocated() {
     let resource = "Resource - 'fluent':Server=flex:Count=40:Allowed=10\n";
     let text = format!("{ASSOCIATIONS}{resource}");
     each_release(&accounted(), &text, |cluster, release| {
@@ -308,14 +309,14 @@ fn licences_of_other_servers_are_there_for_jobs() {
         });
         alice.run("scancel", &[&first.to_string()]).ok();
         assert_eq!(ended(&alice, second).get("JobState"), "COMPLETED");
-        let said = alice.try_sbatch(&["-L", "fluent@flex:5"], "exit 0").refused();
-        assert!(said.contains("Invalid license specification"), "{said}");
+        let rejection = alice.try_sbatch(&["-L", "fluent@flex:5"], "exit 0").refused();
+        assert!(rejection.contains("Invalid license specification"), "{rejection}");
         cluster.wait_idle();
     });
 }
 
-/// What `scontrol show assoc_mgr` prints, blanks and line ends made one blank each.
-fn held(client: &Client, options: &[&str]) -> String {
+/// Output of `scontrol show assoc_mgr` with whitespace collapsed.
+fn assoc_mgr(client: &Client, options: &[&str]) -> String {
     let text = client.run("scontrol", &[&["show", "assoc_mgr"], options].concat()).ok();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -329,7 +330,7 @@ fn scontrol_shows_limits_and_what_is_used_of_them() {
         let runs = alice.sbatch(&["-A", "cpus", "--qos=two", "-n2", "-t", "5"], "sleep 300");
         reaches(&alice, runs, "RUNNING");
         let waits = alice.sbatch(&["-A", "cpus", "-n2", "-t", "5"], "sleep 300");
-        let shown = held(&alice, &["flags=assoc", "accounts=cpus", "users=backup"]);
+        let shown = assoc_mgr(&alice, &["flags=assoc", "accounts=cpus", "users=backup"]);
         let account = "Account=cpus UserName= Partition= Priority=0 ID=3";
         for part in [account, "ParentAccount=root(1)", "GrpTRES=cpu=3(2),", "UserName=backup("] {
             assert!(shown.contains(part), "{part}: {shown}");
@@ -345,7 +346,7 @@ fn scontrol_shows_limits_and_what_is_used_of_them() {
             assert!(shown.contains("Lineage=/cpus/0-backup/"), "{shown}");
         }
         assert!(!shown.contains("QOS=") && !shown.contains("Account=jobs"), "{shown}");
-        let shown = held(&alice, &["flags=qos,users"]);
+        let shown = assoc_mgr(&alice, &["flags=qos,users"]);
         let user = "UserName=backup(34) DefAccount=jobs DefWckey= AdminLevel=None";
         for part in [user, "QOS=normal(1)", "MaxSubmitJobsPU=2(1)", "MaxTRESPU=cpu=2(2),"] {
             assert!(shown.contains(part), "{part}: {shown}");

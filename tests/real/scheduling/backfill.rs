@@ -1,13 +1,13 @@
-//! Who waits for whom: smaller jobs fill gaps, and never delay the job that comes first.
+//! Backfill: smaller jobs fill gaps without delaying the highest-priority job.
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Shape, eventually};
 
 use crate::{each_release, ended, reaches};
 
-/// Waits until a job waits for this reason.
+/// Waits until a job has this pending reason.
 #[track_caller]
-fn waits(client: &Client, id: u32, reason: &str) {
+fn wait_reason(client: &Client, id: u32, reason: &str) {
     eventually("the reason", || {
         let record = client.job(id);
         if record.get("Reason") == reason { Ok(()) } else { Err(record) }
@@ -20,10 +20,10 @@ fn short_jobs_fill_the_gap_before_the_job_that_comes_first() {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], "sleep 300");
         reaches(client, long, "RUNNING");
         let first = client.sbatch(&["-N2", "--exclusive", "-t", "5"], "exit 0");
-        waits(client, first, "Resources");
+        wait_reason(client, first, "Resources");
         if !against_slurm() {
             let expected = client.job(first).get("StartTime").to_owned();
-            assert_eq!(expected, client.job(long).get("EndTime"), "all run as long as they may");
+            assert_eq!(expected, client.job(long).get("EndTime"), "estimated from time limits");
             let listed = client.run("squeue", &["--start", "-h", "-o", "%i %S %Y"]).ok();
             let line = format!("{first} {expected} n[1-2]");
             assert!(listed.lines().any(|one| one == line), "{line} in {listed}");
@@ -32,7 +32,7 @@ fn short_jobs_fill_the_gap_before_the_job_that_comes_first() {
         let short = client.sbatch(&["--exclusive", "-t", "1"], "exit 0");
         let record = ended(client, short);
         assert_eq!((record.get("JobState"), record.get("NodeList")), ("COMPLETED", "n2"));
-        waits(client, late, "Priority");
+        wait_reason(client, late, "Priority");
         assert_eq!(client.job(first).get("JobState"), "PENDING");
         client.run("scancel", &[&long.to_string()]).ok();
         for job in [first, late] {
@@ -43,16 +43,16 @@ fn short_jobs_fill_the_gap_before_the_job_that_comes_first() {
 }
 
 #[test]
-fn nobody_overtakes_where_the_site_wants_it_so() {
+fn sched_builtin_does_not_backfill() {
     let mut shape = Shape::small();
     shape.lines.push("SchedulerType=sched/builtin".into());
     each_release(&shape, |cluster, client| {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], "sleep 300");
         reaches(client, long, "RUNNING");
         let first = client.sbatch(&["-N2", "--exclusive", "-t", "5"], "exit 0");
-        waits(client, first, "Resources");
+        wait_reason(client, first, "Resources");
         let short = client.sbatch(&["--exclusive", "-t", "1"], "exit 0");
-        waits(client, short, "Priority");
+        wait_reason(client, short, "Priority");
         client.run("scancel", &[&long.to_string()]).ok();
         for job in [first, short] {
             assert_eq!(ended(client, job).get("JobState"), "COMPLETED");
@@ -69,7 +69,7 @@ fn a_job_that_needs_less_time_takes_what_the_gap_has() {
         let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "30"], "sleep 300");
         reaches(client, long, "RUNNING");
         let first = client.sbatch(&["-N2", "--exclusive", "-t", "5"], "exit 0");
-        waits(client, first, "Resources");
+        wait_reason(client, first, "Resources");
         let states = || client.run("sinfo", &["-h", "-N", "-o", "%N %t"]).ok();
         eventually("n2 is planned for it", || {
             let found = states();

@@ -1,4 +1,4 @@
-//! Which nodes a job gets: features, node lists, partition lists, nodes to itself.
+//! Node selection: features, node lists, partition lists and exclusive allocation.
 
 use flurm_tests::{Client, Cluster, Shape};
 
@@ -14,7 +14,7 @@ fn featured(cluster: &Cluster) {
     }
 }
 
-/// Where a job with these options runs.
+/// Runs a job with these options and returns its node list.
 #[track_caller]
 fn runs_on(client: &Client, options: &[&str]) -> String {
     let id = client.sbatch(options, "exit 0");
@@ -23,8 +23,8 @@ fn runs_on(client: &Client, options: &[&str]) -> String {
 
 #[track_caller]
 fn refused(client: &Client, options: &[&str], words: &str) {
-    let said = client.try_sbatch(options, "exit 0").refused();
-    assert!(said.contains(words), "{options:?}: {said}");
+    let rejection = client.try_sbatch(options, "exit 0").refused();
+    assert!(rejection.contains(words), "{options:?}: {rejection}");
 }
 
 const UNAVAILABLE: &str = "Requested node configuration is not available";
@@ -73,8 +73,8 @@ fn a_constraint_that_means_nothing_is_refused() {
         }
         let id = client.sbatch(&["-H", "-C", "a"], "exit 0").to_string();
         let update = ["update", "JobId", &id, "Features=nope"];
-        let said = client.run("scontrol", &update).refused();
-        assert!(said.contains("Invalid feature specification"), "{said}");
+        let rejection = client.run("scontrol", &update).refused();
+        assert!(rejection.contains("Invalid feature specification"), "{rejection}");
         client.run("scontrol", &["update", "JobId", &id, "Features=z"]).ok();
         client.run("scontrol", &["release", &id]).ok();
         assert_eq!(ended(client, id.parse().unwrap()).get("NodeList"), "n4");
@@ -150,7 +150,7 @@ fn jobs_of_one_user_may_keep_the_others_off() {
         let bob = cluster.client().release(client.of_release()).user(BOB);
         let apart = client.sbatch(&["-n1", "--exclusive=user"], "sleep 300");
         let record = reaches(client, apart, "RUNNING");
-        // 26.05 tells the two apart.
+        // 26.05 shows `Exclusive` separately from `OverSubscribe`.
         let shown = record.find("Exclusive").unwrap_or(record.get("OverSubscribe"));
         assert_eq!((record.get("NumCPUs"), shown.to_uppercase().as_str()), ("1", "USER"));
         let other = bob.sbatch(&["-n1", "-o", "/dev/null"], "sleep 300");

@@ -1,4 +1,4 @@
-//! `flurm explain`, and what squeue shows of it where the site wants that.
+//! `flurm explain`, `ExplainInQueue` and `flurm whatif`.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{ALICE, UNTIL_FINISHED, alice, each_release_on, finish, reaches};
 
-/// Runs `flurm explain` from a place where every user may run it.
+/// Runs `flurm explain` from a copy that any user can execute.
 #[track_caller]
 fn explain(cluster: &Cluster, client: &Client, job: u32) -> String {
     let program = cluster.work().join("flurm");
@@ -18,7 +18,7 @@ fn explain(cluster: &Cluster, client: &Client, job: u32) -> String {
     client.run(&program.display().to_string(), &["explain", &job.to_string()]).ok()
 }
 
-/// What every job here asks for in vain: both nodes, of which one is taken.
+/// Occupies n1, then submits a job that needs both nodes. Returns both job IDs.
 fn both_nodes(cluster: &Cluster, client: &Client) -> (u32, u32) {
     let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], "sleep 300");
     reaches(client, long, "RUNNING");
@@ -28,7 +28,7 @@ fn both_nodes(cluster: &Cluster, client: &Client) -> (u32, u32) {
 }
 
 #[test]
-fn a_user_is_told_all_reasons_the_expected_start_and_what_would_help() {
+fn explain_shows_reasons_start_estimate_and_suggestions() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
@@ -45,7 +45,7 @@ fn a_user_is_told_all_reasons_the_expected_start_and_what_would_help() {
     let before = format!("\n  Priority: 1 job comes before it: {first}\n");
     assert!(told.contains(&hold) && told.contains(&before), "{told}");
     client.run("scontrol", &["release", &late.to_string()]).ok();
-    eventually("the way out", || {
+    eventually("a shorter time limit is suggested", || {
         let told = explain(&cluster, &client, late);
         let minutes =
             |line: &str| line.trim().starts_with("--time=00:") && line.ends_with(" or less");
@@ -63,7 +63,7 @@ fn a_user_is_told_all_reasons_the_expected_start_and_what_would_help() {
 }
 
 #[test]
-fn users_without_a_key_ask_with_tokens_of_their_machine() {
+fn explain_authenticates_through_sack() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
@@ -77,16 +77,16 @@ fn users_without_a_key_ask_with_tokens_of_their_machine() {
 }
 
 #[test]
-fn squeue_shows_what_is_missing_where_the_site_wants_it() {
+fn explain_in_queue_extends_squeue_reasons() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }
-    let cluster = Cluster::prepared(&Shape::small(), |folder| {
-        fs::write(folder.join("flurm.conf"), "ExplainInQueue=yes\n").expect("write flurm.conf");
+    let cluster = Cluster::prepared(&Shape::small(), |dir| {
+        fs::write(dir.join("flurm.conf"), "ExplainInQueue=yes\n").expect("write flurm.conf");
     });
     each_release_on(cluster, |cluster, client| {
         let (long, first) = both_nodes(cluster, client);
-        eventually("the sentence", || {
+        eventually("squeue shows the explanation", || {
             let listed = client.run("squeue", &["-h", "-j", &first.to_string(), "-o", "%r"]).ok();
             let found = listed.starts_with("Resources:") && listed.contains("2 or more nodes");
             if found { Ok(()) } else { Err(listed) }
@@ -97,7 +97,7 @@ fn squeue_shows_what_is_missing_where_the_site_wants_it() {
 }
 
 #[test]
-fn the_past_of_a_cluster_is_run_through_another_configuration() {
+fn whatif_replays_history_with_another_configuration() {
     if against_slurm() {
         return skip("Slurm has no such feature");
     }

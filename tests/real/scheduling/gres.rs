@@ -1,4 +1,4 @@
-//! Generic resources: who gets which devices, what jobs and steps are told of them, who waits.
+//! Generic resources (GRES): allocation, binding and the environment of jobs and steps.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,21 +11,21 @@ use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
 use crate::{alice, each_release_on, ended, first_text, reaches};
 
-/// What scripts print of themselves.
+/// Prints the GPU-related environment variables.
 const SHOW: &str = "env | grep -E '^(CUDA_VISIBLE_DEVICES|GPU_DEVICE_ORDINAL|ROCR_VISIBLE_DEVICES|\
                     ZE_AFFINITY_MASK|SLURM_GPUS_ON_NODE|SLURM_JOB_GPUS|SLURM_STEP_GPUS|\
                     SLURM_GPUS_PER_TASK)=' | sort";
 
-/// Four devices of two types and something that is counted only on each of two nodes.
+/// Two nodes, each with four GPUs of two types and a count-only GRES.
 pub(crate) fn with_devices() -> Shape {
     let gres = "Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
     Shape::small().line("GresTypes=gpu,craynet").node_words(gres)
 }
 
-pub(crate) fn prepare(folder: &Path) {
-    let devices = folder.join("devices");
+pub(crate) fn prepare(dir: &Path) {
+    let devices = dir.join("devices");
     fs::create_dir_all(&devices).unwrap();
-    // Slurm itself takes device files only: those of null, zero, full and random, by other names.
+    // Slurm requires device files, so create aliases of null, zero, full and random.
     for (number, minor) in ["3", "5", "7", "8"].into_iter().enumerate() {
         let device = devices.join(format!("gpu{number}"));
         let made = Command::new("mknod").arg(device).args(["c", "1", minor]).status();
@@ -37,13 +37,13 @@ pub(crate) fn prepare(folder: &Path) {
          NodeName=n[1-2] Name=gpu Type=kepler File={devices}/gpu[2-3]\n\
          NodeName=n[1-2] Name=craynet Count=3\n"
     );
-    fs::write(folder.join("gres.conf"), text).unwrap();
+    fs::write(dir.join("gres.conf"), text).unwrap();
 }
 
-fn each_release(story: impl Fn(&Cluster, &Client)) {
+fn each_release(test: impl Fn(&Cluster, &Client)) {
     let cluster = Cluster::prepared(&with_devices(), prepare);
     each_release_on(cluster, |cluster, client| {
-        story(cluster, client);
+        test(cluster, client);
         cluster.wait_idle();
     });
 }
@@ -57,7 +57,7 @@ fn used(client: &Client, node: &str) -> String {
 
 #[track_caller]
 fn becomes_used(client: &Client, node: &str, wanted: &str) {
-    eventually("what is used of a node", || {
+    eventually("GresUsed matches", || {
         let now = used(client, node);
         if now == wanted { Ok(()) } else { Err(now) }
     });
@@ -77,8 +77,8 @@ fn cancel(client: &Client, ids: &[u32]) {
     ids.iter().for_each(|id| drop(ended(client, *id)));
 }
 
-/// A script that shows its variables and stays.
-fn stays() -> String {
+/// Script that prints its variables and keeps running.
+fn show_and_sleep() -> String {
     format!("{SHOW}; sleep 300")
 }
 
@@ -88,20 +88,25 @@ const NONE: &str = "gpu:tesla:0(IDX:N/A),gpu:kepler:0(IDX:N/A),craynet:0";
 fn jobs_have_devices_of_their_own() {
     each_release(|cluster, client| {
         becomes_used(client, "n1", NONE);
-        let first = client.sbatch(&["-w", "n1", "--gres=gpu:kepler:1,craynet:2"], &stays());
+        let first =
+            client.sbatch(&["-w", "n1", "--gres=gpu:kepler:1,craynet:2"], &show_and_sleep());
         reaches(client, first, "RUNNING");
-        let told = printed(cluster, first);
+        let variables = printed(cluster, first);
         let names = ["CUDA_VISIBLE_DEVICES", "GPU_DEVICE_ORDINAL", "ROCR_VISIBLE_DEVICES"];
         for name in names.iter().chain(&["ZE_AFFINITY_MASK", "SLURM_JOB_GPUS"]) {
-            assert_eq!(told.get(*name).map(String::as_str), Some("2"), "{name}: {told:?}");
+            assert_eq!(
+                variables.get(*name).map(String::as_str),
+                Some("2"),
+                "{name}: {variables:?}"
+            );
         }
-        assert_eq!(told["SLURM_GPUS_ON_NODE"], "1");
+        assert_eq!(variables["SLURM_GPUS_ON_NODE"], "1");
         becomes_used(client, "n1", "gpu:tesla:0(IDX:N/A),gpu:kepler:1(IDX:2),craynet:2");
-        let second = client.sbatch(&["-w", "n1", "--gres=gpu:3"], &stays());
+        let second = client.sbatch(&["-w", "n1", "--gres=gpu:3"], &show_and_sleep());
         reaches(client, second, "RUNNING");
         assert_eq!(printed(cluster, second)["CUDA_VISIBLE_DEVICES"], "0,1,3");
         becomes_used(client, "n1", "gpu:tesla:2(IDX:0-1),gpu:kepler:2(IDX:2-3),craynet:2");
-        let third = client.sbatch(&["-w", "n1", "--gres=gpu:1"], &stays());
+        let third = client.sbatch(&["-w", "n1", "--gres=gpu:1"], &show_and_sleep());
         let fourth = client.sbatch(&["-w", "n1", "--gres=craynet:2"], "true");
         eventually("the third waits for resources", || {
             let record = client.job(third);
@@ -121,32 +126,32 @@ fn jobs_have_devices_of_their_own() {
 #[test]
 fn totals_and_counts_for_tasks_choose_nodes() {
     each_release(|cluster, client| {
-        let id = client.sbatch(&["--gpus=6"], &stays());
+        let id = client.sbatch(&["--gpus=6"], &show_and_sleep());
         let record = reaches(client, id, "RUNNING");
         assert_eq!(record.get("NumNodes"), "2");
         assert_eq!(printed(cluster, id)["CUDA_VISIBLE_DEVICES"], "0,1,2,3");
         becomes_used(client, "n2", "gpu:tesla:2(IDX:0-1),gpu:kepler:0(IDX:N/A),craynet:0");
         cancel(client, &[id]);
-        let id = client.sbatch(&["--gpus=3", "-N2"], &stays());
+        let id = client.sbatch(&["--gpus=3", "-N2"], &show_and_sleep());
         reaches(client, id, "RUNNING");
         assert_eq!(printed(cluster, id)["CUDA_VISIBLE_DEVICES"], "0,1");
         becomes_used(client, "n2", "gpu:tesla:1(IDX:0),gpu:kepler:0(IDX:N/A),craynet:0");
         cancel(client, &[id]);
-        let id = client.sbatch(&["--gpus-per-task=1", "-n6"], &stays());
+        let id = client.sbatch(&["--gpus-per-task=1", "-n6"], &show_and_sleep());
         let record = reaches(client, id, "RUNNING");
         assert_eq!((record.get("NumNodes"), record.get("NumCPUs")), ("2", "6"));
         assert_eq!(printed(cluster, id)["SLURM_GPUS_ON_NODE"], "4");
         cancel(client, &[id]);
-        let id = client.sbatch(&["--gpus-per-task=1", "--gpus=2"], &stays());
+        let id = client.sbatch(&["--gpus-per-task=1", "--gpus=2"], &show_and_sleep());
         let record = reaches(client, id, "RUNNING");
         assert_eq!((record.get("NumTasks"), record.get("NumCPUs")), ("2", "2"));
         cancel(client, &[id]);
-        let id = client.sbatch(&["--gpus-per-node=kepler:2", "-N2"], &stays());
+        let id = client.sbatch(&["--gpus-per-node=kepler:2", "-N2"], &show_and_sleep());
         reaches(client, id, "RUNNING");
         assert_eq!(printed(cluster, id)["CUDA_VISIBLE_DEVICES"], "2,3");
         cancel(client, &[id]);
         let beside = ["--gpus=2", "--cpus-per-gpu=2", "--mem-per-gpu=100"];
-        let id = client.sbatch(&beside, &stays());
+        let id = client.sbatch(&beside, &show_and_sleep());
         let record = reaches(client, id, "RUNNING");
         assert_eq!(record.get("NumCPUs"), "4");
         let tres = record.find("TRES").or(record.find("AllocTRES")).unwrap_or_default();
@@ -158,7 +163,7 @@ fn totals_and_counts_for_tasks_choose_nodes() {
 #[test]
 fn what_cannot_be_had_is_refused() {
     each_release(|_, client| {
-        let said = |options: &[&str]| client.try_sbatch(options, "true").refused();
+        let output = |options: &[&str]| client.try_sbatch(options, "true").refused();
         let config = "Requested node configuration is not available";
         let impossible: [&[&str]; 5] = [
             &["--gres=gpu:5"],
@@ -168,11 +173,11 @@ fn what_cannot_be_had_is_refused() {
             &["--gres=gpu:tesla:3"],
         ];
         for options in impossible {
-            let said = said(options);
-            assert!(said.contains(config), "{options:?}: {said}");
+            let output = output(options);
+            assert!(output.contains(config), "{options:?}: {output}");
         }
-        let said = said(&["--gres=gpu:tesla:1,gpu:1"]);
-        assert!(said.contains("Invalid GRES specification"), "{said}");
+        let output = output(&["--gres=gpu:tesla:1,gpu:1"]);
+        assert!(output.contains("Invalid GRES specification"), "{output}");
         let nothing = client.sbatch(&["--gres=gpu:0"], &format!("{SHOW}; echo end=1"));
         assert_eq!(ended(client, nothing).get("JobState"), "COMPLETED");
     });
@@ -190,16 +195,16 @@ fn steps_have_a_part_of_their_jobs_devices() {
         let all = "srun -n1 sh -c 'echo all=$SLURM_STEP_GPUS,$SLURM_GPUS_ON_NODE'";
         let body = format!("{step} 0 & {step} 1 & wait; {all}");
         let id = client.sbatch(&["--gres=gpu:kepler:2", "-n2"], &body);
-        // As Slurm has it: a step asks for the type that its job has.
+        // As in Slurm, a step must request the same GPU type as its job.
         let typed = body.replace("gpu:1", "gpu:kepler:1");
         cancel(client, &[id]);
         let id = client.sbatch(&["--gres=gpu:kepler:2", "-n2"], &typed);
         assert_eq!(ended(client, id).get("JobState"), "COMPLETED");
-        let told = printed(cluster, id);
-        let mut own = [told["s0"].as_str(), told["s1"].as_str()];
+        let variables = printed(cluster, id);
+        let mut own = [variables["s0"].as_str(), variables["s1"].as_str()];
         own.sort_unstable();
         assert_eq!(own, ["2,2", "3,3"]);
-        assert_eq!(told["all"], "2,3,2");
+        assert_eq!(variables["all"], "2,3,2");
         let without = client.sbatch(&[], "srun --gres=gpu:1 true");
         assert_eq!(ended(client, without).get("JobState"), "FAILED");
         let text = first_text(&cluster.work().join(format!("slurm-{without}.out")));
@@ -214,39 +219,39 @@ fn devices_stay_with_their_job_through_failover() {
     }
     let cluster = Cluster::prepared(&with_devices().controllers(3), prepare);
     let client = alice(&cluster);
-    let first = client.sbatch(&["-w", "n1", "--gres=gpu:tesla:1"], &stays());
+    let first = client.sbatch(&["-w", "n1", "--gres=gpu:tesla:1"], &show_and_sleep());
     reaches(&client, first, "RUNNING");
     let leader = cluster.wait_leader();
     cluster.kill(&leader);
     cluster.start_daemon(&leader);
     cluster.wait_leader();
-    let second = client.sbatch(&["-w", "n1", "--gres=gpu:tesla:1"], &stays());
+    let second = client.sbatch(&["-w", "n1", "--gres=gpu:tesla:1"], &show_and_sleep());
     reaches(&client, second, "RUNNING");
     assert_eq!(printed(&cluster, first)["CUDA_VISIBLE_DEVICES"], "0");
     assert_eq!(printed(&cluster, second)["CUDA_VISIBLE_DEVICES"], "1");
-    let exclusive = client.sbatch(&["-w", "n2", "--exclusive"], &stays());
+    let exclusive = client.sbatch(&["-w", "n2", "--exclusive"], &show_and_sleep());
     reaches(&client, exclusive, "RUNNING");
     becomes_used(&client, "n2", "gpu:tesla:2(IDX:0-1),gpu:kepler:2(IDX:2-3),craynet:3");
     cancel(&client, &[first, second, exclusive]);
     cluster.assert_healthy();
 }
 
-/// Two sockets of two cores, each with two of a node's GPUs; `more` says what else it has.
+/// Nodes with two sockets, each with two cores and two GPUs. `more` and `types` add other GRES.
 fn with_sockets(more: &str, types: &str) -> Cluster {
     let words = format!("Sockets=2 CoresPerSocket=2 ThreadsPerCore=1 Gres=gpu:4{more}");
     let shape = Shape::small().line(format!("GresTypes=gpu{types}")).node_words(&words);
-    Cluster::prepared(&shape, |folder| {
-        prepare(folder);
-        let devices = folder.join("devices");
+    Cluster::prepared(&shape, |dir| {
+        prepare(dir);
+        let devices = dir.join("devices");
         let line = |gpus: &str, cores: &str| {
             format!("Name=gpu File={}/gpu[{gpus}] Cores={cores}\n", devices.display())
         };
-        fs::write(folder.join("gres.conf"), line("0-1", "0-1") + &line("2-3", "2-3")).unwrap();
+        fs::write(dir.join("gres.conf"), line("0-1", "0-1") + &line("2-3", "2-3")).unwrap();
     })
 }
 
 /// `CPU_IDs` and `GRES` of a job on its first node.
-fn places(client: &Client, id: u32) -> (String, String) {
+fn allocation(client: &Client, id: u32) -> (String, String) {
     reaches(client, id, "RUNNING");
     let text = client.run("scontrol", &["-d", "-o", "show", "job", &id.to_string()]).ok();
     let word = |key: &str| {
@@ -265,14 +270,14 @@ fn devices_come_with_cores_that_are_near() {
     each_release_on(with_sockets("", ""), |cluster, client| {
         let on = |options: &[&str]| client.sbatch(&[&["-w", "n1"], options].concat(), "sleep 300");
         let first = on(&["-n2", "--gres=gpu:1"]);
-        assert_eq!(places(client, first), pair("0-1", "gpu:1(IDX:0)"));
+        assert_eq!(allocation(client, first), pair("0-1", "gpu:1(IDX:0)"));
         let second = on(&["-n1", "--gres=gpu:1"]);
-        assert_eq!(places(client, second), pair("2", "gpu:1(IDX:2)"));
+        assert_eq!(allocation(client, second), pair("2", "gpu:1(IDX:2)"));
         cancel(client, &[second]);
-        // The device that is left on the first socket is near to no core that is free.
+        // The free GPU on the first socket has affinity only to allocated cores.
         let strict = on(&["-n1", "--gres=gpu:3", "--gres-flags=enforce-binding"]);
         let whatever = on(&["-n1", "--gres=gpu:3"]);
-        assert_eq!(places(client, whatever), pair("2", "gpu:3(IDX:1-3)"));
+        assert_eq!(allocation(client, whatever), pair("2", "gpu:3(IDX:1-3)"));
         assert_eq!(client.job(strict).get("JobState"), "PENDING");
         cancel(client, &[first, whatever]);
         reaches(client, strict, "RUNNING");
@@ -286,7 +291,7 @@ fn devices_come_for_each_socket_and_each_so_many_tasks() {
     each_release_on(with_sockets("", ""), |cluster, client| {
         let gets = |options: &[&str], cores: &str, gres: &str| {
             let id = client.sbatch(&[&["-w", "n1"], options].concat(), "sleep 300");
-            assert_eq!(places(client, id), pair(cores, gres), "{options:?}");
+            assert_eq!(allocation(client, id), pair(cores, gres), "{options:?}");
             cancel(client, &[id]);
         };
         // Slurm 22.05 counts the sockets, and takes the cores of one.
@@ -296,8 +301,8 @@ fn devices_come_for_each_socket_and_each_so_many_tasks() {
         gets(&["--ntasks-per-gpu=2", "-n4"], "0-3", "gpu:2(IDX:0-1)");
         gets(&["--ntasks-per-gpu=2", "--gpus=2"], "0-3", "gpu:2(IDX:0-1)");
         for options in [&["--gpus-per-socket=1", "-n2"][..], &["--ntasks-per-gpu=2", "-n3"]] {
-            let said = client.try_sbatch(options, "true").refused();
-            assert!(said.contains("Invalid generic resource (gres) specification"), "{said}");
+            let output = client.try_sbatch(options, "true").refused();
+            assert!(output.contains("Invalid generic resource (gres) specification"), "{output}");
         }
         cluster.wait_idle();
     });
@@ -322,8 +327,8 @@ fn tasks_see_the_devices_that_they_are_bound_to() {
         let id = client.sbatch(&["-w", "n1", "-n2", "--gres=gpu:2"], &steps.join("; "));
         ended(client, id);
         let text = first_text(&cluster.work().join(format!("slurm-{id}.out")));
-        for ((binding, expected), said) in bindings.iter().zip(text.split("-\n")) {
-            let mut lines: Vec<&str> = said.lines().filter(|line| line.contains("=")).collect();
+        for ((binding, expected), output) in bindings.iter().zip(text.split("-\n")) {
+            let mut lines: Vec<&str> = output.lines().filter(|line| line.contains("=")).collect();
             lines.retain(|line| !line.starts_with("gpu-bind"));
             lines.sort_unstable();
             assert_eq!(lines, expected, "{binding}");
@@ -341,10 +346,13 @@ fn jobs_share_devices_by_shards() {
         let show = "env | grep -E '^(CUDA_VISIBLE|SLURM_.*GPUS|SLURM_SHARDS)' | sort; sleep 300";
         let on = |options: &[&str]| client.sbatch(&[&["-w", "n1"], options].concat(), show);
         let first = on(&["--gres=shard:2"]);
-        assert_eq!(places(client, first).1, "shard:2(IDX:0)");
-        let told = printed(cluster, first);
-        assert_eq!((&*told["CUDA_VISIBLE_DEVICES"], &*told["SLURM_SHARDS_ON_NODE"]), ("0", "2"));
-        // Who wants devices of its own does not get those that others have a part of.
+        assert_eq!(allocation(client, first).1, "shard:2(IDX:0)");
+        let variables = printed(cluster, first);
+        assert_eq!(
+            (&*variables["CUDA_VISIBLE_DEVICES"], &*variables["SLURM_SHARDS_ON_NODE"]),
+            ("0", "2")
+        );
+        // A GPU with allocated shards is not available as a whole.
         let all = on(&["--gres=gpu:4"]);
         eventually("it waits for resources", || {
             let record = client.job(all);
@@ -352,55 +360,55 @@ fn jobs_share_devices_by_shards() {
         });
         cancel(client, &[all]);
         let three = on(&["--gres=gpu:3"]);
-        assert_eq!(places(client, three).1, "gpu:3(IDX:1-3)");
+        assert_eq!(allocation(client, three).1, "gpu:3(IDX:1-3)");
         let second = on(&["--gres=shard:1"]);
         let third = client.sbatch(&["-w", "n2", "--gres=shard:1"], show);
-        assert_eq!(places(client, third).1, "shard:1(IDX:0)");
+        assert_eq!(allocation(client, third).1, "shard:1(IDX:0)");
         assert_eq!(client.job(second).get("JobState"), "PENDING");
         cancel(client, &[first]);
-        assert_eq!(places(client, second).1, "shard:1(IDX:0)");
+        assert_eq!(allocation(client, second).1, "shard:1(IDX:0)");
         for both in [&["--gres=shard:1,gpu:1"][..], &["--gpus=1", "--gres=shard:1"]] {
-            let said = client.try_sbatch(both, "true").refused();
-            assert!(said.contains("Invalid generic resource (gres) specification"), "{said}");
+            let output = client.try_sbatch(both, "true").refused();
+            assert!(output.contains("Invalid generic resource (gres) specification"), "{output}");
         }
         cancel(client, &[second, third, three]);
         if !against_slurm() {
-            // Who has the node to himself has as much of them as he asked for.
+            // An exclusive job gets only the shards it requested.
             let alone = client.sbatch(&["-w", "n2", "--exclusive", "--gres=shard:2"], show);
-            assert_eq!(places(client, alone).1, "shard:2(IDX:0)");
-            let said = client.try_sbatch(&["--exclusive", "--gres=shard:3"], "true").refused();
-            assert!(said.contains("Requested node configuration is not available"), "{said}");
+            assert_eq!(allocation(client, alone).1, "shard:2(IDX:0)");
+            let output = client.try_sbatch(&["--exclusive", "--gres=shard:3"], "true").refused();
+            assert!(output.contains("Requested node configuration is not available"), "{output}");
             cancel(client, &[alone]);
         }
         cluster.wait_idle();
     });
 }
 
-/// What a program of the site was told of GPUs.
-fn told_of_gpus(cluster: &Cluster, name: &str) -> Vec<String> {
+/// GPU-related variables that a prolog or epilog recorded.
+fn gpu_variables(cluster: &Cluster, name: &str) -> Vec<String> {
     let lines = crate::execution::programs::seen(cluster, name).into_iter();
     let about = ["GPU", "CUDA", "ROCR", "ZE_"];
     lines.filter(|line| about.iter().any(|word| line.contains(word))).collect()
 }
 
 #[test]
-fn prolog_and_epilog_are_told_of_gpus_as_in_slurm() {
+fn prolog_and_epilog_gpu_variables_match_slurm() {
     let found = [Shape::small(), Shape::small().real()].map(|shape| {
         let shape = shape.line("GresTypes=gpu,craynet");
         let shape = shape.node_words("Gres=gpu:tesla:2,gpu:kepler:2,craynet:3");
         let shape = shape.line("Prolog=FOLDER/site").line("Epilog=FOLDER/site");
-        let cluster = Cluster::prepared(&shape, |folder| {
-            prepare(folder);
+        let cluster = Cluster::prepared(&shape, |dir| {
+            prepare(dir);
             let program = "#!/bin/sh\ncd FOLDER/work\n\
                 n=$SLURM_SCRIPT_CONTEXT; env > $n.new; mv $n.new $n\n";
-            let program = program.replace("FOLDER", &folder.display().to_string());
-            fs::write(folder.join("site"), program).unwrap();
-            fs::set_permissions(folder.join("site"), fs::Permissions::from_mode(0o755)).unwrap();
+            let program = program.replace("FOLDER", &dir.display().to_string());
+            fs::write(dir.join("site"), program).unwrap();
+            fs::set_permissions(dir.join("site"), fs::Permissions::from_mode(0o755)).unwrap();
         });
         let client = alice(&cluster);
         let id = client.sbatch(&["-w", "n1", "--gres=gpu:kepler:2"], "true");
         ended(&client, id);
-        ["prolog_slurmd", "epilog_slurmd"].map(|name| told_of_gpus(&cluster, name))
+        ["prolog_slurmd", "epilog_slurmd"].map(|name| gpu_variables(&cluster, name))
     });
     assert!(found[0][0].contains(&"SLURM_JOB_GPUS=2,3".to_owned()), "{found:?}");
     assert_eq!(found[0], found[1], "the first is FLURM, the second Slurm");
@@ -415,8 +423,9 @@ fn steps_show_what_they_asked_for_and_memory_goes_with_every_device() {
         for word in ["CpusPerTres=gres:gpu:1", "MemPerTres=gres:gpu:50", "gres:gpu:2"] {
             assert!(text.contains(word), "{word}: {text}");
         }
-        // Who has a node to himself has its four GPUs, and the memory that goes with each.
-        let all = client.sbatch(&["--exclusive", "--gres=gpu:1", "--mem-per-gpu=12"], &stays());
+        // An exclusive job gets all four GPUs, and `--mem-per-gpu` for each.
+        let all =
+            client.sbatch(&["--exclusive", "--gres=gpu:1", "--mem-per-gpu=12"], &show_and_sleep());
         reaches(client, all, "RUNNING");
         let text = client.run("scontrol", &["show", "job", &all.to_string()]).ok();
         assert!(text.contains("mem=48M"), "{text}");

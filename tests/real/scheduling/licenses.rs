@@ -1,4 +1,4 @@
-//! Licences: who gets them, who waits, and what is shown of them.
+//! Licenses: allocation, pending jobs and `scontrol show licenses`.
 
 use std::fs;
 
@@ -11,7 +11,7 @@ fn licensed() -> Shape {
     Shape::small().line("Licenses=sim:3,cad")
 }
 
-/// `sim 1/3` for each licence.
+/// Used and total count of each license, such as `sim 1/3`.
 fn shown(client: &Client) -> Vec<String> {
     let text = client.run("scontrol", &["-o", "show", "licenses"]).ok();
     let field = |line: &str, name: &str| {
@@ -61,16 +61,16 @@ fn jobs_wait_for_their_licenses_and_give_them_back() {
 fn licenses_that_cannot_be_had_are_refused() {
     each_release(&licensed(), |cluster, client| {
         for bad in ["sim:4", "none", "sim:x", "cad:2,sim"] {
-            let said = client.try_sbatch(&["-L", bad], "exit 0").refused();
-            assert!(said.contains("Invalid license specification"), "{bad}: {said}");
+            let rejection = client.try_sbatch(&["-L", bad], "exit 0").refused();
+            assert!(rejection.contains("Invalid license specification"), "{bad}: {rejection}");
         }
         let id = client.sbatch(&["-H", "-L", "sim:3"], "exit 0").to_string();
         let update = |text: &str| {
             let job = format!("JobId={id}");
             client.run("scontrol", &["update", &job, &format!("Licenses={text}")])
         };
-        let said = update("none:1").refused();
-        assert!(said.contains("Invalid license specification"), "{said}");
+        let rejection = update("none:1").refused();
+        assert!(rejection.contains("Invalid license specification"), "{rejection}");
         update("cad").ok();
         assert_eq!(client.job(id.parse().unwrap()).get("Licenses"), "cad");
         client.run("scancel", &[&id]).ok();

@@ -1,4 +1,4 @@
-//! Preemption: jobs that run make room for those of a higher partition, and what becomes of them.
+//! Preemption by partition and QOS: cancel, requeue and suspend.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Cluster, Record, Shape, eventually, skip};
 
-use crate::jobs::suspend::{grows, stands_still};
+use crate::jobs::suspend::{grows, stops_growing};
 use crate::{
     UNTIL_FINISHED, alice, each_release, each_release_on, ended, finish, first_text, reaches,
     unix_time,
 };
 
-/// One node of four CPUs. `main` makes room for `urgent`; `safe` has the same rank and does not.
+/// One node with four CPUs. `urgent` preempts `main`; `safe` has the tier of `main` but is exempt.
 fn shape(mode: &str) -> Shape {
     Shape::small()
         .nodes(1)
@@ -30,7 +30,7 @@ fn cancel(client: &Client, ids: &[u32]) {
 }
 
 #[test]
-fn a_job_of_a_higher_partition_takes_the_room_of_others() {
+fn higher_partition_tier_preempts() {
     each_release(&shape("CANCEL"), |cluster, client| {
         let low = client.sbatch(&["-n4", "-t5"], "sleep 300");
         let runs = reaches(client, low, "RUNNING");
@@ -52,7 +52,7 @@ fn a_job_of_a_higher_partition_takes_the_room_of_others() {
 }
 
 #[test]
-fn as_few_as_possible_go_and_none_in_vain() {
+fn only_necessary_jobs_are_preempted() {
     each_release(&shape("CANCEL"), |cluster, client| {
         let safe = client.sbatch(&["-n2", "-t5", "-p", "safe"], "sleep 300");
         let low = [(); 2].map(|()| client.sbatch(&["-n1", "-t5"], "sleep 300"));
@@ -62,7 +62,7 @@ fn as_few_as_possible_go_and_none_in_vain() {
         let narrow = client.sbatch(&["-n1", "-t5", "-p", "urgent"], "sleep 300");
         reaches(client, narrow, "RUNNING");
         let wide = client.sbatch(&["-n3", "-t5", "-p", "urgent"], "exit 0");
-        eventually("the planner looked at it", || {
+        eventually("the scheduler has considered the job", || {
             let reason = client.job(wide).get("Reason").to_owned();
             if reason == "Resources" { Ok(()) } else { Err(reason) }
         });
@@ -76,7 +76,7 @@ fn as_few_as_possible_go_and_none_in_vain() {
 }
 
 #[test]
-fn a_job_that_may_run_twice_waits_again() {
+fn preempted_job_is_requeued_if_allowed() {
     each_release(&shape("REQUEUE"), |cluster, client| {
         let body = "[ ${SLURM_RESTART_COUNT:-0} = 1 ] || sleep 300";
         let again = client.sbatch(&["-n2", "-t5", "--requeue"], body);
@@ -89,14 +89,14 @@ fn a_job_that_may_run_twice_waits_again() {
         assert_eq!(ended(client, once).get("JobState"), "PREEMPTED");
         let waits = client.job(again);
         assert_eq!(waits.get("Restarts"), "1");
-        // Slurm lets it wait two minutes.
+        // Slurm delays a requeued job by two minutes.
         cancel(client, &[again]);
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn a_job_gets_time_to_go() {
+fn preempted_job_gets_its_grace_time() {
     let shape = shape("CANCEL").partition("PartitionName=patient Nodes=ALL GraceTime=600");
     each_release(&shape, |cluster, client| {
         let told = cluster.work().join("told");
@@ -110,7 +110,7 @@ fn a_job_gets_time_to_go() {
         let high = client.sbatch(&["-n4", "-t5", "-p", "urgent"], "exit 0");
         eventually("its step is warned, and its script is not", || {
             let text = fs::read_to_string(&told).unwrap_or_default();
-            // A child that the shell is just making may tell of it too.
+            // A freshly forked child of the shell may run the trap too.
             let warned = text.starts_with("ready\nstep\n") && !text.contains("script");
             if warned { Ok(()) } else { Err(text) }
         });
@@ -136,7 +136,7 @@ fn a_job_gets_time_to_go() {
 }
 
 #[test]
-fn a_job_runs_for_a_while_before_it_makes_room() {
+fn exempt_time_delays_preemption() {
     let shape = shape("CANCEL").line("PreemptExemptTime=00:00:08");
     each_release(&shape, |cluster, client| {
         let low = client.sbatch(&["-n4", "-t5"], "sleep 300");
@@ -151,11 +151,11 @@ fn a_job_runs_for_a_while_before_it_makes_room() {
     });
 }
 
-/// Adds to the file `ticks` until there is a file `go`.
+/// Appends to the file `ticks` until the file `go` exists.
 const TICKS: &str = "while [ ! -e go ]; do echo x >> ticks; sleep 0.1; done";
 
-/// The same where jobs stand aside. Slurm wants all partitions to share CPUs with one job then.
-fn aside() -> Shape {
+/// Preemption by suspension, for which Slurm requires `OverSubscribe=FORCE:1` on the partitions.
+fn suspending() -> Shape {
     Shape::small()
         .nodes(1)
         .line("PreemptType=preempt/partition_prio")
@@ -175,18 +175,18 @@ fn clean(cluster: &Cluster) {
 }
 
 #[test]
-fn a_job_stands_aside_while_another_has_its_cpus() {
-    each_release(&aside(), |cluster, client| {
+fn preempted_job_is_suspended_and_resumed() {
+    each_release(&suspending(), |cluster, client| {
         let low = client.sbatch(&["-n4", "-t5", "-p", "low", "--mem=100"], TICKS);
         grows(&ticks(cluster));
         let high = client.sbatch(&["-n3", "-t5", "-p", "urgent", "--mem=100"], "sleep 300");
         reaches(client, high, "RUNNING");
-        let aside = reaches(client, low, "SUSPENDED");
-        assert_eq!((aside.get("PreemptTime"), aside.get("Restarts")), ("None", "0"));
-        assert_ne!(aside.get("Priority"), "0");
-        stands_still(&ticks(cluster));
+        let suspended = reaches(client, low, "SUSPENDED");
+        assert_eq!((suspended.get("PreemptTime"), suspended.get("Restarts")), ("None", "0"));
+        assert_ne!(suspended.get("Priority"), "0");
+        stops_growing(&ticks(cluster));
         let equal = client.sbatch(&["-n1", "-t5", "-p", "low", "--mem=100"], "exit 0");
-        // Memory is not given up: there is not enough of it for this one.
+        // A suspended job keeps its memory, so this one does not fit.
         let large = client.sbatch(&["-n1", "-t5", "-p", "urgent", "--mem=3900"], "exit 0");
         std::thread::sleep(std::time::Duration::from_secs(2));
         assert_eq!(client.job(equal).get("JobState"), "PENDING");
@@ -194,7 +194,7 @@ fn a_job_stands_aside_while_another_has_its_cpus() {
         cancel(client, &[high, large]);
         reaches(client, low, "RUNNING");
         grows(&ticks(cluster));
-        fs::write(cluster.work().join("go"), "").expect("write it");
+        fs::write(cluster.work().join("go"), "").expect("write the file");
         assert_eq!(ended(client, low).get("JobState"), "COMPLETED");
         assert_eq!(ended(client, equal).get("JobState"), "COMPLETED");
         clean(cluster);
@@ -203,11 +203,11 @@ fn a_job_stands_aside_while_another_has_its_cpus() {
 }
 
 #[test]
-fn who_stands_aside_is_known_to_the_next_leader() {
+fn suspension_survives_failover() {
     if against_slurm() {
         return skip("needs replicated controllers");
     }
-    let cluster = Cluster::start(&aside().controllers(3));
+    let cluster = Cluster::start(&suspending().controllers(3));
     let client = alice(&cluster);
     let low = client.sbatch(&["-n4", "-t5", "-p", "low", "--mem=100"], TICKS);
     grows(&ticks(&cluster));
@@ -217,12 +217,12 @@ fn who_stands_aside_is_known_to_the_next_leader() {
     cluster.kill(&leader);
     cluster.wait_leader();
     reaches(&client, low, "SUSPENDED");
-    stands_still(&ticks(&cluster));
+    stops_growing(&ticks(&cluster));
     cancel(&client, &[high]);
     reaches(&client, low, "RUNNING");
     grows(&ticks(&cluster));
     cluster.start_daemon(&leader);
-    fs::write(cluster.work().join("go"), "").expect("write it");
+    fs::write(cluster.work().join("go"), "").expect("write the file");
     assert_eq!(ended(&client, low).get("JobState"), "COMPLETED");
     cluster.assert_healthy();
 }
@@ -251,9 +251,9 @@ fn the_rules_are_shown() {
     });
 }
 
-/// Slurm knows qualities of service from its database only, which no test cluster has.
+/// Skipped against Slurm, which needs slurmdbd for QOS.
 #[test]
-fn a_job_of_a_better_service_takes_the_room_of_others() {
+fn qos_preempts() {
     if against_slurm() {
         return skip("tests FLURM only");
     }
@@ -267,8 +267,8 @@ fn a_job_of_a_better_service_takes_the_room_of_others() {
         .line("AccountingStorageEnforce=associations,qos")
         .line("PreemptType=preempt/qos")
         .line("PreemptMode=CANCEL");
-    let write = |folder: &std::path::Path| {
-        fs::write(folder.join("associations.conf"), qos).expect("write it");
+    let write = |dir: &std::path::Path| {
+        fs::write(dir.join("associations.conf"), qos).expect("write the file");
     };
     each_release_on(Cluster::prepared(&shape, write), |cluster, client| {
         let safe = client.sbatch(&["-n2", "-t5", "--qos=safe"], "sleep 300");
@@ -280,22 +280,25 @@ fn a_job_of_a_better_service_takes_the_room_of_others() {
         assert_eq!(ended(client, high).get("JobState"), "COMPLETED");
         assert_eq!(ended(client, low).get("JobState"), "PREEMPTED");
         assert_eq!(client.job(safe).get("JobState"), "RUNNING");
-        // Within one service, and where its rule says so, only a higher priority takes room.
+        // With `within` or `priority` in `PreemptMode`, only a job of higher priority preempts.
         let root = cluster.client().release(client.of_release());
-        for (qos, room) in [("--qos=safe", safe), ("--qos=modest", 0)] {
-            let room =
-                if room > 0 { room } else { client.sbatch(&["-n2", "--qos=safe"], "sleep 600") };
-            reaches(client, room, "RUNNING");
-            let taker = client.sbatch(&["-n4", "-t5", qos], "exit 0");
-            eventually("the planner looked at it", || {
-                let reason = client.job(taker).get("Reason").to_owned();
+        for (qos, victim) in [("--qos=safe", safe), ("--qos=modest", 0)] {
+            let victim = if victim > 0 {
+                victim
+            } else {
+                client.sbatch(&["-n2", "--qos=safe"], "sleep 600")
+            };
+            reaches(client, victim, "RUNNING");
+            let preemptor = client.sbatch(&["-n4", "-t5", qos], "exit 0");
+            eventually("the scheduler has considered the job", || {
+                let reason = client.job(preemptor).get("Reason").to_owned();
                 if reason == "Resources" { Ok(()) } else { Err(reason) }
             });
-            assert_eq!(client.job(room).get("JobState"), "RUNNING");
-            let job = format!("JobId={taker}");
+            assert_eq!(client.job(victim).get("JobState"), "RUNNING");
+            let job = format!("JobId={preemptor}");
             root.run("scontrol", &["update", &job, "Priority=4294901900"]).ok();
-            assert_eq!(ended(client, taker).get("JobState"), "COMPLETED");
-            assert_eq!(ended(client, room).get("JobState"), "PREEMPTED");
+            assert_eq!(ended(client, preemptor).get("JobState"), "COMPLETED");
+            assert_eq!(ended(client, victim).get("JobState"), "PREEMPTED");
         }
         cluster.wait_idle();
     });

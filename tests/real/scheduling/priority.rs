@@ -1,4 +1,4 @@
-//! Priorities of several factors: what they are, what sprio shows of them, and who goes first.
+//! Multifactor priority: values, sprio output and start order.
 
 use std::time::Instant;
 
@@ -7,8 +7,8 @@ use flurm_tests::{Client, Shape, eventually, skip};
 
 use crate::{each_release, ended, reaches};
 
-/// Two nodes of four CPUs and 4,000 MB; a CPU comes with 100 MB.
-fn weighed() -> Shape {
+/// Two nodes with four CPUs and 4,000 MB each; `DefMemPerCPU` is 100 MB.
+fn multifactor() -> Shape {
     Shape::small()
         .line("PriorityType=priority/multifactor")
         .line("PriorityWeightJobSize=1000")
@@ -18,14 +18,14 @@ fn weighed() -> Shape {
         .partition("PartitionName=high Nodes=ALL PriorityJobFactor=10")
 }
 
-/// Fills the cluster, so that whatever comes next waits.
+/// Fills the cluster, so that later jobs stay pending.
 fn fill(client: &Client) -> u32 {
     let all = client.sbatch(&["-N2", "--exclusive", "-t", "60"], "sleep 300");
     reaches(client, all, "RUNNING");
     all
 }
 
-/// What sprio shows: job, partition, priority, size, partition's part, resources' parts, nice.
+/// Rows of sprio: job, partition, priority, size factor, partition factor, TRES factors, nice.
 fn shown(client: &Client, more: &[&str]) -> Vec<String> {
     let format = ["-h", "-o", "%i %r %Y %J %P %T %N"];
     let text = client.run("sprio", &[&format, more].concat()).ok();
@@ -45,8 +45,8 @@ fn become_shown(client: &Client, more: &[&str], wanted: &[String]) {
 }
 
 #[test]
-fn sprio_tells_what_a_priority_is_made_of() {
-    each_release(&weighed(), |cluster, client| {
+fn sprio_shows_priority_factors() {
+    each_release(&multifactor(), |cluster, client| {
         let all = fill(client);
         let low = client.sbatch(&["-p", "low"], "exit 0");
         let high = client.sbatch(&["-p", "high", "-n3", "--nice=100"], "exit 0");
@@ -63,7 +63,7 @@ fn sprio_tells_what_a_priority_is_made_of() {
             format!("{set} main 9000 0 0 0"),
         ];
         become_shown(client, &[], &lines);
-        // The client of 24.11 cannot read a list of jobs.
+        // sprio 24.11 cannot parse a list of jobs.
         become_shown(client, &["-j", &high.to_string()], &lines[1..2]);
         become_shown(client, &["-p", "low"], &lines[..1]);
         let priority = |id: u32| client.job(id).get("Priority").to_owned();
@@ -83,7 +83,7 @@ fn sprio_tells_what_a_priority_is_made_of() {
 
 #[test]
 fn a_job_has_a_priority_in_each_of_its_partitions() {
-    each_release(&weighed(), |cluster, client| {
+    each_release(&multifactor(), |cluster, client| {
         let all = fill(client);
         let job = client.sbatch(&["-p", "low,high"], "exit 0");
         let lines = [
@@ -99,8 +99,8 @@ fn a_job_has_a_priority_in_each_of_its_partitions() {
 }
 
 #[test]
-fn the_heavier_job_starts_first() {
-    let shape = weighed().nodes(1);
+fn higher_priority_starts_first() {
+    let shape = multifactor().nodes(1);
     each_release(&shape, |cluster, client| {
         let all = client.sbatch(&["--exclusive", "-t", "60"], "sleep 300");
         reaches(client, all, "RUNNING");
@@ -122,7 +122,7 @@ fn the_heavier_job_starts_first() {
 }
 
 #[test]
-fn waiting_counts() {
+fn age_raises_priority() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for the age factor");
     }
@@ -138,7 +138,7 @@ fn waiting_counts() {
             let text = client.run("sprio", &["-h", "-o", "%A", "-j", &job.to_string()]).ok();
             text.trim().parse::<u64>().map_err(|_| text)
         };
-        // A second is worth 28.
+        // The age factor grows by 28 per second.
         eventually("it ages", || match age() {
             Ok(age) if (50..=28 * (submitted.elapsed().as_secs() + 2)).contains(&age) => Ok(()),
             other => Err(other),

@@ -1,4 +1,4 @@
-//! Reservations: who has their nodes, when, and what is shown of them.
+//! Reservations: access, timing, flags and display.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -8,7 +8,7 @@ use flurm_tests::{Client, Cluster, Record, Release, Shape, eventually, releases,
 
 use crate::{ALICE, BOB, alice, each_release, ended, reaches, unix_time, with_releases};
 
-/// The same clients, as root and as another user.
+/// Clients of the same release for root and for a second user.
 fn others(cluster: &Cluster, client: &Client) -> (Client, Client) {
     let client = |user: Option<&str>| {
         let other = cluster.client().release(client.of_release());
@@ -28,9 +28,9 @@ fn shown(client: &Client, name: &str) -> Record {
     Record::parse(&client.run("scontrol", &["show", "reservation", name]).ok())
 }
 
-/// The reason of a job, once it is the one.
+/// Waits until a job's pending reason starts with `reason`.
 #[track_caller]
-fn waits(client: &Client, id: u32, reason: &str) {
+fn wait_reason(client: &Client, id: u32, reason: &str) {
     eventually(&format!("job {id} waits for {reason}"), || {
         let record = client.job(id);
         if record.get("Reason").starts_with(reason) { Ok(()) } else { Err(record) }
@@ -43,8 +43,8 @@ fn reserved_nodes_are_for_those_whom_they_are_reserved_for() {
         let (root, bob) = others(cluster, client);
         let for_alice = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &for_alice, "Nodes=n1"];
-        let said = create(&root, &words).ok();
-        assert_eq!(said.trim(), "Reservation created: r");
+        let output = create(&root, &words).ok();
+        assert_eq!(output.trim(), "Reservation created: r");
         let record = shown(client, "r");
         assert_eq!((record.get("State"), record.get("Nodes")), ("ACTIVE", "n1"));
         assert_eq!((record.get("Users"), record.get("NodeCnt")), (ALICE, "1"));
@@ -54,19 +54,19 @@ fn reserved_nodes_are_for_those_whom_they_are_reserved_for() {
             if state.trim() == "reserved" { Ok(()) } else { Err(state) }
         });
         let waiting = bob.sbatch(&["-w", "n1", "-t", "5"], "exit 0");
-        waits(&bob, waiting, "ReqNodeNotAvail");
+        wait_reason(&bob, waiting, "ReqNodeNotAvail");
         let elsewhere = bob.sbatch(&["-t", "5"], "exit 0");
         assert_eq!(ended(&bob, elsewhere).get("NodeList"), "n2");
-        let said = bob.try_sbatch(&["--reservation=r"], "exit 0").refused();
-        assert!(said.contains("Access denied to requested reservation"), "{said}");
-        let said = client.try_sbatch(&["--reservation=none"], "exit 0").refused();
-        assert!(said.contains("Requested reservation is invalid"), "{said}");
+        let output = bob.try_sbatch(&["--reservation=r"], "exit 0").refused();
+        assert!(output.contains("Access denied to requested reservation"), "{output}");
+        let output = client.try_sbatch(&["--reservation=none"], "exit 0").refused();
+        assert!(output.contains("Requested reservation is invalid"), "{output}");
         let own = client.sbatch(&["--reservation=r", "-t", "5"], "sleep 300");
         let record = reaches(client, own, "RUNNING");
         assert_eq!((record.get("NodeList"), record.get("Reservation")), ("n1", "r"));
         let delete = || root.run("scontrol", &["delete", "ReservationName=r"]);
-        let said = delete().refused();
-        assert!(said.contains("Requested reservation is in use"), "{said}");
+        let output = delete().refused();
+        assert!(output.contains("Requested reservation is in use"), "{output}");
         client.run("scancel", &[&own.to_string()]).ok();
         ended(client, own);
         eventually("the reservation is deleted", || {
@@ -87,8 +87,8 @@ fn a_job_names_several_reservations_and_runs_in_one() {
             let name = format!("ReservationName={name}");
             create(&root, &[&name, "StartTime=now", "Duration=60", &users, nodes]).ok();
         }
-        let said = client.try_sbatch(&["--reservation=r,none"], "exit 0").refused();
-        assert!(said.contains("Requested reservation is invalid"), "{said}");
+        let output = client.try_sbatch(&["--reservation=r,none"], "exit 0").refused();
+        assert!(output.contains("Requested reservation is invalid"), "{output}");
         let options = ["--reservation=s,r", "-t5", "--exclusive", "-o", "/dev/null"];
         let jobs = [(); 2].map(|()| client.sbatch(&options, "sleep 300"));
         let mut nodes = jobs.map(|job| {
@@ -119,7 +119,7 @@ fn no_job_is_started_that_would_run_into_a_reservation() {
         assert_eq!(record.get("State"), "INACTIVE");
         assert_eq!(record.get("Flags"), "MAINT,SPEC_NODES,ALL_NODES");
         let long = client.sbatch(&["-t", "30"], "exit 0");
-        waits(client, long, "ReqNodeNotAvail");
+        wait_reason(client, long, "ReqNodeNotAvail");
         let short = client.sbatch(&["-t", "10"], "exit 0");
         assert_eq!(ended(client, short).get("JobState"), "COMPLETED");
         let change = ["update", "ReservationName=later", "StartTime=now"];
@@ -140,8 +140,8 @@ fn reservations_that_cannot_be_are_refused() {
         let (root, _) = others(cluster, client);
         let times = ["StartTime=now", "Duration=10"];
         let refused = |by: &Client, words: &[&str], wanted: &str| {
-            let said = create(by, &[&times, words].concat()).refused();
-            assert!(said.contains(wanted), "{words:?}: {said}");
+            let output = create(by, &[&times, words].concat()).refused();
+            assert!(output.contains(wanted), "{words:?}: {output}");
         };
         refused(client, &["Users=root", "Nodes=n1"], "Invalid user id");
         refused(&root, &["Users=nobody-at-all", "Nodes=n1"], "Invalid user id");
@@ -150,8 +150,8 @@ fn reservations_that_cannot_be_are_refused() {
         create(&root, &[&times, &["ReservationName=one", "Users=root", "Nodes=n1"][..]].concat())
             .ok();
         let whole = ["update", "ReservationName=one", "Flags=PART_NODES"];
-        let said = root.run("scontrol", &whole).refused();
-        assert!(said.contains("Invalid partition name"), "{said}");
+        let output = root.run("scontrol", &whole).refused();
+        assert!(output.contains("Invalid partition name"), "{output}");
         let again = ["ReservationName=one", "Users=root", "Nodes=n2"];
         refused(&root, &again, "Duplicate reservation name");
         let overlaps = ["Users=root", "Nodes=n[1-2]"];
@@ -163,8 +163,8 @@ fn reservations_that_cannot_be_are_refused() {
         for name in ["one", &name] {
             root.run("scontrol", &["delete", &format!("ReservationName={name}")]).ok();
         }
-        let said = root.run("scontrol", &["delete", "ReservationName=one"]).refused();
-        assert!(said.contains("Requested reservation is invalid"), "{said}");
+        let output = root.run("scontrol", &["delete", "ReservationName=one"]).refused();
+        assert!(output.contains("Requested reservation is invalid"), "{output}");
         cluster.wait_idle();
     });
 }
@@ -184,7 +184,7 @@ fn a_reservation_is_kept_through_failover_and_ends_in_time() {
     cluster.wait_leader();
     assert_eq!(shown(&client, "r").get("State"), "ACTIVE");
     let waiting = client.sbatch(&["-w", "n1", "-t", "5"], "exit 0");
-    waits(&client, waiting, "ReqNodeNotAvail");
+    wait_reason(&client, waiting, "ReqNodeNotAvail");
     root.run("scontrol", &["update", "ReservationName=r", "EndTime=now+2"]).ok();
     assert_eq!(ended(&client, waiting).get("NodeList"), "n1");
     eventually("the reservation is purged", || {
@@ -244,7 +244,7 @@ fn nodes_of_a_reservation_are_lent_until_its_own_jobs_need_them() {
         create(&root, &[&words[..], &["MaxStartDelay=1"]].concat()).ok();
         assert_eq!(shown(client, "r").get("MaxStartDelay"), "00:01:00");
         let patient = client.sbatch(&["-n4", "-t5", "--signal=R:USR1@90"], "sleep 300");
-        waits(client, patient, "ReqNodeNotAvail");
+        wait_reason(client, patient, "ReqNodeNotAvail");
         let once = ["-n4", "-t5", "--no-requeue", "--signal=R:USR1@2"];
         let borrower = client.sbatch(&once, "sleep 300");
         reaches(client, borrower, "RUNNING");
@@ -276,7 +276,7 @@ fn flags_of_reservations_have_their_effect() {
         assert_eq!(update("Duration-=3"), "00:12:00");
         update("Flags-=MAGNETIC");
         let barred = client.sbatch(&["-w", "n1", "-t", "1"], "exit 0");
-        waits(client, barred, "ReqNodeNotAvail");
+        wait_reason(client, barred, "ReqNodeNotAvail");
         root.run("scontrol", &["delete", "ReservationName=m"]).ok();
         assert_eq!(ended(client, barred).get("JobState"), "COMPLETED");
         cluster.wait_idle();
@@ -297,18 +297,18 @@ fn reservations_keep_licenses_float_and_end_when_they_are_idle() {
         make(&["ReservationName=lic", "Licenses=app:2", "Flags=ANY_NODES"]).ok();
         assert_eq!(shown(client, "lic").get("Licenses"), "app:2");
         let barred = bob.sbatch(&["-L", "app", "-t1"], "exit 0");
-        waits(&bob, barred, "Licenses");
+        wait_reason(&bob, barred, "Licenses");
         let own = client.sbatch(&["--reservation=lic", "-L", "app:2", "-t1"], "exit 0");
         assert_eq!(ended(client, own).get("JobState"), "COMPLETED");
         remove("lic");
         assert_eq!(ended(&bob, barred).get("JobState"), "COMPLETED");
-        // It always begins in a quarter of an hour: long jobs never start there.
+        // The reservation always starts 15 minutes from now, so longer jobs never start.
         let float = ["ReservationName=f", "StartTime=now+15minutes", "Duration=60", &user];
         create(&root, &[&float[..], &["Nodes=ALL", "Flags=TIME_FLOAT"]].concat()).ok();
         let long = bob.sbatch(&["-t30"], "exit 0");
         let short = bob.sbatch(&["-t5"], "exit 0");
         assert_eq!(ended(&bob, short).get("JobState"), "COMPLETED");
-        waits(&bob, long, "");
+        wait_reason(&bob, long, "");
         assert_eq!(bob.job(long).get("JobState"), "PENDING");
         remove("f");
         assert_eq!(ended(&bob, long).get("JobState"), "COMPLETED");
@@ -331,18 +331,18 @@ fn nodes_of_reservations_are_replaced() {
     each_release(&Shape::small().nodes(3), |cluster, client| {
         let (root, _) = others(cluster, client);
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Groups=daemon"];
-        // Clients of 22.05 do not know that flag.
+        // 22.05 has no `USER_DELETE`.
         let deletes = client.of_release() != Release::V22_05;
         let flags = if deletes { "Flags=REPLACE,USER_DELETE" } else { "Flags=REPLACE" };
         create(&root, &[&words[..], &["NodeCnt=1", flags]].concat()).ok();
         assert_eq!(shown(client, "r").get("Nodes"), "n1");
-        let said = client.run("scontrol", &["delete", "ReservationName=r"]).refused();
-        assert!(said.contains("Invalid user id") || said.contains("denied"), "{said}");
+        let output = client.run("scontrol", &["delete", "ReservationName=r"]).refused();
+        assert!(output.contains("Invalid user id") || output.contains("denied"), "{output}");
         let bob = cluster.client().release(client.of_release()).user(BOB);
         let own = bob.sbatch(&["--reservation=r", "-t5"], "sleep 300");
         assert_eq!(reaches(&bob, own, "RUNNING").get("NodeList"), "n1");
         let replaced = |node: &str| {
-            eventually(&format!("{node} takes the place"), || {
+            eventually(&format!("{node} is the replacement"), || {
                 let nodes = shown(client, "r").get("Nodes").to_owned();
                 if nodes == node { Ok(()) } else { Err(nodes) }
             });
@@ -369,11 +369,11 @@ fn cores_of_a_node_are_reserved() {
         let user = format!("Users={ALICE}");
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", &user, "Nodes=n1"];
         create(&root, &[&words[..], &["CoreCnt=3"]].concat()).ok();
-        let said = client.run("scontrol", &["show", "reservation", "r"]).ok();
-        let record = Record::parse(&said);
-        assert_eq!((record.get("CoreCnt"), record.get("NodeCnt")), ("3", "1"), "{said}");
-        assert_eq!((record.get("NodeName"), record.get("CoreIDs")), ("n1", "0-2"), "{said}");
-        assert_eq!(record.get("TRES"), "cpu=3", "{said}");
+        let output = client.run("scontrol", &["show", "reservation", "r"]).ok();
+        let record = Record::parse(&output);
+        assert_eq!((record.get("CoreCnt"), record.get("NodeCnt")), ("3", "1"), "{output}");
+        assert_eq!((record.get("NodeName"), record.get("CoreIDs")), ("n1", "0-2"), "{output}");
+        assert_eq!(record.get("TRES"), "cpu=3", "{output}");
         let large = bob.sbatch(&["-n2", "-t5"], "exit 0");
         let small = bob.sbatch(&["-n1", "-t5"], "exit 0");
         assert_eq!(ended(&bob, small).get("JobState"), "COMPLETED");
@@ -398,7 +398,7 @@ fn cores_of_a_node_are_reserved() {
 }
 
 #[test]
-fn each_node_gives_the_cores_that_were_said_for_it() {
+fn core_counts_apply_per_node() {
     // Later clients send only the total number of cores.
     let releases = releases(&[Release::V22_05]);
     with_releases(&releases, Cluster::start(&Shape::small()), |cluster, client| {
@@ -406,14 +406,18 @@ fn each_node_gives_the_cores_that_were_said_for_it() {
         let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=root"];
         let create = |cores: &str| create(&root, &[&words[..], &["Nodes=n[1-2]", cores]].concat());
         create("CoreCnt=1,3").ok();
-        let said = client.run("scontrol", &["show", "reservation", "r"]).ok();
-        let cores: Vec<&str> = said.lines().filter(|line| line.contains("CoreIDs=")).collect();
-        assert_eq!(cores, ["     NodeName=n1 CoreIDs=0", "     NodeName=n2 CoreIDs=0-2"], "{said}");
+        let output = client.run("scontrol", &["show", "reservation", "r"]).ok();
+        let cores: Vec<&str> = output.lines().filter(|line| line.contains("CoreIDs=")).collect();
+        assert_eq!(
+            cores,
+            ["     NodeName=n1 CoreIDs=0", "     NodeName=n2 CoreIDs=0-2"],
+            "{output}"
+        );
         root.run("scontrol", &["delete", "ReservationName=r"]).ok();
         let job = client.sbatch(&["-N2", "-n4", "--ntasks-per-node=2", "-t5"], "sleep 300");
         reaches(client, job, "RUNNING");
-        let said = create("CoreCnt=1,3").refused();
-        assert!(said.contains("Requested nodes are busy"), "{said}");
+        let output = create("CoreCnt=1,3").refused();
+        assert!(output.contains("Requested nodes are busy"), "{output}");
         create("CoreCnt=1,2").ok();
         root.run("scontrol", &["delete", "ReservationName=r"]).ok();
         client.run("scancel", &[&job.to_string()]).ok();
@@ -448,17 +452,18 @@ fn devices_of_a_node_are_reserved() {
 }
 
 #[test]
-fn programs_are_told_when_a_reservation_begins_and_is_over() {
-    let told = std::env::temp_dir().join(format!("flurm-resv-{}", std::process::id()));
-    std::fs::create_dir_all(&told).unwrap();
+fn reservation_prolog_and_epilog_run() {
+    let directory = std::env::temp_dir().join(format!("flurm-resv-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
     for name in ["begins", "ends"] {
-        let program = told.join(name);
-        let text = format!("#!/bin/sh\necho {name} $1 $# $(id -u) >> {}/log\n", told.display());
+        let program = directory.join(name);
+        let text =
+            format!("#!/bin/sh\necho {name} $1 $# $(id -u) >> {}/log\n", directory.display());
         std::fs::write(&program, text).unwrap();
         std::fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     }
-    std::fs::set_permissions(&told, Permissions::from_mode(0o777)).unwrap();
-    let programs = told.display();
+    std::fs::set_permissions(&directory, Permissions::from_mode(0o777)).unwrap();
+    let programs = directory.display();
     let shape = Shape::small()
         .line(format!("ResvProlog={programs}/begins"))
         .line(format!("ResvEpilog={programs}/ends"));
@@ -467,15 +472,15 @@ fn programs_are_told_when_a_reservation_begins_and_is_over() {
     let words =
         ["create", "reservation=short", "start=now", "duration=60", "nodes=n1", "user=root"];
     root.run("scontrol", &words).ok();
-    let log = || std::fs::read_to_string(told.join("log")).unwrap_or_default();
-    let says = |wanted: &str| {
-        let said = log();
-        if said == wanted { Ok(()) } else { Err(said) }
+    let log = || std::fs::read_to_string(directory.join("log")).unwrap_or_default();
+    let log_is = |wanted: &str| {
+        let output = log();
+        if output == wanted { Ok(()) } else { Err(output) }
     };
-    eventually("the program of its begin", || says("begins short 1 0\n"));
+    eventually("ResvProlog runs", || log_is("begins short 1 0\n"));
     let both = "begins short 1 0\nends short 1 0\n";
     root.run("scontrol", &["update", "ReservationName=short", "EndTime=now+2"]).ok();
-    eventually("the program of its end", || says(both));
+    eventually("ResvEpilog runs", || log_is(both));
     cluster.assert_no_panic();
-    std::fs::remove_dir_all(&told).unwrap();
+    std::fs::remove_dir_all(&directory).unwrap();
 }

@@ -1,4 +1,4 @@
-//! Who shares nodes and CPUs with whom, and where batch scripts run.
+//! Oversubscription, gang scheduling, MCS labels and placement policies.
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Client, Shape, eventually};
@@ -55,7 +55,7 @@ fn jobs_share_cpus_where_the_partition_lets_them() {
 }
 
 #[test]
-fn jobs_take_turns_on_cpus_that_they_share() {
+fn gang_scheduling_alternates_jobs() {
     let shape = Shape::small()
         .nodes(1)
         .line("PreemptMode=GANG")
@@ -67,7 +67,7 @@ fn jobs_take_turns_on_cpus_that_they_share() {
         let states = || jobs.map(|job| client.job(job).get("JobState").to_owned());
         for wanted in [["RUNNING", "SUSPENDED"], ["SUSPENDED", "RUNNING"], ["RUNNING", "SUSPENDED"]]
         {
-            eventually("the next turn", || {
+            eventually("the next time slice", || {
                 let found = states();
                 if found == wanted { Ok(()) } else { Err(found) }
             });
@@ -75,7 +75,7 @@ fn jobs_take_turns_on_cpus_that_they_share() {
         cancel(client, &jobs[..1]);
         reaches(client, jobs[1], "RUNNING");
         std::thread::sleep(std::time::Duration::from_secs(6));
-        assert_eq!(client.job(jobs[1]).get("JobState"), "RUNNING", "nobody waits for its turn");
+        assert_eq!(client.job(jobs[1]).get("JobState"), "RUNNING", "a lone job is not suspended");
         cancel(client, &jobs[1..]);
         cluster.wait_idle();
     });
@@ -96,14 +96,14 @@ fn labels_are_users() {
         cancel(client, &[apart]);
         reaches(client, other, "RUNNING");
         cancel(&bob, &[other]);
-        let said = client.try_sbatch(&["--mcs-label=daemon"], "exit 0").refused();
-        assert!(said.contains("Invalid mcs_label specified"), "{said}");
+        let output = client.try_sbatch(&["--mcs-label=daemon"], "exit 0").refused();
+        assert!(output.contains("Invalid mcs_label specified"), "{output}");
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn private_jobs_are_seen_by_who_may_have_their_label() {
+fn private_jobs_are_visible_by_mcs_label() {
     let shape = Shape::small().line("PrivateData=jobs").line("MCSPlugin=mcs/user");
     let shape = shape.line("MCSParameters=ondemand,ondemandselect,privatedata");
     each_release(&shape, |cluster, client| {
@@ -116,13 +116,13 @@ fn private_jobs_are_seen_by_who_may_have_their_label() {
             text.split_whitespace().map(|id| id.parse().expect("a number")).collect::<Vec<u32>>()
         };
         assert_eq!(seen(client), [open, apart]);
-        assert_eq!(seen(&bob), [open], "a label is another's");
+        assert_eq!(seen(&bob), [open], "jobs with another user's label are hidden");
         cancel(client, &[open, apart]);
         cluster.wait_idle();
     });
 }
 
-/// What labels a site has, what a job says to have one, and what another says to have another.
+/// MCS plugin, its parameters, an option that yields the label, one that does not, and the label.
 const LABELS: [(&str, &str, &str, &str, &str); 3] = [
     ("account", "ondemandselect", "--account=physics", "--account=biology", "physics"),
     ("group", "enforced,select:backup|daemon", "--exclusive=mcs", "--comment=none", "backup"),
@@ -173,14 +173,14 @@ fn the_batch_script_runs_where_its_features_are() {
         let usual = client.sbatch(&words, "sleep 300");
         assert_eq!(reaches(client, usual, "RUNNING").get("BatchHost"), "n1");
         cancel(client, &[usual]);
-        let said = client.try_sbatch(&["--batch=big", "-Csmall"], "exit 0").refused();
-        assert!(said.contains("--batch option is invalid"), "{said}");
+        let output = client.try_sbatch(&["--batch=big", "-Csmall"], "exit 0").refused();
+        assert!(output.contains("--batch option is invalid"), "{output}");
         cluster.wait_idle();
     });
 }
 
 #[test]
-fn jobs_go_to_the_least_loaded_nodes_where_the_site_says_so() {
+fn cr_lln_selects_the_least_loaded_node() {
     let shape = Shape::small().line("SelectTypeParameters=CR_Core_Memory,CR_LLN");
     each_release(&shape, |_, client| {
         let start = |tasks: &str| {
@@ -195,19 +195,19 @@ fn jobs_go_to_the_least_loaded_nodes_where_the_site_says_so() {
 }
 
 #[test]
-fn tasks_fill_node_after_node_where_the_site_says_so() {
+fn cr_pack_nodes_fills_nodes_in_order() {
     let shape = Shape::small().line("SelectTypeParameters=CR_Core_Memory,CR_Pack_Nodes");
     each_release(&shape, |_, client| {
         let line = ["-N2", "--exclusive", "-n5", "sh", "-c", "echo $SLURMD_NODENAME"];
-        let said = client.run("srun", &line).ok();
-        let mut nodes: Vec<&str> = said.lines().collect();
+        let output = client.run("srun", &line).ok();
+        let mut nodes: Vec<&str> = output.lines().collect();
         nodes.sort_unstable();
         assert_eq!(nodes, ["n1", "n1", "n1", "n1", "n2"]);
     });
 }
 
 #[test]
-fn a_core_has_one_task_where_the_site_says_so() {
+fn cr_one_task_per_core_is_applied() {
     let shape = Shape::small()
         .node_words("CoresPerSocket=2 ThreadsPerCore=2")
         .line("SelectTypeParameters=CR_Core_Memory,CR_ONE_TASK_PER_CORE");

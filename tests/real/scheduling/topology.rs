@@ -1,4 +1,4 @@
-//! Nodes that are near each other (`TopologyPlugin=topology/tree` and `topology/block`).
+//! Topology-aware placement (`TopologyPlugin=topology/tree` and `topology/block`).
 
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
@@ -11,8 +11,8 @@ const SWITCHES: &str = "SwitchName=top Switches=s[0-1]\nSwitchName=s0 Nodes=n[1-
 
 fn connected(shape: Shape) -> Cluster {
     let shape = shape.nodes(6).line("TopologyPlugin=topology/tree");
-    Cluster::prepared(&shape, |folder| {
-        std::fs::write(folder.join("topology.conf"), SWITCHES).unwrap();
+    Cluster::prepared(&shape, |dir| {
+        std::fs::write(dir.join("topology.conf"), SWITCHES).unwrap();
     })
 }
 
@@ -25,7 +25,7 @@ fn nodes_of(client: &Client, options: &[&str]) -> String {
 fn jobs_use_as_few_switches_as_possible() {
     let cluster = connected(Shape::small());
     let client = alice(&cluster);
-    assert_eq!(nodes_of(&client, &["-N2"]), "n[5-6]", "the switch that it uses up");
+    assert_eq!(nodes_of(&client, &["-N2"]), "n[5-6]", "the best-fitting switch");
     assert_eq!(nodes_of(&client, &["-N1"]), "n1");
     assert_eq!(nodes_of(&client, &["-N3"]), "n[2-4]");
     client.run("scancel", &["-u", crate::ALICE]).ok();
@@ -50,7 +50,7 @@ fn a_job_waits_for_few_switches_as_long_as_it_says() {
 }
 
 #[test]
-fn switches_are_shown_and_told_to_jobs() {
+fn switches_are_shown_and_exported_to_jobs() {
     each_release_on(connected(Shape::small()), |cluster, client| {
         let shown = client.run("scontrol", &["show", "topology"]).ok();
         let lines: Vec<&str> = shown.lines().map(str::trim).collect();
@@ -64,8 +64,8 @@ fn switches_are_shown_and_told_to_jobs() {
             srun sh -c 'echo $SLURM_TOPOLOGY_ADDR'";
         let id = client.sbatch(&["-w", "n5", "-o", "where"], body);
         ended(client, id);
-        let said = std::fs::read_to_string(cluster.work().join("where")).unwrap();
-        assert_eq!(said, "top.s1.n5 switch.switch.node\ntop.s1.n5\n");
+        let output = std::fs::read_to_string(cluster.work().join("where")).unwrap();
+        assert_eq!(output, "top.s1.n5 switch.switch.node\ntop.s1.n5\n");
         std::fs::remove_file(cluster.work().join("where")).unwrap();
     });
 }
@@ -97,12 +97,12 @@ fn blocks() -> Cluster {
     let blocks = "BlockName=b1 Nodes=n[1-2]\nBlockName=b2 Nodes=n[3-4]\nBlockName=b3 Nodes=n[5-6]\n\
         BlockSizes=2,4\n";
     let shape = Shape::small().nodes(6).line("TopologyPlugin=topology/block");
-    Cluster::prepared(&shape, |folder| {
-        std::fs::write(folder.join("topology.conf"), blocks).unwrap();
+    Cluster::prepared(&shape, |dir| {
+        std::fs::write(dir.join("topology.conf"), blocks).unwrap();
     })
 }
 
-/// Of 24.05 and later.
+/// Requires 24.05 or later.
 #[test]
 fn segments_of_a_job_stay_within_blocks() {
     if against_slurm() && slurm_release() == Release::V22_05 {
@@ -113,16 +113,16 @@ fn segments_of_a_job_stay_within_blocks() {
         let client = alice(&cluster).release(release);
         assert_eq!(nodes_of(&client, &["-w", "n1"]), "n1");
         assert_eq!(nodes_of(&client, &["-N4", "--segment=2"]), "n[3-6]");
-        let said = client.try_sbatch(&["-N4", "--segment=3"], "true").refused();
-        // Clients of 26.05 see it themselves.
-        let topology = said.contains("Requested topology configuration is not available");
-        assert!(topology || said.contains("must be evenly divisible"), "{said}");
+        let output = client.try_sbatch(&["-N4", "--segment=3"], "true").refused();
+        // 26.05 clients reject this themselves.
+        let topology = output.contains("Requested topology configuration is not available");
+        assert!(topology || output.contains("must be evenly divisible"), "{output}");
         client.run("scancel", &["-u", crate::ALICE]).ok();
         cluster.wait_idle();
     }
 }
 
-/// Of 23.11 and later.
+/// Requires 23.11 or later.
 #[test]
 fn jobs_stay_within_blocks() {
     if against_slurm() && slurm_release() == Release::V22_05 {
@@ -138,8 +138,8 @@ fn jobs_stay_within_blocks() {
         "AggregatedBlock=b[1-2] BlockIndex=3 Nodes=n[1-4] BlockSize=4",
     ];
     assert_eq!(shown.lines().map(str::trim).collect::<Vec<_>>(), expected);
-    let said = client.try_sbatch(&["-N5"], "true").refused();
-    assert!(said.contains("Requested node configuration is not available"), "{said}");
+    let output = client.try_sbatch(&["-N5"], "true").refused();
+    assert!(output.contains("Requested node configuration is not available"), "{output}");
     for node in ["n1", "n3"] {
         assert_eq!(nodes_of(&client, &["-w", node]), node);
     }

@@ -1,4 +1,4 @@
-//! Other ways in: tokens instead of munge, and clients without a configuration file.
+//! auth/jwt and configless clients.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -12,21 +12,21 @@ use crate::{ALICE, BOB, ended};
 
 const KEY: &[u8] = b"a key of thirty-two bytes, or more";
 
-/// A cluster that takes tokens, and a client configuration with which munge cannot work.
+/// A cluster that accepts JWTs, and a client that cannot fall back to MUNGE.
 fn cluster_with_tokens() -> (Cluster, Client) {
     cluster_with("jwt_key=FOLDER/jwt.key", |_| {})
 }
 
-/// The same with other `AuthAltParameters`.
+/// Like [`cluster_with_tokens`], with the given `AuthAltParameters`.
 fn cluster_with(parameters: &str, prepare: impl FnOnce(&Path)) -> (Cluster, Client) {
     let shape = Shape::small()
         .line("AuthAltTypes=auth/jwt")
         .line(format!("AuthAltParameters={parameters}"));
-    let cluster = Cluster::prepared(&shape, |folder| {
-        let key = folder.join("jwt.key");
+    let cluster = Cluster::prepared(&shape, |dir| {
+        let key = dir.join("jwt.key");
         fs::write(&key, KEY).unwrap();
         fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
-        prepare(folder);
+        prepare(dir);
     });
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let path = cluster.folder.join("no-munge.conf");
@@ -83,10 +83,10 @@ fn tokens_that_do_not_hold_are_refused() {
 fn a_token_of_an_outside_issuer_stands_for_its_user() {
     let mut issuers = Vec::new();
     let (cluster, client) =
-        cluster_with("jwks=FOLDER/issuers.jwks,userclaimfield=preferred_username", |folder| {
-            issuers.extend(["first", "second"].map(|name| Issuer::new(folder, name)));
+        cluster_with("jwks=FOLDER/issuers.jwks,userclaimfield=preferred_username", |dir| {
+            issuers.extend(["first", "second"].map(|name| Issuer::new(dir, name)));
             let keys: Vec<String> = issuers.iter().map(Issuer::jwk).collect();
-            token::write_jwks(&folder.join("issuers.jwks"), &keys);
+            token::write_jwks(&dir.join("issuers.jwks"), &keys);
         });
     let [first, second] = issuers.as_slice() else { unreachable!("two were made") };
     let claims = |field: &str, user: &str, from_now: i64| {
@@ -123,7 +123,7 @@ fn a_token_of_an_outside_issuer_stands_for_its_user() {
     cluster.assert_healthy();
 }
 
-/// What `scontrol token` prints.
+/// Extracts the token from the output of `scontrol token`.
 fn printed_token(printed: &str) -> &str {
     printed.trim().strip_prefix("SLURM_JWT=").unwrap_or_else(|| panic!("no token: {printed}"))
 }
@@ -146,19 +146,19 @@ fn controllers_make_tokens_on_demand() {
             assert_eq!(client.job(id).get("UserId"), "backup(34)");
             client.run("scancel", &[&id.to_string()]).ok();
         }
-        for (arguments, complaint) in [
+        for (arguments, stderr) in [
             (&["token", "username=root"][..], "Invalid user id"),
             (&["token", "lifespan=1001"], "time limit"),
         ] {
             let refused = alice.run("scontrol", arguments).refused();
-            assert!(refused.contains(complaint), "{arguments:?}: {refused}");
+            assert!(refused.contains(stderr), "{arguments:?}: {refused}");
         }
         let root = cluster.client().release(release);
         let printed = root.run("scontrol", &["token", "username=backup", "lifespan=2000"]).ok();
         let bearer =
             tokens_only.clone().release(release).with("SLURM_JWT", printed_token(&printed));
         let denied = bearer.run("scontrol", &["update", "NodeName=n1", "State=DRAIN", "Reason=x"]);
-        assert!(!denied.refused().is_empty(), "root's token for backup makes no root");
+        assert!(!denied.refused().is_empty(), "root's token for backup has no root privileges");
     }
     cluster.assert_healthy();
 }

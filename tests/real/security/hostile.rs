@@ -1,4 +1,4 @@
-//! Bytes that no honest client sends, credentials that do not hold, requests sent twice.
+//! Malformed input, invalid credentials and replayed requests.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -11,15 +11,15 @@ use flurm_tests::{Client, Cluster, Release, Shape, munge, seed, skip};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use crate::security::slurm_auth::{REFUSED, Recorded, SUBMITTED, UNFIT};
+use crate::security::slurm_auth::{INCOMPLETE_PACKET, REFUSED, Recorded, SUBMITTED};
 use crate::{ALICE, BOB, alice, ended};
 
-/// The number of auth/munge in a message.
+/// Plugin ID of auth/munge.
 const MUNGE: u32 = 101;
-/// `ESLURM_USER_ID_MISSING`: the job is to be another's than the credential's.
+/// `ESLURM_USER_ID_MISSING`: the job's user differs from the credential's.
 const USER_ID_MISSING: u32 = 2010;
 
-/// A number generator that needs no seed from outside: the same bytes in every run.
+/// Pseudo-random bytes from [`seed`].
 struct Noise(ChaCha8Rng);
 
 impl Noise {
@@ -36,12 +36,12 @@ impl Noise {
     }
 }
 
-/// Where a controller listens.
+/// Address of the first controller.
 fn controller(cluster: &Cluster) -> SocketAddr {
     port(cluster, "SlurmctldPort=")
 }
 
-/// Where the first node daemon listens.
+/// Address of the first node daemon.
 fn node(cluster: &Cluster) -> SocketAddr {
     port(cluster, " Port=[")
 }
@@ -54,17 +54,17 @@ fn port(cluster: &Cluster, before: &str) -> SocketAddr {
 }
 
 /// Sends bytes, closes the sending side and drains whatever comes back.
-fn throw(target: SocketAddr, bytes: &[u8]) {
+fn send_raw(target: SocketAddr, bytes: &[u8]) {
     let mut stream = TcpStream::connect(target).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    // The daemon may refuse early and close: then a write or a read fails, which is an answer too.
+    // The daemon may close the connection early, so I/O errors are expected.
     let _closed = stream.write_all(bytes);
     let _closed = stream.shutdown(std::net::Shutdown::Write);
     let mut sink = vec![0; 1 << 16];
     let _closed = stream.read(&mut sink);
 }
 
-/// Bytes of one real submission, taken on its way to the controller. It is passed on.
+/// Submits a job through a recording proxy; returns its ID and the request.
 fn recorded_submission(cluster: &Cluster) -> (u32, Vec<u8>) {
     let recorder = Recorder::start("127.0.0.1", controller(cluster));
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
@@ -95,16 +95,16 @@ fn garbage_is_survived_by_controllers_and_node_daemons() {
     let cluster = Cluster::start(&Shape::replicated());
     let mut noise = Noise::new();
     for target in [controller(&cluster), node(&cluster)] {
-        throw(target, b"");
-        throw(target, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-        throw(target, &[0xff; 64]);
-        throw(target, &[0; 4]);
-        throw(target, &u32::MAX.to_be_bytes());
+        send_raw(target, b"");
+        send_raw(target, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+        send_raw(target, &[0xff; 64]);
+        send_raw(target, &[0; 4]);
+        send_raw(target, &u32::MAX.to_be_bytes());
         for len in [1_usize, 3, 5, 14, 40, 300, 5000] {
-            throw(target, &noise.bytes(len));
+            send_raw(target, &noise.bytes(len));
             let mut framed = u32::try_from(len).unwrap().to_be_bytes().to_vec();
             framed.extend(noise.bytes(len));
-            throw(target, &framed);
+            send_raw(target, &framed);
         }
     }
     cluster.assert_healthy();
@@ -120,14 +120,14 @@ fn a_real_request_cut_or_changed_anywhere_is_refused_and_survived() {
     let target = controller(&cluster);
     let mut noise = Noise::new();
     for at in (0..bytes.len()).step_by(bytes.len().div_ceil(60)) {
-        throw(target, &bytes[..at]);
+        send_raw(target, &bytes[..at]);
         let mut cut = bytes[..at].to_vec();
         let len = u32::try_from(cut.len().saturating_sub(4)).unwrap();
         cut.splice(..at.min(4), len.to_be_bytes().into_iter().take(at.min(4)));
-        throw(target, &cut);
+        send_raw(target, &cut);
         let mut changed = bytes.clone();
         changed[at] ^= 1 << (noise.next() % 8);
-        throw(target, &changed);
+        send_raw(target, &changed);
     }
     cluster.assert_healthy();
     assert_eq!(job_count(&cluster), 1, "no damaged request was taken for a job");
@@ -160,28 +160,28 @@ fn a_credential_made_with_another_key_is_refused() {
     let other = cluster.folder.join("foreign");
     let munged = munge::start(&other);
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
-    let socket = |folder: &std::path::Path| munge::socket(folder).display().to_string();
+    let socket = |dir: &std::path::Path| munge::socket(dir).display().to_string();
     let foreign = text.replace(&socket(&cluster.folder.join("munge")), &socket(&other));
     assert_ne!(foreign, text);
     let path = cluster.folder.join("foreign.conf");
     fs::write(&path, foreign).unwrap();
     let client = cluster.client().user(ALICE).with("SLURM_CONF", &path.display().to_string());
-    let complaint = client.try_sbatch(&[], "touch forged").refused();
+    let stderr = client.try_sbatch(&[], "touch forged").refused();
     munged.kill();
-    assert!(!complaint.is_empty());
+    assert!(!stderr.is_empty());
     assert_eq!(job_count(&cluster), 0);
     cluster.assert_healthy();
 }
 
-/// Slurm 22.05 closes the connection or answers with numbers of its own; it refuses the same.
+/// Slurm 22.05 rejects the same requests, but closes the connection or returns other error codes.
 #[test]
-fn credentials_of_munge_that_do_not_hold_are_refused() {
+fn invalid_munge_credentials_are_rejected() {
     let cluster = Cluster::start(&Shape::replicated());
     let request = Recorded::submission_of(&cluster, Release::V22_05, MUNGE);
     let socket = munge::socket(&cluster.folder.join("munge")).display().to_string();
     let client = cluster.client().user(ALICE);
     let bob = cluster.client().user(BOB);
-    // One that was opened before is opened again, and called so: what it carries is the same.
+    // unmunge reports the credential as replayed but still writes its payload.
     let path = cluster.work().join("payload").display().to_string();
     let words = ["-S", &socket, "-m", "/dev/null", "-o", &path];
     client.run_with_input("unmunge", &words, &request.token);
@@ -203,12 +203,16 @@ fn credentials_of_munge_that_do_not_hold_are_refused() {
         ("expired", request.with_token(&short), REFUSED),
         ("for another uid", request.with_token(&seal(&["--restrict-uid=12345"])), REFUSED),
         ("a changed credential", request.with_token(&changed), REFUSED),
-        ("covers another body", request.with_token(&seal(&[])).with_changed_body(), UNFIT),
-        ("covers nothing", request.with_token(&nothing), UNFIT),
-        ("the word of auth/none", request.claiming_root(), REFUSED),
+        (
+            "covers another body",
+            request.with_token(&seal(&[])).with_changed_body(),
+            INCOMPLETE_PACKET,
+        ),
+        ("covers nothing", request.with_token(&nothing), INCOMPLETE_PACKET),
+        ("auth/none", request.claiming_root(), REFUSED),
         ("another user's", request.with_token(&seal_as(&bob, &[])), USER_ID_MISSING),
     ] {
-        // Slurm takes what covers nothing, unless `block_null_hash` is among its parameters.
+        // Slurm accepts a credential without a hash unless `block_null_hash` is set.
         if against_slurm() && reason == "covers nothing" {
             continue;
         }
@@ -219,7 +223,7 @@ fn credentials_of_munge_that_do_not_hold_are_refused() {
     }
     for (count, token) in [(2, seal(&[])), (3, seal(&["--restrict-uid=0"]))] {
         assert_eq!(request.with_token(&token).send(), Ok(SUBMITTED));
-        assert_eq!(job_count(&cluster), count, "one that holds is taken");
+        assert_eq!(job_count(&cluster), count, "a valid credential is accepted");
     }
     cluster.assert_healthy();
 }

@@ -1,7 +1,6 @@
-//! Keys are changed while the cluster runs: `scontrol reconfigure` and SIGHUP make the daemons take the
-//! new ones, and nothing is lost.
+//! Key rotation at runtime: `scontrol reconfigure` and SIGHUP reload keys without losing jobs.
 //!
-//! They judge FLURM only: Debian's 22.05 has no auth/slurm.
+//! Skipped against Slurm: Debian's 22.05 has no auth/slurm.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -33,7 +32,7 @@ fn jwks(path: &Path, keys: &[(&str, &[u8])]) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-/// What a token signed with a named key is answered with, by every controller.
+/// Each controller's reply to a token signed with the named key.
 fn answers(cluster: &Cluster, request: &Recorded, name: &str, key: &[u8]) -> Vec<Result<u16, u32>> {
     let token = token::slurm_named(key, name, &request.claims(now_s()), &request.payload());
     let controllers = cluster.controller_addresses().into_iter();
@@ -45,8 +44,8 @@ fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
-        jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
+    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+        jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let file = cluster.folder.join("slurm.jwks");
     let root = cluster.client().release(Release::V24_11);
@@ -60,24 +59,24 @@ fn a_key_of_auth_slurm_is_replaced_while_jobs_run() {
     assert_eq!(answers(&cluster, &request, "old", OLD), [Ok(SUBMITTED); 3]);
 
     jwks(&file, &[("new", NEW)]);
-    assert_eq!(answers(&cluster, &request, "new", NEW), [Err(REFUSED); 3], "nobody was told yet");
+    assert_eq!(answers(&cluster, &request, "new", NEW), [Err(REFUSED); 3], "not reloaded yet");
     root.run("scontrol", &["reconfigure"]).ok();
     eventually("every controller takes the new key", || {
         let found = answers(&cluster, &request, "new", NEW);
         if found == [Ok(SUBMITTED); 3] { Ok(()) } else { Err(found) }
     });
     assert_eq!(answers(&cluster, &request, "old", OLD), [Err(REFUSED); 3]);
-    // Nodes take launches signed with it, and a step daemon of before reports with it.
+    // Nodes accept launches signed with the new key, and existing step daemons report with it.
     let id = alice.sbatch(&["-o", "/dev/null"], "exit 3");
     assert_eq!(ended(&alice, id).get("ExitCode"), "3:0");
     fs::write(&gate, "").unwrap();
     assert_eq!(ended(&alice, running).get("ExitCode"), "7:0", "nothing is lost");
 
     fs::write(&file, "{\n \"keys\": [\n  {\"kid\": \"new\", \"kty\": \"RSA\"}\n ]\n}\n").unwrap();
-    let complaint = root.run("scontrol", &["reconfigure"]).refused();
+    let stderr = root.run("scontrol", &["reconfigure"]).refused();
     let expected = "slurm.jwks: line 3: key \"new\": kty must be oct";
     let told = |name: &String| fs::read_to_string(cluster.log(name)).unwrap().contains(expected);
-    assert!(cluster.controller_names().iter().any(told), "{complaint}");
+    assert!(cluster.controller_names().iter().any(told), "{stderr}");
     assert_eq!(answers(&cluster, &request, "new", NEW), [Ok(SUBMITTED); 3], "it stays in force");
     let id = alice.sbatch(&["-o", "/dev/null"], "exit 4");
     assert_eq!(ended(&alice, id).get("ExitCode"), "4:0");
@@ -89,8 +88,8 @@ fn a_second_key_is_added_and_the_first_is_taken_away() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
-        jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
+    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+        jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let file = cluster.folder.join("slurm.jwks");
     let request = Recorded::submission(&cluster);
@@ -121,27 +120,27 @@ fn a_key_of_auth_jwt_is_replaced() {
     }
     let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwt_key=FOLDER/jwt.key");
-    let cluster = Cluster::prepared(&shape, |folder| write(&folder.join("jwt.key"), OLD));
+    let cluster = Cluster::prepared(&shape, |dir| write(&dir.join("jwt.key"), OLD));
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let path = cluster.folder.join("no-munge.conf");
     fs::write(&path, text.replace("munge.socket.2", "nothing-here")).unwrap();
     let client = cluster.client().user(ALICE).with("SLURM_CONF", &path.display().to_string());
-    let takes = |key: &[u8]| {
+    let accepts = |key: &[u8]| {
         let token = token::signed(key, ALICE, now_s(), now_s() + 600);
         let client = client.clone().with("SLURM_JWT", &token);
         client.run("squeue", &["-h"]).status == 0
     };
-    assert_eq!((takes(OLD), takes(NEW)), (true, false));
+    assert_eq!((accepts(OLD), accepts(NEW)), (true, false));
     write(&cluster.folder.join("jwt.key"), NEW);
-    assert_eq!((takes(OLD), takes(NEW)), (true, false), "nobody was told yet");
+    assert_eq!((accepts(OLD), accepts(NEW)), (true, false), "not reloaded yet");
     cluster.client().run("scontrol", &["reconfigure"]).ok();
     eventually("the new key is taken and the old is not", || {
-        let found = (takes(OLD), takes(NEW));
+        let found = (accepts(OLD), accepts(NEW));
         if found == (false, true) { Ok(()) } else { Err(found) }
     });
     write(&cluster.folder.join("jwt.key"), b"short");
-    let complaint = cluster.client().run("scontrol", &["reconfigure"]).refused();
-    assert_eq!((takes(OLD), takes(NEW)), (false, true), "{complaint}");
+    let stderr = cluster.client().run("scontrol", &["reconfigure"]).refused();
+    assert_eq!((accepts(OLD), accepts(NEW)), (false, true), "{stderr}");
     cluster.assert_healthy();
 }
 
@@ -153,23 +152,23 @@ fn the_keys_of_an_outside_issuer_are_read_again() {
     let shape = Shape::replicated().line("AuthAltTypes=auth/jwt");
     let shape = shape.line("AuthAltParameters=jwks=FOLDER/issuers.jwks");
     let mut issuers = Vec::new();
-    let cluster = Cluster::prepared(&shape, |folder| {
-        issuers.extend(["old", "new"].map(|name| Issuer::new(folder, name)));
-        token::write_jwks(&folder.join("issuers.jwks"), &[issuers[0].jwk()]);
+    let cluster = Cluster::prepared(&shape, |dir| {
+        issuers.extend(["old", "new"].map(|name| Issuer::new(dir, name)));
+        token::write_jwks(&dir.join("issuers.jwks"), &[issuers[0].jwk()]);
     });
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let path = cluster.folder.join("no-munge.conf");
     fs::write(&path, text.replace("munge.socket.2", "nothing-here")).unwrap();
     let client = cluster.client().user(ALICE).with("SLURM_CONF", &path.display().to_string());
-    let takes = |issuer: &Issuer, name: &str| {
+    let accepts = |issuer: &Issuer, name: &str| {
         let token = issuer.sign(name, &format!(r#"{{"exp":{},"sun":"{ALICE}"}}"#, now_s() + 600));
         client.clone().with("SLURM_JWT", &token).run("squeue", &["-h"]).status == 0
     };
-    let both = || (takes(&issuers[0], "old"), takes(&issuers[1], "new"));
+    let both = || (accepts(&issuers[0], "old"), accepts(&issuers[1], "new"));
     assert_eq!(both(), (true, false));
     let file = cluster.folder.join("issuers.jwks");
     token::write_jwks(&file, &[issuers[1].jwk()]);
-    assert_eq!(both(), (true, false), "nobody was told yet");
+    assert_eq!(both(), (true, false), "not reloaded yet");
     cluster.client().run("scontrol", &["reconfigure"]).ok();
     eventually("the new key is taken and the old is not", || {
         let found = both();
@@ -181,15 +180,14 @@ fn the_keys_of_an_outside_issuer_are_read_again() {
     cluster.assert_healthy();
 }
 
-/// Keys are replaced while a node's daemon is down and a controller stands still: each takes them
-/// when it is there again.
+/// A node daemon and a controller are stopped during the rotation; both load the keys on resuming.
 #[test]
-fn who_was_away_while_keys_were_replaced_takes_them_later() {
+fn stopped_daemons_load_rotated_keys_on_resuming() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
-    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |folder| {
-        jwks(&folder.join("slurm.jwks"), &[("old", OLD)]);
+    let cluster = Cluster::prepared(&Shape::replicated().auth_slurm(), |dir| {
+        jwks(&dir.join("slurm.jwks"), &[("old", OLD)]);
     });
     let request = Recorded::submission(&cluster);
     let leader = cluster.wait_leader();
@@ -212,7 +210,7 @@ fn who_was_away_while_keys_were_replaced_takes_them_later() {
     for away in [still.as_str(), "n1"] {
         assert!(cluster.daemon(away).unwrap().signal("CONT"));
     }
-    // The controller reads them when it applies what it missed.
+    // The controller reloads the keys when it applies the log entries it missed.
     eventually("every controller takes the new key only", || {
         let new = answers(&cluster, &request, "new", NEW);
         let old = answers(&cluster, &request, "old", OLD);
@@ -226,7 +224,7 @@ fn who_was_away_while_keys_were_replaced_takes_them_later() {
 }
 
 #[test]
-fn another_kind_of_credential_counts_from_the_next_start() {
+fn changed_cred_type_needs_a_restart() {
     if against_slurm() {
         return skip("tests key reloading in FLURM only");
     }
@@ -239,11 +237,11 @@ fn another_kind_of_credential_counts_from_the_next_start() {
     let leader = cluster.wait_leader();
     let told =
         "a changed AuthType, AuthAltTypes or CredType counts when the daemon is started again";
-    eventually("it is told", || {
+    eventually("the warning is logged", || {
         let log = fs::read_to_string(cluster.log(&leader)).unwrap();
         if log.contains(told) { Ok(()) } else { Err("not yet") }
     });
     let id = client.sbatch(&["-o", "/dev/null"], "exit 2");
-    assert_eq!(ended(&client, id).get("ExitCode"), "2:0", "what was in force stays so");
+    assert_eq!(ended(&client, id).get("ExitCode"), "2:0", "the old CredType stays in effect");
     cluster.assert_healthy();
 }

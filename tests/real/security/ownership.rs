@@ -1,12 +1,12 @@
-//! Who may do what to whose job.
+//! Permissions of job owners, other users and root.
 
 use flurm_tests::{Cluster, Shape};
 
 use crate::{ALICE, BOB, alice, ended, reaches};
 
-/// Slurm has two ways to say no to the wrong user: one for most requests, one for updates.
-fn denied(complaint: &str) -> bool {
-    ["Access/permission denied", "Invalid user id"].iter().any(|words| complaint.contains(words))
+/// Slurm has two permission errors: one for most requests and one for updates.
+fn denied(stderr: &str) -> bool {
+    ["Access/permission denied", "Invalid user id"].iter().any(|words| stderr.contains(words))
 }
 
 #[test]
@@ -67,8 +67,8 @@ fn an_ordinary_user_cannot_change_nodes_or_partitions() {
 fn an_ordinary_user_cannot_submit_for_another_or_raise_a_priority() {
     let cluster = Cluster::start(&Shape::small());
     let alice = alice(&cluster);
-    let complaint = alice.try_sbatch(&["--uid=root"], "id").refused();
-    assert!(!complaint.is_empty());
+    let stderr = alice.try_sbatch(&["--uid=root"], "id").refused();
+    assert!(!stderr.is_empty());
     let id = alice.sbatch(&["-H"], "exit 0");
     let before = alice.job(id).get("Priority").to_owned();
     let ran = alice.run("scontrol", &["update", "JobId", &id.to_string(), "Priority=4000000000"]);

@@ -1,5 +1,5 @@
-//! What coordinators, operators and administrators may do: associations.conf names them, so these stories
-//! are FLURM's only.
+//! Permissions of coordinators, operators and administrators. Skipped against Slurm, since they are
+//! defined in associations.conf.
 
 use flurm_tests::{Client, Shape};
 
@@ -29,8 +29,8 @@ User - 'backup'
 
 fn refuses(client: &Client, program: &str, words: &[&str]) {
     let ran = client.run(program, words);
-    let said = ["Access/permission denied", "Invalid user id", "Permission denied"];
-    assert!(said.iter().any(|words| ran.err.contains(words)), "{words:?}: {ran:?}");
+    let output = ["Access/permission denied", "Invalid user id", "Permission denied"];
+    assert!(output.iter().any(|words| ran.err.contains(words)), "{words:?}: {ran:?}");
 }
 
 fn queue(client: &Client) -> Vec<u32> {
@@ -65,7 +65,7 @@ fn coordinators_act_for_jobs_of_their_accounts() {
 }
 
 #[test]
-fn operators_have_all_jobs_and_administrators_the_machine_too() {
+fn operators_manage_jobs_and_administrators_also_nodes() {
     let shape = Shape::small().line("PrivateData=jobs,nodes,partitions");
     each_release(&shape, ASSOCIATIONS, |cluster, release| {
         let bob = of(cluster, BOB, release);

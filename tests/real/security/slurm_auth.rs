@@ -1,6 +1,6 @@
-//! auth/slurm: clients of 23.11 and later need no munge, and tokens that do not hold are refused.
+//! auth/slurm: clients from 23.11 on work without MUNGE, and invalid tokens are rejected.
 //!
-//! Debian's 22.05 has no auth/slurm, so these judge FLURM only.
+//! Skipped against Slurm: Debian's 22.05 has no auth/slurm.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually, ports, releases, 
 
 use crate::{ALICE, ended};
 
-/// Releases that know auth/slurm.
+/// Releases that support auth/slurm.
 const RELEASES: [Release; 2] = [Release::V24_11, Release::V26_05];
 /// Any uid may read the token.
 const ANY: u32 = u32::MAX;
@@ -27,11 +27,11 @@ const ALICE_UID: u32 = 34;
 /// `SLURM_PROTOCOL_AUTHENTICATION_ERROR`.
 pub(crate) const REFUSED: u32 = 1007;
 /// `ESLURM_PROTOCOL_INCOMPLETE_PACKET`.
-pub(crate) const UNFIT: u32 = 5003;
+pub(crate) const INCOMPLETE_PACKET: u32 = 5003;
 /// `RESPONSE_SUBMIT_BATCH_JOB` and `RESPONSE_SLURM_RC`.
 pub(crate) const SUBMITTED: u16 = 4004;
 const RETURN_CODE: u16 = 8001;
-/// The numbers of auth/slurm and auth/none in a message.
+/// Plugin IDs of auth/slurm and auth/none.
 const PLUGIN: u32 = 103;
 const NO_PLUGIN: u32 = 100;
 
@@ -44,7 +44,7 @@ pub(crate) fn now_s() -> u64 {
 }
 
 #[test]
-fn sbcast_shows_nodes_a_token() {
+fn sbcast_works_with_auth_slurm() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
@@ -81,14 +81,14 @@ fn clients_of_2311_and_later_need_no_munge() {
         client.run("scancel", &[&held.to_string()]).ok();
         assert_eq!(ended(&client, held).get("JobState"), "CANCELLED", "{release:?}");
         let denied = client.run("scontrol", &["update", "NodeName=n1", "State=DRAIN", "Reason=x"]);
-        let complaint = denied.refused();
-        assert!(complaint.contains("Invalid user id"), "{release:?}: {complaint}");
+        let stderr = denied.refused();
+        assert!(stderr.contains("Invalid user id"), "{release:?}: {stderr}");
         let root = cluster.client().release(release);
         root.run("scontrol", &["update", "NodeName=n1", "State=DRAIN", "Reason=x"]).ok();
         root.run("scontrol", &["update", "NodeName=n1", "State=RESUME"]).ok();
     }
     let direct = alice(&cluster, Release::V26_05).without_sack();
-    assert!(!direct.try_sbatch(&[], "exit 0").refused().is_empty(), "nobody makes its tokens");
+    assert!(!direct.try_sbatch(&[], "exit 0").refused().is_empty(), "no SACK socket is reachable");
     let socket = cluster.sack_folder().join("sack.socket");
     let told = direct.with("SLURM_SACK_SOCKET", &socket.display().to_string());
     let id = told.sbatch(&["-o", "/dev/null"], "exit 0");
@@ -124,7 +124,7 @@ fn tokens_are_still_made_when_the_daemon_that_made_them_dies() {
 }
 
 #[test]
-fn named_keys_sign_and_end() {
+fn jwks_keys_are_selected_by_id_and_expire() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
@@ -132,8 +132,8 @@ fn named_keys_sign_and_end() {
         let bytes = URL_SAFE_NO_PAD.encode(bytes);
         format!(r#"{{"alg":"HS256","kty":"oct","kid":"{name}","k":"{bytes}"{more}}}"#)
     };
-    let cluster = Cluster::prepared(&Shape::small().auth_slurm(), |folder| {
-        let path = folder.join("slurm.jwks");
+    let cluster = Cluster::prepared(&Shape::small().auth_slurm(), |dir| {
+        let path = dir.join("slurm.jwks");
         let ended = key("ended", b"a key whose time is over", r#","exp":1000"#);
         let current = key("current", b"the key that is in use", r#","use":"default""#);
         token::write_jwks(&path, &[ended, current]);
@@ -195,26 +195,26 @@ fn tokens_that_do_not_hold_are_refused() {
         ("a hash of the type only", request.with_token(&covers(b"\x01\x0f\xa3"))),
         ("another body's hash", request.with_token(&covers(&[2; 33]))),
     ] {
-        assert_eq!(changed.send(), Err(UNFIT), "{reason}");
+        assert_eq!(changed.send(), Err(INCOMPLETE_PACKET), "{reason}");
     }
     assert_eq!(job_count(&cluster), 1, "no forgery was taken for a job");
     cluster.assert_healthy();
 }
 
 #[test]
-fn a_repeated_message_is_told_from_a_second_one_where_the_token_allows_it() {
+fn replays_are_detected_for_unique_tokens() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     let request = Recorded::submission(&cluster);
-    // A token made by FLURM is like no other: every controller knows the request again.
+    // FLURM's tokens are unique, so every controller recognizes a replay.
     for address in cluster.controller_addresses() {
         assert_eq!(request.to(address).send(), Ok(SUBMITTED));
     }
     assert_eq!(job_count(&cluster), 1);
-    // Slurm's own tokens are the same for two messages that say the same within a second. Slurm takes
-    // them as often as they come while they last, and so does FLURM.
+    // Slurm's tokens are identical for identical messages within one second. Slurm accepts them
+    // repeatedly until they expire, and so does FLURM.
     let token = token::slurm(SLURM_KEY, &request.claims(now_s()), &request.payload());
     for count in [2, 3] {
         assert_eq!(request.with_token(&token).send(), Ok(SUBMITTED));
@@ -234,7 +234,7 @@ fn a_node_daemon_takes_no_orders_from_a_user() {
     let (_, after) = text.split_once(" Port=[").unwrap();
     let digits: String = after.chars().take_while(char::is_ascii_digit).collect();
     let node = SocketAddr::from(([127, 0, 0, 1], digits.parse().unwrap()));
-    // ESLURM_USER_ID_MISSING: the token holds, but its user is nobody to a node.
+    // ESLURM_USER_ID_MISSING: the token is valid, but the user is not privileged.
     assert_eq!(Recorded { target: node, ..request.clone() }.send(), Err(2010));
     let munge = Recorded { target: node, ..request }.with_plugin(101);
     assert_eq!(munge.send(), Err(REFUSED), "auth/munge is not configured");
@@ -242,7 +242,7 @@ fn a_node_daemon_takes_no_orders_from_a_user() {
 }
 
 #[test]
-fn clients_may_bring_their_names_and_use_the_other_hash() {
+fn use_client_ids_and_sha3_are_supported() {
     if against_slurm() {
         return skip("tests auth/slurm in FLURM only");
     }
@@ -271,7 +271,7 @@ fn a_node_with_nothing_but_the_key_gets_its_configuration() {
     cluster.stop("n1");
     let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
     let port = text.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
-    // Its own /run, because it is not told that the sockets of this cluster are elsewhere.
+    // A private /run, because without flurm.conf the daemon uses the default socket paths.
     let mut command = std::process::Command::new("unshare");
     command.args(["--mount", "sh", "-c", "mount -t tmpfs none /run && exec \"$@\"", "sh"]);
     command.arg(flurm_tests::cluster::binary("flurmd")).args(["-D", "-N", "n1"]);
@@ -285,7 +285,7 @@ fn a_node_with_nothing_but_the_key_gets_its_configuration() {
     drop(node);
 }
 
-/// A daemon beside the cluster's own; it ends with the test.
+/// A daemon outside the cluster's control, terminated on drop.
 struct Foreign(Daemon);
 
 impl Drop for Foreign {
@@ -307,17 +307,17 @@ fn tokens_of_slurms_own_sackd_are_taken() {
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     for release in releases(&RELEASES) {
-        let folder = cluster.folder.join(format!("sackd-{}", release.number()));
-        fs::create_dir(&folder).unwrap();
-        let sackd = cluster.client().release(release).sack_at_default(&folder);
+        let dir = cluster.folder.join(format!("sackd-{}", release.number()));
+        fs::create_dir(&dir).unwrap();
+        let sackd = cluster.client().release(release).sack_at_default(&dir);
         let log = cluster.log("sackd");
         let _sackd = Foreign::start(&sackd, "sackd", &["-D"], &log);
         eventually("sackd serves", || {
-            let there = folder.join("sack.socket").exists();
+            let there = dir.join("sack.socket").exists();
             if there { Ok(()) } else { Err(fs::read_to_string(&log)) }
         });
         for client in RELEASES {
-            let client = alice(&cluster, client).sack_at_default(&folder);
+            let client = alice(&cluster, client).sack_at_default(&dir);
             let id = client.sbatch(&["-o", "/dev/null"], "exit 0");
             assert_eq!(ended(&client, id).get("UserId"), "backup(34)");
         }
@@ -332,13 +332,13 @@ fn tokens_of_flurm_are_taken_by_slurms_own_controller() {
     }
     let cluster = Cluster::start(&Shape::small().auth_slurm());
     for release in releases(&RELEASES) {
-        // The one before may still be saving its state.
+        // The previous slurmctld may still be saving its state.
         let port = ports::hold(ports::CONTROLLERS, 1);
-        let folder = cluster.folder.join(format!("slurm-{}", release.number()));
-        fs::create_dir_all(folder.join("state")).unwrap();
-        fs::copy(cluster.folder.join("slurm.key"), folder.join("slurm.key")).unwrap();
-        fs::write(folder.join("cgroup.conf"), "CgroupPlugin=disabled\n").unwrap();
-        let (name, folder_name) = (hostname(), folder.display());
+        let dir = cluster.folder.join(format!("slurm-{}", release.number()));
+        fs::create_dir_all(dir.join("state")).unwrap();
+        fs::copy(cluster.folder.join("slurm.key"), dir.join("slurm.key")).unwrap();
+        fs::write(dir.join("cgroup.conf"), "CgroupPlugin=disabled\n").unwrap();
+        let (name, folder_name) = (hostname(), dir.display());
         let text = format!(
             "ClusterName=try\nSlurmctldHost={name}(127.0.0.1)\nSlurmctldPort={}\n\
              SlurmUser=root\nAuthType=auth/slurm\nCredType=auth/slurm\n\
@@ -348,12 +348,12 @@ fn tokens_of_flurm_are_taken_by_slurms_own_controller() {
              NodeName=n1 NodeAddr=127.0.0.1\nPartitionName=main Nodes=ALL Default=YES\n",
             port.first
         );
-        let conf = folder.join("slurm.conf");
+        let conf = dir.join("slurm.conf");
         fs::write(&conf, text).unwrap();
         let conf = conf.display().to_string();
         let theirs = cluster.client().release(release).with("SLURM_CONF", &conf);
         let log = cluster.log("slurmctld");
-        let slurmctld = theirs.clone().sack_at_default(&folder);
+        let slurmctld = theirs.clone().sack_at_default(&dir);
         let _slurmctld = Foreign::start(&slurmctld, "slurmctld", &["-D"], &log);
         // FLURM's socket is the only one that these clients see.
         let client = theirs.user(ALICE);
@@ -372,23 +372,23 @@ fn job_count(cluster: &Cluster) -> usize {
     text.lines().filter(|line| line.starts_with("JobId=")).count()
 }
 
-/// A real submission on its way to a controller, taken apart around its token.
+/// A captured submission, split around its token.
 #[derive(Clone)]
 pub(crate) struct Recorded {
     target: SocketAddr,
-    /// Header and plugin number.
+    /// Header and plugin ID.
     before: Vec<u8>,
     pub(crate) token: String,
     body: Vec<u8>,
 }
 
 impl Recorded {
-    /// Records what a client of 24.11 sends. It is passed on.
+    /// Captures the submission of a 24.11 client, which also reaches the controller.
     pub(crate) fn submission(cluster: &Cluster) -> Self {
         Self::submission_of(cluster, Release::V24_11, PLUGIN)
     }
 
-    /// Records what a client of any release sends, with a credential of any plugin.
+    /// Captures a submission with the given client release and auth plugin.
     pub(crate) fn submission_of(cluster: &Cluster, release: Release, plugin: u32) -> Self {
         let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
         let port = text.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
@@ -444,14 +444,14 @@ impl Recorded {
         self
     }
 
-    /// Signed in the way of auth/none: with the sender's word that this is root.
+    /// The request with an auth/none credential that claims to be root.
     pub(crate) fn claiming_root(&self) -> Self {
         let mut claiming = self.with_token("here").with_plugin(NO_PLUGIN);
         claiming.before.extend([0; 8]);
         claiming
     }
 
-    /// What the token says.
+    /// The token's claims, as JSON.
     fn token_claims(&self) -> String {
         let claims = URL_SAFE_NO_PAD.decode(self.token.split('.').nth(1).unwrap()).unwrap();
         String::from_utf8(claims).unwrap()
@@ -464,7 +464,7 @@ impl Recorded {
         STANDARD.decode(after.split('"').next().unwrap()).unwrap()
     }
 
-    /// What a genuine token of the same user says.
+    /// Claims of a valid token for the same user.
     pub(crate) fn claims(&self, now_s: u64) -> SlurmClaims<'static> {
         SlurmClaims {
             cluster: "try",
@@ -476,12 +476,12 @@ impl Recorded {
         }
     }
 
-    /// Sends it: the reply's kind, or the error number in it.
+    /// Sends the request; returns the reply's message type or its error code.
     pub(crate) fn send(&self) -> Result<u16, u32> {
         self.try_send().expect("a reply")
     }
 
-    /// Sends it to one who may close the connection instead of replying.
+    /// Like [`Self::send`]; `None` if the peer closes the connection without replying.
     pub(crate) fn try_send(&self) -> Option<Result<u16, u32>> {
         let mut frame = self.before.clone();
         if self.token.is_empty() {

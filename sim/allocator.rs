@@ -1,7 +1,7 @@
-//! mimalloc for the executable: a simulated world is made of many small values that live briefly.
+//! mimalloc as the global allocator: a simulation makes many small, short-lived allocations.
 //!
-//! It asks the clock only in order to give memory back to the system after a while, which would trip
-//! over the tripwires, so it keeps what it has.
+//! mimalloc reads the clock to purge unused memory, which would trigger the tripwires, so purging
+//! is disabled.
 
 use std::alloc::{GlobalAlloc, Layout};
 
@@ -15,8 +15,8 @@ struct Mimalloc;
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;
 
-// SAFETY: each call is mimalloc's own of the same meaning; it gives blocks of at least the asked size
-// and alignment or null, from any thread.
+// SAFETY: each method forwards to its thread-safe mimalloc equivalent, which returns null or a
+// block of at least the requested size and alignment.
 unsafe impl GlobalAlloc for Mimalloc {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.align() <= size_of::<usize>() {
@@ -33,22 +33,22 @@ unsafe impl GlobalAlloc for Mimalloc {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, _layout: Layout) {
-        // SAFETY: the caller promises that the block came from here.
+        // SAFETY: the caller guarantees that this allocator returned the block.
         unsafe { mi::mi_free(block.cast()) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: the caller promises that the block came from here with this layout.
+        // SAFETY: the caller guarantees that this allocator returned the block with this layout.
         unsafe { mi::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
     }
 }
 
-/// Forbids the allocator to look at the clock, and the kernel to back it with huge pages, which make a world no
-/// faster and half as large again. Before any simulation.
+/// Disables purging, and transparent huge pages, which add 50% to a world's memory without making
+/// it faster. Call before any simulation.
 pub(crate) fn settle() {
-    // SAFETY: sets one number of mimalloc's own.
+    // SAFETY: only sets a mimalloc option.
     unsafe { mi::mi_option_set(PURGE_DELAY, -1) }
-    // SAFETY: changes what this process gets from now on, and no memory that it has. Where a kernel does not
-    // know it, pages stay as they are.
+    // SAFETY: affects only future page allocations. A kernel without this option rejects it
+    // harmlessly.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };
 }

@@ -1,5 +1,5 @@
-//! Has the linker lead every call of the C library's clocks, entropy and thread creation through a
-//! tripwire (`tripwires.rs`). Defining these symbols would not do: madsim defines some of them, too.
+//! Makes the linker route libc's clock, entropy and thread creation calls through `tripwires.rs`.
+//! The symbols are wrapped rather than redefined because madsim defines some of them too.
 
 const WRAPPED: [&str; 6] =
     ["getrandom", "getentropy", "clock_gettime", "gettimeofday", "time", "pthread_create"];

@@ -1,21 +1,21 @@
-//! The services of a world: what runs on which machine, what is started again when, and what is
-//! held down by how many faults at once.
+//! Service supervision: starts and restarts the daemons on each machine, and tracks the possibly
+//! overlapping faults that keep them down.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::world::env::Place;
+use crate::world::env::ProcessRef;
 use crate::world::history::Effect;
 use crate::world::net::{self, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::trace::Kind;
 use crate::world::{self, Event, MachineId, Nanos, SECOND, TaskFuture};
 
-/// Makes the first task of a service.
-pub type Make = Rc<dyn Fn(Place) -> TaskFuture>;
+/// Creates the main task of a service.
+pub type Make = Rc<dyn Fn(ProcessRef) -> TaskFuture>;
 
-/// A daemon that ended by itself is started again after this long, as init does.
+/// Delay before an exited daemon is restarted, as an init system would.
 const RESTART_AFTER: Nanos = 2 * SECOND;
 
 struct Service {
@@ -30,12 +30,12 @@ struct Service {
 pub const CONTROLLER: &str = "flurmctld";
 /// The name of a node daemon's service.
 pub const NODE: &str = "flurmd";
-/// What is observed when the site switches a node off.
+/// Observation recorded when `SuspendProgram` powers a node down.
 pub(crate) const SWITCHED_OFF: &str = "switched off";
 /// The name of the credential service.
 pub const MUNGED: &str = "munged";
 
-/// A fault that goes on.
+/// An active fault.
 struct Active {
     number: u64,
     undo: Box<dyn FnOnce()>,
@@ -45,14 +45,14 @@ struct Active {
 struct State {
     services: BTreeMap<(MachineId, String), Service>,
     power_holds: BTreeMap<MachineId, u32>,
-    /// Nodes that the site itself has switched off.
+    /// Nodes powered down by power saving.
     asleep: BTreeSet<MachineId>,
     active: Vec<Active>,
     next_fault: u64,
     members: Vec<u64>,
 }
 
-/// What stands in the world.
+/// The machines and services of a simulated cluster.
 pub struct Cluster {
     state: RefCell<State>,
     /// Machines of the controllers.
@@ -61,9 +61,9 @@ pub struct Cluster {
     pub nodes: Vec<MachineId>,
     /// Machines of clients.
     pub logins: Vec<MachineId>,
-    /// Where clients reach a controller.
+    /// Controller port for clients.
     pub client_port: u16,
-    /// Where controllers reach each other.
+    /// Controller port for Raft.
     pub peer_port: u16,
 }
 
@@ -103,12 +103,12 @@ impl Cluster {
         Rc::new(Self { state, controllers, nodes, logins, client_port, peer_port })
     }
 
-    /// The controllers in the configuration, counted from 1.
+    /// One-based IDs of the configured controllers.
     pub fn members(&self) -> Vec<u64> {
         self.state.borrow().members.clone()
     }
 
-    /// Other controllers are in the configuration.
+    /// Sets the configured controllers.
     pub fn set_members(&self, members: Vec<u64>) {
         self.state.borrow_mut().members = members;
     }
@@ -138,7 +138,7 @@ impl Cluster {
         };
         let service_name = name.to_owned();
         let started = process::start_component(machine, name, user, |process| {
-            let main = make(Place { machine, process });
+            let main = make(ProcessRef { machine, process });
             Box::pin(async move {
                 main.await;
                 ended_by_itself(machine, service_name, process);
@@ -158,7 +158,7 @@ impl Cluster {
         }
     }
 
-    /// Kills a service and keeps it down until [`Cluster::release`] was called as often.
+    /// Kills a service and keeps it down until a matching [`Cluster::release`]. Holds nest.
     pub fn hold(&self, machine: MachineId, name: &str) {
         let key = (machine, name.to_owned());
         let running = self.state.borrow_mut().services.get_mut(&key).and_then(|service| {
@@ -174,7 +174,7 @@ impl Cluster {
         }
     }
 
-    /// Takes back one [`Cluster::hold`].
+    /// Undoes one [`Cluster::hold`].
     pub fn release(&self, machine: MachineId, name: &str) {
         let key = (machine, name.to_owned());
         if let Some(service) = self.state.borrow_mut().services.get_mut(&key) {
@@ -183,7 +183,7 @@ impl Cluster {
         self.start(machine, name);
     }
 
-    /// Takes the power from a machine until [`Cluster::power_on`] was called as often.
+    /// Cuts a machine's power until a matching [`Cluster::power_on`]. Calls nest.
     pub fn power_off(&self, machine: MachineId) {
         *self.state.borrow_mut().power_holds.entry(machine).or_insert(0) += 1;
         process::power_off(machine);
@@ -195,7 +195,7 @@ impl Cluster {
         }
     }
 
-    /// Takes back one [`Cluster::power_off`].
+    /// Undoes one [`Cluster::power_off`].
     pub fn power_on(&self, machine: MachineId) {
         let dark = {
             let mut state = self.state.borrow_mut();
@@ -217,7 +217,7 @@ impl Cluster {
         }
     }
 
-    /// The site switches a node off or on. A repetition changes nothing.
+    /// Powers a node down or up for power saving. Idempotent.
     pub fn switch(&self, machine: MachineId, on: bool) {
         let changes = {
             let asleep = &mut self.state.borrow_mut().asleep;
@@ -237,14 +237,14 @@ impl Cluster {
         }
     }
 
-    /// A number that no fault had before.
+    /// Allocates a fault ID.
     pub fn next_number(&self) -> u64 {
         let mut state = self.state.borrow_mut();
         state.next_fault += 1;
         state.next_fault
     }
 
-    /// A fault has begun: `undo` ends it after `lasts`, or when everything is healed.
+    /// Registers an active fault. `undo` runs after `lasts`, or at healing if that is earlier.
     pub fn begin(self: &Rc<Self>, lasts: Nanos, undo: impl FnOnce() + 'static) {
         let number = self.until_healed(undo);
         let cluster = Rc::clone(self);
@@ -254,7 +254,7 @@ impl Cluster {
         });
     }
 
-    /// A fault has begun that only healing ends; its number.
+    /// Registers a fault that lasts until healing, and returns its ID.
     pub fn until_healed(&self, undo: impl FnOnce() + 'static) -> u64 {
         let number = self.next_number();
         self.state.borrow_mut().active.push(Active { number, undo: Box::new(undo) });
@@ -272,22 +272,21 @@ impl Cluster {
         }
     }
 
-    /// A fault of links begins; the number takes it away again.
+    /// Starts a link fault and returns its ID.
     pub fn break_links(&self, fault: &LinkFault) -> u64 {
         let number = self.next_number();
         net::break_links(number, fault);
-        crate::light::disturbed();
+        crate::light::on_connectivity_change();
         number
     }
 
-    /// Takes away the fault of one [`Cluster::break_links`].
+    /// Heals a fault started by [`Cluster::break_links`].
     pub fn mend_links(&self, number: u64) {
         net::mend_links(number);
-        crate::light::disturbed();
+        crate::light::on_connectivity_change();
     }
 
-    /// Ends every fault that goes on: links are whole, machines have power, services run. What was
-    /// broken for good before stays so.
+    /// Ends all active faults, restoring links, power and services. Permanent faults remain.
     pub fn heal(&self) {
         let ended = std::mem::take(&mut self.state.borrow_mut().active);
         for fault in ended {
@@ -300,8 +299,8 @@ impl Cluster {
         world::with(|w| w.net.tap.clear());
     }
 
-    /// Of the running controllers that believe to lead, that of the latest term. For faults and people,
-    /// never for oracles. Nobody while the cluster itself is being changed.
+    /// Returns the running controller that claims leadership in the latest term, or `None` while
+    /// the cluster is mutably borrowed. For faults and diagnostics only, never for oracles.
     pub fn leader(&self) -> Option<MachineId> {
         self.state.try_borrow().ok()?;
         let running =
@@ -317,7 +316,7 @@ impl Cluster {
         self.state.borrow().services.get(&key).is_some_and(|service| service.process.is_some())
     }
 
-    /// What stands and what does not, for people. Empty while the cluster itself is being changed.
+    /// Describes the services and link faults. Empty while the cluster is mutably borrowed.
     pub fn state_lines(&self, w: &world::World) -> Vec<String> {
         let Ok(state) = self.state.try_borrow() else { return Vec::new() };
         let name = |id: MachineId| w.machine(id).name.clone();
@@ -334,7 +333,7 @@ impl Cluster {
         lines
     }
 
-    /// Services that do not run, for the reason of a world that does not settle.
+    /// Lists the services that are down, to explain why a run did not settle.
     pub fn missing(&self) -> Vec<String> {
         let state = self.state.borrow();
         let down = state.services.iter().filter(|(_, service)| service.process.is_none());
@@ -342,14 +341,14 @@ impl Cluster {
         down.map(|((machine, service), _)| format!("{service} on {}", name(*machine))).collect()
     }
 
-    /// All machines that can be cut off from each other.
+    /// All machines: controllers, nodes and login hosts.
     pub fn machines(&self) -> Vec<MachineId> {
         [&self.controllers[..], &self.nodes, &self.logins].concat()
     }
 }
 
 fn ended_by_itself(machine: MachineId, name: String, process: ProcKey) {
-    note(machine, 11, || format!("{name} ended by itself; it is started again"));
+    note(machine, 11, || format!("{name} exited; restarting it"));
     world::with(|w| {
         let at = w.now() + RESTART_AFTER;
         let again = move || {

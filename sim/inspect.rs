@@ -1,5 +1,5 @@
-//! The state of a world where a story stops: machines, services, processes, jobs as clients saw
-//! them, who seems to lead. Everything is seen from outside the components.
+//! The state dump at a breakpoint: machines, services, processes, the apparent leader and the jobs
+//! as last listed. Everything is observed from outside the components.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,18 +13,18 @@ thread_local! {
     static STATE: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Remembers what the world of this thread looks like now.
+/// Captures the state of this thread's world.
 pub(crate) fn stop_here() {
     let lines = world::try_with(|w| lines(w)).unwrap_or_default();
     STATE.set(Some(lines));
 }
 
-/// What was remembered.
+/// Takes the captured state.
 pub fn take() -> Option<Vec<String>> {
     STATE.take()
 }
 
-/// The state of a world in lines.
+/// Formats the state of a world.
 fn lines(w: &World) -> Vec<String> {
     let mut lines = vec![format!("the world at {}", clock_text(w.now()).trim_start())];
     for machine in &w.machines {
@@ -61,7 +61,7 @@ fn lines(w: &World) -> Vec<String> {
     lines
 }
 
-/// Requests without an answer, and jobs as they were last listed.
+/// Formats the unanswered submissions and the last job listing.
 fn requests(history: &History) -> Vec<String> {
     let mut open: BTreeMap<&str, u32> = BTreeMap::new();
     let mut listed = None;

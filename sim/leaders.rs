@@ -1,6 +1,5 @@
-//! What is seen of leaders and of the log: which member applied what, believed to lead which term,
-//! had a proposal answered, and answered a read. Given to a model checker, which judges it by
-//! `tla/Failover/FailoverHistory.tla`.
+//! Records leadership claims, acknowledged proposals and answered reads, which the model checker
+//! validates against `tla/Failover/FailoverHistory.tla`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,20 +15,20 @@ use flurm_tla::LogSeen;
 
 use crate::steps::seen;
 
-/// Tells whom a member takes for the leader.
+/// Returns a member's view of the leader.
 type Belief = Box<dyn Fn() -> Option<Leader>>;
 
 thread_local! {
     static BELIEFS: RefCell<BTreeMap<u64, Belief>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The term that a member believes to lead.
+/// Returns the term in which `member` claims leadership.
 pub(crate) fn term_led_by(member: u64) -> Option<u64> {
     let leader = BELIEFS.with_borrow(|beliefs| beliefs.get(&member)?())?;
     (leader.id == member).then_some(leader.term)
 }
 
-/// A member's log with whatever crosses it watched.
+/// Wraps a member's log and records the calls to it.
 pub(crate) struct WatchedLog<E: Env> {
     member: u64,
     log: Arc<dyn OrderedLog<E>>,
@@ -43,7 +42,7 @@ impl<E: Env> WatchedLog<E> {
         Self { member, log }
     }
 
-    /// Notes the term that this member believes to lead.
+    /// Records a leadership claim of this member.
     fn note_belief(&self, leader: Option<Leader>) {
         if let Some(leader) = leader.filter(|leader| leader.id == self.member) {
             seen(LogSeen::Leads { member: self.member, term: leader.term });

@@ -1,7 +1,7 @@
-//! Seeded simulation of FLURM: worlds, engines, faults, workloads, oracles and the runner.
+//! Deterministic simulation of FLURM: worlds, engines, faults, workloads, oracles and the runner.
 //!
-//! The same components that `bin` binds to the operating system are bound here to a world that
-//! lives in memory, in virtual time, and does exactly what one seed says.
+//! The components that `bin` runs on the operating system run here in an in-memory world with
+//! virtual time, fully determined by one seed.
 
 pub mod cluster;
 pub mod engine;

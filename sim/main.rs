@@ -1,11 +1,11 @@
 //! `flurm-sim`: runs, replays and checks simulations. See `docs/development/simulation.md`.
 //!
-//! This executable replaces the C library's clocks, entropy and thread creation with tripwires: a
-//! simulation that reaches for one of them fails, anything else gets the real thing.
+//! This executable wraps libc's clocks, entropy and thread creation in tripwires: using them fails
+//! a simulation, but works normally outside one.
 
 #![expect(
     unsafe_code,
-    reason = "replacing the allocator and symbols of the C library is not possible without"
+    reason = "replacing the allocator and symbols of the C library requires unsafe code"
 )]
 
 use std::process::ExitCode;
@@ -17,7 +17,8 @@ mod tripwires;
 
 fn main() -> ExitCode {
     allocator::settle();
-    // SAFETY: no handler is installed; a reader that leaves, as `head` does, ends this program quietly.
+    // SAFETY: installs no handler. The default action exits quietly when a reader such as `head`
+    // closes the pipe.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     runner::main(&arguments).into()

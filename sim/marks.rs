@@ -1,5 +1,5 @@
-//! Marks: every rare path that a `sometimes!` names, here and in the components, so that a run over
-//! many scenarios can tell which were never reached.
+//! Coverage marks: the rare paths named by `sometimes!` in the simulator and the components, listed
+//! so that a sweep can report those it never reached.
 
 /// Every mark. A test compares the list with the sources.
 pub const KNOWN: &[&str] = &[
@@ -120,22 +120,22 @@ mod tests {
 
     use super::*;
 
-    /// Marks that one source text names.
+    /// Extracts the marks from a source file.
     fn marks_in(text: &str) -> Vec<String> {
         let calls = text.split(concat!("sometimes", "!(")).skip(1);
-        // The text is the last argument; conditions hold no texts.
+        // The name is the last argument; conditions contain no string literals.
         let named = calls.filter_map(|call| call.split('"').nth(1));
         named.map(str::to_owned).collect()
     }
 
-    fn collect(folder: &Path, found: &mut BTreeSet<String>) {
-        for entry in std::fs::read_dir(folder).expect("a folder of sources") {
-            let path = entry.expect("a name in a folder of sources").path();
+    fn collect(dir: &Path, found: &mut BTreeSet<String>) {
+        for entry in std::fs::read_dir(dir).expect("a source directory") {
+            let path = entry.expect("a directory entry").path();
             if path.is_dir() && !path.ends_with("target") {
                 collect(&path, found);
             } else if path.extension().is_some_and(|ext| ext == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a source is text");
-                // The macro's own tests and documentation name marks that nobody reaches.
+                // The macro's own tests and docs use example marks.
                 if !path.ends_with("base/mark.rs") {
                     found.extend(marks_in(&text));
                 }
@@ -147,8 +147,8 @@ mod tests {
     fn the_list_is_what_the_sources_say() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut found = BTreeSet::new();
-        for folder in ["src", "sim"] {
-            collect(&root.join(folder), &mut found);
+        for dir in ["src", "sim"] {
+            collect(&root.join(dir), &mut found);
         }
         let known: BTreeSet<String> = KNOWN.iter().map(|mark| (*mark).to_owned()).collect();
         assert_eq!(known, found, "the first is this list, the second the sources");

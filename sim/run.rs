@@ -1,5 +1,5 @@
-//! One seed of one scenario: builds the world, lets the story happen, heals it, waits until all is
-//! done, and judges.
+//! Runs one seed of a scenario: builds the world, runs the workloads and faults, heals the cluster,
+//! waits for it to settle, and checks the oracles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,26 +22,26 @@ use crate::world::trace::{Break, Kind, Line, Stamp, clock_text};
 use crate::world::{self, MICRO, MachineId, Nanos, SECOND, World};
 use crate::{steps, system};
 
-/// Where clients reach a controller.
+/// Controller port for clients.
 const CLIENT_PORT: u16 = 6817;
-/// Where controllers reach each other.
+/// Controller port for Raft.
 const PEER_PORT: u16 = 6830;
-/// Machines of clients.
+/// Number of login hosts, on which clients run.
 pub const LOGINS: u8 = 2;
 
 /// The kind of [`Failure::EnginesDiffer`].
 pub const ENGINES_DIFFER: &str = "engines_differ";
 
-/// How a run went wrong.
+/// The reason a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// A component, or the simulator, panicked.
     Panic(String),
-    /// An oracle found something.
+    /// An oracle reported a violation.
     Oracle(Violation),
-    /// Not everything was done in time; who waits for what.
+    /// The cluster did not settle in time; lists the unfinished work.
     Unsettled(Vec<String>),
-    /// The seed failed under some engines and not under others; what each said.
+    /// The seed failed on some engines only; describes each verdict.
     EnginesDiffer(String),
 }
 
@@ -67,7 +67,11 @@ impl std::fmt::Display for Failure {
                 write!(f, "{} at {}: {}", violation.oracle, at.trim_start(), violation.text)
             }
             Self::Unsettled(reasons) => {
-                write!(f, "not done in time: {}", reasons.first().map_or("?", String::as_str))?;
+                write!(
+                    f,
+                    "did not settle in time: {}",
+                    reasons.first().map_or("?", String::as_str)
+                )?;
                 if reasons.len() > 1 {
                     write!(f, " (and {} more)", reasons.len() - 1)?;
                 }
@@ -77,70 +81,70 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// What to keep of a run.
+/// Optional data to record during a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Keep {
-    /// Readable lines.
+    /// Trace lines.
     pub lines: bool,
     /// The hash after each event.
     pub hashes: bool,
-    /// How often each kind of task was polled.
+    /// Poll counts by task type.
     pub tasks: bool,
-    /// What to draw.
+    /// Timeline data.
     pub scene: bool,
-    /// What is on the disks at the end.
+    /// Final disk contents.
     pub disks: bool,
-    /// What a model checker may judge.
+    /// Histories for the model checker.
     pub histories: bool,
 }
 
 /// Files of one machine at the end: path and content.
 pub type Files = Vec<(PathBuf, Vec<u8>)>;
 
-/// How a run went.
+/// Result of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// Hash over everything that happened.
+    /// Hash of all events.
     pub digest: String,
-    /// Events hashed.
+    /// Number of events.
     pub events: u64,
     /// Virtual time at the end.
     pub simulated: Nanos,
-    /// The first step of a job that the specification does not have.
+    /// The first job transition that `Step.tla` does not allow.
     pub refused: Option<Violation>,
-    /// What went wrong.
+    /// `None` if the run passed.
     pub failure: Option<Failure>,
     /// Marks reached, and how often.
     pub marks: BTreeMap<&'static str, u64>,
-    /// Knobs that were drawn, and what they were.
+    /// Values of the randomized knobs.
     pub knobs: BTreeMap<&'static str, u64>,
     /// Submissions that were accepted.
     pub accepted: u64,
     /// Job processes that were started.
     pub started: u64,
-    /// How many events of each kind there were.
+    /// Event counts by kind.
     pub kinds: Vec<(&'static str, u64)>,
-    /// How often each kind of task was polled, when counted.
+    /// Poll counts by task type, if recorded.
     pub tasks: Vec<(&'static str, u64)>,
-    /// Readable lines, when kept.
+    /// Trace lines, if recorded.
     pub lines: Vec<Line>,
-    /// Each event, when kept.
+    /// Hash after each event, if recorded.
     pub hashes: Vec<Stamp>,
-    /// Coarse states of affairs the run went through.
+    /// Abstract states that the run visited.
     pub situations: BTreeSet<Situation>,
-    /// The names of the machines, by number.
+    /// Host names, indexed by machine ID.
     pub machines: Vec<String>,
-    /// What to draw, when kept.
+    /// Timeline data, if recorded.
     pub scene: Option<Scene>,
-    /// The disks at the end, when kept, by machine.
+    /// Final disk contents by machine, if recorded.
     pub disks: Vec<(String, Files)>,
-    /// Where the story stopped, and what the world looked like then.
+    /// The event that hit the breakpoint, and the state dump taken there.
     pub stopped: Option<(u64, Vec<String>)>,
     /// When everything was healed.
     pub healed_at: Option<Nanos>,
-    /// What a model checker may judge, when kept.
+    /// Histories for the model checker, if recorded.
     pub histories: Histories,
 }
 
@@ -190,7 +194,7 @@ fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
     Built { controllers, nodes, logins }
 }
 
-/// The source of everything that is drawn for a scenario, not for the world.
+/// Returns the RNG for scenario parameters, which is independent of the world's.
 fn seed_rng(seed: u64) -> Rng {
     Rng::from_seed(seed).child("scenario")
 }
@@ -200,8 +204,8 @@ pub fn run_seed(engine: Engine, scenario: &Scenario, seed: u64, keep: Keep) -> O
     run_seed_until(engine, scenario, seed, keep, None)
 }
 
-/// Runs one seed on an engine. Where the story stops, the state of the world is kept; the run itself
-/// goes on to its end, so that its verdict is known too.
+/// Like [`run_seed`], but captures the state at the breakpoint `stop`. The run still continues to
+/// its end, so its verdict is known.
 pub fn run_seed_until(
     engine: Engine,
     scenario: &Scenario,
@@ -226,8 +230,8 @@ pub fn run_seed_until(
     }
     mark::start_recording();
     steps::begin(keep.histories);
-    let story = scenario.clone();
-    let (world, result) = engine.run(world, move || Box::pin(tell(story, built, rng)));
+    let owned = scenario.clone();
+    let (world, result) = engine.run(world, move || Box::pin(drive(owned, built, rng)));
     cluster::set_current(None);
     crate::light::end();
     let steps::Watched { refused, kept } = steps::end();
@@ -236,9 +240,9 @@ pub fn run_seed_until(
     let marks = mark::stop_recording();
     let failure = match result {
         Err(text) => Some(Failure::Panic(text)),
-        Ok(reasons) => judge(scenario, &world, reasons),
+        Ok(reasons) => check(scenario, &world, reasons),
     };
-    // Last: what crossed a boundary says more to whoever reads it.
+    // Prefer externally visible failures, which are easier to understand.
     let failure = failure.or_else(|| refused.clone().map(Failure::Oracle));
     let count = |wanted: fn(&Effect) -> bool| {
         world.history.effects().iter().filter(|(_, effect)| wanted(effect)).count() as u64
@@ -275,7 +279,7 @@ fn disks_of(world: &World) -> Vec<(String, Files)> {
     world.machines.iter().map(files).collect()
 }
 
-fn judge(scenario: &Scenario, world: &World, reasons: Vec<String>) -> Option<Failure> {
+fn check(scenario: &Scenario, world: &World, reasons: Vec<String>) -> Option<Failure> {
     let violation = |name: &String| oracle::judge(name, &world.history);
     let checked = scenario.workload.iter().try_for_each(|one| one.workload().check(&world.history));
     if let Err(text) = checked {
@@ -321,7 +325,7 @@ fn plan_for(scenario: &Scenario, cluster: &Cluster, rng: &Rng) -> Vec<Planned> {
     explicit.unwrap_or_else(|| fault::plan(&scenario.fault, cluster, rng, trouble))
 }
 
-/// How long trouble lasts and what breaks, when `seed` runs.
+/// Returns the length of the fault phase and the fault plan for `seed`.
 pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
     let rng = seed_rng(seed);
     let mut ids = (0..).map(MachineId);
@@ -333,8 +337,8 @@ pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
     (trouble_of(scenario, &rng), plan_for(scenario, &cluster, &rng))
 }
 
-/// The story of one seed; what is still missing at the end.
-async fn tell(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
+/// The main task of a run. Returns the work that is unfinished at the end.
+async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
     let Built { controllers, nodes, logins } = built;
     let cluster = Cluster::new(controllers, nodes, logins, CLIENT_PORT, PEER_PORT);
     cluster::set_current(Some(std::rc::Rc::clone(&cluster)));
@@ -367,14 +371,14 @@ async fn tell(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
     }
 }
 
-/// Whether a glance tells that not everything is done.
+/// Cheap check for unfinished work; false is not conclusive.
 fn is_waiting(working: &[ProcKey]) -> bool {
     world::with(|w| {
         working.iter().any(|key| w.processes.get(*key).is_some()) || oracle::is_waiting(&w.history)
     })
 }
 
-/// Looks at every output file, as its owner would.
+/// Reads every job output file and records its content in the history.
 fn read_outputs(w: &mut World) {
     let now = w.now();
     for ((machine, path), written) in w.history.outputs.clone() {
@@ -389,7 +393,7 @@ fn missing(cluster: &Cluster, working: &[ProcKey]) -> Vec<String> {
     let busy =
         world::with(|w| working.iter().filter(|key| w.processes.get(**key).is_some()).count());
     if busy > 0 {
-        missing.push(format!("{busy} clients still work"));
+        missing.push(format!("{busy} clients have not finished"));
     }
     if !missing.is_empty() {
         missing.extend(cluster.missing().into_iter().map(|service| format!("down: {service}")));

@@ -1,20 +1,18 @@
-//! Situations: how many different states of affairs the seeds of a sweep reach.
+//! Situations: a coverage measure that counts the distinct abstract states a sweep visits.
 //!
-//! A situation is what an onlooker outside the system could say at one moment, in coarse words: how
-//! many submissions wait for an answer and whether any was repeated, how many acknowledged jobs have
-//! not run yet, how many job processes live and on how many machines, whether a job has run more than
-//! once, whether something was refused, given up, cancelled or lost with the power, whether faults are
-//! over, and what kind of thing happened last. Numbers are put into a few classes, so the count says
-//! how much of the space of coarse states was visited. It says nothing about states inside a component.
+//! A situation summarizes the externally visible state: unanswered and retried submissions,
+//! accepted jobs that have not run, live job processes and their machines, jobs that ran more than
+//! once, refusals, abandoned requests, cancellations, power losses, whether faults have ended, and
+//! the kind of the last effect. Counts are bucketed. State inside components is not covered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::world::history::{Answer, Effect, Gone, History, JobProcess};
 
-/// One situation, as the digits of its classes.
+/// A situation, encoded with one digit per bucket.
 pub type Situation = u64;
 
-/// The class of a number: 0, 1, 2, 3 (3 to 5), 4 (6 to 11), 5 (more).
+/// Buckets a count: 0, 1, 2, 3 (3 to 5), 4 (6 to 11), 5 (more).
 fn class(count: usize) -> u64 {
     match count {
         0..=2 => count as u64,
@@ -24,11 +22,11 @@ fn class(count: usize) -> u64 {
     }
 }
 
-/// Classes are digits of this base.
+/// Radix of the encoding.
 const BASE: u64 = 8;
 
 #[derive(Default)]
-struct Onlooker<'h> {
+struct Observer<'h> {
     open: BTreeMap<&'h str, u32>,
     waiting: BTreeSet<u32>,
     live: BTreeMap<(u32, u32), Option<u32>>,
@@ -44,8 +42,8 @@ fn place(process: &JobProcess) -> (u32, u32) {
     (process.machine.0, process.pid)
 }
 
-impl<'h> Onlooker<'h> {
-    /// Sees one effect; its kind, as a class.
+impl<'h> Observer<'h> {
+    /// Applies an effect and returns the bucket of its kind.
     fn see(&mut self, effect: &'h Effect) -> u64 {
         match effect {
             Effect::Submitting { key, tries } => {
@@ -128,11 +126,11 @@ impl<'h> Onlooker<'h> {
 
 /// The situations a history went through.
 pub fn situations(history: &History) -> BTreeSet<Situation> {
-    let mut onlooker = Onlooker::default();
+    let mut observer = Observer::default();
     let mut seen = BTreeSet::new();
     for (_, effect) in history.effects() {
-        let kind = onlooker.see(effect);
-        seen.insert(onlooker.digits(kind).into_iter().fold(0, |sum, digit| sum * BASE + digit));
+        let kind = observer.see(effect);
+        seen.insert(observer.digits(kind).into_iter().fold(0, |sum, digit| sum * BASE + digit));
     }
     seen
 }
@@ -141,7 +139,7 @@ pub fn situations(history: &History) -> BTreeSet<Situation> {
 mod tests {
     use super::*;
 
-    fn told(effects: &[Effect]) -> usize {
+    fn count(effects: &[Effect]) -> usize {
         let mut history = History::default();
         for (at, effect) in effects.iter().enumerate() {
             history.push(at as u64, effect.clone());
@@ -155,11 +153,11 @@ mod tests {
         let accepted =
             |key: &str, job| Effect::Submitted { key: key.into(), answer: Answer::Accepted(job) };
         let once = [submitting("a"), accepted("a", 1)];
-        assert_eq!(told(&once), 2);
+        assert_eq!(count(&once), 2);
         let cancel = |job| Effect::Cancelled { job, answer: Answer::Done };
         let pairs = [submitting("a"), submitting("b"), cancel(1), cancel(2)];
-        assert_eq!(told(&pairs), 4);
+        assert_eq!(count(&pairs), 4);
         let repeated = Effect::Submitting { key: "a".into(), tries: 1 };
-        assert_eq!(told(&[submitting("a"), repeated.clone(), repeated]), 2);
+        assert_eq!(count(&[submitting("a"), repeated.clone(), repeated]), 2);
     }
 }

@@ -1,9 +1,9 @@
-//! The step oracle: every committed command makes of each job what `tla/Step/Step.tla` allows.
+//! The step oracle: every committed command must change each job as `tla/Step/Step.tla` allows.
 //!
-//! It stands between the log and the replicated state of every controller, sees each committed command
-//! once, when the first member applies it, and looks at the jobs before and after. Jobs before are
-//! those after the last command, on whichever member that was applied: so what a snapshot or a restart
-//! loses shows, too. And an entry of the log that was applied once is never another one.
+//! It sits between the log and each controller's state machine, and checks a command once, when the
+//! first member applies it. The prior state is that after the previous command, on whichever member
+//! applied it, so state lost in a snapshot or restart is detected too. It also checks that all
+//! members apply the same entry at each index.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -23,49 +23,49 @@ use crate::oracle::Violation;
 use crate::world;
 use crate::world::history::Content;
 
-/// The kind of failure that a refused step is.
+/// Failure kind of a refused step.
 pub const NAME: &str = "step_is_allowed";
 
-/// How the files of a replicated log begin (`flurm_raft`).
+/// File name prefix of `flurm_raft` log segments.
 const LOG_FILES: &str = "log-";
 
 static SPEC: OnceLock<StepSpec> = OnceLock::new();
 
 thread_local! {
-    static JUDGE: RefCell<Option<StepJudge<'static>>> = const { RefCell::new(None) };
+    static CHECKER: RefCell<Option<StepJudge<'static>>> = const { RefCell::new(None) };
     static WATCH: RefCell<Option<Watch>> = const { RefCell::new(None) };
 }
 
-/// What was seen of one run.
+/// The oracle's state for one run.
 #[derive(Default)]
 struct Watch {
     steps: Steps,
-    /// The member that applied the last command first, unless its state was made anew since.
+    /// The member that first applied the last command, unless its state has been reset since.
     first: Option<u64>,
     /// Term and length of every entry that was applied.
     applied: BTreeMap<u64, (u64, usize)>,
     refused: Option<Violation>,
-    /// All steps, when they are kept.
+    /// All steps, if they are recorded.
     kept: Option<Kept>,
 }
 
 /// The steps of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
-    /// Each with how many effects the world had seen before it.
+    /// Each step with the number of effects that preceded it.
     pub(crate) steps: Vec<(usize, JobId, Step)>,
     /// The attempts of all jobs, by number.
     pub(crate) attempts: AttemptNumbers,
-    /// What was seen of the log.
+    /// Log events.
     pub(crate) log: Vec<LogSeen>,
-    /// What was seen of the members' votes and logs.
+    /// Vote and storage events of the members.
     pub(crate) raft: Vec<RaftSeen>,
-    /// States that were written down or read again; their places are their numbers.
+    /// Distinct snapshots taken or restored; the index identifies each.
     states: Vec<Content>,
 }
 
 impl Kept {
-    /// A state's number.
+    /// Interns a snapshot and returns its index.
     fn state(&mut self, bytes: &[u8]) -> u64 {
         let state = Content::of(bytes);
         let known = self.states.iter().position(|other| *other == state);
@@ -81,7 +81,7 @@ impl Kept {
             Visible::Applied(at, Carried::Blank) => {
                 self.log.push(LogSeen::Began { member, index: at.index, term: at.term });
             }
-            // A change of members has a place in the log like a command; the first one has none.
+            // A membership change takes a log index like a command, except the initial one.
             Visible::Applied(at, Carried::Members(_)) if at.index > 0 => {
                 self.log.push(LogSeen::Applied { member, index: at.index, term: at.term });
             }
@@ -95,18 +95,18 @@ impl Kept {
     }
 }
 
-/// What was seen of a run.
+/// The oracle's result for one run.
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
     /// The first step that was refused.
     pub(crate) refused: Option<Violation>,
-    /// All steps, when they were kept.
+    /// All steps, if they were recorded.
     pub(crate) kept: Option<Kept>,
 }
 
-/// Begins to watch this thread's run. `keep`: the steps are wanted in the end.
+/// Starts checking this thread's run. With `keep`, also records the steps.
 pub(crate) fn begin(keep: bool) {
-    JUDGE.with_borrow_mut(|judge| {
+    CHECKER.with_borrow_mut(|judge| {
         judge.get_or_insert_with(|| {
             let spec = SPEC.get_or_init(|| StepSpec::read().expect("Step.tla can be evaluated"));
             spec.judge().expect("Step.tla has the constants that it is given")
@@ -119,14 +119,14 @@ pub(crate) fn begin(keep: bool) {
     }
 }
 
-/// Ends it.
+/// Stops checking and returns the result.
 pub(crate) fn end() -> Watched {
     witness::unwatch();
     let seen = |watch: Watch| Watched { refused: watch.refused, kept: watch.kept };
     WATCH.take().map(seen).unwrap_or_default()
 }
 
-/// Notes what was seen of the log, when it is wanted; its number.
+/// Records a log event and returns its index, if recording is on.
 pub(crate) fn seen(what: LogSeen) -> Option<usize> {
     with_kept(|kept| {
         kept.log.push(what);
@@ -134,8 +134,8 @@ pub(crate) fn seen(what: LogSeen) -> Option<usize> {
     })
 }
 
-/// A member's state is made anew: what it applies next may show that something was lost.
-fn made_anew(member: u64) {
+/// Forces a comparison of all jobs after a member's state is reset, to detect lost state.
+fn on_state_reset(member: u64) {
     WATCH.with_borrow_mut(|watch| {
         if let Some(watch) = watch {
             watch.first.take_if(|first| *first == member);
@@ -143,7 +143,7 @@ fn made_anew(member: u64) {
     });
 }
 
-/// Notes a state that a member writes down, or with `restored` that it reads again.
+/// Records that a member took or restored a snapshot.
 fn noted_state(member: u64, bytes: &[u8], restored: bool) {
     with_kept(|kept| {
         let state = kept.state(bytes);
@@ -158,13 +158,13 @@ fn with_kept<T>(note: impl FnOnce(&mut Kept) -> T) -> Option<T> {
     WATCH.with_borrow_mut(|watch| watch.as_mut().and_then(|watch| watch.kept.as_mut()).map(note))
 }
 
-/// Whether the log of a member is on its disk. Members are the first machines, in order.
+/// Whether a member's log is durable. Members are the first machines, in order.
 fn is_durable(member: u64) -> bool {
     let place = usize::try_from(member.saturating_sub(1)).unwrap_or(usize::MAX);
     world::with(|w| w.machines.get(place).is_some_and(|machine| machine.disk.is_durable(LOG_FILES)))
 }
 
-/// A way to agree, with whatever it agrees on watched.
+/// Wraps a consensus implementation to observe the commands it commits.
 #[derive(Clone, Copy, Debug)]
 pub struct Tap<C>(pub C);
 
@@ -181,7 +181,7 @@ impl<E: Env, C: Consensus<E>> Consensus<E> for Tap<C> {
             Some(replica) => {
                 let member = config.id;
                 seen(LogSeen::Started { member });
-                made_anew(member);
+                on_state_reset(member);
                 let tapped = Tapped { member, replica: Arc::clone(replica) };
                 let tapped = Arc::new(RwLock::new(tapped));
                 let log = self.0.start(env, config, tapped, handshake).await?;
@@ -198,7 +198,7 @@ impl<E: Env, C: Consensus<E>> Consensus<E> for Tap<C> {
     }
 }
 
-/// Any other state machine: only that a command was applied is noted.
+/// Wraps a state machine other than [`Replica`]; records commands without checking them.
 struct Noted<S> {
     member: u64,
     machine: Arc<RwLock<S>>,
@@ -222,7 +222,7 @@ impl<S: StateMachine> StateMachine for Noted<S> {
     }
 }
 
-/// A controller's replica, with each command that it applies looked at.
+/// Wraps a controller's replica and checks each applied command.
 struct Tapped {
     member: u64,
     replica: Arc<RwLock<Replica>>,
@@ -249,7 +249,7 @@ impl StateMachine for Tapped {
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
         noted_state(self.member, bytes, true);
-        made_anew(self.member);
+        on_state_reset(self.member);
         self.replica.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
     }
 }
@@ -260,7 +260,7 @@ impl Watch {
         let entry = (term, bytes.len());
         if let Some(earlier) = self.applied.get(&index) {
             if *earlier != entry {
-                let text = "StateMachineSafety: an entry that was applied is another one";
+                let text = "StateMachineSafety: conflicting entries applied at one index";
                 self.refuse(format!("{text}: {index}, of term {}, then {term}", earlier.0));
             }
             return;
@@ -270,14 +270,14 @@ impl Watch {
         if !newest {
             return;
         }
-        // What cannot be decoded has stopped the replica.
+        // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
         let look = match self.first.replace(member) == Some(member) {
             true => Look::Touched,
             false => Look::All,
         };
         for (job, step) in self.steps.after(&command, replica.cluster(), look) {
-            let verdict = JUDGE.with_borrow_mut(|judge| match judge {
+            let verdict = CHECKER.with_borrow_mut(|judge| match judge {
                 Some(judge) => judge.judge(&step),
                 None => Ok(()),
             });

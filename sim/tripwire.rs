@@ -1,7 +1,7 @@
 //! Tripwires: the real clock, entropy and threads are forbidden inside a simulation.
 //!
-//! The `flurm-sim` executable overrides the C library's symbols (see `tripwires.rs`); each override
-//! calls [`check`] first. A library cannot do that for its user, so here is only the flag.
+//! Only an executable can wrap libc's symbols, so the wrappers are in `tripwires.rs` of
+//! `flurm-sim`. They call [`check`]; this module holds the per-thread state.
 
 use std::cell::Cell;
 
@@ -15,15 +15,15 @@ pub fn armed() -> bool {
     ARMED.try_with(Cell::get).unwrap_or(false)
 }
 
-/// Notes that `what` was reached for, inside a simulation. Called from within functions of the C
-/// library, which must not unwind, so the run goes on and fails when it ends.
+/// Records that a simulation used `what`. The callers are C functions, which must not unwind, so
+/// the run continues and fails at its end.
 pub fn check(what: &'static str) {
     if armed() && !std::thread::panicking() {
         TRIPPED.set(Some(what));
     }
 }
 
-/// What was reached for since this was last asked.
+/// Takes the last recorded violation.
 pub fn take_tripped() -> Option<&'static str> {
     TRIPPED.take()
 }
@@ -50,15 +50,15 @@ thread_local! {
     static FIXED_ENTROPY: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Lets this thread draw the keys of the standard library's hasher, once, from fixed bytes. Maps of
-/// dependencies then have the same order in every process.
+/// Seeds this thread's `RandomState` with fixed bytes, so that hash maps in dependencies iterate in
+/// the same order in every process.
 pub fn settle_hashing() {
     FIXED_ENTROPY.set(true);
     let _the_thread_keeps_the_keys = std::hash::RandomState::new();
     FIXED_ENTROPY.set(false);
 }
 
-/// Whether entropy asked for now is a known constant.
+/// Whether `getrandom` must return fixed bytes.
 pub fn entropy_is_fixed() -> bool {
     FIXED_ENTROPY.try_with(Cell::get).unwrap_or(false)
 }

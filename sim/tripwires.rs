@@ -1,19 +1,19 @@
-//! Tripwires before the C library's clocks, entropy and thread creation.
+//! Wrappers around libc's clocks, entropy and thread creation.
 //!
-//! The linker leads each call of `name` to `__wrap_name`, and `__real_name` to what was meant
-//! (`build.rs`; `--wrap` in ld(1)).
+//! The linker resolves `name` to `__wrap_name`, and `__real_name` to the original (see `build.rs`
+//! and `--wrap` in ld(1)).
 
 use std::ffi::{c_int, c_uint, c_void};
 
 use flurm_sim::tripwire;
 
-/// The byte every fixed draw of entropy consists of.
+/// Fill byte for fixed entropy.
 const FIXED: u8 = 0x5a;
 
 macro_rules! tripwires {
     ($($what:literal: fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty $before:block)*) => {$(
         /// # Safety
-        /// As the C library's function of this name.
+        /// Same contract as the wrapped libc function.
         #[unsafe(export_name = concat!("__wrap_", stringify!($name)))]
         unsafe extern "C" fn $name($($argument: $kind),*) -> $result {
             unsafe extern "C" {
@@ -22,7 +22,7 @@ macro_rules! tripwires {
             }
             $before
             tripwire::check(concat!($what, " (", stringify!($name), ")"));
-            // SAFETY: the arguments are passed on as they came.
+            // SAFETY: the arguments are forwarded unchanged.
             unsafe { real($($argument),*) }
         }
     )*};

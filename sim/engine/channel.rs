@@ -1,4 +1,4 @@
-//! Bounded channels with many senders.
+//! Bounded multi-producer, single-consumer channels.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -9,7 +9,7 @@ use openraft_rt::{
     Mpsc, MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError,
 };
 
-/// The channel family.
+/// The simulator's [`Mpsc`] implementation.
 #[derive(Debug)]
 pub struct SimMpsc;
 

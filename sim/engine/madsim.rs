@@ -1,7 +1,7 @@
-//! madsim as a judge: its executor, its timers, its network.
+//! The madsim cross-check engine: its executor, timers and network.
 //!
-//! Its network knows neither per-link delay nor loss, and closes a killed machine's connections at
-//! once; cuts are told to it link by link.
+//! Its network has no per-link delay or loss, and closes a killed machine's connections at once.
+//! Partitions are applied link by link.
 
 use std::cell::RefCell;
 use std::io;
@@ -17,10 +17,10 @@ use madsim::net::{Endpoint, NetSim};
 use madsim::runtime::{NodeHandle, Runtime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::cross_check::{self, GroupLauncher, Judge, Kernel};
+use super::cross_check::{self, ExternalKernel, GroupLauncher, Kernel};
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
-/// The judge.
+/// The madsim engine.
 #[derive(Debug)]
 pub struct Madsim;
 
@@ -92,7 +92,7 @@ impl Kernel for Madsim {
 
     fn spawn(machine: MachineId, task: TaskFuture) {
         let node = NODES.with_borrow(|nodes| nodes[machine.0 as usize].clone());
-        // The handle is dropped: the task runs on.
+        // Dropping the handle detaches the task.
         drop(node.spawn(task));
     }
 
@@ -138,7 +138,7 @@ impl Madsim {
         let latency = world.net.latency;
         config.net.send_latency = Duration::from_nanos(latency.min)
             ..Duration::from_nanos(latency.max.max(latency.min + 1));
-        world.set_launcher(Rc::new(GroupLauncher::<Judge>(PhantomData)));
+        world.set_launcher(Rc::new(GroupLauncher::<ExternalKernel>(PhantomData)));
         world.follow_clock(<Self as Kernel>::now);
         world.set_link_hook(Rc::new(|source, target, link| {
             let id = |machine: MachineId| NODES.with_borrow(|n| n[machine.0 as usize].id());
@@ -177,7 +177,7 @@ impl Madsim {
     }
 }
 
-/// Waits for the first future; the second is polled beside it.
+/// Polls both futures and returns the output of `main`, or `None` if the other finishes first.
 pub(super) async fn first_of<T>(
     mut main: Pin<&mut impl Future<Output = T>>,
     mut beside: Pin<&mut impl Future<Output = ()>>,

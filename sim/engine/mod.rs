@@ -1,7 +1,7 @@
-//! Engines: executors, timers and networks with virtual time under which a world runs.
+//! Engines: the executors, virtual timers and networks that run a world.
 //!
-//! Components see one runtime, [`SimRt`], which hands tasks and timers to the engine of its thread. So
-//! all engines run the very same machine code, and it is built once.
+//! Components use one runtime, [`SimRt`], which dispatches to the engine of the current thread, so
+//! they are compiled once and all engines run the same machine code.
 
 mod channel;
 #[cfg(madsim)]
@@ -29,7 +29,7 @@ use crate::world::{LocalFuture, World};
 
 /// The network as a process sees it under any engine of this build.
 #[cfg(madsim)]
-pub type EngineNet = cross_check::JudgeNet<cross_check::Judge>;
+pub type EngineNet = cross_check::ExternalNet<cross_check::ExternalKernel>;
 /// The network as a process sees it under any engine of this build.
 #[cfg(not(madsim))]
 pub type EngineNet = crate::world::stream::SimNet;
@@ -39,10 +39,10 @@ thread_local! {
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Who polls tasks, keeps timers and carries bytes between machines.
+/// An implementation of task scheduling, timers and networking.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Engine {
-    /// Our own.
+    /// Our own engine.
     #[default]
     Own,
     /// madsim.
@@ -54,7 +54,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// Those of this build, our own first.
+    /// The engines in this build, our own first.
     pub const ALL: &[Self] = &[
         Self::Own,
         #[cfg(madsim)]
@@ -73,7 +73,7 @@ impl Engine {
             "madsim" | "turmoil" => {
                 format!("{text} needs a build with --cfg madsim; run ci/special")
             }
-            _ => format!("`{text}` is no engine"),
+            _ => format!("`{text}` is not an engine; expected own, madsim or turmoil"),
         })
     }
 
@@ -88,8 +88,8 @@ impl Engine {
         }
     }
 
-    /// Drives a world until `main` ends; gives it back with what `main` returned. `main` belongs to
-    /// no process; a panic anywhere comes back as words.
+    /// Runs the world until `main` finishes, and returns the world with the output of `main` or the
+    /// message of any panic. `main` belongs to no process.
     pub fn run<T: 'static>(
         self,
         world: World,
@@ -113,7 +113,7 @@ impl Engine {
     }
 }
 
-/// Makes panics inside simulations quiet and remembered; others are printed as ever.
+/// Installs a hook that silently records panics inside simulations and prints all others.
 pub fn remember_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -121,7 +121,7 @@ pub fn remember_panics() {
             before(info);
             return;
         }
-        let text = info.payload_as_str().unwrap_or("a panic without words");
+        let text = info.payload_as_str().unwrap_or("panic without a message");
         let place = info.location().map_or_else(String::new, |place| format!(" at {place}"));
         let text = format!("{text}{place}");
         LAST_PANIC.with_borrow_mut(|last| {
@@ -130,7 +130,7 @@ pub fn remember_panics() {
     }));
 }
 
-/// Runs `f`; a panic becomes words.
+/// Runs `f` with the tripwires armed, and converts a panic or a violation into an error.
 pub(crate) fn guarded<T>(f: impl FnOnce() -> T) -> Result<T, String> {
     LAST_PANIC.with_borrow_mut(|last| *last = None);
     let _before = crate::tripwire::take_tripped();
@@ -138,25 +138,25 @@ pub(crate) fn guarded<T>(f: impl FnOnce() -> T) -> Result<T, String> {
         let _armed = crate::tripwire::Armed::new();
         catch_unwind(AssertUnwindSafe(f))
     };
-    // The judges themselves ask for the time and for entropy.
+    // The cross-check engines use the clock and entropy themselves.
     let tripped = crate::tripwire::take_tripped().filter(|_| Engine::running() == Engine::Own);
     let result = result.map_err(|payload| {
-        let told = LAST_PANIC.with_borrow_mut(Option::take);
+        let recorded = LAST_PANIC.with_borrow_mut(Option::take);
         let words = payload.downcast_ref::<String>().cloned();
         let words = words.or_else(|| payload.downcast_ref::<&str>().map(|s| (*s).to_owned()));
-        told.or(words).unwrap_or_else(|| "a panic without words".to_owned())
+        recorded.or(words).unwrap_or_else(|| "panic without a message".to_owned())
     });
     match tripped {
-        Some(what) => Err(format!("a simulation reached for {what}")),
+        Some(what) => Err(format!("the simulation used {what}")),
         None => result,
     }
 }
 
-/// What the last panic on this thread said.
+/// Returns the recorded panic message of this thread.
 #[cfg(madsim)]
 pub(crate) fn last_panic() -> String {
-    let told = LAST_PANIC.with_borrow(Clone::clone);
-    told.unwrap_or_else(|| "a panic without words".to_owned())
+    let recorded = LAST_PANIC.with_borrow(Clone::clone);
+    recorded.unwrap_or_else(|| "panic without a message".to_owned())
 }
 
 // Released names.

@@ -1,4 +1,4 @@
-//! A mutex that is waited for.
+//! An async mutex.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -10,16 +10,16 @@ use openraft_rt::{Mutex, OptionalSend};
 
 #[derive(Debug)]
 struct Inner<T> {
-    /// Absent while someone holds the lock.
+    /// `None` while locked.
     value: Option<T>,
     waiting: VecDeque<Waker>,
 }
 
-/// A mutex whose guard may be held over a wait.
+/// A mutex whose guard may be held across an await.
 #[derive(Debug)]
 pub struct SimMutex<T>(StdMutex<Inner<T>>);
 
-/// Holds the value; gives it back when dropped.
+/// Owns the value and returns it to the mutex on drop.
 #[derive(Debug)]
 pub struct Guard<'a, T> {
     owner: &'a SimMutex<T>,

@@ -1,4 +1,4 @@
-//! Channels for one value.
+//! Oneshot channels.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use openraft_rt::{Oneshot, OneshotSender, OptionalSend};
 
-/// The channel family.
+/// The simulator's [`Oneshot`] implementation.
 #[derive(Debug)]
 pub struct SimOneshot;
 
@@ -29,13 +29,13 @@ pub struct OneSender<T>(Link<T>);
 #[derive(Debug)]
 pub struct OneReceiver<T>(Link<T>);
 
-/// The sender is gone and sent nothing.
+/// The sender was dropped without sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Closed;
 
 impl std::fmt::Display for Closed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the sender is gone")
+        f.write_str("sender dropped")
     }
 }
 

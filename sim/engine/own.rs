@@ -1,4 +1,4 @@
-//! Our own engine: tasks that belong to processes, and a ready set that is drawn from at random.
+//! Our own engine: a single-threaded executor that polls ready tasks in seeded random order.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -8,17 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use crate::world::env::Place;
+use crate::world::env::ProcessRef;
 use crate::world::history::Gone;
 use crate::world::process::{self, ProcKey};
 use crate::world::{self, Launcher, LocalFuture, TaskFuture, World};
 
-/// Polls without any passing of time after which a world is stuck in a loop; beside as many for each
-/// task, since all nodes of a large world may start at once.
+/// Polls at one virtual instant that indicate a livelock.
 const POLLS_AT_ONE_TIME_MAX: usize = 200_000;
-/// Polls of one task at one time that are no loop yet.
+/// Additional allowance per task, since all nodes of a large world may start at once.
 const POLLS_OF_TASK_MAX: usize = 50;
-/// The body that `run` polls itself.
+/// Slot number of the main future, which `run` polls directly.
 const ROOT: u32 = u32::MAX;
 
 struct TaskWaker {
@@ -43,16 +42,16 @@ impl Wake for TaskWaker {
 struct Task {
     number: u64,
     name: &'static str,
-    place: Place,
+    place: ProcessRef,
     future: Option<TaskFuture>,
     handle: Arc<TaskWaker>,
     waker: Waker,
 }
 
 struct Tasks {
-    place: Place,
+    place: ProcessRef,
     main: u64,
-    /// Slot of each task, by its number: the order of their making.
+    /// Slot of each task, keyed by task number, that is, in spawn order.
     slots: BTreeMap<u64, u32>,
 }
 
@@ -87,7 +86,7 @@ pub(super) fn run_world<T>(
 pub(super) struct OwnLauncher;
 
 impl Launcher for OwnLauncher {
-    fn start(&self, place: Place, main: TaskFuture) {
+    fn start(&self, place: ProcessRef, main: TaskFuture) {
         EXECUTOR.with_borrow_mut(|executor| {
             let number = executor.next_number;
             let tasks = Tasks { place, main: number, slots: BTreeMap::new() };
@@ -151,12 +150,12 @@ pub(super) fn clear() {
     POLLS.set(0);
 }
 
-/// Counts from now on how often each kind of task is polled, or stops counting.
+/// Starts or stops counting polls by task type.
 pub fn count_tasks(wanted: bool) {
     COUNTED.with_borrow_mut(|counted| *counted = wanted.then(BTreeMap::new));
 }
 
-/// How often each kind of task was polled; empty when it was not counted.
+/// Takes the poll counts by task type; empty if counting was off.
 pub fn tasks_counted() -> Vec<(&'static str, u64)> {
     COUNTED.with_borrow_mut(Option::take).into_iter().flatten().collect()
 }
@@ -199,7 +198,7 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
             }
             at_once += 1;
             if POLLS_AT_ONE_TIME_MAX < at_once {
-                look_for_loop(at_once, &next);
+                detect_livelock(at_once, &next);
             }
         }
         at_once = 0;
@@ -208,19 +207,19 @@ pub(super) fn run<T>(main: impl Future<Output = T>) -> T {
             w.advance_to(at.max(w.now()));
             Some(())
         });
-        assert!(advanced.is_some(), "everyone waits and nothing will ever happen");
+        assert!(advanced.is_some(), "deadlock: no task is ready and no event is scheduled");
         while world::fire_next() {}
     }
 }
 
-/// Ends a world in which time does not pass because tasks are always ready.
-fn look_for_loop(polls: usize, last: &TaskWaker) {
+/// Panics if virtual time cannot advance because tasks are always ready.
+fn detect_livelock(polls: usize, last: &TaskWaker) {
     let (tasks, name) = EXECUTOR.with_borrow(|executor| {
         let task = executor.slots.get(last.slot as usize).and_then(Option::as_ref);
         (executor.slots.len(), task.map_or("another", |task| task.name))
     });
     let polls_max = POLLS_AT_ONE_TIME_MAX + tasks * POLLS_OF_TASK_MAX;
-    assert!(polls < polls_max, "tasks are ready without end, the last of them {name}");
+    assert!(polls < polls_max, "livelock: time does not advance; last task: {name}");
 }
 
 /// Takes a ready task at random.
@@ -271,7 +270,7 @@ fn put_back(next: &TaskWaker, future: TaskFuture) {
     drop(orphan);
 }
 
-fn finish(next: &TaskWaker, place: Place) {
+fn finish(next: &TaskWaker, place: ProcessRef) {
     let (task, was_main) = EXECUTOR.with_borrow_mut(|executor| {
         let own = executor.slots[next.slot as usize].as_ref();
         if own.is_none_or(|task| task.number != next.number) {

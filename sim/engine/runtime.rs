@@ -14,9 +14,9 @@ use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use rand_chacha::rand_core::{Rng as _, TryRng};
 
 #[cfg(madsim)]
-use super::cross_check::{self, Judge, Kernel};
+use super::cross_check::{self, ExternalKernel, Kernel};
 use super::{Engine, SimMpsc, SimMutex, SimOneshot, SimWatch, own};
-use crate::world::env::Place;
+use crate::world::env::ProcessRef;
 use crate::world::{self, MachineId, Nanos, TaskFuture, Wait, World};
 
 /// The runtime of a simulated process.
@@ -79,7 +79,7 @@ impl Sub for SimInstant {
     }
 }
 
-/// Numbers from the world's seed.
+/// An RNG derived from the world's seed.
 #[derive(Clone, Copy, Debug)]
 pub struct SimRng;
 
@@ -110,7 +110,7 @@ impl std::fmt::Display for Cancelled {
     }
 }
 
-/// The time was up.
+/// A timeout expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed;
 
@@ -127,7 +127,7 @@ struct JoinState<T> {
     waker: Option<Waker>,
 }
 
-/// Waits for a task's value.
+/// A task's join handle.
 #[derive(Debug)]
 pub struct Join<T>(Arc<Mutex<JoinState<T>>>);
 
@@ -138,14 +138,14 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl<T: OptionalSend + 'static> Join<T> {
-    /// A task body for a future, and what waits for its value.
+    /// Wraps a future as a task and returns it with its join handle.
     pub(crate) fn of(
         future: impl Future<Output = T> + OptionalSend + 'static,
     ) -> (Self, TaskFuture) {
         let state = JoinState { value: None, over: false, waker: None };
         let state = Arc::new(Mutex::new(state));
         let promise = Promise(Arc::clone(&state));
-        // A block that awaits a future has room for it twice, and some are large.
+        // An async block stores an awaited future twice, and some are large.
         let future = Box::pin(future);
         let body = async move {
             let value = future.await;
@@ -184,18 +184,18 @@ impl<T> Drop for Promise<T> {
     }
 }
 
-/// A timer of the engine that runs.
+/// A timer of the running engine.
 pub enum Sleep {
-    /// An event of the world.
+    /// A timer in the world's event queue.
     Own(Wait),
-    /// A judge's.
+    /// A timer of a cross-check engine.
     #[cfg(madsim)]
     Judged(TaskFuture),
 }
 
-/// Longer naps are cut: the judges' clocks do not reach to the end of time.
+/// Sleeps are capped, because the clocks of the cross-check engines would overflow.
 #[cfg(madsim)]
-const NAP_MAX: Nanos = 30 * 24 * 3600 * world::SECOND;
+const SLEEP_MAX: Nanos = 30 * 24 * 3600 * world::SECOND;
 
 impl Sleep {
     fn until(at: Nanos) -> Self {
@@ -203,8 +203,8 @@ impl Sleep {
             Engine::Own => Self::Own(world::wait_until(at)),
             #[cfg(madsim)]
             Engine::Madsim | Engine::Turmoil => {
-                let span = at.saturating_sub(world::with(|w| w.now())).min(NAP_MAX);
-                Self::Judged(Box::pin(Judge::sleep(Duration::from_nanos(span))))
+                let span = at.saturating_sub(world::with(|w| w.now())).min(SLEEP_MAX);
+                Self::Judged(Box::pin(ExternalKernel::sleep(Duration::from_nanos(span))))
             }
         }
     }
@@ -222,17 +222,17 @@ impl Future for Sleep {
     }
 }
 
-/// Adds a task to the process that runs; outside of any it is dropped.
+/// Adds a task to the current process. Outside a process, the task is dropped.
 fn spawn(name: &'static str, body: TaskFuture) {
     let Some(place) = world::current() else { return };
     match Engine::running() {
         Engine::Own => own::spawn(place.process, name, body),
         #[cfg(madsim)]
-        Engine::Madsim | Engine::Turmoil => cross_check::spawn::<Judge>(place, body),
+        Engine::Madsim | Engine::Turmoil => cross_check::spawn::<ExternalKernel>(place, body),
     }
 }
 
-/// Bounds the wait for a future.
+/// A future with a timeout.
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     wait: Sleep,
@@ -355,14 +355,14 @@ impl AsyncRuntime for SimRt {
 }
 
 /// A process whose first task never ends, so that tasks can be spawned into it.
-fn alone(machine: MachineId) -> Place {
+fn alone(machine: MachineId) -> ProcessRef {
     let make = |_| -> world::TaskFuture { Box::pin(std::future::pending()) };
     let process = world::process::start_component(machine, "alone", (0, 0), make);
-    Place { machine, process }
+    ProcessRef { machine, process }
 }
 
 /// Polls `future` as part of a process.
-async fn within<T>(place: Place, future: impl Future<Output = T>) -> T {
+async fn within<T>(place: ProcessRef, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     std::future::poll_fn(|cx| {
         let before = world::set_current(Some(place));
@@ -422,7 +422,7 @@ mod tests {
     fn a_task_that_never_waits_ends_its_world() {
         let spin = async { while SimInstant::now() < SimInstant(world::SECOND) {} };
         let (_, result) = Engine::Own.run(World::new(1, false), || Box::pin(spin));
-        assert!(result.unwrap_err().contains("without ever waiting"));
+        assert!(result.unwrap_err().contains("without yielding"));
     }
 
     #[test]

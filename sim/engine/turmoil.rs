@@ -1,7 +1,7 @@
-//! turmoil as a judge: tokio's own executor per machine, turmoil's timers and TCP.
+//! The turmoil cross-check engine: a tokio executor per machine, with turmoil's timers and TCP.
 //!
-//! A segment that meets a cut link is lost for good and its connection never recovers, which no
-//! other engine does.
+//! Unlike on the other engines, a segment sent over a cut link is lost and its connection never
+//! recovers.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,22 +12,22 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use super::cross_check::{self, GroupLauncher, Judge, Kernel};
+use super::cross_check::{self, ExternalKernel, GroupLauncher, Kernel};
 use super::madsim::first_of;
 use crate::world::{self, LocalFuture, MachineId, Nanos, TaskFuture, World};
 
-/// Virtual time between two looks at a machine, busy or not: most of what this judge costs.
+/// Virtual time step. Every machine is polled at each step, which dominates this engine's cost.
 const TICK: Duration = Duration::from_millis(10);
-/// No story is longer.
-const STORY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Segments a connection holds.
+/// Upper bound on the virtual duration of a run.
+const SIMULATION_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Capacity of a connection in segments.
 const SEGMENTS_MAX: usize = 65_536;
 
-/// The judge.
+/// The turmoil engine.
 #[derive(Debug)]
 pub struct Turmoil;
 
-/// What a machine's agent does next.
+/// A request to a machine's agent task.
 enum Order {
     Start(TaskFuture),
     Drop(TaskFuture),
@@ -44,7 +44,7 @@ thread_local! {
     static LAST: std::cell::Cell<Nanos> = const { std::cell::Cell::new(0) };
 }
 
-/// Starts and drops the tasks of a machine, for ever: sockets must be dropped where they live.
+/// Spawns and drops a machine's tasks: turmoil sockets must be dropped on their own host.
 async fn agent(machine: MachineId) -> turmoil::Result {
     loop {
         let order = std::future::poll_fn(|cx| {
@@ -61,7 +61,7 @@ async fn agent(machine: MachineId) -> turmoil::Result {
         })
         .await;
         match order {
-            // The handle is dropped: the task runs on.
+            // Dropping the handle detaches the task.
             Order::Start(task) => drop(tokio::task::spawn(task)),
             Order::Drop(task) => drop(task),
         }
@@ -132,12 +132,12 @@ impl Turmoil {
     ) -> (World, Result<T, String>) {
         let machines: Vec<IpAddr> = world.machines.iter().map(|machine| machine.ip).collect();
         let mut builder = turmoil::Builder::new();
-        builder.simulation_duration(STORY_MAX).tick_duration(TICK).rng_seed(world.seed());
+        builder.simulation_duration(SIMULATION_MAX).tick_duration(TICK).rng_seed(world.seed());
         builder.min_message_latency(Duration::from_nanos(world.net.latency.min));
         builder.max_message_latency(Duration::from_nanos(world.net.latency.max));
         builder.tcp_capacity(SEGMENTS_MAX).enable_random_order();
         let ips = machines.clone();
-        world.set_launcher(Rc::new(GroupLauncher::<Judge>(PhantomData)));
+        world.set_launcher(Rc::new(GroupLauncher::<ExternalKernel>(PhantomData)));
         world.follow_clock(<Self as Kernel>::now);
         world.set_link_hook(Rc::new(move |source, target, link| {
             let (source, target) = (ips[source.0 as usize], ips[target.0 as usize]);
@@ -174,7 +174,7 @@ impl Turmoil {
         let result = match (panic, result, value) {
             (Some(text), _, _) | (None, Err(text) | Ok(Err(text)), _) => Err(text),
             (None, Ok(Ok(())), Some(value)) => Ok(value),
-            (None, Ok(Ok(())), None) => Err("the story did not end".to_owned()),
+            (None, Ok(Ok(())), None) => Err("the main task did not finish".to_owned()),
         };
         (world, result)
     }

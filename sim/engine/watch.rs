@@ -1,4 +1,4 @@
-//! Channels that hold the newest value.
+//! Watch channels, which hold the latest value.
 
 use std::future::poll_fn;
 use std::ops::Deref;
@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use openraft_rt::watch::SendError;
 use openraft_rt::{OptionalSend, OptionalSync, RecvError, Watch, WatchReceiver, WatchSender};
 
-/// The channel family.
+/// The simulator's [`Watch`] implementation.
 #[derive(Debug)]
 pub struct SimWatch;
 
@@ -37,7 +37,7 @@ pub struct WatchedReceiver<T> {
     seen: u64,
 }
 
-/// A look at the value.
+/// A borrow of the current value.
 #[derive(Debug)]
 pub struct Watched<'a, T>(RwLockReadGuard<'a, T>);
 

@@ -1,4 +1,4 @@
-//! Acts: one thing that breaks, with everything decided but who leads.
+//! Acts: concrete fault actions, with everything fixed except the identity of the leader.
 
 use std::rc::Rc;
 
@@ -14,49 +14,49 @@ use crate::world::tap::Trap;
 use crate::world::trouble::Trouble;
 use crate::world::{self, MachineId, Nanos, SECOND};
 
-/// Where daemons keep what must not be forgotten.
-const DATA_FOLDER: &str = "/var";
-/// A daemon that the kernel killed is started again after this long, as init does.
+/// Root of the daemons' persistent state.
+const DATA_DIR: &str = "/var";
+/// Delay before a daemon killed by the kernel is restarted, as an init system would.
 const RESTART_AFTER: Nanos = 2 * SECOND;
 
-/// One thing that breaks.
+/// A concrete fault action.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
     /// A controller goes down.
     Controller {
-        /// The one, unless the leader is meant.
+        /// The target for [`Who::Any`], or if there is no leader.
         machine: MachineId,
-        /// Who is meant.
+        /// Target selection.
         who: Who,
-        /// The moment that is waited for.
+        /// The trigger.
         when: When,
-        /// With its machine's power.
+        /// Cut the power instead of killing the daemon.
         power: bool,
     },
     /// A node daemon is killed, or its machine loses power.
     Node {
-        /// Where.
+        /// The target.
         machine: MachineId,
-        /// With the power.
+        /// Cut the power instead of killing the daemon.
         power: bool,
     },
-    /// Another service does not run.
+    /// Another service is killed.
     Service {
-        /// Where.
+        /// The target.
         machine: MachineId,
-        /// Its name.
+        /// Service name.
         service: String,
     },
-    /// Links change.
+    /// Links are cut, delayed or lossy.
     Links(LinkFault),
     /// The leader's links are cut.
     IsolateLeader,
-    /// The connections of a machine with others are reset.
+    /// A machine's remote connections are reset.
     Reset(MachineId),
-    /// The connections of a machine with others go dead without a word.
+    /// A machine's remote connections silently stop delivering.
     Deaden(MachineId),
-    /// A wall clock jumps by this many microseconds, or as many back (`MachineClock::jump`).
+    /// A wall clock jumps by this many microseconds; `MachineClock::jump` may invert the sign.
     Jump(MachineId, i64),
     /// A machine's clocks run fast or slow, in parts per million.
     Drift(MachineId, i64),
@@ -64,20 +64,20 @@ pub enum Act {
     Trouble(MachineId, Trouble),
     /// A machine loses power and everything it had stored.
     Wipe(MachineId),
-    /// A bit of a controller's synced files changes, and its daemon is killed.
+    /// A bit flips in a controller's synced files, and its daemon is killed.
     Rot {
-        /// Where.
+        /// The target.
         machine: MachineId,
-        /// Decides which file and bit.
+        /// Random value that selects the file and bit.
         draw: u64,
     },
     /// The kernel kills a process.
     KillProcess {
-        /// Where.
+        /// The target.
         machine: MachineId,
-        /// Only of this program.
+        /// Restricts the victim to this program.
         only: Option<String>,
-        /// Decides which.
+        /// Random value that selects the victim.
         draw: u64,
     },
 }
@@ -104,7 +104,7 @@ fn hold(cluster: &Rc<Cluster>, machine: MachineId, service: &str, lasts: Nanos) 
     cluster.begin(lasts, move || again.release(machine, &service));
 }
 
-/// Takes a controller down at its next answer to a client; the answer is lost.
+/// Takes a controller down at its next reply to a client, and drops that reply.
 fn take_down_at_reply(cluster: &Rc<Cluster>, machine: MachineId, power: bool, lasts: Nanos) {
     let later = Rc::clone(cluster);
     let action = Box::new(move || take_down(&later, machine, CONTROLLER, power, lasts));
@@ -113,7 +113,7 @@ fn take_down_at_reply(cluster: &Rc<Cluster>, machine: MachineId, power: bool, la
 }
 
 impl Act {
-    /// Lets it happen, and end after `lasts`.
+    /// Injects the fault and schedules its end after `lasts`.
     pub fn happen(&self, cluster: &Rc<Cluster>, lasts: Nanos) {
         match self {
             Self::Controller { machine, who, when, power } => {
@@ -160,7 +160,7 @@ impl Act {
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
                 world::with(|w| {
-                    w.machine_mut(*machine).disk.wipe_below(DATA_FOLDER.as_ref());
+                    w.machine_mut(*machine).disk.wipe_below(DATA_DIR.as_ref());
                     w.history.push(w.now(), Effect::DiskLost(*machine));
                 });
             }
@@ -171,7 +171,7 @@ impl Act {
         }
     }
 
-    /// As people read it.
+    /// Describes the act. The text is part of the run's digest.
     pub fn words(&self, name: impl Fn(MachineId) -> String) -> String {
         match self {
             Self::Controller { machine, who, when, power } => {
@@ -228,16 +228,16 @@ fn drift(cluster: &Rc<Cluster>, machine: MachineId, ppm: i64, lasts: Nanos) {
     });
 }
 
-/// What rotted may be beyond repair: once everything is healed, the operator empties the member's
-/// folder, as its daemon asks for, and it learns everything from its peers.
+/// Flips a bit. The damage may be unrecoverable, so at healing the operator empties the data
+/// directory, as the daemon's message advises, and the member catches up from its peers.
 fn rot(cluster: &Rc<Cluster>, machine: MachineId, draw: u64, lasts: Nanos) {
-    let rotten = world::with(|w| w.machine_mut(machine).disk.rot(DATA_FOLDER.as_ref(), draw));
+    let rotten = world::with(|w| w.machine_mut(machine).disk.rot(DATA_DIR.as_ref(), draw));
     if rotten {
         take_down(cluster, machine, CONTROLLER, false, lasts);
         let again = Rc::clone(cluster);
         cluster.until_healed(move || {
             again.hold(machine, CONTROLLER);
-            world::with(|w| w.machine_mut(machine).disk.wipe_below(DATA_FOLDER.as_ref()));
+            world::with(|w| w.machine_mut(machine).disk.wipe_below(DATA_DIR.as_ref()));
             again.release(machine, CONTROLLER);
         });
     }
@@ -267,7 +267,7 @@ fn break_links(cluster: &Rc<Cluster>, links: &LinkFault, lasts: Nanos) {
     cluster.begin(lasts, move || again.mend_links(number));
 }
 
-/// A number, or its negative.
+/// Returns `number` with a random sign.
 pub(super) fn either_way(rng: &mut Rng, number: i64) -> i64 {
     if rng.chance(0.5) { number } else { -number }
 }

@@ -1,5 +1,5 @@
-//! A few faults of many kinds, other ones for each seed (swarm testing). All at once would hide each other:
-//! where no leader lasts, no job gets as far as a node's disk.
+//! Swarm testing: each seed uses a different small subset of fault kinds. All kinds at once would
+//! mask each other: without a stable leader, no job reaches a node's disk.
 
 use std::sync::LazyLock;
 
@@ -18,13 +18,13 @@ static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(|| {
     toml::from_str(include_str!("anything.toml")).expect("a test reads the catalogue")
 });
 
-/// Some of the faults of `anything.toml`.
+/// A random subset of the faults in `anything.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Anything {
-    /// How many of them.
+    /// Size of the subset.
     kinds: CountRange,
-    /// Read with the scenario, so that no seed is the first to do it.
+    /// Loaded with the scenario, so that the lazy initialization never runs inside a seed.
     #[serde(skip, default = "catalogue")]
     among: &'static [FaultSpec],
 }

@@ -1,4 +1,4 @@
-//! Clocks: wall clocks that jump, and clocks that run fast or slow. Monotonic time never goes back.
+//! Clock faults: wall clock jumps and drift. Monotonic time never decreases.
 
 use serde::Deserialize;
 
@@ -12,9 +12,9 @@ use crate::world::MICRO;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClockJump {
-    /// By how much.
+    /// Size of the jump.
     by: SpanRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
 }
@@ -29,16 +29,16 @@ impl Fault for ClockJump {
     }
 }
 
-/// A machine's clocks, both of them, run fast or slow for a while.
+/// A machine's wall and monotonic clocks drift for a while.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClockDrift {
-    /// By how much, in parts per million.
+    /// Drift in parts per million.
     ppm: CountRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }

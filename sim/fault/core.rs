@@ -1,5 +1,5 @@
-//! A healed core: at the end of trouble some machines are broken for good, in a way drawn for each,
-//! and the others must get along without them.
+//! Partial healing: after the fault phase, machines outside a core stay broken, each in a random
+//! way, and the core must make progress without them.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use crate::world::net::{Link, LinkFault};
 use crate::world::trace::Kind;
 use crate::world::{self, MachineId};
 
-/// Breaks every controller and node outside a drawn core for good. Called before all else is healed.
+/// Permanently breaks every controller and node outside a random core. Call before healing.
 pub fn leave_broken(cluster: &Rc<Cluster>, core: Core, rng: &mut Rng) {
     let mut controllers = cluster.controllers.clone();
     let mut nodes = cluster.nodes.clone();

@@ -1,4 +1,4 @@
-//! Disks: errors, no room, slowness, loss, and bits that change by themselves.
+//! Disk faults: I/O errors, full and slow disks, disk loss and bit rot.
 
 use serde::Deserialize;
 
@@ -26,10 +26,10 @@ fn none() -> CountRange {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskErrors {
-    /// Whose disk.
+    /// Machines from which the target is picked.
     #[serde(default)]
     group: Group,
-    /// Percent of syncs that fail; what they should have made durable is not.
+    /// Percent of syncs that fail, leaving their data not durable.
     #[serde(default = "none")]
     sync_percent: CountRange,
     /// Percent of reads that fail.
@@ -38,10 +38,10 @@ pub(super) struct DiskErrors {
     /// Percent of writes that fail.
     #[serde(default = "none")]
     write_percent: CountRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -60,17 +60,17 @@ impl Fault for DiskErrors {
     }
 }
 
-/// A disk has no room for a while.
+/// A disk is temporarily full.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskFull {
-    /// Whose disk.
+    /// Machines from which the target is picked.
     #[serde(default)]
     group: Group,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -87,15 +87,15 @@ impl Fault for DiskFull {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskSlow {
-    /// Whose disk.
+    /// Machines from which the target is picked.
     #[serde(default)]
     group: Group,
-    /// By how much.
+    /// Added sync latency.
     adds: SpanRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -109,15 +109,15 @@ impl Fault for DiskSlow {
     }
 }
 
-/// One controller's disk is replaced by an empty one while its machine is off. Always the same
-/// controller's: a second member without a memory would be one too many.
+/// A controller's disk is replaced by an empty one while it is powered off. A run always picks the
+/// same controller, because the cluster tolerates only one member losing its state.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DiskLoss {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until it boots with the new disk.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -129,15 +129,15 @@ impl Fault for DiskLoss {
     }
 }
 
-/// Bits in the synced files of one controller change by themselves; then its daemon is killed, so
-/// that it reads them. Always the same controller's, since what rotted may be beyond repair there.
+/// Flips bits in a controller's synced files and restarts its daemon so that it reads them. A run
+/// always picks the same controller, because the damage may be unrecoverable.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BitRot {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until the daemon is started again.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -151,14 +151,14 @@ impl Fault for BitRot {
     }
 }
 
-/// A node boots with an empty spool, as one without a disk always does.
+/// A node reboots with an empty spool, as a diskless node does.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SpoolLoss {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long it has no power.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }

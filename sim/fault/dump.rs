@@ -1,5 +1,5 @@
-//! Plans as text: every fault of one seed, written into a scenario file as `[[plan]]` tables and read
-//! from there, to the nanosecond. Machines are named, so that a plan can be read and cut by hand.
+//! Conversion between fault plans and `[[plan]]` tables, exact to the nanosecond. Machines appear
+//! by name so that plans can be edited by hand.
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -10,7 +10,7 @@ use super::plan::Planned;
 use crate::world::script::{parse_span, span_text};
 use crate::world::{MachineId, Nanos};
 
-/// Begins a machine's number where its name is not known yet.
+/// Prefix of a serialized machine ID, before it is replaced by the host name.
 const NUMBER: &str = "machine #";
 
 impl Serialize for MachineId {
@@ -27,7 +27,7 @@ impl<'de> Deserialize<'de> for MachineId {
     }
 }
 
-/// Replaces machine numbers by names, or names by numbers, wherever a text is one.
+/// Recursively replaces each string for which `new` returns a value.
 fn rename(value: &mut Value, new: &impl Fn(&str) -> Option<String>) {
     match value {
         Value::String(text) => {
@@ -46,7 +46,7 @@ fn time_of(value: Option<&Value>, key: &str) -> Result<Nanos, String> {
     parse_span(text.ok_or_else(|| format!("a planned fault needs `{key}`, such as \"12.5s\""))?)
 }
 
-/// Writes a plan. `names` are the names of the machines, by number.
+/// Serializes a plan. `names` is indexed by machine ID.
 pub fn to_tables(plan: &[Planned], names: &[String]) -> Result<Vec<Table>, String> {
     let named = |text: &str| {
         let number: usize = text.strip_prefix(NUMBER)?.parse().ok()?;
@@ -64,7 +64,7 @@ pub fn to_tables(plan: &[Planned], names: &[String]) -> Result<Vec<Table>, Strin
     plan.iter().map(table).collect()
 }
 
-/// Reads a plan. `names` are the names of the machines, by number.
+/// Parses a plan. `names` is indexed by machine ID.
 pub fn from_tables(tables: &[Table], names: &[String]) -> Result<Vec<Planned>, String> {
     let numbered = |text: &str| {
         let number = names.iter().position(|name| name == text)?;
@@ -73,7 +73,7 @@ pub fn from_tables(tables: &[Table], names: &[String]) -> Result<Vec<Planned>, S
     let planned = |table: &Table| {
         if let Some(key) = table.keys().find(|key| !["at", "lasts", "act"].contains(&key.as_str()))
         {
-            return Err(format!("a planned fault has no `{key}`"));
+            return Err(format!("unknown key `{key}` in a planned fault"));
         }
         let mut act = table.get("act").cloned().ok_or("a planned fault needs `act`")?;
         rename(&mut act, &numbered);
@@ -135,6 +135,6 @@ mod tests {
         let named =
             |name: &str| format!("at = \"5s\"\nlasts = \"0s\"\nact = {{ jump = [\"{name}\", 5] }}");
         assert!(refused(&named("n9")).contains("no machine `n9`"));
-        assert!(refused(&format!("{}\nwhat = 1", named("n1"))).contains("no `what`"));
+        assert!(refused(&format!("{}\nwhat = 1", named("n1"))).contains("unknown key `what`"));
     }
 }

@@ -1,9 +1,7 @@
-//! The network: cuts of every shape, slow and lossy links, connections that end or go dead, names
-//! that do not resolve.
+//! Network faults: partitions, delay, loss, resets, half-open connections and DNS failures.
 //!
-//! A TCP stream neither reorders nor repeats what it carries, so neither does a link here. What can
-//! arrive twice or in another order is a request, over connections of their own: see the workload
-//! `submit_twice`.
+//! Like TCP, a link never reorders or duplicates data. Requests on separate connections can be
+//! reordered or duplicated; see the workload `submit_twice`.
 
 use serde::Deserialize;
 
@@ -19,36 +17,36 @@ use crate::world::{MachineId, Nanos};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Shape {
-    /// Two sides that hear nothing of each other.
+    /// Two sides, cut in both directions.
     #[default]
     TwoWay,
-    /// One side hears the other and not the reverse.
+    /// Two sides, cut in one direction.
     OneWay,
-    /// The leader hears nobody and nobody hears it.
+    /// The leader is cut off from all other machines.
     IsolateLeader,
-    /// One pair of machines cannot talk.
+    /// The link between two machines is cut.
     Pair,
-    /// Controllers and nodes cannot talk; each side is whole.
+    /// All links between controllers and nodes are cut.
     NodesFromControllers,
 }
 
-/// Links are cut.
+/// A network partition.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Partition {
-    /// How.
+    /// Selects the links to cut.
     #[serde(default)]
     shape: Shape,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
-    /// How often the same cut comes back.
+    /// Number of times the same partition recurs.
     #[serde(default = "never")]
     flaps: CountRange,
-    /// How long the links are whole between two flaps.
+    /// Healthy interval between recurrences.
     #[serde(default = "shortly")]
     whole_for: SpanRange,
 }
@@ -107,16 +105,16 @@ fn trouble(planner: &mut Planner<'_>, link: Link) -> Act {
     Act::Links(LinkFault::between(&[machine], &planner.cluster().machines(), link))
 }
 
-/// Links of one machine get slow; with seconds, a peer that hardly answers.
+/// Adds latency to a machine's links. Several seconds model a barely responsive peer.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Delay {
-    /// By how much.
+    /// Added latency.
     adds: SpanRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -136,10 +134,10 @@ impl Fault for Delay {
 pub(super) struct Loss {
     /// Percent of segments.
     percent: CountRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -153,11 +151,11 @@ impl Fault for Loss {
     }
 }
 
-/// Every connection of a machine with others is reset at both ends.
+/// Resets a machine's remote connections at both ends.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reset {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
 }
@@ -168,12 +166,12 @@ impl Fault for Reset {
     }
 }
 
-/// Every connection of a machine with others goes dead and says nothing, as when a firewall forgets
-/// it; new ones work.
+/// A machine's remote connections silently stop delivering, as when a firewall drops their state.
+/// New connections work.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HalfOpen {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
 }
@@ -184,14 +182,14 @@ impl Fault for HalfOpen {
     }
 }
 
-/// A machine's resolver knows no names.
+/// Name resolution fails on a machine.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NamesFail {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -205,16 +203,16 @@ impl Fault for NamesFail {
     }
 }
 
-/// A machine's sockets hold few bytes: whoever sends to it writes in pieces and waits, and it reads in pieces.
+/// Shrinks a machine's receive buffers, causing partial writes, backpressure and short reads.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FullBuffers {
-    /// What a connection to it holds, one byte at least.
+    /// Buffer size; at least 1.
     bytes: CountRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }

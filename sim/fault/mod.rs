@@ -1,8 +1,8 @@
-//! Faults: what scenario files may ask for, and how the seed turns it into a plan of acts.
+//! Fault kinds, and their expansion into a seeded plan.
 //!
-//! A plan is an explicit list of (time, act, how long). Machines are drawn when the plan is made,
-//! except "the leader", which is whoever leads when the time comes. A fault is a type in a file of
-//! its family: what it takes from a scenario, and which acts it plans. Its name stands in [`KINDS`].
+//! A plan is a list of (time, act, duration). Targets are chosen at planning time, except the
+//! leader, which is looked up at injection time. To add a kind, implement [`Fault`] for a type that
+//! holds its scenario keys and register it in [`KINDS`].
 
 mod act;
 mod anything;
@@ -28,9 +28,9 @@ pub use plan::{Planned, Planner, plan, schedule};
 use crate::scenario::kinds::{self, Kind};
 use crate::scenario::{CountRange, SpanRange};
 
-/// Something that a scenario lets break.
+/// A kind of fault that a scenario can inject.
 pub trait Fault: Debug + Send + Sync {
-    /// Adds what breaks, and when, to a plan.
+    /// Adds this fault's acts to the plan.
     fn plan(&self, planner: &mut Planner<'_>);
 }
 
@@ -79,7 +79,7 @@ kinds! {
 pub struct FaultSpec(Arc<dyn Fault>);
 
 impl FaultSpec {
-    /// Adds what breaks, and when, to a plan.
+    /// Adds this fault's acts to the plan.
     pub fn plan(&self, planner: &mut Planner<'_>) {
         self.0.plan(planner);
     }
@@ -92,31 +92,31 @@ impl<'de> Deserialize<'de> for FaultSpec {
     }
 }
 
-/// Which controller.
+/// The controllers that a fault targets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Who {
-    /// Any one.
+    /// A random controller.
     #[default]
     Any,
-    /// The one that leads.
+    /// The current leader.
     Leader,
-    /// All of them.
+    /// All controllers.
     All,
 }
 
-/// Which moment.
+/// The trigger of a controller fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum When {
-    /// Any time.
+    /// At the planned time.
     #[default]
     AnyTime,
-    /// When it next answers a client: the work is done and the answer is lost.
+    /// At its next reply to a client: the request takes effect but the reply is lost.
     AfterCommitBeforeReply,
 }
 
-/// Which machines.
+/// The machines that a fault may target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Group {
@@ -125,7 +125,7 @@ pub enum Group {
     Controllers,
     /// Nodes.
     Nodes,
-    /// Both.
+    /// Controllers and nodes.
     All,
 }
 

@@ -1,4 +1,4 @@
-//! From a scenario's faults and a seed to an explicit plan.
+//! Expands a scenario's faults into an explicit plan for one seed.
 
 use std::rc::Rc;
 
@@ -11,29 +11,29 @@ use crate::scenario::{CountRange, SpanRange};
 use crate::world::trace::{Kind, clock_text};
 use crate::world::{self, Event, MachineId, Nanos, SECOND};
 
-/// Nothing breaks before this moment, so that a cluster can form first.
+/// No fault starts before this time, so that the cluster can form.
 const CALM: Nanos = 2 * SECOND;
 
 /// A planned fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    /// When.
+    /// Start time.
     pub at: Nanos,
-    /// What.
+    /// The action.
     pub act: Act,
-    /// How long.
+    /// Duration.
     pub lasts: Nanos,
 }
 
 impl Planned {
-    /// As people read it.
+    /// Describes the planned fault.
     pub fn words(&self, name: impl Fn(MachineId) -> String) -> String {
         let lasts = self.lasts as f64 / SECOND as f64;
         format!("{} {} for {lasts:.3} s", clock_text(self.at), self.act.words(name))
     }
 }
 
-/// Draws moments, machines and spans from the seed for one fault.
+/// Draws the times, targets and durations for one fault.
 pub struct Planner<'a> {
     cluster: &'a Cluster,
     rng: Rng,
@@ -42,7 +42,7 @@ pub struct Planner<'a> {
     planned: Vec<Planned>,
 }
 
-/// Draws a plan, in the order of time.
+/// Draws a plan, sorted by time.
 pub fn plan(specs: &[FaultSpec], cluster: &Cluster, rng: &Rng, until: Nanos) -> Vec<Planned> {
     let mut planned = Vec::new();
     let victim = *rng.child("victim").pick(&cluster.controllers).expect("there is a controller");
@@ -56,7 +56,7 @@ pub fn plan(specs: &[FaultSpec], cluster: &Cluster, rng: &Rng, until: Nanos) -> 
     planned
 }
 
-/// Puts a plan into the world's future.
+/// Schedules the plan in this thread's world.
 pub fn schedule(plan: Vec<Planned>) {
     for planned in plan {
         let at = planned.at;
@@ -81,34 +81,34 @@ fn happen(planned: &Planned, cluster: &Rc<Cluster>) {
 }
 
 impl<'a> Planner<'a> {
-    /// The machines there are.
+    /// The target cluster.
     pub fn cluster(&self) -> &'a Cluster {
         self.cluster
     }
 
-    /// The fault's own chance.
+    /// This fault's RNG.
     pub fn rng(&mut self) -> &mut Rng {
         &mut self.rng
     }
 
-    /// The first moment at which something may break.
+    /// The earliest time for a fault.
     pub const fn beginning(&self) -> Nanos {
         CALM
     }
 
-    /// A moment while trouble lasts.
+    /// Draws a time within the fault phase.
     pub fn moment(&mut self) -> Nanos {
         self.rng.range(CALM..=self.until.max(CALM + 1))
     }
 
-    /// Plans one act. One that would fall after the trouble is left out: nobody would mend it.
+    /// Adds an act, unless it would start after the fault phase and so escape healing.
     pub fn push(&mut self, at: Nanos, lasts: Nanos, act: Act) {
         if at <= self.until.max(CALM + 1) {
             self.planned.push(Planned { at, act, lasts });
         }
     }
 
-    /// Plans an act a number of times, each at a moment and for a span of its own.
+    /// Adds `times` acts, each with a random start and duration.
     pub fn repeat(
         &mut self,
         times: CountRange,
@@ -124,22 +124,22 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Any controller.
+    /// Picks a random controller.
     pub fn controller(&mut self) -> MachineId {
         *self.rng.pick(&self.cluster.controllers).expect("there is a controller")
     }
 
-    /// The one controller of this run whose disk may lose what it held.
+    /// The only controller that may lose durable data in this run.
     pub fn victim(&self) -> MachineId {
         self.victim
     }
 
-    /// Any node.
+    /// Picks a random node.
     pub fn node(&mut self) -> Option<MachineId> {
         self.rng.pick(&self.cluster.nodes).copied()
     }
 
-    /// Any machine.
+    /// Picks a random machine.
     pub fn machine(&mut self) -> MachineId {
         *self.rng.pick(&self.cluster.machines()).expect("there is a machine")
     }

@@ -1,4 +1,4 @@
-//! Processes: those that cannot be made, and those that the kernel ends.
+//! Process faults: failing or slow forks, and kills by the kernel.
 
 use serde::Deserialize;
 
@@ -12,17 +12,17 @@ fn always() -> CountRange {
     CountRange::new(100, 100)
 }
 
-/// A node cannot make processes (`EAGAIN` of fork).
+/// `fork` fails with `EAGAIN` on a node.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ForkFailure {
     /// Percent of starts that fail.
     #[serde(default = "always")]
     percent: CountRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -37,11 +37,11 @@ impl Fault for ForkFailure {
     }
 }
 
-/// The kernel kills one step daemon of a node; its job lives on without it.
+/// Kills a step daemon; its job keeps running.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KillStepDaemon {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
 }
@@ -55,11 +55,11 @@ impl Fault for KillStepDaemon {
     }
 }
 
-/// A node is out of memory, and the kernel kills one of its processes, whichever.
+/// The OOM killer kills a random process on a node.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OomKill {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
 }
@@ -73,16 +73,16 @@ impl Fault for OomKill {
     }
 }
 
-/// A node is overloaded: processes take long to be made, and as long again to do anything.
+/// An overloaded node delays each fork, and then the child's startup.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ForkSlow {
-    /// How much longer at most.
+    /// Maximum of each delay.
     adds: SpanRange,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }

@@ -1,4 +1,4 @@
-//! Daemons that are killed and machines that lose power: one, many, again and again.
+//! Daemon crashes and power losses: single, correlated and repeated.
 
 use serde::Deserialize;
 
@@ -9,20 +9,20 @@ use crate::cluster::MUNGED;
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::{MachineId, Nanos};
 
-/// `kill -9` of controllers, which are started again.
+/// Kills controllers with SIGKILL and restarts them.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KillController {
-    /// Which.
+    /// Target selection.
     #[serde(default)]
     who: Who,
-    /// At which moment.
+    /// The trigger.
     #[serde(default)]
     when: When,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until it is started again.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -41,16 +41,16 @@ impl Fault for KillController {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PowerLossController {
-    /// Which.
+    /// Target selection.
     #[serde(default)]
     who: Who,
-    /// At which moment.
+    /// The trigger.
     #[serde(default)]
     when: When,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until it boots.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -65,23 +65,23 @@ impl Fault for PowerLossController {
     }
 }
 
-/// A daemon crashes again shortly after each start, while it still recovers.
+/// A daemon crashes repeatedly, shortly after each start, during recovery.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CrashLoop {
-    /// Of which machines one is taken.
+    /// Machines from which the target is picked.
     #[serde(default)]
     group: Group,
-    /// How many loops.
+    /// Number of loops.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
     /// Crashes of one loop.
     #[serde(default = "few")]
     crashes: CountRange,
-    /// How long it stays down each time.
+    /// Downtime after each crash.
     #[serde(default = "down_shortly")]
     down_for: SpanRange,
-    /// How long it is up between two crashes.
+    /// Uptime between crashes.
     #[serde(default = "up_shortly")]
     up_for: SpanRange,
 }
@@ -113,14 +113,14 @@ impl Fault for CrashLoop {
     }
 }
 
-/// `kill -9` of a node's daemon; its step daemons and jobs live on.
+/// Kills a node daemon with SIGKILL; its step daemons and jobs keep running.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KillNodeDaemon {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until it is started again.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -137,10 +137,10 @@ impl Fault for KillNodeDaemon {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PowerLossNode {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Until it boots.
+    /// Downtime.
     #[serde(default = "seconds")]
     down_for: SpanRange,
 }
@@ -153,22 +153,22 @@ impl Fault for PowerLossNode {
     }
 }
 
-/// A random part of a group goes down almost at once and comes back in another order.
+/// A random subset of a group goes down almost at once and returns in a different order.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Swizzle {
-    /// Of which machines.
+    /// Machines from which the targets are picked.
     #[serde(default)]
     group: Group,
-    /// By losing power rather than by a kill.
+    /// Cut the power instead of killing the daemons.
     #[serde(default)]
     power: bool,
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// Within which span they go down.
+    /// Window in which they go down.
     within: SpanRange,
-    /// How long each is down.
+    /// Downtime of each.
     down_for: SpanRange,
 }
 
@@ -193,18 +193,18 @@ impl Fault for Swizzle {
     }
 }
 
-/// Every daemon is stopped and started again, as when a new release is put in place: one controller after the
-/// other, then the nodes, some at a time. Step daemons live on.
+/// A rolling restart: controllers one by one, then node daemons in batches. Step daemons keep
+/// running.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Upgrade {
-    /// How long each is down.
+    /// Downtime of each batch.
     #[serde(default = "seconds")]
     down_for: SpanRange,
-    /// How long an operator looks on before the next.
+    /// Pause between batches.
     #[serde(default = "seconds")]
     pause: SpanRange,
-    /// Nodes at a time.
+    /// Nodes per batch.
     #[serde(default = "once_to_thrice")]
     nodes: CountRange,
 }
@@ -234,14 +234,14 @@ impl Fault for Upgrade {
     }
 }
 
-/// munged of a machine does not run: nobody there can sign or open anything.
+/// munged is down on a machine, so credentials cannot be encoded or decoded there.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MungeDown {
-    /// How often.
+    /// Number of occurrences.
     #[serde(default = "once_to_thrice")]
     times: CountRange,
-    /// How long.
+    /// Duration.
     #[serde(default = "seconds")]
     lasts: SpanRange,
 }
@@ -255,7 +255,7 @@ impl Fault for MungeDown {
 }
 
 impl Planner<'_> {
-    /// What takes a machine's daemon down, or its power.
+    /// Returns the act that kills a machine's daemon or cuts its power.
     fn down(&self, machine: MachineId, power: bool) -> Act {
         if self.cluster().controllers.contains(&machine) {
             Act::Controller { machine, who: Who::Any, when: When::AnyTime, power }
@@ -274,7 +274,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans an act at a moment drawn before.
+    /// Adds an act at a given time.
     fn add(&mut self, at: Nanos, lasts: Nanos, act: Act) {
         self.push(at, lasts, act);
     }

@@ -1,4 +1,4 @@
-//! The steps by which members agree. Each is atomic; the world says when it happens.
+//! The replication rules. Each is an atomic step, scheduled as a world event.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -9,25 +9,25 @@ use flurm_tla::LogSeen;
 
 use super::entries::{Entry, Position, Snapshot};
 use super::state::{
-    Forwarded, Hooks, Life, Member, Progress, Promise, ReadPromise, Standing, Ways,
+    Forwarded, Hooks, Incarnation, Member, Progress, Promise, ReadPromise, RejoinState, Settings,
 };
 use crate::steps::seen;
 use crate::world::{self, Event, MILLI, MachineId, Nanos, SECOND, fs, net, trouble};
 
-/// Entries of one message at most.
+/// Maximum number of entries per append.
 const ENTRIES_MAX: usize = 64;
-/// Longest wait before a leader goes on with a member that is back.
+/// Maximum delay before a leader resumes replication to a reachable member.
 const RESUME_MAX: Nanos = SECOND;
-/// Pause before a majority that did not answer is asked again.
+/// Retry interval of a read without a quorum.
 const READ_AGAIN: Nanos = 100 * MILLI;
 
-/// Times in a run that members suspect a leader that lives.
+/// Maximum number of spurious election timeouts per run.
 const SUSPICIONS_MAX: u64 = 2;
-/// The first moment of a suspicion, and the last.
+/// Window in which spurious election timeouts occur.
 const SUSPICIONS_FROM: Nanos = 3 * SECOND;
 const SUSPICIONS_UNTIL: Nanos = 60 * SECOND;
 
-/// A message from a leader.
+/// An AppendEntries request, possibly with a snapshot.
 struct Append {
     from: u64,
     to: u64,
@@ -38,7 +38,7 @@ struct Append {
     commit: u64,
 }
 
-/// A read that waits for a majority.
+/// A read that awaits confirmation by a quorum.
 struct Read {
     member: u64,
     number: u64,
@@ -53,13 +53,13 @@ pub(super) struct Ensemble {
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) voters: Vec<u64>,
     pub(super) rng: Rng,
-    /// Every member was up at once: the cluster has begun.
-    pub(super) born: bool,
-    /// What was ever committed, index to term. Looked at by an assertion only.
+    /// Set once all members have been up at the same time.
+    pub(super) bootstrapped: bool,
+    /// Term of every committed index. Used only for an assertion.
     committed: BTreeMap<u64, u64>,
 }
 
-/// Has a step happen later.
+/// Schedules a step after a delay.
 pub(super) fn later(after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
     let event = Event::Call(Box::new(|| {
         super::with(step);
@@ -71,13 +71,13 @@ pub(super) fn later(after: Nanos, step: impl FnOnce(&mut Ensemble) + 'static) {
 }
 
 impl Ensemble {
-    /// Without members.
+    /// Creates an ensemble without members.
     pub(super) fn new(rng: Rng) -> Self {
         let (members, committed) = (BTreeMap::new(), BTreeMap::new());
-        Self { members, voters: Vec::new(), rng, born: false, committed }
+        Self { members, voters: Vec::new(), rng, bootstrapped: false, committed }
     }
 
-    /// Draws when members will suspect their leader for no reason.
+    /// Schedules the spurious election timeouts.
     pub(super) fn plan_suspicions(&mut self) {
         for _ in 0..self.rng.range(0..=SUSPICIONS_MAX) {
             let at = self.rng.range(SUSPICIONS_FROM..=SUSPICIONS_UNTIL);
@@ -85,18 +85,18 @@ impl Ensemble {
         }
     }
 
-    /// How many members make a majority.
+    /// The quorum size.
     pub(super) fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// How long something takes from one member to another; `None` when it does not arrive.
-    pub(super) fn crossing(&self, from: u64, to: u64) -> Option<Nanos> {
+    /// Draws the latency between two members; `None` if the target is unreachable.
+    pub(super) fn transit_time(&self, from: u64, to: u64) -> Option<Nanos> {
         let (source, target) = (self.members.get(&from)?.machine, self.members.get(&to)?.machine);
-        world::with(|w| net::crossing(w, source, target))
+        world::with(|w| net::transit_time(w, source, target))
     }
 
-    /// How long a member's disk takes to sync.
+    /// Draws the duration of a sync on a member's disk.
     pub(super) fn sync_time(&self, id: u64) -> Nanos {
         let machine = self.members.get(&id).map(|member| member.machine);
         machine.map_or(0, |machine| world::with(|w| fs::sync_time(w, machine)))
@@ -109,13 +109,13 @@ impl Ensemble {
         }
     }
 
-    /// Rule *Start*: a process of a member begins with what survived.
+    /// Rule *Start*: a member restarts from its surviving state. Returns the incarnation number.
     pub(super) fn start(
         &mut self,
         id: u64,
         machine: MachineId,
         voters: Vec<u64>,
-        ways: Ways,
+        settings: Settings,
         hooks: Rc<dyn Hooks>,
         disk_is_new: bool,
     ) -> u64 {
@@ -128,9 +128,9 @@ impl Ensemble {
             flurm_base::sometimes!("a light member lost its disk");
             let lives = member.lives;
             *member = Member::new(id, machine);
-            (member.lives, member.standing) = (lives, Standing::Shut);
+            (member.lives, member.rejoin) = (lives, RejoinState::Shut);
         } else if boots != member.boots {
-            // Of what was not synced when the power failed, a part at the front may have survived.
+            // A prefix of the unsynced entries may survive a power loss.
             let mut keep = member.synced;
             while keep < member.entries.last_index() && self.rng.chance(survive) {
                 keep += 1;
@@ -145,10 +145,10 @@ impl Ensemble {
         member.boots = boots;
         member.lives += 1;
         let number = member.lives;
-        member.life = Some(Life {
+        member.life = Some(Incarnation {
             number,
             hooks,
-            ways,
+            settings,
             leader: None,
             commit: 0,
             applied: 0,
@@ -157,7 +157,7 @@ impl Ensemble {
             syncing: false,
             suspects_until: 0,
             delay_seen: 0,
-            stands: false,
+            campaigning: false,
             stopped: None,
             published: None,
             handler: None,
@@ -169,24 +169,24 @@ impl Ensemble {
             life.hooks.restore(&snapshot.state);
             (life.commit, life.applied) = (snapshot.at.index, snapshot.at.index);
         }
-        self.born |= self.members.len() == self.voters.len()
+        self.bootstrapped |= self.members.len() == self.voters.len()
             && self.members.values().all(|member| member.life.is_some());
         self.publish(id);
-        self.disturbed();
+        self.on_connectivity_change();
         number
     }
 
-    /// Rule *Crash*: a process ends. What it has written stays unless the power fails.
+    /// Rule *Crash*: the process exits. Its writes survive unless the power fails.
     pub(super) fn crash(&mut self, id: u64, number: u64) {
         let Some(member) = self.members.get_mut(&id) else { return };
         if member.number() == Some(number) {
             let life = member.life.take();
             drop(life);
-            self.disturbed();
+            self.on_connectivity_change();
         }
     }
 
-    /// Rule *Propose*: a member that believes that it leads appends.
+    /// Rule *Propose*: a member that considers itself leader appends an entry.
     pub(super) fn propose(&mut self, id: u64, number: u64, command: Vec<u8>, promise: Promise) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let leads = member.leads();
@@ -206,7 +206,7 @@ impl Ensemble {
         self.replicate(id);
     }
 
-    /// Has a leader's own entries stored, one sync at a time.
+    /// Starts syncing the leader's log, one sync at a time.
     pub(super) fn sync(&mut self, id: u64) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let (last, synced) = (member.entries.last(), member.synced);
@@ -242,7 +242,7 @@ impl Ensemble {
         world::with(|w| trouble::sync_fails(w, machine))
     }
 
-    /// Rule *Send*: a leader sends what each other member lacks, one message at a time to each.
+    /// Rule *Send*: the leader sends missing entries, with one message in flight per follower.
     pub(super) fn replicate(&mut self, id: u64) {
         for to in self.voters.clone() {
             if to != id {
@@ -252,48 +252,48 @@ impl Ensemble {
     }
 
     fn send(&mut self, from: u64, to: u64) {
-        let crossing = self.crossing(from, to);
+        let transit_time = self.transit_time(from, to);
         let Some(member) = self.members.get_mut(&from) else { return };
         let Some(term) = member.leads() else { return };
         let Member { entries, snapshot, life: Some(life), .. } = member else { return };
         let commit = life.commit;
         let progress = life.progress.entry(to).or_default();
         let last = entries.last_index();
-        let news = progress.next <= last || progress.told < commit || !progress.follows;
+        let news = progress.next <= last || progress.commit_sent < commit || !progress.follows;
         if progress.busy || !news {
             return;
         }
-        let Some(crossing) = crossing else { return };
+        let Some(transit_time) = transit_time else { return };
         progress.busy = true;
         let held = entries.before().index;
         let sent = snapshot.clone().filter(|_| progress.next <= held);
         let index = sent.as_ref().map_or(progress.next - 1, |snapshot| snapshot.at.index);
-        let term_before = entries.term_at(index).expect("a leader holds what it sends after");
+        let term_before = entries.term_at(index).expect("the leader has the previous entry");
         let previous = Position { index, term: term_before };
         let entries = entries.after(index, ENTRIES_MAX);
         let append = Append { from, to, term, snapshot: sent, previous, entries, commit };
-        later(crossing, move |all| all.append(append));
+        later(transit_time, move |all| all.append(append));
     }
 
-    /// Rule *Append*: a message of a leader arrives.
+    /// Rule *Append*: a follower handles an append.
     fn append(&mut self, append: Append) {
         let Append { from, to, term, previous, commit, .. } = append;
-        let refused = self.crossing(from, to).is_none();
+        let refused = self.transit_time(from, to).is_none();
         let Some(member) = self.members.get_mut(&to) else { return };
         let Some(number) = member.number().filter(|_| !refused) else {
             return self.lost(from, to, term);
         };
         if term < member.term {
-            return self.told_of(to, from);
+            return self.reply_with_term(to, from);
         }
-        match member.standing {
-            Standing::Shut => return self.lost(from, to, term),
-            Standing::Follows { term: least, .. } if term < least => {
+        match member.rejoin {
+            RejoinState::Shut => return self.lost(from, to, term),
+            RejoinState::Follows { term: least, .. } if term < least => {
                 return self.lost(from, to, term);
             }
-            Standing::Follows { .. } | Standing::Full => {}
+            RejoinState::Follows { .. } | RejoinState::Full => {}
         }
-        member.hear_term(term);
+        member.observe_term(term);
         let life = member.life.as_mut().expect("its number was read just now");
         life.leader = Some(Leader { id: from, term });
         if let Some(snapshot) = &append.snapshot {
@@ -306,7 +306,7 @@ impl Ensemble {
             true => Ok(take(member, previous.index, append.entries)),
             false => {
                 let known = member.life.as_ref().map_or(0, |life| life.commit);
-                // A position that is purged here is committed here.
+                // A purged index is committed.
                 if previous.index < member.entries.before().index { Ok(known) } else { Err(known) }
             }
         };
@@ -321,7 +321,7 @@ impl Ensemble {
         self.acknowledge(to, number, from, term, stored);
     }
 
-    /// Rule *Store*, for a follower: what it took is stored, and then the leader hears of it.
+    /// Rule *Store*, for a follower: syncs the new entries, then acknowledges them.
     fn acknowledge(
         &mut self,
         id: u64,
@@ -335,7 +335,7 @@ impl Ensemble {
         let upto = stored.unwrap_or(0);
         let last = Position { index: upto, term: member.entries.term_at(upto).unwrap_or(0) };
         let storing = if dirty { self.sync_time(id) } else { 0 };
-        let Some(back) = self.crossing(id, leader) else {
+        let Some(back) = self.transit_time(id, leader) else {
             return later(storing, move |all| {
                 all.stored(id, number, last);
                 all.lost(leader, id, term);
@@ -343,7 +343,7 @@ impl Ensemble {
         };
         later(storing + back, move |all| {
             let failed = dirty && !all.stored(id, number, last);
-            let unheard = all.crossing(id, leader).is_none();
+            let unheard = all.transit_time(id, leader).is_none();
             if failed || unheard {
                 return all.lost(leader, id, term);
             }
@@ -351,7 +351,7 @@ impl Ensemble {
         });
     }
 
-    /// What a follower took is on its disk. False when the process or the entries are gone.
+    /// Completes a follower's sync. Returns false if it failed, or the process or entries are gone.
     fn stored(&mut self, id: u64, number: u64, upto: Position) -> bool {
         let failed = self.disk_fails(id);
         let Some(member) = self.members.get_mut(&id) else { return false };
@@ -368,9 +368,10 @@ impl Ensemble {
         same
     }
 
-    /// A message or its answer is lost: the leader sends again when something changes, or later.
+    /// Handles a lost append or reply: the leader retries after a delay or a connectivity change.
     fn lost(&mut self, leader: u64, to: u64, term: u64) {
-        let reachable = self.crossing(leader, to).is_some() && self.crossing(to, leader).is_some();
+        let reachable =
+            self.transit_time(leader, to).is_some() && self.transit_time(to, leader).is_some();
         let Some(member) = self.members.get_mut(&leader) else { return };
         if member.leads() != Some(term) {
             return;
@@ -386,23 +387,23 @@ impl Ensemble {
         }
     }
 
-    /// Rule *Depose*: who is behind in terms hears of a later one.
-    pub(super) fn told_of(&mut self, from: u64, to: u64) {
-        let Some(back) = self.crossing(from, to) else { return };
+    /// Rule *Depose*: a member with a stale term learns of a later one.
+    pub(super) fn reply_with_term(&mut self, from: u64, to: u64) {
+        let Some(back) = self.transit_time(from, to) else { return };
         let Some(term) = self.members.get(&from).map(|member| member.term) else { return };
         later(back, move |all| {
-            if all.crossing(from, to).is_none() {
+            if all.transit_time(from, to).is_none() {
                 return;
             }
             if let Some(member) = all.members.get_mut(&to).filter(|member| member.life.is_some()) {
-                member.hear_term(term);
+                member.observe_term(term);
                 all.publish(to);
-                all.disturbed();
+                all.on_connectivity_change();
             }
         });
     }
 
-    /// Rule *Acknowledge*: a leader hears what a follower has stored.
+    /// Rule *Acknowledge*: the leader handles a follower's reply.
     fn acknowledged(&mut self, id: u64, from: u64, term: u64, stored: Result<u64, u64>) {
         let Some(member) = self.members.get_mut(&id) else { return };
         if member.leads() != Some(term) {
@@ -417,7 +418,7 @@ impl Ensemble {
             Ok(upto) => {
                 progress.stored = progress.stored.max(upto);
                 progress.next = upto + 1;
-                progress.told = progress.told.max(commit.min(upto));
+                progress.commit_sent = progress.commit_sent.max(commit.min(upto));
             }
             Err(known) => progress.next = known + 1,
         }
@@ -425,8 +426,8 @@ impl Ensemble {
         self.send(id, from);
     }
 
-    /// Rule *Commit*: an entry of the leader's own term that a majority has stored is committed,
-    /// and with it all before it.
+    /// Rule *Commit*: an entry of the current term that a quorum has stored is committed, along
+    /// with all earlier entries.
     pub(super) fn commit(&mut self, id: u64) {
         let majority = self.majority();
         let Some(member) = self.members.get_mut(&id) else { return };
@@ -440,20 +441,20 @@ impl Ensemble {
             return;
         }
         life.commit = upto;
-        // Before they are applied, which may put them into a snapshot.
+        // Check first: applying may compact the entries into a snapshot.
         self.check_committed(id, upto);
         self.members.entry(id).and_modify(Member::apply);
         self.publish(id);
         self.replicate(id);
     }
 
-    /// Whatever is committed once is never anything else.
+    /// Asserts that a committed entry never changes.
     fn check_committed(&mut self, id: u64, upto: u64) {
         let Some(member) = self.members.get(&id) else { return };
         let known = self.committed.last_key_value().map_or(0, |(index, _)| *index);
         for index in known + 1..=upto {
             let term = member.entries.term_at(index);
-            self.committed.insert(index, term.expect("what was just committed is held"));
+            self.committed.insert(index, term.expect("a newly committed entry is in the log"));
         }
         if let (Some(term), Some(known)) = (member.entries.term_at(upto), self.committed.get(&upto))
         {
@@ -461,28 +462,28 @@ impl Ensemble {
         }
     }
 
-    /// Rule *Join*: a member that lost its disk learns from all others what it may have promised,
-    /// and is a member again once it holds all of it.
+    /// Rule *Join*: a member that lost its disk votes again once it has applied everything it may
+    /// have acknowledged before.
     fn join(&mut self, id: u64, term: u64) {
         let leader_last = self.members.values().filter(|other| other.leads() == Some(term));
         let leader_last = leader_last.map(|other| other.entries.last_index()).max();
         let Some(member) = self.members.get_mut(&id) else { return };
-        let Standing::Follows { term: least, upto } = member.standing else { return };
+        let RejoinState::Follows { term: least, upto } = member.rejoin else { return };
         let applied = member.life.as_ref().map_or(0, |life| life.applied);
         match upto {
             0 => {
                 let upto = leader_last.unwrap_or(u64::MAX);
-                member.standing = Standing::Follows { term: least, upto };
+                member.rejoin = RejoinState::Follows { term: least, upto };
             }
             upto if upto <= applied => {
                 flurm_base::sometimes!("a member with an empty folder caught up");
-                member.standing = Standing::Full;
+                member.rejoin = RejoinState::Full;
             }
             _ => {}
         }
     }
 
-    /// Rule *Read*: the commit index, once a majority has confirmed that no later term exists.
+    /// Rule *Read*: returns the commit index once a quorum confirms that no later term exists.
     pub(super) fn read(&mut self, id: u64, number: u64, promise: ReadPromise) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let leads = member.leads();
@@ -491,7 +492,7 @@ impl Ensemble {
             let leader = life.leader.map(|leader| leader.id);
             return promise(Err(ReadError::NotLeader { leader }));
         };
-        let until = world::with(|w| w.now()).saturating_add(life.ways.read_wait);
+        let until = world::with(|w| w.now()).saturating_add(life.settings.read_wait);
         let index = life.commit;
         let read = Read { member: id, number, term, index, until, promise };
         self.ask_majority(read);
@@ -501,7 +502,7 @@ impl Ensemble {
         let id = read.member;
         let others = self.voters.iter().filter(|other| **other != id);
         let there_and_back =
-            |other: &u64| Some(self.crossing(id, *other)? + self.crossing(*other, id)?);
+            |other: &u64| Some(self.transit_time(id, *other)? + self.transit_time(*other, id)?);
         let mut times: Vec<Nanos> = others.filter_map(there_and_back).collect();
         times.sort_unstable();
         let needed = self.majority() - 1;
@@ -516,12 +517,12 @@ impl Ensemble {
         let id = read.member;
         let confirms = |other: &&u64| {
             let linked = **other != id
-                && self.crossing(id, **other).is_some()
-                && self.crossing(**other, id).is_some();
+                && self.transit_time(id, **other).is_some()
+                && self.transit_time(**other, id).is_some();
             let same = |member: &&Member| {
                 member.life.is_some()
                     && member.term == read.term
-                    && member.standing != Standing::Shut
+                    && member.rejoin != RejoinState::Shut
             };
             linked && self.members.get(*other).as_ref().is_some_and(same)
         };
@@ -545,16 +546,16 @@ impl Ensemble {
             return (read.promise)(Err(ReadError::NoQuorum));
         }
         if !ready {
-            // What earlier leaders committed is known only with an entry of this leader's own.
+            // The commit index is current only once an entry of this term has been applied.
             read.index = life.commit;
         }
         self.ask_majority(read);
     }
 
-    /// Rule *Forward*: a request reaches another member, if the link holds.
+    /// Rule *Forward*: delivers a request to another member if the link is still up.
     pub(super) fn forward(&mut self, to: u64, after: Nanos, request: Forwarded) {
         later(after, move |all| {
-            let arrives = all.crossing(request.from, to).is_some();
+            let arrives = all.transit_time(request.from, to).is_some();
             let Some(member) = all.members.get_mut(&to) else { return };
             let Some(life) = member.life.as_mut().filter(|life| arrives && life.handler.is_some())
             else {
@@ -567,7 +568,7 @@ impl Ensemble {
         });
     }
 
-    /// A leader of a new term begins.
+    /// Makes `id` the leader of `term` and appends its blank entry.
     pub(super) fn begin_term(&mut self, id: u64, term: u64) {
         let others: Vec<u64> = self.voters.iter().copied().filter(|other| *other != id).collect();
         let Some(member) = self.members.get_mut(&id) else { return };
@@ -586,7 +587,7 @@ impl Ensemble {
     }
 }
 
-/// A follower takes entries after `index`; index of the last one it then shares with the leader.
+/// Appends entries after `index`, truncating conflicts. Returns the last matching index.
 fn take(member: &mut Member, index: u64, entries: Vec<Rc<Entry>>) -> u64 {
     let mut at = index;
     for entry in entries {
@@ -595,13 +596,13 @@ fn take(member: &mut Member, index: u64, entries: Vec<Rc<Entry>>) -> u64 {
             Some(term) if term == entry.term => continue,
             Some(_) => {
                 let commit = member.life.as_ref().map_or(0, |life| life.commit);
-                assert!(commit < at, "what is committed is never cut");
+                assert!(commit < at, "a committed entry must not be truncated");
                 flurm_base::sometimes!("entries of a deposed light leader were cut");
                 member.entries.cut_after(at - 1);
                 member.synced = member.synced.min(at - 1);
                 member.entries.push(entry);
             }
-            // Purged here, so committed here.
+            // A purged index is committed.
             None if at <= member.entries.before().index => continue,
             None => member.entries.push(entry),
         }

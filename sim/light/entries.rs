@@ -1,16 +1,16 @@
-//! One member's log: entries behind a snapshot.
+//! One member's log: the entries that have not been purged.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// A position in a log: index and term of an entry. Entry 0 of term 0 is before every log.
+/// Index and term of an entry. Position (0, 0) precedes every log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) index: u64,
     pub(super) term: u64,
 }
 
-/// What is agreed on. `None` is a new leader's first entry.
+/// A log entry. The command is `None` in a new leader's blank entry.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) term: u64,
@@ -27,7 +27,7 @@ pub(super) struct Snapshot {
 /// A log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Entries {
-    /// The entry before the first one held.
+    /// The last purged position.
     before: Position,
     held: VecDeque<Rc<Entry>>,
 }
@@ -46,18 +46,18 @@ impl Entries {
         self.before.index + self.held.len() as u64
     }
 
-    /// The entry before the first one held.
+    /// The last purged position.
     pub(super) fn before(&self) -> Position {
         self.before
     }
 
-    /// One entry, while it is held.
+    /// Returns an entry, unless it is purged or past the end.
     pub(super) fn get(&self, index: u64) -> Option<&Rc<Entry>> {
         let at = index.checked_sub(self.before.index + 1)?;
         self.held.get(usize::try_from(at).ok()?)
     }
 
-    /// Term of an entry, while it is known.
+    /// Returns the term at `index`, if known.
     pub(super) fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.before.index {
             return Some(self.before.term);
@@ -77,13 +77,13 @@ impl Entries {
         self.held.push_back(entry);
     }
 
-    /// Cuts everything after `index`.
+    /// Truncates the log after `index`.
     pub(super) fn cut_after(&mut self, index: u64) {
         let keep = index.saturating_sub(self.before.index);
         self.held.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
     }
 
-    /// Forgets entries up to `upto`, which a snapshot contains.
+    /// Purges the entries up to `upto`, which a snapshot covers.
     pub(super) fn purge(&mut self, upto: u64) {
         while self.before.index < upto {
             let Some(entry) = self.held.pop_front() else { return };
@@ -91,7 +91,7 @@ impl Entries {
         }
     }
 
-    /// Begins anew behind a snapshot.
+    /// Discards all entries and continues after a snapshot.
     pub(super) fn reset(&mut self, before: Position) {
         self.held.clear();
         self.before = before;

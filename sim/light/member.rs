@@ -1,4 +1,4 @@
-//! A member of a light log as a host sees it.
+//! The [`OrderedLog`] interface of a light member.
 
 use std::future::poll_fn;
 use std::path::Path;
@@ -17,30 +17,30 @@ use flurm_rt::{
 };
 
 use super::ensemble::later;
-use super::state::{Forwarded, Hooks, Ways};
+use super::state::{Forwarded, Hooks, Settings};
 use crate::engine::SimRt;
-use crate::world::env::{Place, SimEnv};
+use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::{self, MICRO, Nanos};
 
-/// Its folder holds this file only: without it the disk was lost.
+/// The only file in the data directory. Its absence after a restart means the disk was lost.
 const MARKER: &str = "member";
 
 type Sender = <<SimRt as AsyncRuntime>::Watch as Watch>::Sender<Status>;
 type Receiver = <<SimRt as AsyncRuntime>::Watch as Watch>::Receiver<Status>;
 
-/// Agrees by the rules of a light log.
+/// The light [`Consensus`] implementation.
 #[derive(Clone, Copy, Debug)]
 pub struct Light;
 
-/// A host's state machine and its followers, bound to a place.
+/// A state machine and its status channel, bound to a process.
 struct Bound<S> {
-    place: Place,
+    place: ProcessRef,
     machine: Arc<RwLock<S>>,
     status: Sender,
 }
 
 impl<S: StateMachine> Bound<S> {
-    /// Does something as if by a task of the member's process.
+    /// Runs `f` in the context of the member's process.
     fn here<R>(&self, f: impl FnOnce(&mut S) -> R) -> R {
         let before = world::set_current(Some(self.place));
         // A panic while applying ends the whole run.
@@ -65,12 +65,12 @@ impl<S: StateMachine> Hooks for Bound<S> {
     }
 
     fn publish(&self, status: Status) {
-        // Without a receiver nobody wants to know.
+        // There may be no subscribers.
         let _nobody_may_listen = self.status.send(status);
     }
 }
 
-/// Ends a member's life with its process.
+/// Crashes the member when its process is killed.
 struct Guard {
     id: u64,
     number: u64,
@@ -106,11 +106,11 @@ impl Consensus<SimEnv> for Light {
         _handshake: H,
     ) -> Result<Arc<dyn OrderedLog<SimEnv>>, StartError> {
         config.validate().map_err(StartError::Config)?;
-        let disk_is_new = mark_folder(&env, &config.folder).await?;
+        let disk_is_new = mark_directory(&env, &config.folder).await?;
         let (id, place) = (config.id, env.place());
         let (sender, status) =
             <<SimRt as AsyncRuntime>::Watch as Watch>::channel(Status::initial(id));
-        let ways = Ways {
+        let settings = Settings {
             election_min: nanos(config.election_min),
             election_max: nanos(config.election_max),
             snapshot_every: config.snapshot_every,
@@ -120,7 +120,7 @@ impl Consensus<SimEnv> for Light {
         let voters = config.members.iter().map(|member| member.id).collect();
         let bound = Bound::<S> { place, machine, status: sender };
         let number = super::with(|all| {
-            all.start(id, place.machine, voters, ways, Rc::new(bound), disk_is_new)
+            all.start(id, place.machine, voters, settings, Rc::new(bound), disk_is_new)
         });
         let number = number.expect("a light world has a light log");
         let guard = Guard { id, number };
@@ -129,8 +129,8 @@ impl Consensus<SimEnv> for Light {
     }
 }
 
-/// Whether the folder held no member; after this it does, durably.
-async fn mark_folder<E: Env>(env: &E, folder: &Path) -> Result<bool, StartError> {
+/// Durably creates the marker file. Returns whether it was missing.
+async fn mark_directory<E: Env>(env: &E, folder: &Path) -> Result<bool, StartError> {
     let failed = |error: std::io::Error| StartError::Storage(error.to_string());
     let fs = env.fs();
     fs.create_folder(folder, 0o700).await.map_err(failed)?;
@@ -148,7 +148,7 @@ async fn mark_folder<E: Env>(env: &E, folder: &Path) -> Result<bool, StartError>
     }
 }
 
-/// Answers what other members forward, for as long as the process lives.
+/// Handles forwarded requests until the process exits.
 async fn serve(guard: Guard) {
     let Guard { id, number } = guard;
     loop {
@@ -223,14 +223,14 @@ impl LightMember {
         let own = self.config.id;
         let (sender, answer) = <SimRt as AsyncRuntime>::Oneshot::channel();
         let sent = super::with(|all| {
-            let there = all.crossing(own, peer)?;
+            let there = all.transit_time(own, peer)?;
             let up = all.members.get(&peer).is_some_and(|member| member.life.is_some());
             if !up {
                 return None;
             }
             let reply = move |bytes: Vec<u8>| {
-                // The way back; an answer that cannot take it is lost.
-                let back = super::with(|all| all.crossing(peer, own)).flatten();
+                // The reply is lost if the return path is cut.
+                let back = super::with(|all| all.transit_time(peer, own)).flatten();
                 if let Some(back) = back {
                     later(back, move |_| drop(sender.send(bytes)));
                 }
@@ -314,7 +314,7 @@ impl OrderedLog<SimEnv> for LightMember {
         Box::pin(std::future::ready(Steered::Settled))
     }
 
-    /// Members of light worlds stay.
+    /// Membership is fixed in light worlds.
     fn doubt_membership(&self) {}
 
     fn shutdown(&self) -> Pending<'_, ()> {

@@ -1,13 +1,13 @@
-//! Light worlds: consensus as an ordered log that does what failover allows, and nothing else.
+//! Light worlds: an abstract model of Raft with the same failover behaviour.
 //!
-//! A full world runs openraft: messages, codecs, connections, segments on a disk. A light world
-//! keeps what these amount to. Members hold logs of entries, and a handful of steps, each atomic,
-//! say how logs, terms and beliefs change. `docs/development/simulation.md` lists the steps as rules; their
-//! names are the names of the functions in [`ensemble`].
+//! A full world runs openraft with its messages, codecs, connections and log segments. A light
+//! world keeps only the members' logs, terms and views of the leader, and changes them in atomic
+//! steps. `docs/development/light-worlds.md` lists these rules; the functions that implement them
+//! cite their names.
 //!
-//! Nothing here decides by looking at the whole: a leader commits because a majority of members
-//! has stored an entry, and what a crash or a cut link makes of that is whatever follows. The only
-//! look from above is an assertion: a committed entry never changes.
+//! Commits use no global knowledge: a leader commits when a quorum has stored an entry, and the
+//! effects of crashes and partitions follow from that. A global assertion checks that a committed
+//! entry never changes.
 
 mod ensemble;
 mod entries;
@@ -26,7 +26,7 @@ thread_local! {
     static ENSEMBLE: RefCell<Option<Ensemble>> = const { RefCell::new(None) };
 }
 
-/// Readies this thread's world for a light log.
+/// Creates the light log of this thread's world.
 pub(crate) fn begin(rng: Rng) {
     ENSEMBLE.with_borrow_mut(|slot| {
         let ensemble = slot.insert(Ensemble::new(rng));
@@ -34,18 +34,18 @@ pub(crate) fn begin(rng: Rng) {
     });
 }
 
-/// Forgets the log of this thread's world.
+/// Drops the light log of this thread's world.
 pub(crate) fn end() {
     let before = ENSEMBLE.with_borrow_mut(Option::take);
     drop(before);
 }
 
-/// Links or machines changed: who was cut off may go on, and who lost its leader may notice.
-pub(crate) fn disturbed() {
-    with(Ensemble::disturbed);
+/// Resumes replication and starts elections as needed after links or machines change.
+pub(crate) fn on_connectivity_change() {
+    with(Ensemble::on_connectivity_change);
 }
 
-/// Looks at or changes the log. Must not be called from within a borrow of the world.
+/// Accesses the ensemble. Must not be called while the world is borrowed.
 fn with<R>(f: impl FnOnce(&mut Ensemble) -> R) -> Option<R> {
     ENSEMBLE.with_borrow_mut(|slot| slot.as_mut().map(f))
 }

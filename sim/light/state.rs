@@ -1,4 +1,4 @@
-//! What a member holds: what survives a crash, and what a process of it knows.
+//! Persistent and volatile state of a light member.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -11,20 +11,20 @@ use super::entries::{Entries, Entry, Position, Snapshot};
 use crate::steps::seen;
 use crate::world::{MachineId, Nanos};
 
-/// Says how a proposal ended.
+/// Completion callback of a proposal.
 pub(super) type Promise = Box<dyn FnOnce(Result<Reply, ProposeError>)>;
-/// Says how a read barrier ended.
+/// Completion callback of a read barrier.
 pub(super) type ReadPromise = Box<dyn FnOnce(Result<u64, ReadError>)>;
 
-/// The state machine of a member, and who follows its status.
+/// Callbacks to a member's state machine and status channel.
 pub(super) trait Hooks {
     /// Applies a command.
     fn apply(&self, index: u64, term: u64, command: &[u8]) -> Vec<u8>;
-    /// The whole state.
+    /// Serializes the state.
     fn snapshot(&self) -> Vec<u8>;
     /// Replaces the whole state.
     fn restore(&self, state: &[u8]);
-    /// Tells the status.
+    /// Publishes the status.
     fn publish(&self, status: Status);
 }
 
@@ -35,9 +35,9 @@ pub(super) struct Forwarded {
     pub(super) reply: Box<dyn FnOnce(Vec<u8>) + Send>,
 }
 
-/// How a member behaves.
+/// Timing and compaction settings.
 #[derive(Clone, Debug)]
-pub(super) struct Ways {
+pub(super) struct Settings {
     pub(super) election_min: Nanos,
     pub(super) election_max: Nanos,
     pub(super) snapshot_every: u64,
@@ -45,39 +45,39 @@ pub(super) struct Ways {
     pub(super) read_wait: Nanos,
 }
 
-/// What a leader knows of another member.
+/// The leader's replication state for one follower.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
-    /// The other has stored everything up to here.
+    /// Raft's match index.
     pub(super) stored: u64,
-    /// What it is sent next.
+    /// Raft's next index.
     pub(super) next: u64,
-    /// What it was last told to be committed.
-    pub(super) told: u64,
-    /// A message is on its way.
+    /// The commit index last sent.
+    pub(super) commit_sent: u64,
+    /// An append is in flight.
     pub(super) busy: bool,
-    /// It has answered in this term.
+    /// The follower has replied in this term.
     pub(super) follows: bool,
 }
 
-/// What a member loses with its process.
-pub(super) struct Life {
-    /// Tells the lives of one member apart.
+/// Volatile state, lost when the process exits.
+pub(super) struct Incarnation {
+    /// Incarnation number.
     pub(super) number: u64,
     pub(super) hooks: Rc<dyn Hooks>,
-    pub(super) ways: Ways,
+    pub(super) settings: Settings,
     pub(super) leader: Option<Leader>,
     pub(super) commit: u64,
     pub(super) applied: u64,
     pub(super) progress: BTreeMap<u64, Progress>,
     pub(super) waiting: BTreeMap<u64, Promise>,
     pub(super) syncing: bool,
-    /// Until then nothing of a leader counts: its signs of life are late.
+    /// Until this time, heartbeats count as missed.
     pub(super) suspects_until: Nanos,
-    /// The delay of the leader's link when last looked at.
+    /// Last observed delay of the link from the leader.
     pub(super) delay_seen: Nanos,
-    /// An election is waited for or held.
-    pub(super) stands: bool,
+    /// An election is scheduled or in progress.
+    pub(super) campaigning: bool,
     pub(super) stopped: Option<String>,
     pub(super) published: Option<Status>,
     pub(super) handler: Option<ForwardHandler>,
@@ -85,14 +85,14 @@ pub(super) struct Life {
     pub(super) inbox_waker: Option<Waker>,
 }
 
-/// Whether a member has a vote.
+/// Progress of rejoining after a disk loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// It lost its disk: it neither votes nor follows until it could ask all others.
+pub(super) enum RejoinState {
+    /// Neither votes nor follows until it has contacted all other members.
     Shut,
-    /// It follows leaders of this term or later, and has no vote until it holds this entry.
+    /// Follows leaders of `term` or later, but does not vote until it has applied `upto`.
     Follows { term: u64, upto: u64 },
-    /// A member like any other.
+    /// A full voter.
     Full,
 }
 
@@ -100,21 +100,21 @@ pub(super) enum Standing {
 pub(super) struct Member {
     pub(super) id: u64,
     pub(super) machine: MachineId,
-    /// The newest term it has heard of or voted in; stored before anyone is told.
+    /// The current term; persisted before any reply.
     pub(super) term: u64,
     pub(super) entries: Entries,
-    /// Entries up to here survive a loss of power.
+    /// Last durable index.
     pub(super) synced: u64,
     pub(super) snapshot: Option<Rc<Snapshot>>,
-    pub(super) standing: Standing,
-    /// Boots of its machine when it last ran.
+    pub(super) rejoin: RejoinState,
+    /// The machine's boot count at the last start.
     pub(super) boots: u32,
     pub(super) lives: u64,
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<Incarnation>,
 }
 
 impl Member {
-    /// One that has never run.
+    /// Creates a member that has never run.
     pub(super) fn new(id: u64, machine: MachineId) -> Self {
         Self {
             id,
@@ -123,25 +123,25 @@ impl Member {
             entries: Entries::default(),
             synced: 0,
             snapshot: None,
-            standing: Standing::Full,
+            rejoin: RejoinState::Full,
             boots: 0,
             lives: 0,
             life: None,
         }
     }
 
-    /// Its process, if it is still the one of this number.
-    pub(super) fn life(&mut self, number: u64) -> Option<&mut Life> {
+    /// Returns the volatile state if incarnation `number` is still running.
+    pub(super) fn life(&mut self, number: u64) -> Option<&mut Incarnation> {
         self.life.as_mut().filter(|life| life.number == number)
     }
 
-    /// The term it leads, as far as it knows.
+    /// The term in which this member considers itself leader.
     pub(super) fn leads(&self) -> Option<u64> {
         let leader = self.life.as_ref()?.leader?;
         (leader.id == self.id).then_some(leader.term)
     }
 
-    /// Number of its process, while there is one.
+    /// The number of the running incarnation.
     pub(super) fn number(&self) -> Option<u64> {
         self.life.as_ref().map(|life| life.number)
     }
@@ -152,9 +152,9 @@ impl Member {
         self.entries.last_index()
     }
 
-    /// Hears of a term. A leader of an older one leads no more, and does not know what becomes of
-    /// what it proposed.
-    pub(super) fn hear_term(&mut self, term: u64) {
+    /// Adopts a later term. A leader steps down, and the outcome of its pending proposals is
+    /// unknown.
+    pub(super) fn observe_term(&mut self, term: u64) {
         if term <= self.term {
             return;
         }
@@ -171,12 +171,12 @@ impl Member {
         }
     }
 
-    /// Applies what is committed, and answers whoever proposed it here.
+    /// Applies committed entries and completes local proposals.
     pub(super) fn apply(&mut self) {
         let Self { id, entries, life: Some(life), .. } = self else { return };
         while life.applied < life.commit {
             let index = life.applied + 1;
-            let entry = entries.get(index).expect("what is committed and not applied is held");
+            let entry = entries.get(index).expect("unapplied entries are in the log");
             life.applied = index;
             let Some(command) = &entry.command else {
                 seen(LogSeen::Began { member: *id, index, term: entry.term });
@@ -190,20 +190,20 @@ impl Member {
         self.compact();
     }
 
-    /// Takes a snapshot when the log has grown long, and forgets what lies well behind it.
+    /// Takes a snapshot when one is due, and purges old entries.
     fn compact(&mut self) {
         let Self { entries, life: Some(life), snapshot, .. } = self else { return };
         let last = snapshot.as_ref().map_or(0, |snapshot| snapshot.at.index);
-        if life.applied < last + life.ways.snapshot_every {
+        if life.applied < last + life.settings.snapshot_every {
             return;
         }
-        let term = entries.term_at(life.applied).expect("what was just applied is known");
+        let term = entries.term_at(life.applied).expect("the applied entry has a term");
         let at = Position { index: life.applied, term };
         *snapshot = Some(Rc::new(Snapshot { at, state: life.hooks.snapshot() }));
-        entries.purge(life.applied.saturating_sub(life.ways.keep_behind));
+        entries.purge(life.applied.saturating_sub(life.settings.keep_behind));
     }
 
-    /// Puts a snapshot in the place of what it contains.
+    /// Installs a snapshot from the leader.
     pub(super) fn install(&mut self, from: &Rc<Snapshot>) {
         let Self { entries, life: Some(life), snapshot, synced, .. } = self else { return };
         if from.at.index <= life.commit {
@@ -221,16 +221,16 @@ impl Member {
         *snapshot = Some(Rc::clone(from));
     }
 
-    /// Tells the status, if it changed.
+    /// Publishes the status if it changed.
     pub(super) fn publish(&mut self, voters: &[u64]) {
         let leads = self.leads();
-        let Self { id, entries, life: Some(life), standing, snapshot, term, .. } = self else {
+        let Self { id, entries, life: Some(life), rejoin, snapshot, term, .. } = self else {
             return;
         };
-        let role = match (leads, *standing) {
+        let role = match (leads, *rejoin) {
             (Some(_), _) => Role::Leader,
-            (None, Standing::Full) => Role::Follower,
-            (None, Standing::Shut | Standing::Follows { .. }) => Role::Learner,
+            (None, RejoinState::Full) => Role::Follower,
+            (None, RejoinState::Shut | RejoinState::Follows { .. }) => Role::Learner,
         };
         let index = |index: u64| (index > 0).then_some(index);
         let status = Status {

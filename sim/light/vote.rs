@@ -1,12 +1,12 @@
-//! Who notices that there is no leader, and who becomes the next one.
+//! Failure detection and leader election.
 
 use super::ensemble::{Ensemble, later};
-use super::state::{Member, Standing};
+use super::state::{Member, RejoinState};
 use crate::world::{self, MILLI, Nanos, SECOND, net};
 
-/// Longest wait before a leader goes on with a member that is back.
+/// Maximum delay before a leader resumes replication to a reachable member.
 const RESUME_MAX: Nanos = SECOND;
-/// Probability that the votes of an election are split.
+/// Probability of a split vote.
 const SPLIT: f64 = 0.1;
 
 impl Ensemble {
@@ -15,8 +15,8 @@ impl Ensemble {
         world::with(|w| net::passes_both_ways(w, a.machine, b.machine))
     }
 
-    /// Whether a member hears from a leader that it would follow.
-    fn hears(&self, id: u64) -> bool {
+    /// Whether a member leads, or receives heartbeats from a leader whose term is not stale.
+    fn has_live_leader(&self, id: u64) -> bool {
         let Some(member) = self.members.get(&id) else { return false };
         let Some(life) = member.life.as_ref() else { return false };
         if member.leads().is_some() {
@@ -29,9 +29,8 @@ impl Ensemble {
         self.members.values().any(|other| leads(other) && self.linked(other.id, id))
     }
 
-    /// Something changed: whoever hears of no leader waits for an election, and leaders go on with
-    /// members that are back.
-    pub(super) fn disturbed(&mut self) {
+    /// Starts election timers on members without a leader, and schedules the leaders' heartbeats.
+    pub(super) fn on_connectivity_change(&mut self) {
         let ids: Vec<u64> = self.members.keys().copied().collect();
         for id in &ids {
             self.look_at_delay(*id);
@@ -41,29 +40,30 @@ impl Ensemble {
         for id in ids {
             if self.members.get(&id).and_then(Member::leads).is_some() {
                 let after = self.rng.range(MILLI..=RESUME_MAX);
-                later(after, move |all| all.show_life(id));
+                later(after, move |all| all.heartbeat(id));
             }
         }
     }
 
-    /// Rule *Heartbeat*: a leader shows that it lives, also where it has nothing to send, and
-    /// hears of a later term where there is one.
-    fn show_life(&mut self, id: u64) {
+    /// Rule *Heartbeat*: a leader contacts its followers even without new entries, and so learns of
+    /// any later term.
+    fn heartbeat(&mut self, id: u64) {
         self.replicate(id);
         let Some(term) = self.members.get(&id).and_then(Member::leads) else { return };
         let later = |other: &&u64| {
             let other = self.members.get(*other);
             other.is_some_and(|other| other.life.is_some() && other.term > term)
         };
-        let reached = |other: &&u64| self.crossing(id, **other).is_some();
-        let tellers: Vec<u64> = self.voters.iter().filter(later).filter(reached).copied().collect();
-        for teller in tellers {
+        let reached = |other: &&u64| self.transit_time(id, **other).is_some();
+        let newer_peers: Vec<u64> =
+            self.voters.iter().filter(later).filter(reached).copied().collect();
+        for peer in newer_peers {
             flurm_base::sometimes!("a light leader without news heard of a later term");
-            self.told_of(teller, id);
+            self.reply_with_term(peer, id);
         }
     }
 
-    /// A link to the leader that became slow leaves a gap between two signs of life.
+    /// A sudden increase in delay from the leader causes a gap between heartbeats.
     fn look_at_delay(&mut self, id: u64) {
         let Some(member) = self.members.get(&id) else { return };
         let Some(leader) = member.life.as_ref().and_then(|life| life.leader) else { return };
@@ -77,12 +77,12 @@ impl Ensemble {
         };
         let slower = delay.saturating_sub(life.delay_seen);
         life.delay_seen = delay;
-        if slower > life.ways.election_min {
-            life.suspects_until = now + slower + life.ways.election_max;
+        if slower > life.settings.election_min {
+            life.suspects_until = now + slower + life.settings.election_max;
         }
     }
 
-    /// Rule *Suspect*: signs of life may be late for no reason at all.
+    /// Rule *Suspect*: election timers may expire spuriously.
     pub(super) fn suspect(&mut self) {
         let (now, healed) = world::with(|w| (w.now(), w.history.healed_at().is_some()));
         if healed {
@@ -90,15 +90,15 @@ impl Ensemble {
         }
         for member in self.members.values_mut() {
             if let Some(life) = member.life.as_mut() {
-                life.suspects_until = now + 2 * life.ways.election_max;
+                life.suspects_until = now + 2 * life.settings.election_max;
             }
         }
-        self.disturbed();
+        self.on_connectivity_change();
     }
 
     /// A member that lost its disk asks all others for the newest term that any of them knows.
     fn ask_everyone(&mut self, id: u64) {
-        let shut = |member: &Member| member.standing == Standing::Shut && member.life.is_some();
+        let shut = |member: &Member| member.rejoin == RejoinState::Shut && member.life.is_some();
         if !self.members.get(&id).is_some_and(shut) {
             return;
         }
@@ -112,46 +112,49 @@ impl Ensemble {
         }
         let term = self.members.values().map(|member| member.term).max().unwrap_or(0);
         if let Some(member) = self.members.get_mut(&id) {
-            member.standing = Standing::Follows { term, upto: 0 };
+            member.rejoin = RejoinState::Follows { term, upto: 0 };
         }
     }
 
     fn await_election(&mut self, id: u64) {
-        if self.hears(id) {
+        if self.has_live_leader(id) {
             return;
         }
         let Some(member) = self.members.get_mut(&id) else { return };
-        let full = member.standing == Standing::Full;
-        let Some(life) = member.life.as_mut().filter(|life| full && !life.stands) else { return };
-        life.stands = true;
+        let full = member.rejoin == RejoinState::Full;
+        let Some(life) = member.life.as_mut().filter(|life| full && !life.campaigning) else {
+            return;
+        };
+        life.campaigning = true;
         let number = life.number;
-        let after = self.rng.range(life.ways.election_min..=life.ways.election_max);
+        let after = self.rng.range(life.settings.election_min..=life.settings.election_max);
         later(after, move |all| all.stand(id, number));
     }
 
-    /// Rule *Stand*: after a silence a member asks whether the others would vote for it.
+    /// Rule *Stand*: after its election timeout, a member holds a pre-vote.
     fn stand(&mut self, id: u64, number: u64) {
         let Some(life) = self.members.get_mut(&id).and_then(|member| member.life(number)) else {
             return;
         };
-        life.stands = false;
-        if !self.born || self.hears(id) {
+        life.campaigning = false;
+        if !self.bootstrapped || self.has_live_leader(id) {
             return;
         }
         if self.would_vote(id).len() + 1 < self.majority() {
-            // When links change it is tried again; when votes were refused, after a while.
+            // Retry after a timeout if votes were refused, otherwise when links change.
             if self.reaches_majority(id) {
                 self.await_election(id);
             }
             return;
         }
         if let Some(life) = self.members.get_mut(&id).and_then(|member| member.life(number)) {
-            life.stands = true;
+            life.campaigning = true;
         }
         let others = self.voters.iter().filter(|other| **other != id);
-        let rounds = others
-            .filter_map(|other| Some(self.crossing(id, *other)? + self.crossing(*other, id)?));
-        // One round for the question, one for the votes, which are stored.
+        let rounds = others.filter_map(|other| {
+            Some(self.transit_time(id, *other)? + self.transit_time(*other, id)?)
+        });
+        // One round trip for the pre-vote and one for the vote, which is synced.
         let round = rounds.min().unwrap_or(0);
         let votes = 2 * round + self.sync_time(id);
         later(votes, move |all| all.elect(id, number));
@@ -163,7 +166,8 @@ impl Ensemble {
         others.filter(|other| up(other) && self.linked(id, **other)).count() + 1 >= self.majority()
     }
 
-    /// Who would vote for a member: who hears of no leader and has nothing that it lacks.
+    /// Returns the reachable voters that have no leader and whose logs are not ahead of the
+    /// candidate's.
     fn would_vote(&self, id: u64) -> Vec<u64> {
         let Some(own) = self.members.get(&id).map(|member| member.entries.last()) else {
             return Vec::new();
@@ -172,30 +176,30 @@ impl Ensemble {
             let last = other.entries.last();
             other.id != id
                 && other.life.is_some()
-                && other.standing == Standing::Full
+                && other.rejoin == RejoinState::Full
                 && (last.term, last.index) <= (own.term, own.index)
                 && self.linked(id, other.id)
-                && !self.hears(other.id)
+                && !self.has_live_leader(other.id)
         };
         self.members.values().filter(|other| votes(other)).map(|other| other.id).collect()
     }
 
-    /// Rule *Elect*: a majority votes in a term that is new to all of it.
+    /// Rule *Elect*: a quorum votes in a term that is new to all its members.
     fn elect(&mut self, id: u64, number: u64) {
         let Some(life) = self.members.get_mut(&id).and_then(|member| member.life(number)) else {
             return;
         };
-        life.stands = false;
+        life.campaigning = false;
         let voters = self.would_vote(id);
         let enough = voters.len() + 1 >= self.majority();
-        if !enough || self.hears(id) || self.rng.chance(SPLIT) {
+        if !enough || self.has_live_leader(id) || self.rng.chance(SPLIT) {
             return self.await_election(id);
         }
         let known = |member: &u64| self.members.get(member).map_or(0, |member| member.term);
         let term = 1 + voters.iter().chain([&id]).map(known).max().unwrap_or(0);
         for voter in voters.iter().chain([&id]) {
             if let Some(member) = self.members.get_mut(voter) {
-                member.hear_term(term);
+                member.observe_term(term);
             }
             self.publish(*voter);
         }

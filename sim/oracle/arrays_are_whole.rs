@@ -1,4 +1,4 @@
-//! Arrays: judges that each task runs, as one job, and never too many at once.
+//! Checks that each array task runs as one job, within the array's throttle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,9 @@ use crate::workload::{TASKS, TASKS_AT_ONCE};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History};
 
-/// Of an accepted array as many jobs run as it has tasks, and no more at once than its `%` allows.
-/// Source: `--array` in sbatch(1). For worlds whose nodes stay in service: what runs on a node
-/// that counts as lost is no longer counted.
+/// An accepted array runs exactly one job per task, and no more at once than its `%` limit. Source:
+/// `--array` in sbatch(1). Only for scenarios whose nodes stay in service, because the controller
+/// stops counting tasks on a lost node.
 pub(super) struct ArraysAreWhole;
 
 #[derive(Default)]
@@ -61,19 +61,19 @@ impl Oracle for ArraysAreWhole {
     }
 }
 
-/// What there is too much of.
+/// Describes the exceeded limit, if any.
 fn over(key: &str, array: &Seen) -> Option<String> {
     let (ran, running) = (array.jobs.len() as u64, array.running);
     if let Some(tasks) = array.tasks.filter(|tasks| ran > *tasks) {
         return Some(format!("{ran} jobs ran for the {tasks} tasks of array {key}"));
     }
     let most = array.at_once.filter(|most| running > *most)?;
-    Some(format!("{running} tasks of array {key} run at once, {most} may"))
+    Some(format!("{running} tasks of array {key} run at once, limit {most}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
     use crate::world::history::JobProcess;
 
@@ -81,23 +81,23 @@ mod tests {
         JobProcess { key: Some("k".into()), ..on(1, job, "a") }
     }
 
-    fn array(tasks: u64, at_once: u64) -> Tale {
+    fn array(tasks: u64, at_once: u64) -> HistoryBuilder {
         let note = |what: &str, value| Effect::Observed { who: "k".into(), what: what.into(), value };
-        let tale = Tale::new().then(note(TASKS, tasks)).then(note(TASKS_AT_ONCE, at_once));
-        tale.submitted("k", Answer::Accepted(7))
+        let history = HistoryBuilder::new().then(note(TASKS, tasks)).then(note(TASKS_AT_ONCE, at_once));
+        history.submitted("k", Answer::Accepted(7))
     }
 
     #[test]
     fn tasks_that_take_turns_are_fine() {
-        let tale = array(2, 1).starts(&task(8)).ends(&task(8), 0).starts(&task(7));
-        let tale = tale.ends(&task(7), 0).then(Effect::Healed);
-        assert_eq!(tale.verdict::<ArraysAreWhole>(), "fine");
+        let history = array(2, 1).starts(&task(8)).ends(&task(8), 0).starts(&task(7));
+        let history = history.ends(&task(7), 0).then(Effect::Healed);
+        assert_eq!(history.verdict::<ArraysAreWhole>(), "fine");
     }
 
     #[test]
-    fn too_many_at_once_too_many_and_too_few_are_told() {
+    fn detects_exceeded_throttle_and_wrong_task_count() {
         let both = array(2, 1).starts(&task(8)).starts(&task(7));
-        assert_eq!(both.verdict::<ArraysAreWhole>(), "2 tasks of array k run at once, 1 may");
+        assert_eq!(both.verdict::<ArraysAreWhole>(), "2 tasks of array k run at once, limit 1");
         let twice = array(1, 2).starts(&task(8)).starts(&task(7));
         assert_eq!(twice.verdict::<ArraysAreWhole>(), "2 jobs ran for the 1 tasks of array k");
         let few = array(2, 1).starts(&task(8)).ends(&task(8), 0).then(Effect::Healed);

@@ -1,4 +1,4 @@
-//! Cancellation: judges that what was cancelled, and said to be, stays so.
+//! Checks that an acknowledged cancellation is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, Order};
 
-/// A cancellation takes effect before it is acknowledged: whoever asks afterwards is shown a job that
-/// is over or being cleaned up, never one that waits, runs or completed; and a job that was over does
-/// not start. A requeue by hand brings a job back. Source: the meaning of `scancel`.
+/// A cancellation takes effect before it is acknowledged: no later listing shows the job as
+/// pending, running or completed, unless it was explicitly requeued. Source: the semantics of
+/// `scancel`.
 pub(super) struct CancelIsFinal;
 
 impl Oracle for CancelIsFinal {
@@ -43,7 +43,7 @@ impl Oracle for CancelIsFinal {
     }
 }
 
-/// What a cancelled job may look like: cancelled, or ended by something that came first.
+/// Whether a state is valid after a cancellation: CANCELLED, or a failure that came first.
 fn may_follow(job: u32) -> bool {
     let base = state::base(job);
     base > state::COMPLETED
@@ -51,16 +51,16 @@ fn may_follow(job: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, seen};
+    use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
 
-    fn cancelled() -> Tale {
-        let tale = Tale::new().submitted("k1", Answer::Accepted(1));
-        tale.then(Effect::Cancelled { job: 1, answer: Answer::Done }).later(1)
+    fn cancelled() -> HistoryBuilder {
+        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1));
+        history.then(Effect::Cancelled { job: 1, answer: Answer::Done }).later(1)
     }
 
     #[test]
-    fn a_cancelled_job_is_cancelled_for_whoever_asks_later() {
+    fn later_listings_show_the_cancellation() {
         assert_eq!(cancelled().listed(1, &[seen(1, 4)]).verdict::<CancelIsFinal>(), "fine");
         let text = "job 1 was cancelled and is RUNNING afterwards";
         assert_eq!(cancelled().listed(1, &[seen(1, 1)]).verdict::<CancelIsFinal>(), text);
@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn an_unanswered_cancellation_and_a_requeue_promise_nothing() {
-        let tale = Tale::new().then(Effect::Cancelled { job: 1, answer: Answer::None });
-        assert_eq!(tale.listed(1, &[seen(1, 1)]).verdict::<CancelIsFinal>(), "fine");
-        let tale = cancelled().then(Effect::Ordering(Order::Requeue(1)));
-        assert_eq!(tale.listed(1, &[seen(1, 0)]).verdict::<CancelIsFinal>(), "fine");
+        let history = HistoryBuilder::new().then(Effect::Cancelled { job: 1, answer: Answer::None });
+        assert_eq!(history.listed(1, &[seen(1, 1)]).verdict::<CancelIsFinal>(), "fine");
+        let history = cancelled().then(Effect::Ordering(Order::Requeue(1)));
+        assert_eq!(history.listed(1, &[seen(1, 0)]).verdict::<CancelIsFinal>(), "fine");
     }
 }

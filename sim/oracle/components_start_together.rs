@@ -1,4 +1,4 @@
-//! Heterogeneous jobs: judges that whoever looks sees all components wait, or none.
+//! Checks that the components of a heterogeneous job start together.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,8 @@ use crate::workload::{COMPONENTS, component_name};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
-/// In every listing all components of a job wait or none does, and while the first one is there and not
-/// over, all are there. Source: heterogeneous_jobs.html, "Submitting Jobs": components are started
-/// together.
+/// In every listing, either all components of a job are pending or none is, and all exist until the
+/// first one finishes. Source: heterogeneous_jobs.html, "Submitting Jobs".
 pub(super) struct ComponentsStartTogether;
 
 impl Oracle for ComponentsStartTogether {
@@ -35,7 +34,7 @@ impl Oracle for ComponentsStartTogether {
     }
 }
 
-/// What is wrong with a job in a listing.
+/// Describes how a listed job violates this, if it does.
 fn apart(listed: &BTreeMap<&str, &SeenJob>, key: &str, count: u64) -> Option<String> {
     let first = listed.get(key)?;
     let waits = |job: &SeenJob| state::base(job.state) == state::PENDING;
@@ -57,25 +56,25 @@ fn apart(listed: &BTreeMap<&str, &SeenJob>, key: &str, count: u64) -> Option<Str
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, seen};
+    use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
 
-    fn told(first: u32, second: Option<u32>) -> String {
+    fn verdict(first: u32, second: Option<u32>) -> String {
         let mut jobs = vec![seen(1, first)];
         jobs.extend(second.map(|state| SeenJob { name: "k1+1".into(), ..seen(2, state) }));
         let note = Effect::Observed { who: "k1".into(), what: COMPONENTS.into(), value: 2 };
-        Tale::new().then(note).listed(1, &jobs).verdict::<ComponentsStartTogether>()
+        HistoryBuilder::new().then(note).listed(1, &jobs).verdict::<ComponentsStartTogether>()
     }
 
     #[test]
-    fn components_that_are_apart_or_missing_are_told() {
-        assert_eq!(told(state::RUNNING, Some(state::RUNNING)), "fine");
-        assert_eq!(told(state::PENDING, Some(state::PENDING)), "fine");
-        assert_eq!(told(state::RUNNING, Some(state::COMPLETED)), "fine");
+    fn detects_split_or_missing_components() {
+        assert_eq!(verdict(state::RUNNING, Some(state::RUNNING)), "fine");
+        assert_eq!(verdict(state::PENDING, Some(state::PENDING)), "fine");
+        assert_eq!(verdict(state::RUNNING, Some(state::COMPLETED)), "fine");
         let text = "job k1 is PENDING while its component 1 is RUNNING";
-        assert_eq!(told(state::PENDING, Some(state::RUNNING)), text);
+        assert_eq!(verdict(state::PENDING, Some(state::RUNNING)), text);
         let text = "component 1 of job k1 does not exist";
-        assert_eq!(told(state::RUNNING, None), text);
-        assert_eq!(told(state::COMPLETED, None), "fine");
+        assert_eq!(verdict(state::RUNNING, None), text);
+        assert_eq!(verdict(state::COMPLETED, None), "fine");
     }
 }

@@ -1,11 +1,12 @@
-//! Cores: judges that jobs have as many as they asked for, and each for itself.
+//! Checks that jobs get the cores they requested, exclusively.
 
 use super::Oracle;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess};
 
-/// A script or task is bound to as many CPUs as it asked for at least, and no CPU of a machine serves
-/// two jobs at once. For clusters that bind and do not share. Source: `task/affinity` in slurm.conf(5).
+/// A script or task is bound to at least the CPUs it requested, and no CPU is bound to two jobs at
+/// once. Only for clusters with CPU binding and no oversubscription. Source: `task/affinity` in
+/// slurm.conf(5).
 pub(super) struct CoresAreExclusive;
 
 impl Oracle for CoresAreExclusive {
@@ -15,7 +16,7 @@ impl Oracle for CoresAreExclusive {
         let mut live: Vec<&JobProcess> = Vec::new();
         for (at, effect) in history.effects() {
             match effect {
-                // What asks for no CPU only keeps a step open.
+                // A process without CPUs is only a step's placeholder.
                 Effect::Started(process) if process.cpus > 0 => {
                     check(history, process, &live).map_err(|text| (*at, text))?;
                     live.push(process);
@@ -41,7 +42,7 @@ fn check(history: &History, process: &JobProcess, live: &[&JobProcess]) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     fn with(job: u32, node: u32, cpus: &[usize]) -> JobProcess {
@@ -49,21 +50,21 @@ mod tests {
     }
 
     fn beside_first(process: &JobProcess) -> String {
-        Tale::new().starts(&with(7, 1, &[0, 1])).starts(process).verdict::<CoresAreExclusive>()
+        HistoryBuilder::new().starts(&with(7, 1, &[0, 1])).starts(process).verdict::<CoresAreExclusive>()
     }
 
     #[test]
-    fn a_core_that_two_jobs_have_at_once_is_told() {
+    fn detects_shared_core() {
         assert_eq!(beside_first(&with(8, 1, &[1, 2])), "job 8 has CPUs 1-2 of n1, and job 7 has 0-1");
         assert_eq!(beside_first(&with(8, 1, &[2, 3])), "fine");
         assert_eq!(beside_first(&with(8, 2, &[1, 2])), "fine");
         let (first, second) = (with(7, 1, &[0, 1]), with(8, 1, &[0, 1]));
-        let turns = Tale::new().starts(&first).ends(&first, 0).starts(&second);
+        let turns = HistoryBuilder::new().starts(&first).ends(&first, 0).starts(&second);
         assert_eq!(turns.verdict::<CoresAreExclusive>(), "fine");
     }
 
     #[test]
-    fn a_job_that_is_not_bound_is_told() {
+    fn detects_unbound_job() {
         assert_eq!(beside_first(&with(8, 1, &[])), "job 8 is bound to 0 CPUs of 2");
     }
 }

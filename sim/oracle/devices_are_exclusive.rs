@@ -1,4 +1,4 @@
-//! Devices: judges that jobs have as many as they asked for, and each for itself.
+//! Checks that jobs get the GRES devices they requested, exclusively.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use crate::workload::DEVICES;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
-/// A job is told of as many devices as it asked for, and no device is told to two jobs that run on
-/// the same machine at the same time. Source: `--gres` in sbatch(1).
+/// A job's environment lists as many devices as it requested, and concurrent jobs on a node share
+/// none. Source: `--gres` in sbatch(1).
 pub(super) struct DevicesAreExclusive;
 
 impl Oracle for DevicesAreExclusive {
@@ -24,14 +24,14 @@ impl Oracle for DevicesAreExclusive {
                 }
                 Effect::Started(process) if !process.left_behind => {
                     let key = process.key.as_deref().unwrap_or("");
-                    let told = process.devices.as_deref().unwrap_or("");
-                    let told: Vec<&str> = told.split(',').filter(|one| !one.is_empty()).collect();
+                    let visible = process.devices.as_deref().unwrap_or("");
+                    let visible: Vec<&str> = visible.split(',').filter(|one| !one.is_empty()).collect();
                     let wanted = asked.get(key).copied().unwrap_or(0);
-                    if told.len() as u64 != wanted {
-                        let text = format!("{key} has {} devices of {wanted}", told.len());
+                    if visible.len() as u64 != wanted {
+                        let text = format!("{key} has {} devices of {wanted}", visible.len());
                         return Err((*at, text));
                     }
-                    for device in told {
+                    for device in visible {
                         let place = (process.machine.0, device);
                         if let Some(other) = used.insert(place, process.pid) {
                             let text = format!("{key} has device {device}, as process {other} has");
@@ -53,7 +53,7 @@ impl Oracle for DevicesAreExclusive {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
     use crate::world::history::JobProcess;
 
@@ -65,13 +65,13 @@ mod tests {
         Effect::Observed { who: format!("k{job}"), what: DEVICES.to_owned(), value }
     }
 
-    fn two() -> Tale {
-        let tale = Tale::new().then(asked(7, 2)).then(asked(8, 1));
-        tale.starts(&with(7, 1, "0,1"))
+    fn two() -> HistoryBuilder {
+        let history = HistoryBuilder::new().then(asked(7, 2)).then(asked(8, 1));
+        history.starts(&with(7, 1, "0,1"))
     }
 
     #[test]
-    fn a_device_that_two_have_is_told() {
+    fn detects_shared_device() {
         let text = "k8 has device 1, as process 107 has";
         assert_eq!(two().starts(&with(8, 1, "1")).verdict::<DevicesAreExclusive>(), text);
         assert_eq!(two().starts(&with(8, 2, "1")).verdict::<DevicesAreExclusive>(), "fine");
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_are_told() {
+    fn detects_missing_devices() {
         let text = "k8 has 0 devices of 1";
         assert_eq!(two().starts(&with(8, 1, "")).verdict::<DevicesAreExclusive>(), text);
     }

@@ -1,4 +1,4 @@
-//! Drained nodes: judges that what is submitted later does not start there.
+//! Checks that drained nodes get no new jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use super::Oracle;
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, Order};
 
-/// Once an operator was told that a node is drained, no job that is submitted later starts there until
-/// an operator asks for its return. Source: `State=DRAIN` in scontrol(1).
+/// No job submitted after a drain is acknowledged starts on that node until a resume is requested.
+/// Source: `State=DRAIN` in scontrol(1).
 pub(super) struct DrainsAreKept;
 
 #[derive(Default)]
 struct Drains<'a> {
-    /// Since when each node is known to be drained.
+    /// Time at which each node's drain was acknowledged.
     since: BTreeMap<&'a str, Nanos>,
-    /// Returns that are under way.
+    /// Resume requests in flight.
     returning: BTreeMap<&'a str, u32>,
-    /// Nodes whose return may yet come: nobody was told what became of the order.
+    /// Nodes with an unanswered resume, which may still take effect.
     unsure: BTreeSet<&'a str>,
 }
 
@@ -74,11 +74,11 @@ impl Oracle for DrainsAreKept {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
-    fn drained() -> Tale {
-        Tale::new().then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done))
+    fn drained() -> HistoryBuilder {
+        HistoryBuilder::new().then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done))
     }
 
     #[test]
@@ -93,18 +93,18 @@ mod tests {
 
     #[test]
     fn what_was_submitted_earlier_may_be_on_its_way() {
-        let tale = Tale::new().submitted("k7", Answer::Accepted(7));
-        let tale = tale.then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done));
-        assert_eq!(tale.starts(&on(1, 7, "a")).verdict::<DrainsAreKept>(), "fine");
+        let history = HistoryBuilder::new().submitted("k7", Answer::Accepted(7));
+        let history = history.then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done));
+        assert_eq!(history.starts(&on(1, 7, "a")).verdict::<DrainsAreKept>(), "fine");
     }
 
     #[test]
-    fn a_return_of_unknown_fate_may_come_at_any_time() {
+    fn unanswered_resume_may_apply_at_any_time() {
         let resume = || Order::Resume("n1".into());
-        let tale = Tale::new().then(Effect::Ordering(resume()));
-        let tale = tale.then(Effect::Ordered(resume(), Answer::None));
-        let tale = tale.then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done));
-        let tale = tale.submitted("k7", Answer::Accepted(7)).starts(&on(1, 7, "a"));
-        assert_eq!(tale.verdict::<DrainsAreKept>(), "fine");
+        let history = HistoryBuilder::new().then(Effect::Ordering(resume()));
+        let history = history.then(Effect::Ordered(resume(), Answer::None));
+        let history = history.then(Effect::Ordered(Order::Drain("n1".into()), Answer::Done));
+        let history = history.submitted("k7", Answer::Accepted(7)).starts(&on(1, 7, "a"));
+        assert_eq!(history.verdict::<DrainsAreKept>(), "fine");
     }
 }

@@ -1,17 +1,17 @@
-//! Liveness: judges that whatever was accepted ends once faults stop.
+//! Liveness: checks that every accepted job finishes once faults stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, last_listing, state};
-use crate::workload::is_led;
+use crate::workload::is_het_follower;
 use crate::world::Nanos;
 use crate::world::history::{Effect, Gone, History, SeenJob};
 
-/// Once faults stop, every request is answered and every accepted job ends, for true: what is
-/// reported as completed did run to its end. Source: the meaning of a queue.
+/// After healing, every submission is answered and every accepted job finishes. A COMPLETED job had
+/// a process that exited 0. Source: the semantics of a job queue.
 pub(super) struct EveryJobEnds;
 
-/// What is still missing, in words.
+/// Describes the unfinished work.
 pub(super) fn waiting_for(history: &History) -> Vec<String> {
     let mut missing = Vec::new();
     let mut open: BTreeMap<&str, u32> = BTreeMap::new();
@@ -31,10 +31,10 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
     }
     let Some(healed) = history.healed_at() else { return missing };
     let Some(listing) = last_listing(history, healed) else {
-        missing.push("nobody could list the queue since everything was healed".into());
+        missing.push("no queue listing succeeded after healing".into());
         return missing;
     };
-    // What a machine holds that was left broken is waited for, as it must be.
+    // Jobs on a permanently broken node cannot finish.
     let held = |nodes: &str| history.left_broken.contains(nodes);
     for job in listing.iter().filter(|job| !state::is_over(job.state) && !held(&job.nodes)) {
         let (id, name, state) = (job.job, &job.name, state::name(job.state));
@@ -46,8 +46,7 @@ pub(super) fn waiting_for(history: &History) -> Vec<String> {
     missing
 }
 
-/// Whether a glance at the last listing tells that something is missing. Looking at everything that ever
-/// happened takes long where much has.
+/// Whether the last listing shows unfinished jobs. Cheaper than [`waiting_for`] on a long history.
 pub(super) fn is_waiting(history: &History) -> bool {
     let healed = history.healed_at();
     let listing = healed.and_then(|healed| last_listing(history, healed));
@@ -74,7 +73,7 @@ fn live(history: &History) -> Vec<String> {
     let words = |(_, process): &(Nanos, &crate::world::history::JobProcess)| {
         let job = process.job.map_or_else(|| "no job".to_owned(), |job| format!("job {job}"));
         let machine = history.machine_name(process.machine);
-        format!("process {} of {job} still lives on {machine}", process.pid)
+        format!("process {} of {job} still runs on {machine}", process.pid)
     };
     live.values().filter(reached).map(words).collect()
 }
@@ -97,9 +96,9 @@ impl Oracle for EveryJobEnds {
                 _ => None,
             })
             .collect();
-        for job in listing.iter().filter(|job| !is_led(&job.name)) {
+        for job in listing.iter().filter(|job| !is_het_follower(&job.name)) {
             if state::base(job.state) == state::COMPLETED && !ran_well.contains(&job.job) {
-                let text = format!("job {} is COMPLETED and no process of it ended well", job.job);
+                let text = format!("job {} is COMPLETED but none of its processes exited 0", job.job);
                 return Err((end, text));
             }
         }
@@ -109,38 +108,38 @@ impl Oracle for EveryJobEnds {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
     use crate::world::history::Answer;
 
-    fn told() -> Tale {
-        Tale::new().submitted("k1", Answer::Accepted(1)).starts(&on(1, 1, "a"))
+    fn started() -> HistoryBuilder {
+        HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).starts(&on(1, 1, "a"))
     }
 
     #[test]
     fn a_job_that_ended_and_ran_is_fine() {
-        let tale = told().ends(&on(1, 1, "a"), 0).then(Effect::Healed).listed(0, &[seen(1, 3)]);
-        assert_eq!(tale.verdict::<EveryJobEnds>(), "fine");
-        assert!(waiting_for(tale.history()).is_empty());
+        let history = started().ends(&on(1, 1, "a"), 0).then(Effect::Healed).listed(0, &[seen(1, 3)]);
+        assert_eq!(history.verdict::<EveryJobEnds>(), "fine");
+        assert!(waiting_for(history.history()).is_empty());
     }
 
     #[test]
-    fn whoever_waits_is_named() {
-        let tale = told().then(Effect::Submitting { key: "k2".into(), tries: 3 });
-        let tale = tale.then(Effect::Healed).listed(0, &[seen(1, 1)]);
+    fn lists_unfinished_work() {
+        let history = started().then(Effect::Submitting { key: "k2".into(), tries: 3 });
+        let history = history.then(Effect::Healed).listed(0, &[seen(1, 1)]);
         let expected = [
             "submission k2 has no answer after 4 tries",
             "job 1 (k1) is RUNNING: None ",
-            "process 101 of job 1 still lives on n1",
+            "process 101 of job 1 still runs on n1",
         ];
-        assert_eq!(waiting_for(tale.history()), expected);
-        assert_eq!(tale.verdict::<EveryJobEnds>(), expected[0]);
+        assert_eq!(waiting_for(history.history()), expected);
+        assert_eq!(history.verdict::<EveryJobEnds>(), expected[0]);
     }
 
     #[test]
-    fn a_completion_that_never_ran_is_a_lie() {
-        let tale = told().ends(&on(1, 1, "a"), 9).then(Effect::Healed).listed(0, &[seen(1, 3)]);
-        let text = "job 1 is COMPLETED and no process of it ended well";
-        assert_eq!(tale.verdict::<EveryJobEnds>(), text);
+    fn detects_completion_without_a_successful_process() {
+        let history = started().ends(&on(1, 1, "a"), 9).then(Effect::Healed).listed(0, &[seen(1, 3)]);
+        let text = "job 1 is COMPLETED but none of its processes exited 0";
+        assert_eq!(history.verdict::<EveryJobEnds>(), text);
     }
 }

@@ -1,4 +1,4 @@
-//! Constraints: judges that jobs run on nodes with the feature they asked for.
+//! Checks that jobs run on nodes with the requested feature.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use crate::workload::ON_AN_EVEN_NODE;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
-/// A job that asked for the nodes of even, or of odd, number runs on one of those. Source:
-/// `--constraint` in sbatch(1).
+/// A job constrained to the feature `even` or `odd` runs on such a node. Source: `--constraint` in
+/// sbatch(1).
 pub(super) struct FeaturesAreMet;
 
 impl Oracle for FeaturesAreMet {
@@ -27,7 +27,7 @@ impl Oracle for FeaturesAreMet {
                     let number = node.trim_start_matches('n').parse::<u32>().ok();
                     let even = number.map(|number| number.is_multiple_of(2));
                     if wishes.get(key).is_some_and(|wish| Some(*wish) != even) {
-                        return Err((*at, format!("{key} starts on {node}, which it did not want")));
+                        return Err((*at, format!("{key} starts on {node}, against its constraint")));
                     }
                 }
                 _ => {}
@@ -39,19 +39,19 @@ impl Oracle for FeaturesAreMet {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     #[test]
-    fn a_particular_job_runs_where_it_wants_to() {
+    fn constrained_job_runs_on_a_matching_node() {
         let what = ON_AN_EVEN_NODE.to_owned();
         let wish = || Effect::Observed { who: "k7".into(), what: what.clone(), value: 1 };
-        let runs = |node| Tale::new().then(wish()).starts(&on(node, 7, "a"));
+        let runs = |node| HistoryBuilder::new().then(wish()).starts(&on(node, 7, "a"));
         assert_eq!(runs(2).verdict::<FeaturesAreMet>(), "fine");
         assert_eq!(
             runs(1).verdict::<FeaturesAreMet>(),
-            "k7 starts on n1, which it did not want"
+            "k7 starts on n1, against its constraint"
         );
-        assert_eq!(Tale::new().starts(&on(1, 8, "a")).verdict::<FeaturesAreMet>(), "fine");
+        assert_eq!(HistoryBuilder::new().starts(&on(1, 8, "a")).verdict::<FeaturesAreMet>(), "fine");
     }
 }

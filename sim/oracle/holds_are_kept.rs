@@ -1,4 +1,4 @@
-//! Holds: judges that a held job waits until it is released.
+//! Checks that a held job stays pending until it is released.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, Order};
 
-/// A job that was submitted on hold, or was held while it waited, does not start before somebody
-/// asks for its release. Source: `scontrol hold` in scontrol(1).
+/// A job submitted with a hold, or held while pending, does not start before a release is
+/// requested. Source: `scontrol hold` in scontrol(1).
 pub(super) struct HoldsAreKept;
 
 impl Oracle for HoldsAreKept {
@@ -16,7 +16,7 @@ impl Oracle for HoldsAreKept {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut born_held: BTreeSet<&str> = BTreeSet::new();
         let mut released: BTreeSet<u32> = BTreeSet::new();
-        // When a hold was acknowledged, and whether the job was seen waiting afterwards.
+        // Time of each acknowledged hold, and whether the job was listed as pending afterwards.
         let mut held: BTreeMap<u32, (Nanos, bool)> = BTreeMap::new();
         for (at, effect) in history.effects() {
             match effect {
@@ -56,26 +56,26 @@ impl Oracle for HoldsAreKept {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
 
-    fn held() -> Tale {
-        let tale = Tale::new().then(Effect::Ordered(Order::Hold(7), Answer::Done)).later(1);
-        tale.listed(1, &[seen(7, 0)])
+    fn held() -> HistoryBuilder {
+        let history = HistoryBuilder::new().then(Effect::Ordered(Order::Hold(7), Answer::Done)).later(1);
+        history.listed(1, &[seen(7, 0)])
     }
 
     #[test]
     fn a_held_job_starts_only_after_a_release() {
         let text = "job 7 starts although it is held";
         assert_eq!(held().starts(&on(1, 7, "a")).verdict::<HoldsAreKept>(), text);
-        let tale = held().then(Effect::Ordering(Order::Release(7))).starts(&on(1, 7, "a"));
-        assert_eq!(tale.verdict::<HoldsAreKept>(), "fine");
+        let history = held().then(Effect::Ordering(Order::Release(7))).starts(&on(1, 7, "a"));
+        assert_eq!(history.verdict::<HoldsAreKept>(), "fine");
     }
 
     #[test]
     fn a_job_that_was_on_its_way_when_it_was_held_is_no_proof() {
-        let tale = Tale::new().then(Effect::Ordered(Order::Hold(7), Answer::Done));
-        assert_eq!(tale.starts(&on(1, 7, "a")).verdict::<HoldsAreKept>(), "fine");
+        let history = HistoryBuilder::new().then(Effect::Ordered(Order::Hold(7), Answer::Done));
+        assert_eq!(history.starts(&on(1, 7, "a")).verdict::<HoldsAreKept>(), "fine");
     }
 
     #[test]
@@ -83,7 +83,7 @@ mod tests {
         let (key, partition, time_limit_min) = ("k7".to_owned(), None, None);
         let wanted =
             Effect::Wanted { key, cpus: 1, memory_mib: 0, partition, time_limit_min, held: true };
-        let tale = Tale::new().then(wanted).starts(&on(1, 7, "a"));
-        assert_eq!(tale.verdict::<HoldsAreKept>(), "job 7 starts although it is held");
+        let history = HistoryBuilder::new().then(wanted).starts(&on(1, 7, "a"));
+        assert_eq!(history.verdict::<HoldsAreKept>(), "job 7 starts although it is held");
     }
 }

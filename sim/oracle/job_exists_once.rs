@@ -1,4 +1,4 @@
-//! Durability: judges that an acknowledged submission is one job, and stays one.
+//! Durability: checks that an acknowledged submission becomes exactly one job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use super::{Oracle, last_listing};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History};
 
-/// An acknowledged submission exists once: one id per submission, whatever was retried; one
-/// submission per id; and it is there when everything is healed. A refused one does not exist. Source: the promise of `sbatch`.
+/// Submissions and job IDs map one to one despite retries. An acknowledged job still exists after
+/// healing, and a refused submission creates no job. Source: the semantics of `sbatch`.
 pub(super) struct JobExistsOnce;
 
 #[derive(Default)]
@@ -70,7 +70,7 @@ impl Oracle for JobExistsOnce {
         let Some(healed) = history.healed_at() else { return Ok(()) };
         let Some(last) = last_listing(history, healed) else { return Ok(()) };
         for (id, (at, key)) in acknowledged {
-            // A job that ran and is over is forgotten some time (MinJobAge).
+            // A finished job may have been purged (MinJobAge).
             if at < healed && !ran.contains(&id) && !last.iter().any(|job| job.job == id) {
                 let text = format!("submission {key} was acknowledged as job {id}, which is gone");
                 return Err((at, text));
@@ -82,47 +82,47 @@ impl Oracle for JobExistsOnce {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
 
     #[test]
     fn a_retry_that_gets_the_same_id_is_fine() {
-        let tale = Tale::new()
+        let history = HistoryBuilder::new()
             .submitted("k1", Answer::Accepted(1))
             .then(Effect::Healed)
             .listed(0, &[seen(1, 3)]);
-        assert_eq!(tale.verdict::<JobExistsOnce>(), "fine");
+        assert_eq!(history.verdict::<JobExistsOnce>(), "fine");
     }
 
     #[test]
     fn a_retry_that_gets_another_id_is_not() {
         let mut twin = seen(2, 0);
         twin.name = "k1".into();
-        let tale = Tale::new().submitted("k1", Answer::Accepted(1)).listed(0, &[seen(1, 0), twin]);
-        assert_eq!(tale.verdict::<JobExistsOnce>(), "submission k1 is job 1 and job 2");
+        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).listed(0, &[seen(1, 0), twin]);
+        assert_eq!(history.verdict::<JobExistsOnce>(), "submission k1 is job 1 and job 2");
     }
 
     #[test]
     fn an_id_used_twice_is_caught_even_where_it_only_runs() {
         let mut other = on(1, 1, "a");
         other.key = Some("k9".into());
-        let tale = Tale::new().submitted("k1", Answer::Accepted(1)).starts(&other);
-        assert_eq!(tale.verdict::<JobExistsOnce>(), "job 1 is submission k1 and submission k9");
+        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).starts(&other);
+        assert_eq!(history.verdict::<JobExistsOnce>(), "job 1 is submission k1 and submission k9");
     }
 
     #[test]
     fn a_refused_submission_that_became_a_job_is_caught() {
-        let tale = Tale::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
+        let history = HistoryBuilder::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
         let text = "submission k1 was refused (2015) and is job 1";
-        assert_eq!(tale.verdict::<JobExistsOnce>(), text);
+        assert_eq!(history.verdict::<JobExistsOnce>(), text);
     }
 
     #[test]
     fn a_lost_job_is_missed_after_healing_only() {
-        let tale = Tale::new().submitted("k1", Answer::Accepted(1)).listed(0, &[]);
-        assert_eq!(tale.verdict::<JobExistsOnce>(), "fine");
-        let tale = tale.then(Effect::Healed).listed(0, &[]);
+        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).listed(0, &[]);
+        assert_eq!(history.verdict::<JobExistsOnce>(), "fine");
+        let history = history.then(Effect::Healed).listed(0, &[]);
         let text = "submission k1 was acknowledged as job 1, which is gone";
-        assert_eq!(tale.verdict::<JobExistsOnce>(), text);
+        assert_eq!(history.verdict::<JobExistsOnce>(), text);
     }
 }

@@ -1,4 +1,4 @@
-//! Licences: judges that jobs which run at the same time have enough of them.
+//! Checks that licenses are not overcommitted.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use crate::workload::{LICENSES, LICENSES_IN_ALL};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
-/// What runs at the same time asked for no more licences than there are. Source: `--licenses` in
-/// sbatch(1). For worlds whose nodes stay in service: what runs on a node that counts as lost has
-/// given its licences back.
+/// Concurrent jobs hold no more licenses than are configured. Source: `--licenses` in sbatch(1).
+/// Only for scenarios whose nodes stay in service, because jobs on a lost node release their
+/// licenses.
 pub(super) struct LicensesSuffice;
 
 impl Oracle for LicensesSuffice {
@@ -33,7 +33,7 @@ impl Oracle for LicensesSuffice {
                     let starts = matches!(effect, Effect::Started(_));
                     running = if starts { running + count } else { running - count };
                     if let Some(most) = in_all.filter(|most| running > *most) {
-                        let text = format!("{running} licences are used, there are {most}");
+                        let text = format!("{running} licenses in use, limit {most}");
                         return Err((*at, text));
                     }
                 }
@@ -46,21 +46,21 @@ impl Oracle for LicensesSuffice {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
-    fn told(who: &str, what: &str, value: u64) -> Effect {
+    fn observed(who: &str, what: &str, value: u64) -> Effect {
         Effect::Observed { who: who.to_owned(), what: what.to_owned(), value }
     }
 
-    fn two() -> Tale {
-        let tale = Tale::new().then(told("", LICENSES_IN_ALL, 3));
-        tale.then(told("k7", LICENSES, 2)).then(told("k8", LICENSES, 2)).starts(&on(1, 7, "a"))
+    fn two() -> HistoryBuilder {
+        let history = HistoryBuilder::new().then(observed("", LICENSES_IN_ALL, 3));
+        history.then(observed("k7", LICENSES, 2)).then(observed("k8", LICENSES, 2)).starts(&on(1, 7, "a"))
     }
 
     #[test]
-    fn more_than_there_are_is_told() {
-        let text = "4 licences are used, there are 3";
+    fn detects_overcommitted_licenses() {
+        let text = "4 licenses in use, limit 3";
         assert_eq!(two().starts(&on(2, 8, "a")).verdict::<LicensesSuffice>(), text);
         let turns = two().ends(&on(1, 7, "a"), 0).starts(&on(2, 8, "a"));
         assert_eq!(turns.verdict::<LicensesSuffice>(), "fine");

@@ -1,25 +1,25 @@
-//! Oracles: judgements over what crossed a boundary. None of them looks into a component.
+//! Oracles: checks over the externally visible history of a run. None inspects a component's state.
 
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
-/// What an oracle found wrong.
+/// A violation found by an oracle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The oracle.
+    /// Name of the oracle.
     pub oracle: &'static str,
-    /// When.
+    /// Virtual time of the violation.
     pub at: Nanos,
-    /// What.
+    /// Description.
     pub text: String,
 }
 
-/// Judges a whole history.
+/// A check over a complete history.
 pub trait Oracle {
     /// Its name in scenario files.
     const NAME: &'static str;
 
-    /// The first thing that is wrong.
+    /// Returns the time and description of the first violation as an error.
     fn judge(history: &History) -> Result<(), (Nanos, String)>;
 }
 
@@ -30,10 +30,10 @@ macro_rules! oracles {
         /// Names of all oracles.
         pub const NAMES: &[&str] = &[$($file::$oracle::NAME),*];
 
-        /// Lets the named oracle judge.
+        /// Runs the named oracle.
         ///
         /// # Panics
-        /// When there is no oracle of this name; scenario files are checked when they are read.
+        /// If the name is unknown; scenario files are validated on load.
         pub fn judge(name: &str, history: &History) -> Option<Violation> {
             match name {
                 $($file::$oracle::NAME => one::<$file::$oracle>(history),)*
@@ -76,22 +76,22 @@ fn one<O: Oracle>(history: &History) -> Option<Violation> {
     O::judge(history).err().map(|(at, text)| Violation { oracle: O::NAME, at, text })
 }
 
-/// What is still missing after healing; empty when everything is done.
+/// Describes the unfinished work after healing; empty once the cluster has settled.
 pub fn waiting_for(history: &History) -> Vec<String> {
     every_job_ends::waiting_for(history)
 }
 
-/// Whether a glance tells that something is still missing after healing.
+/// Cheap check for unfinished jobs after healing; false is not conclusive.
 pub fn is_waiting(history: &History) -> bool {
     every_job_ends::is_waiting(history)
 }
 
-/// What people call a state number of Slurm's protocol.
+/// Returns the name of a Slurm job state.
 pub fn state_name(number: u32) -> &'static str {
     state::name(number)
 }
 
-/// The last listing that was asked for after `since`.
+/// Returns the last listing requested at or after `since`.
 fn last_listing(history: &History, since: Nanos) -> Option<&[SeenJob]> {
     history.effects().iter().rev().find_map(|(_, effect)| match effect {
         Effect::Listed { asked, jobs, .. } if *asked >= since => Some(&jobs[..]),
@@ -114,12 +114,12 @@ mod state {
         state & BASE
     }
 
-    /// Whether a job in this state is over, its node included.
+    /// Whether the job has finished and is no longer COMPLETING.
     pub(super) fn is_over(state: u32) -> bool {
         base(state) >= COMPLETED && state & COMPLETING == 0
     }
 
-    /// How far a job has come.
+    /// Position of a state in the job lifecycle.
     pub(super) fn rank(state: u32) -> u32 {
         match base(state) {
             PENDING => 0,
@@ -129,7 +129,7 @@ mod state {
         }
     }
 
-    /// As people call it.
+    /// The name that `squeue` prints.
     pub(super) fn name(state: u32) -> &'static str {
         const NAMES: [&str; 12] = [
             "PENDING",
@@ -153,20 +153,20 @@ mod state {
 }
 
 #[cfg(test)]
-mod invented {
-    //! Invented histories for the tests of oracles.
+mod test_support {
+    //! Synthetic histories for the oracles' tests.
 
     use super::*;
     use crate::world::history::{Answer, Gone, JobProcess};
     use crate::world::{MachineId, SECOND};
 
-    /// A history told second by second.
-    pub(super) struct Tale {
+    /// Builds a history with one effect per second.
+    pub(super) struct HistoryBuilder {
         history: History,
         second: u64,
     }
 
-    impl Tale {
+    impl HistoryBuilder {
         pub(super) fn new() -> Self {
             let mut history = History::default();
             for node in 1..=2 {

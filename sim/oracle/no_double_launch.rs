@@ -1,4 +1,4 @@
-//! Launches: judges that nothing runs twice.
+//! Checks that launches happen at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess, Order};
 
-/// No job runs on two places at once, and no attempt of a job is started twice while its node keeps
-/// its disk. Source: the promise of a launch.
+/// A job's script never runs twice concurrently, and no attempt starts twice unless its node loses
+/// its disk. Source: FLURM's launch guarantee.
 pub(super) struct NoDoubleLaunch;
 
 fn place(history: &History, process: &JobProcess) -> String {
@@ -21,7 +21,7 @@ impl Oracle for NoDoubleLaunch {
         let mut live: BTreeMap<u32, Vec<&JobProcess>> = BTreeMap::new();
         let mut started = BTreeMap::new();
         let mut over: BTreeSet<u32> = BTreeSet::new();
-        // Whoever requeues a job by hand may bring one back that was over.
+        // An explicit requeue may restart a finished job.
         let mut requeued: BTreeSet<u32> = BTreeSet::new();
         for (at, effect) in history.effects() {
             match effect {
@@ -34,7 +34,7 @@ impl Oracle for NoDoubleLaunch {
                             format!("job {job} starts after it was seen to be over"),
                         ));
                     }
-                    // Tasks of steps have a workload that judges them.
+                    // The workload `run_steps` checks the tasks of steps.
                     if !process.left_behind && process.task.is_none() {
                         if let Some(other) = running.first() {
                             let (here, there) = (place(history, process), place(history, other));
@@ -55,7 +55,7 @@ impl Oracle for NoDoubleLaunch {
                         running.retain(|other| *other != process);
                     }
                 }
-                // Of a launch that no controller had heard of, nothing is left anywhere.
+                // The disk may have held the only record of an unconfirmed launch.
                 Effect::DiskLost(machine) => started.retain(|_, place| place != machine),
                 Effect::Listed { jobs, .. } => {
                     let ended = jobs.iter().filter(|job| state::is_over(job.state));
@@ -75,28 +75,28 @@ impl Oracle for NoDoubleLaunch {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
 
     #[test]
     fn a_new_attempt_after_the_end_of_the_old_one_is_fine() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 9);
-        let tale = tale.starts(&on(2, 7, "b")).ends(&on(2, 7, "b"), 0);
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), "fine");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 9);
+        let history = history.starts(&on(2, 7, "b")).ends(&on(2, 7, "b"), 0);
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), "fine");
     }
 
     #[test]
     fn two_places_at_once_are_caught() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).starts(&on(2, 7, "b"));
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&on(2, 7, "b"));
         let text = "job 7 starts on n2 (process 107) and runs on n1 (process 107)";
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), text);
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), text);
     }
 
     #[test]
     fn one_attempt_twice_is_caught_even_one_after_the_other() {
         let first = on(1, 7, "a");
-        let tale = Tale::new().starts(&first).ends(&first, 0).starts(&first);
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), "attempt a of job 7 is started twice");
+        let history = HistoryBuilder::new().starts(&first).ends(&first, 0).starts(&first);
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), "attempt a of job 7 is started twice");
     }
 
     #[test]
@@ -104,17 +104,17 @@ mod tests {
         let mut child = on(1, 7, "a");
         child.left_behind = true;
         child.pid = 900;
-        let tale = Tale::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), "fine");
-        let tale = tale.starts(&on(2, 7, "b"));
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), "fine");
+        let history = history.starts(&on(2, 7, "b"));
         let text = "job 7 starts on n2 (process 107) and runs on n1 (process 900)";
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), text);
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), text);
     }
 
     #[test]
     fn a_job_that_was_seen_over_does_not_start_again() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 0);
-        let tale = tale.listed(1, &[seen(7, 3)]).starts(&on(2, 7, "b"));
-        assert_eq!(tale.verdict::<NoDoubleLaunch>(), "job 7 starts after it was seen to be over");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 0);
+        let history = history.listed(1, &[seen(7, 3)]).starts(&on(2, 7, "b"));
+        assert_eq!(history.verdict::<NoDoubleLaunch>(), "job 7 starts after it was seen to be over");
     }
 }

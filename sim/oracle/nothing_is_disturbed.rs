@@ -1,5 +1,4 @@
-//! Quiet: judges that jobs whose nodes had no trouble were left alone. For scenarios in which only
-//! controllers, clients or clocks misbehave.
+//! Checks that jobs on healthy nodes are unaffected by faults of controllers, clients or clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +6,11 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Effect, Gone, History, Order};
 
-/// Where no node had trouble, a job's script ends by itself, unless somebody cancelled or requeued
-/// it or its time was up; and no job is requeued or fails for its node's sake. Source: a change of
-/// leaders is no reason to touch a job.
+/// Without node faults, a script is killed only by a cancellation, a requeue or its time limit, and
+/// no job is requeued automatically or ends as `NODE_FAIL`. Source: failover must not affect jobs.
 ///
-/// A node daemon that is killed between recording a launch and making its step daemon cannot know later that
-/// nothing ran. That job is queued again, and its script still starts only once.
+/// One exception: a node daemon killed between recording a launch and spawning the step daemon
+/// cannot prove that nothing ran. That job is requeued, but its script still starts only once.
 pub(super) struct NothingIsDisturbed;
 
 const NODE_FAIL: u32 = 7;
@@ -50,7 +48,7 @@ impl Oracle for NothingIsDisturbed {
                         || process.key.as_deref().is_some_and(|key| limited.contains(key));
                     if status & 0x7f != 0 && !allowed {
                         let machine = history.machine_name(process.machine);
-                        return Err((*at, format!("job {job} was killed on {machine} for nothing")));
+                        return Err((*at, format!("job {job} was killed on {machine} without cause")));
                     }
                 }
                 Effect::Listed { jobs, .. } => {
@@ -60,7 +58,7 @@ impl Oracle for NothingIsDisturbed {
                         if job.restarts > 0 && !excused || state::base(job.state) == NODE_FAIL {
                             let (id, state) = (job.job, state::name(job.state));
                             let text = format!(
-                                "job {id} is {state} after {} restarts, and no node had trouble",
+                                "job {id} is {state} after {} restarts, without a node fault",
                                 job.restarts
                             );
                             return Err((*at, text));
@@ -76,24 +74,24 @@ impl Oracle for NothingIsDisturbed {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
     use crate::world::history::SeenJob;
 
     #[test]
     fn a_script_that_is_killed_for_no_reason_is_noticed() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 256);
-        assert_eq!(tale.verdict::<NothingIsDisturbed>(), "fine");
-        let tale = Tale::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 15);
-        assert_eq!(tale.verdict::<NothingIsDisturbed>(), "job 7 was killed on n1 for nothing");
-        let tale = Tale::new().starts(&on(1, 7, "a")).then(Effect::Cancelling { job: 7 });
-        assert_eq!(tale.ends(&on(1, 7, "a"), 15).verdict::<NothingIsDisturbed>(), "fine");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 256);
+        assert_eq!(history.verdict::<NothingIsDisturbed>(), "fine");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).ends(&on(1, 7, "a"), 15);
+        assert_eq!(history.verdict::<NothingIsDisturbed>(), "job 7 was killed on n1 without cause");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).then(Effect::Cancelling { job: 7 });
+        assert_eq!(history.ends(&on(1, 7, "a"), 15).verdict::<NothingIsDisturbed>(), "fine");
     }
 
     #[test]
     fn a_killed_node_daemon_excuses_a_requeue_but_no_second_run() {
         let again = [SeenJob { restarts: 1, ..seen(7, 1) }];
-        let once = || Tale::new().then(Effect::NodeDaemonKilled).starts(&on(1, 7, "a"));
+        let once = || HistoryBuilder::new().then(Effect::NodeDaemonKilled).starts(&on(1, 7, "a"));
         assert_eq!(once().listed(1, &again).verdict::<NothingIsDisturbed>(), "fine");
         let twice = once().starts(&on(2, 7, "b")).listed(1, &again);
         assert_ne!(twice.verdict::<NothingIsDisturbed>(), "fine");
@@ -102,7 +100,7 @@ mod tests {
     #[test]
     fn a_requeue_for_no_reason_is_noticed() {
         let again = SeenJob { restarts: 1, ..seen(7, 0) };
-        let text = "job 7 is PENDING after 1 restarts, and no node had trouble";
-        assert_eq!(Tale::new().listed(1, &[again]).verdict::<NothingIsDisturbed>(), text);
+        let text = "job 7 is PENDING after 1 restarts, without a node fault";
+        assert_eq!(HistoryBuilder::new().listed(1, &[again]).verdict::<NothingIsDisturbed>(), text);
     }
 }

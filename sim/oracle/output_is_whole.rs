@@ -1,12 +1,12 @@
-//! Output: judges that what a job wrote is in its file.
+//! Checks that job output files are complete.
 
 use super::Oracle;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
-/// A job's output file holds what its processes wrote on that machine, all of it, in order, over all
-/// attempts. A machine that lost power is not judged: jobs do not sync. Source: `--output` and
-/// `--open-mode` in sbatch(1), `JobFileAppend` in slurm.conf(5).
+/// An output file contains everything that the job wrote on that machine, in order, across all
+/// attempts. Output from before a power loss is exempt, because jobs do not sync. Source:
+/// `--output` and `--open-mode` in sbatch(1), `JobFileAppend` in slurm.conf(5).
 pub(super) struct OutputIsWhole;
 
 impl Oracle for OutputIsWhole {
@@ -29,7 +29,7 @@ impl Oracle for OutputIsWhole {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::Tale;
+    use super::super::test_support::HistoryBuilder;
     use super::*;
     use crate::world::MachineId;
     use crate::world::history::Content;
@@ -37,8 +37,8 @@ mod tests {
     fn read(found: &[u8]) -> String {
         let (machine, path) = (MachineId(1), "/home/slurm-7.out".into());
         let (written, found) = (Content::of(b"hello"), Content::of(found));
-        let tale = Tale::new().then(Effect::OutputRead { machine, path, written, found });
-        tale.verdict::<OutputIsWhole>()
+        let history = HistoryBuilder::new().then(Effect::OutputRead { machine, path, written, found });
+        history.verdict::<OutputIsWhole>()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Ends: judges that a job that is over has left nothing behind.
+//! Checks that a finished job has no processes left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use super::{Oracle, state};
 use crate::world::history::{Effect, History, JobProcess, Order};
 use crate::world::{MachineId, Nanos};
 
-/// When a job is shown as over and not completing any more, none of its processes is alive, those it
-/// left behind included. An operator who sets a node DOWN answers for what was on it. Source: what
-/// slurm.conf(5) says about COMPLETING.
+/// Once a job is listed as finished and not COMPLETING, none of its processes is alive, including
+/// background ones. Nodes that an operator set DOWN are exempt. Source: COMPLETING in
+/// slurm.conf(5).
 pub(super) struct OverMeansGone;
 
 impl Oracle for OverMeansGone {
@@ -41,7 +41,7 @@ impl Oracle for OverMeansGone {
                         let (id, state) = (job.job, state::name(job.state));
                         let machine = history.machine_name(left.machine);
                         let pid = left.pid;
-                        let text = format!("job {id} is {state} and process {pid} of it lives on {machine}");
+                        let text = format!("job {id} is {state} and process {pid} still runs on {machine}");
                         return Err((*at, text));
                     }
                 }
@@ -54,29 +54,29 @@ impl Oracle for OverMeansGone {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
 
     #[test]
     fn a_completing_job_may_still_have_processes_and_an_ended_one_not() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).listed(1, &[seen(7, 4 | 0x8000)]);
-        assert_eq!(tale.verdict::<OverMeansGone>(), "fine");
-        let text = "job 7 is CANCELLED and process 107 of it lives on n1";
-        assert_eq!(tale.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), text);
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[seen(7, 4 | 0x8000)]);
+        assert_eq!(history.verdict::<OverMeansGone>(), "fine");
+        let text = "job 7 is CANCELLED and process 107 still runs on n1";
+        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), text);
     }
 
     #[test]
     fn what_a_script_leaves_behind_counts() {
         let mut child = on(1, 7, "a");
         (child.left_behind, child.pid) = (true, 900);
-        let tale = Tale::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
-        let text = "job 7 is COMPLETED and process 900 of it lives on n1";
-        assert_eq!(tale.listed(1, &[seen(7, 3)]).verdict::<OverMeansGone>(), text);
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
+        let text = "job 7 is COMPLETED and process 900 still runs on n1";
+        assert_eq!(history.listed(1, &[seen(7, 3)]).verdict::<OverMeansGone>(), text);
     }
 
     #[test]
     fn an_operator_answers_for_a_node_that_is_set_down() {
-        let tale = Tale::new().starts(&on(1, 7, "a")).then(Effect::Ordering(Order::Down("n1".into())));
-        assert_eq!(tale.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), "fine");
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a")).then(Effect::Ordering(Order::Down("n1".into())));
+        assert_eq!(history.listed(1, &[seen(7, 4)]).verdict::<OverMeansGone>(), "fine");
     }
 }

@@ -1,4 +1,4 @@
-//! Fairness: judges that nobody is overtaken.
+//! Checks first-in, first-out scheduling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use super::{Oracle, state};
 use crate::world::history::{Answer, Effect, History, SeenJob};
 use crate::world::{Nanos, SECOND};
 
-/// How long a job may wait while a later one, which asks for no less, has started. A start is refused when
-/// its node has changed since it was decided; those decided with it hold, and it is decided anew at once.
+/// Maximum time a job may stay pending after being overtaken. A start is refused if its node
+/// changed since the scheduling pass; the other starts of that pass succeed, and the job is
+/// rescheduled at once.
 const OVERTAKEN_MAX: Nanos = SECOND;
 
-/// First come, first served, within a partition: no job stays behind one that came later, and asks for
-/// no less and no less time, but was started. With backfill a smaller or shorter job may start first.
-/// Jobs that somebody held, cancelled, updated or requeued, or that their nodes gave back, are not compared.
-/// Source: priority/basic in slurm.conf(5).
+/// Within a partition, no job stays pending while a later job that requests at least as many
+/// resources and as much time has started. Smaller or shorter jobs may be backfilled. Held,
+/// cancelled, updated and requeued jobs are exempt. Source: priority/basic in slurm.conf(5).
 pub(super) struct QueueIsFair;
 
-/// What is known of a submission.
+/// Timing and resources of a submission.
 #[derive(Clone, Debug)]
 struct Asked<'h> {
     first_sent: Option<Nanos>,
@@ -29,7 +29,7 @@ struct Asked<'h> {
 }
 
 impl Asked<'_> {
-    /// Whether this one was in the queue before the other was even sent, and needs no more.
+    /// Whether this submission was acknowledged before `other` was sent, and requests no more.
     fn comes_before(&self, other: &Self) -> bool {
         let earlier = match (self.acknowledged, other.first_sent) {
             (Some(known), Some(sent)) => known < sent,
@@ -46,7 +46,7 @@ impl Asked<'_> {
 }
 
 fn has_started(job: &SeenJob) -> bool {
-    // Cancelled and the like say nothing about a start.
+    // Other states, such as CANCELLED, do not imply a start.
     let base = state::base(job.state);
     matches!(base, state::RUNNING | state::SUSPENDED | state::COMPLETED | state::FAILED)
 }
@@ -117,7 +117,7 @@ fn compare(
         });
         if let Some((started, _)) = passed {
             let text = format!(
-                "job {} waits while job {}, which came later and asks for no less, was started",
+                "job {} is pending while job {}, which came later and asks for no less, was started",
                 waiting.job, started.job
             );
             return Err(text);
@@ -128,7 +128,7 @@ fn compare(
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, seen};
+    use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
     use crate::world::history::Order;
 
@@ -137,31 +137,31 @@ mod tests {
         Effect::Wanted { key, cpus, memory_mib: 0, partition, time_limit_min, held: false }
     }
 
-    fn two(first: u32, second: u32) -> Tale {
-        let tale = Tale::new().then(wanted("k1", first)).submitted("k1", Answer::Accepted(1));
-        tale.then(wanted("k2", second)).submitted("k2", Answer::Accepted(2))
+    fn two(first: u32, second: u32) -> HistoryBuilder {
+        let history = HistoryBuilder::new().then(wanted("k1", first)).submitted("k1", Answer::Accepted(1));
+        history.then(wanted("k2", second)).submitted("k2", Answer::Accepted(2))
     }
 
     const OVERTAKEN: &str =
-        "job 1 waits while job 2, which came later and asks for no less, was started";
+        "job 1 is pending while job 2, which came later and asks for no less, was started";
 
     #[test]
     fn a_later_job_that_asks_for_no_less_waits_its_turn() {
-        let tale = two(1, 1).listed(1, &[seen(1, 0), seen(2, 1)]);
-        assert_eq!(tale.verdict::<QueueIsFair>(), "fine", "it may start in the next moment");
-        let tale = tale.later(1).listed(1, &[seen(1, 0), seen(2, 1)]);
-        assert_eq!(tale.verdict::<QueueIsFair>(), OVERTAKEN);
-        let tale = two(1, 1).listed(1, &[seen(1, 1), seen(2, 0)]);
-        assert_eq!(tale.verdict::<QueueIsFair>(), "fine");
+        let history = two(1, 1).listed(1, &[seen(1, 0), seen(2, 1)]);
+        assert_eq!(history.verdict::<QueueIsFair>(), "fine", "it may start in the next moment");
+        let history = history.later(1).listed(1, &[seen(1, 0), seen(2, 1)]);
+        assert_eq!(history.verdict::<QueueIsFair>(), OVERTAKEN);
+        let history = two(1, 1).listed(1, &[seen(1, 1), seen(2, 0)]);
+        assert_eq!(history.verdict::<QueueIsFair>(), "fine");
     }
 
     #[test]
     fn a_smaller_job_and_a_job_that_was_touched_are_not_compared() {
         let overtaken = [seen(1, 0), seen(2, 1)];
-        let tale = two(2, 1).listed(1, &overtaken).later(1).listed(1, &overtaken);
-        assert_eq!(tale.verdict::<QueueIsFair>(), "fine");
-        let tale = two(1, 1).then(Effect::Ordering(Order::Hold(1)));
-        let tale = tale.listed(1, &overtaken).later(1).listed(1, &overtaken);
-        assert_eq!(tale.verdict::<QueueIsFair>(), "fine");
+        let history = two(2, 1).listed(1, &overtaken).later(1).listed(1, &overtaken);
+        assert_eq!(history.verdict::<QueueIsFair>(), "fine");
+        let history = two(1, 1).then(Effect::Ordering(Order::Hold(1)));
+        let history = history.listed(1, &overtaken).later(1).listed(1, &overtaken);
+        assert_eq!(history.verdict::<QueueIsFair>(), "fine");
     }
 }

@@ -1,4 +1,4 @@
-//! Listings: judges that what a client has seen is not taken back.
+//! Checks that job listings are monotonic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use super::{Oracle, state};
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, SeenJob};
 
-/// For one client, the queue never goes back: a job once listed stays listed, and its state moves
-/// forward unless it was requeued; and what anybody was told is accepted is listed to whoever asks
-/// afterwards. Source: what a user infers from two `squeue` runs.
+/// For each client, a listed job stays listed and its state only advances, unless it is requeued.
+/// An acknowledged job appears in every later listing. Source: what users infer from consecutive
+/// `squeue` runs.
 pub(super) struct ReadsNeverGoBack;
 
 fn progress(job: &SeenJob) -> (u32, u32) {
@@ -40,7 +40,7 @@ impl Oracle for ReadsNeverGoBack {
                     let before = last.insert(*client, now.clone()).unwrap_or_default();
                     compare(*client, &before, &now, &ran).map_err(|text| (*at, text))?;
                 }
-                // What ran and is over is forgotten some time (MinJobAge).
+                // A finished job may be purged (MinJobAge).
                 Effect::Gone(process, _) => ran.extend(process.job),
                 _ => {}
             }
@@ -72,32 +72,32 @@ fn compare(
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, seen};
+    use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
 
     #[test]
     fn forward_and_a_requeue_are_fine() {
         let requeued = SeenJob { restarts: 1, ..seen(1, 0) };
-        let tale = Tale::new().listed(1, &[seen(1, 0)]).listed(1, &[seen(1, 1)]);
-        let tale = tale.listed(1, &[requeued]).listed(2, &[seen(1, 0)]);
-        assert_eq!(tale.verdict::<ReadsNeverGoBack>(), "fine");
+        let history = HistoryBuilder::new().listed(1, &[seen(1, 0)]).listed(1, &[seen(1, 1)]);
+        let history = history.listed(1, &[requeued]).listed(2, &[seen(1, 0)]);
+        assert_eq!(history.verdict::<ReadsNeverGoBack>(), "fine");
     }
 
     #[test]
     fn a_state_that_goes_back_is_caught() {
-        let tale = Tale::new().listed(1, &[seen(1, 3)]).listed(1, &[seen(1, 1)]);
+        let history = HistoryBuilder::new().listed(1, &[seen(1, 3)]).listed(1, &[seen(1, 1)]);
         assert_eq!(
-            tale.verdict::<ReadsNeverGoBack>(),
+            history.verdict::<ReadsNeverGoBack>(),
             "client 1 saw job 1 COMPLETED and later RUNNING"
         );
     }
 
     #[test]
     fn a_job_that_vanishes_or_was_never_shown_is_caught() {
-        let tale = Tale::new().listed(1, &[seen(1, 0)]).listed(1, &[]);
-        assert_eq!(tale.verdict::<ReadsNeverGoBack>(), "client 1 saw job 1 and later does not");
-        let tale = Tale::new().submitted("k1", Answer::Accepted(1)).then(Effect::Healed);
-        let tale = tale.listed(2, &[]);
-        assert_eq!(tale.verdict::<ReadsNeverGoBack>(), "job 1 was acknowledged and is not listed");
+        let history = HistoryBuilder::new().listed(1, &[seen(1, 0)]).listed(1, &[]);
+        assert_eq!(history.verdict::<ReadsNeverGoBack>(), "client 1 saw job 1 and later does not");
+        let history = HistoryBuilder::new().submitted("k1", Answer::Accepted(1)).then(Effect::Healed);
+        let history = history.listed(2, &[]);
+        assert_eq!(history.verdict::<ReadsNeverGoBack>(), "job 1 was acknowledged and is not listed");
     }
 }

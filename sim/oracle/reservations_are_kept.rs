@@ -1,4 +1,4 @@
-//! Reservations: judges that what is submitted later keeps off what is reserved.
+//! Checks that new jobs avoid reserved nodes and cores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use super::Oracle;
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History, JobProcess, Order};
 
-/// Once an operator was told that a node is reserved for others, or some of its cores, no job that is
-/// submitted later starts there, or on more than the other cores, until an operator asks for the end of
-/// the reservation. Source: reservations in scontrol(1). For worlds with one operator.
+/// No job submitted after a reservation for others is acknowledged uses the reserved node or cores
+/// until its deletion is requested. Source: reservations in scontrol(1). Only for scenarios with
+/// one operator.
 pub(super) struct ReservationsAreKept;
 
-/// What the orders so far have reserved, and who came later.
+/// Current reservations, submissions and running processes.
 #[derive(Default)]
 struct Reserved<'h> {
-    /// Since when, and how many cores; 0 for the whole node.
+    /// Start time and number of cores; 0 means the whole node.
     nodes: BTreeMap<&'h str, (Nanos, u32)>,
-    /// Nodes whose reservation may yet end: nobody was told what became of the order.
+    /// Nodes with an unanswered deletion, which may still take effect.
     unsure: BTreeSet<&'h str>,
     submitted: BTreeMap<&'h str, Nanos>,
     live: BTreeMap<&'h str, Vec<&'h JobProcess>>,
@@ -89,13 +89,13 @@ impl Oracle for ReservationsAreKept {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     #[test]
     fn what_is_submitted_later_keeps_off_a_reserved_node() {
         let reserved = |cores| {
-            Tale::new().then(Effect::Ordered(Order::Reserve("n1".into(), cores), Answer::Done))
+            HistoryBuilder::new().then(Effect::Ordered(Order::Reserve("n1".into(), cores), Answer::Done))
         };
         let late = || reserved(0).submitted("k7", Answer::Accepted(7));
         let ill = late().starts(&on(1, 7, "a"));
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(late().starts(&on(2, 7, "a")).verdict::<ReservationsAreKept>(), "fine");
         let over = late().then(Effect::Ordering(Order::Unreserve("n1".into())));
         assert_eq!(over.starts(&on(1, 7, "a")).verdict::<ReservationsAreKept>(), "fine");
-        let early = Tale::new().submitted("k7", Answer::Accepted(7));
+        let early = HistoryBuilder::new().submitted("k7", Answer::Accepted(7));
         let early = early.then(Effect::Ordered(Order::Reserve("n1".into(), 0), Answer::Done));
         assert_eq!(early.starts(&on(1, 7, "a")).verdict::<ReservationsAreKept>(), "fine");
         let beside = |cores| {

@@ -1,4 +1,4 @@
-//! Preemption: judges who makes room, for whom, and that it has its time.
+//! Checks preemption victims and their grace time.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,8 @@ use crate::workload::{GRACE, URGENT};
 use crate::world::history::{Effect, History};
 use crate::world::{Nanos, SECOND};
 
-/// Nobody makes room for an equal, nobody before there is someone to make room for, and whoever does
-/// was told as long before its end as the site says. Source: `PreemptType` and `GraceTime` in
-/// slurm.conf(5).
+/// A job is preempted only once a job of a higher tier exists, and only after the configured grace
+/// time. Source: `PreemptType` and `GraceTime` in slurm.conf(5).
 pub(super) struct RoomIsMadeInTime;
 
 const PREEMPTED: u32 = 8;
@@ -20,7 +19,7 @@ impl Oracle for RoomIsMadeInTime {
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
         let mut urgent: BTreeSet<&str> = BTreeSet::new();
         let mut grace = 0;
-        // Seconds as they are told are whole.
+        // Listed times are whole seconds.
         let wrong = history.clocks_wrong / SECOND + 1;
         for (at, effect) in history.effects() {
             match effect {
@@ -33,11 +32,11 @@ impl Oracle for RoomIsMadeInTime {
                     for job in gone {
                         let (id, notice) = (job.job, job.notice_s.unwrap_or(0));
                         let text = if urgent.contains(job.name.as_str()) {
-                            format!("job {id} made room, and nobody comes before it")
+                            format!("job {id} of the highest tier was preempted")
                         } else if urgent.is_empty() {
-                            format!("job {id} made room for nobody")
+                            format!("job {id} was preempted without a preemptor")
                         } else if notice + wrong < grace {
-                            format!("job {id} had {notice} s to go and not {grace} s")
+                            format!("job {id} had {notice} s of grace, not {grace} s")
                         } else {
                             continue;
                         };
@@ -53,7 +52,7 @@ impl Oracle for RoomIsMadeInTime {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, seen};
+    use super::super::test_support::{HistoryBuilder, seen};
     use super::*;
     use crate::world::history::SeenJob;
 
@@ -63,20 +62,20 @@ mod tests {
 
     fn verdict(job: u32, notice_s: u64) -> String {
         let gone = SeenJob { notice_s: Some(notice_s), ..seen(job, PREEMPTED) };
-        let tale = Tale::new().then(observed("", GRACE, 9)).then(observed("k2", URGENT, 1));
-        tale.listed(1, &[gone]).verdict::<RoomIsMadeInTime>()
+        let history = HistoryBuilder::new().then(observed("", GRACE, 9)).then(observed("k2", URGENT, 1));
+        history.listed(1, &[gone]).verdict::<RoomIsMadeInTime>()
     }
 
     #[test]
-    fn whoever_makes_room_has_its_time() {
+    fn preempted_job_gets_its_grace_time() {
         assert_eq!(verdict(1, 9), "fine");
-        assert_eq!(verdict(1, 2), "job 1 had 2 s to go and not 9 s");
+        assert_eq!(verdict(1, 2), "job 1 had 2 s of grace, not 9 s");
     }
 
     #[test]
-    fn an_equal_makes_no_room_and_nobody_does_for_nobody() {
-        assert_eq!(verdict(2, 9), "job 2 made room, and nobody comes before it");
-        let tale = Tale::new().listed(1, &[seen(1, PREEMPTED)]);
-        assert_eq!(tale.verdict::<RoomIsMadeInTime>(), "job 1 made room for nobody");
+    fn preemption_needs_a_higher_tier_job() {
+        assert_eq!(verdict(2, 9), "job 2 of the highest tier was preempted");
+        let history = HistoryBuilder::new().listed(1, &[seen(1, PREEMPTED)]);
+        assert_eq!(history.verdict::<RoomIsMadeInTime>(), "job 1 was preempted without a preemptor");
     }
 }

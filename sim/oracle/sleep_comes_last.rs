@@ -1,4 +1,4 @@
-//! Power saving: judges that nodes are switched off only when nothing runs there.
+//! Checks that power saving powers down only idle nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use crate::cluster::SWITCHED_OFF;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History};
 
-/// No job runs on a node when the site's program takes its power. Source: `SuspendTime` in
-/// slurm.conf(5), which is about idle nodes.
+/// No job runs on a node when `SuspendProgram` powers it down. Source: `SuspendTime` in
+/// slurm.conf(5).
 pub(super) struct SleepComesLast;
 
 impl Oracle for SleepComesLast {
@@ -28,7 +28,7 @@ impl Oracle for SleepComesLast {
                 Effect::Observed { who, what, .. } if what == SWITCHED_OFF => {
                     let count = running.get(who.as_str()).copied().unwrap_or(0);
                     if count > 0 {
-                        return Err((*at, format!("{who} is switched off under {count} jobs")));
+                        return Err((*at, format!("{who} is powered down with {count} jobs")));
                     }
                 }
                 _ => {}
@@ -40,7 +40,7 @@ impl Oracle for SleepComesLast {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     fn off(node: &str) -> Effect {
@@ -49,11 +49,11 @@ mod tests {
 
     #[test]
     fn a_busy_node_keeps_its_power() {
-        let tale = || Tale::new().starts(&on(1, 7, "a"));
-        let ill = tale().then(off("n1"));
-        assert_eq!(ill.verdict::<SleepComesLast>(), "n1 is switched off under 1 jobs");
-        assert_eq!(tale().then(off("n2")).verdict::<SleepComesLast>(), "fine");
-        let over = tale().ends(&on(1, 7, "a"), 0).then(off("n1"));
+        let history = || HistoryBuilder::new().starts(&on(1, 7, "a"));
+        let ill = history().then(off("n1"));
+        assert_eq!(ill.verdict::<SleepComesLast>(), "n1 is powered down with 1 jobs");
+        assert_eq!(history().then(off("n2")).verdict::<SleepComesLast>(), "fine");
+        let over = history().ends(&on(1, 7, "a"), 0).then(off("n1"));
         assert_eq!(over.verdict::<SleepComesLast>(), "fine");
     }
 }

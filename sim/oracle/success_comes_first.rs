@@ -1,4 +1,4 @@
-//! Dependencies: judges that what waits for another job's success starts after it, or not at all.
+//! Checks `afterok` dependencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,13 @@ use crate::workload::AFTER_SUCCESS_OF;
 use crate::world::history::{Effect, Gone, History};
 use crate::world::{Nanos, SECOND};
 
-/// A job that was submitted with `afterok` starts only when the last process of the other job has
-/// ended with status zero. Source: `--dependency` in sbatch(1). A job that ended so long ago that
-/// it is forgotten (`MinJobAge`) holds nobody back, in Slurm neither.
+/// A job with `afterok` starts only after the other job's last process has exited 0. Source:
+/// `--dependency` in sbatch(1). As in Slurm, a dependency on a purged job (`MinJobAge`) counts as
+/// met.
 pub(super) struct SuccessComesFirst;
 
-/// A job that ended this long ago may be forgotten.
-const FORGOTTEN_AFTER: Nanos = 240 * SECOND;
+/// A job that ended this long ago may have been purged.
+const PURGED_AFTER: Nanos = 240 * SECOND;
 
 impl Oracle for SuccessComesFirst {
     const NAME: &'static str = "success_comes_first";
@@ -32,7 +32,7 @@ impl Oracle for SuccessComesFirst {
                     let Some(job) = process.job else { continue };
                     if let Some(other) = other {
                         let ended = last.get(other).filter(|_| !live.contains(other));
-                        let old = ended.is_some_and(|(ended, _)| ended + FORGOTTEN_AFTER < *at);
+                        let old = ended.is_some_and(|(ended, _)| ended + PURGED_AFTER < *at);
                         let well = ended.is_some_and(|(_, how)| *how == Gone::Ended(0));
                         if !well && !old {
                             let text = format!("job {job} starts before job {other} succeeded");
@@ -55,12 +55,12 @@ impl Oracle for SuccessComesFirst {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
-    fn pair() -> Tale {
+    fn pair() -> HistoryBuilder {
         let what = AFTER_SUCCESS_OF.to_owned();
-        Tale::new().then(Effect::Observed { who: "k8".into(), what, value: 7 })
+        HistoryBuilder::new().then(Effect::Observed { who: "k8".into(), what, value: 7 })
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Suspended jobs: judges that they stand still.
+//! Checks that suspended jobs make no progress.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use super::{Oracle, state};
 use crate::world::history::{Answer, Effect, Gone, History, Order};
 use crate::world::{Nanos, SECOND};
 
-/// A suspended job neither comes to its end by itself nor runs out of time before somebody asks that
-/// it may go on. Source: `scontrol suspend` in scontrol(1).
+/// A suspended job neither exits by itself nor times out before a resume is requested. Source:
+/// `scontrol suspend` in scontrol(1).
 pub(super) struct SuspendedJobsRest;
 
-/// Time until all its nodes were told, whatever broke meanwhile.
+/// Time allowed for the suspension to reach all nodes despite faults.
 const GRACE: Nanos = 30 * SECOND;
 const TIMEOUT: u32 = 6;
 /// The part of a wait status that holds the signal.
@@ -36,7 +36,7 @@ impl Oracle for SuspendedJobsRest {
                 {
                     resting.insert(*job, *at);
                 }
-                // Another attempt is another thing.
+                // The suspension does not apply to a new attempt.
                 Effect::Started(process) if !process.left_behind => {
                     if let Some(job) = process.job {
                         resting.remove(&job);
@@ -49,7 +49,7 @@ impl Oracle for SuspendedJobsRest {
                         continue;
                     };
                     let rested = (at - since) / SECOND;
-                    return Err((*at, format!("job {job} ends after {rested} s of rest")));
+                    return Err((*at, format!("job {job} ends after {rested} s suspended")));
                 }
                 Effect::Listed { asked, jobs, .. } => {
                     let late = jobs.iter().find(|job| {
@@ -58,7 +58,7 @@ impl Oracle for SuspendedJobsRest {
                             && state::base(job.state) == TIMEOUT
                     });
                     if let Some(job) = late {
-                        return Err((*at, format!("job {} timed out while it rests", job.job)));
+                        return Err((*at, format!("job {} timed out while suspended", job.job)));
                     }
                 }
                 _ => {}
@@ -70,38 +70,38 @@ impl Oracle for SuspendedJobsRest {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use super::*;
 
-    fn suspended() -> Tale {
-        let tale = Tale::new().starts(&on(1, 7, "a"));
-        let tale = tale.then(Effect::Ordering(Order::SuspendJob(7)));
-        tale.then(Effect::Ordered(Order::SuspendJob(7), Answer::Done))
+    fn suspended() -> HistoryBuilder {
+        let history = HistoryBuilder::new().starts(&on(1, 7, "a"));
+        let history = history.then(Effect::Ordering(Order::SuspendJob(7)));
+        history.then(Effect::Ordered(Order::SuspendJob(7), Answer::Done))
     }
 
     #[test]
     fn a_job_that_ends_while_it_should_rest_is_caught() {
-        let tale = suspended().later(60).ends(&on(1, 7, "a"), 0);
-        assert_eq!(tale.verdict::<SuspendedJobsRest>(), "job 7 ends after 61 s of rest");
-        let tale = suspended().later(60).ends(&on(1, 7, "a"), 9);
-        assert_eq!(tale.verdict::<SuspendedJobsRest>(), "fine", "it was killed");
-        let tale = suspended().later(60).then(Effect::Ordering(Order::ResumeJob(7)));
-        assert_eq!(tale.ends(&on(1, 7, "a"), 0).verdict::<SuspendedJobsRest>(), "fine");
+        let history = suspended().later(60).ends(&on(1, 7, "a"), 0);
+        assert_eq!(history.verdict::<SuspendedJobsRest>(), "job 7 ends after 61 s suspended");
+        let history = suspended().later(60).ends(&on(1, 7, "a"), 9);
+        assert_eq!(history.verdict::<SuspendedJobsRest>(), "fine", "it was killed");
+        let history = suspended().later(60).then(Effect::Ordering(Order::ResumeJob(7)));
+        assert_eq!(history.ends(&on(1, 7, "a"), 0).verdict::<SuspendedJobsRest>(), "fine");
     }
 
     #[test]
     fn a_time_limit_that_ends_a_job_at_rest_is_caught() {
-        let tale = suspended().later(1).listed(1, &[seen(7, TIMEOUT)]);
-        let text = "job 7 timed out while it rests";
-        assert_eq!(tale.verdict::<SuspendedJobsRest>(), text);
+        let history = suspended().later(1).listed(1, &[seen(7, TIMEOUT)]);
+        let text = "job 7 timed out while suspended";
+        assert_eq!(history.verdict::<SuspendedJobsRest>(), text);
     }
 
     #[test]
     fn an_order_that_another_one_has_overtaken_is_no_proof() {
-        let tale = Tale::new().then(Effect::Ordering(Order::SuspendJob(7)));
-        let tale = tale.then(Effect::Ordering(Order::ResumeJob(7)));
-        let tale = tale.then(Effect::Ordered(Order::SuspendJob(7), Answer::Done));
-        let tale = tale.starts(&on(1, 7, "a")).later(60).ends(&on(1, 7, "a"), 0);
-        assert_eq!(tale.verdict::<SuspendedJobsRest>(), "fine");
+        let history = HistoryBuilder::new().then(Effect::Ordering(Order::SuspendJob(7)));
+        let history = history.then(Effect::Ordering(Order::ResumeJob(7)));
+        let history = history.then(Effect::Ordered(Order::SuspendJob(7), Answer::Done));
+        let history = history.starts(&on(1, 7, "a")).later(60).ends(&on(1, 7, "a"), 0);
+        assert_eq!(history.verdict::<SuspendedJobsRest>(), "fine");
     }
 }

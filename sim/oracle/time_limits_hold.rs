@@ -1,4 +1,4 @@
-//! Time limits: judges that jobs are ended when their time is up, and not before.
+//! Checks that time limits are enforced neither late nor early.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,15 +6,14 @@ use super::{Oracle, state};
 use crate::world::history::{Effect, History, JobProcess, Order};
 use crate::world::{Nanos, SECOND};
 
-/// A job with a time limit does not run much longer than that once there is a healed cluster to end
-/// it, and is not called TIMEOUT before its time, as far as clocks agree. The time counts from the
-/// job's start; a node whose daemon is not there begins the script later. Source: `--time` in
-/// sbatch(1).
+/// In a healed cluster, a job does not run much past its time limit. It never gets TIMEOUT early,
+/// allowing for clock skew. The limit counts from the job's start time, even if the script starts
+/// later because its node daemon is down. Source: `--time` in sbatch(1).
 pub(super) struct TimeLimitsHold;
 
-/// Time to notice, to tell the node, and for `KillWait`.
+/// Allowance for detection, the termination request and `KillWait`.
 const GRACE: Nanos = 90 * SECOND;
-/// How much too early is still on time, beside what clocks are wrong.
+/// Tolerance for an early timeout, in addition to clock skew.
 const EARLY_MAX: Nanos = 3 * SECOND;
 const TIMEOUT: u32 = 6;
 
@@ -91,43 +90,43 @@ fn late(
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on, seen};
+    use super::super::test_support::{HistoryBuilder, on, seen};
     use crate::world::history::SeenJob;
     use super::*;
 
-    fn limited() -> Tale {
+    fn limited() -> HistoryBuilder {
         let (key, partition, time_limit_min) = ("k7".to_owned(), None, Some(1));
         let wanted =
             Effect::Wanted { key, cpus: 1, memory_mib: 0, partition, time_limit_min, held: false };
-        Tale::new().then(wanted).then(Effect::Healed).starts(&on(1, 7, "a"))
+        HistoryBuilder::new().then(wanted).then(Effect::Healed).starts(&on(1, 7, "a"))
     }
 
     #[test]
     fn a_job_is_ended_when_its_time_is_up_and_a_while() {
-        let tale = limited().later(100).ends(&on(1, 7, "a"), 9);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "fine");
-        let tale = limited().later(300).ends(&on(1, 7, "a"), 9);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
+        let history = limited().later(100).ends(&on(1, 7, "a"), 9);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "fine");
+        let history = limited().later(300).ends(&on(1, 7, "a"), 9);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
     }
 
     #[test]
     fn a_job_that_still_runs_long_after_its_time_is_caught() {
-        let tale = limited().later(300).listed(1, &[seen(7, 1)]);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
+        let history = limited().later(300).listed(1, &[seen(7, 1)]);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 ran for 301 s and its limit is 60 s");
     }
 
     #[test]
     fn a_timeout_before_its_time_is_caught() {
-        let tale = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[seen(7, TIMEOUT)]);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "job 7 timed out after 21 s of 60 s");
+        let history = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[seen(7, TIMEOUT)]);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 timed out after 21 s of 60 s");
     }
 
     #[test]
     fn time_counts_from_the_start_that_the_queue_shows() {
         let late = |lasts_s| SeenJob { lasts_s, ..seen(7, TIMEOUT) };
-        let tale = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[late(60)]);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "fine");
-        let tale = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[late(30)]);
-        assert_eq!(tale.verdict::<TimeLimitsHold>(), "job 7 timed out after 30 s of 60 s");
+        let history = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[late(60)]);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "fine");
+        let history = limited().later(20).ends(&on(1, 7, "a"), 9).listed(1, &[late(30)]);
+        assert_eq!(history.verdict::<TimeLimitsHold>(), "job 7 timed out after 30 s of 60 s");
     }
 }

@@ -1,4 +1,4 @@
-//! Turns: judges that jobs which share CPUs do not run at the same time.
+//! Gang scheduling: checks that jobs which share CPUs do not run at the same time.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use super::Oracle;
 use crate::world::history::{Effect, History, JobProcess};
 use crate::world::{MachineId, Nanos, SECOND};
 
-/// Where jobs take turns, those that are not stopped never need more CPUs than their machine has; their
-/// memory is theirs, stopped or not. Source: `PreemptMode=SUSPEND,GANG` in slurm.conf(5).
+/// Jobs that are not stopped never need more CPUs than their node has. Stopped jobs keep their
+/// memory. Source: `PreemptMode=SUSPEND,GANG` in slurm.conf(5).
 pub(super) struct TurnsAreTaken;
 
-/// A job that is stopped and killed goes on to hear of it.
+/// Tolerated overlap: a stopped job is continued so that it can handle its termination signal.
 const GRACE: Nanos = 10 * SECOND;
 
 #[derive(Default)]
 struct Machine<'h> {
     jobs: Vec<(&'h JobProcess, bool)>,
-    /// Since when they have needed too much.
+    /// Start of the current CPU overcommitment.
     over: Option<Nanos>,
 }
 
@@ -24,7 +24,7 @@ impl Machine<'_> {
     fn look(&mut self, at: Nanos, has: (u32, u64)) -> Result<(), String> {
         let memory: u64 = self.jobs.iter().map(|(job, _)| job.memory_mib).sum();
         if memory > has.1 {
-            return Err(format!("jobs of {memory} MiB, and {} there", has.1));
+            return Err(format!("jobs of {memory} MiB, capacity {}", has.1));
         }
         let running = self.jobs.iter().filter(|(_, paused)| !paused);
         let cpus: u32 = running.map(|(job, _)| job.cpus).sum();
@@ -36,7 +36,7 @@ impl Machine<'_> {
         if at < since + GRACE {
             return Ok(());
         }
-        Err(format!("jobs of {cpus} CPUs run at once, and {} there", has.0))
+        Err(format!("jobs of {cpus} CPUs running, capacity {}", has.0))
     }
 }
 
@@ -75,20 +75,20 @@ impl Oracle for TurnsAreTaken {
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     #[test]
     fn two_jobs_take_turns_or_are_noticed() {
         let (one, two, three) = (on(1, 1, "a"), on(1, 2, "a"), on(1, 3, "a"));
-        let tale = Tale::new().starts(&one).starts(&two).then(Effect::Paused(one.clone()));
-        let tale = tale.starts(&three).later(60);
-        assert_eq!(tale.verdict::<TurnsAreTaken>(), "fine");
-        let tale = tale.then(Effect::Continued(one)).then(Effect::Paused(three.clone())).later(60);
-        let tale = tale.then(Effect::Healed);
-        assert_eq!(tale.verdict::<TurnsAreTaken>(), "fine");
-        let tale = tale.then(Effect::Continued(three)).later(11).then(Effect::Healed);
-        let text = "n1 has jobs of 6 CPUs run at once, and 4 there";
-        assert_eq!(tale.verdict::<TurnsAreTaken>(), text);
+        let history = HistoryBuilder::new().starts(&one).starts(&two).then(Effect::Paused(one.clone()));
+        let history = history.starts(&three).later(60);
+        assert_eq!(history.verdict::<TurnsAreTaken>(), "fine");
+        let history = history.then(Effect::Continued(one)).then(Effect::Paused(three.clone())).later(60);
+        let history = history.then(Effect::Healed);
+        assert_eq!(history.verdict::<TurnsAreTaken>(), "fine");
+        let history = history.then(Effect::Continued(three)).later(11).then(Effect::Healed);
+        let text = "n1 has jobs of 6 CPUs running, capacity 4";
+        assert_eq!(history.verdict::<TurnsAreTaken>(), text);
     }
 }

@@ -1,4 +1,4 @@
-//! Resources: judges that no node runs more than it has.
+//! Checks that nodes are not overcommitted.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use super::Oracle;
 use crate::world::history::{Effect, History, JobProcess};
 use crate::world::{MachineId, Nanos};
 
-/// No node runs more than it has: CPUs and memory of the jobs on it, as their owners asked for
-/// them, never exceed the machine's. Source: the meaning of an allocation.
+/// The CPUs and memory requested by the jobs running on a node never exceed its capacity. Source:
+/// the semantics of an allocation.
 pub(super) struct WithinCapacity;
 
 impl Oracle for WithinCapacity {
@@ -49,14 +49,14 @@ fn check(history: &History, machine: MachineId, here: &[&JobProcess]) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use super::super::invented::{Tale, on};
+    use super::super::test_support::{HistoryBuilder, on};
     use super::*;
 
     #[test]
     fn a_full_node_is_fine_and_one_more_job_is_not() {
-        let tale = Tale::new().starts(&on(1, 1, "a")).starts(&on(1, 2, "a")).starts(&on(2, 3, "a"));
-        assert_eq!(tale.verdict::<WithinCapacity>(), "fine");
-        let freed = tale.ends(&on(1, 1, "a"), 0).starts(&on(1, 4, "a"));
+        let history = HistoryBuilder::new().starts(&on(1, 1, "a")).starts(&on(1, 2, "a")).starts(&on(2, 3, "a"));
+        assert_eq!(history.verdict::<WithinCapacity>(), "fine");
+        let freed = history.ends(&on(1, 1, "a"), 0).starts(&on(1, 4, "a"));
         assert_eq!(freed.verdict::<WithinCapacity>(), "fine");
         let over = freed.starts(&on(1, 5, "a"));
         assert_eq!(over.verdict::<WithinCapacity>(), "n1 runs jobs of 6 CPUs and has 4");
@@ -66,7 +66,7 @@ mod tests {
     fn memory_counts_too() {
         let mut large = on(1, 1, "a");
         large.memory_mib = 950;
-        let tale = Tale::new().starts(&large).starts(&on(1, 2, "a"));
-        assert_eq!(tale.verdict::<WithinCapacity>(), "n1 runs jobs of 1050 MiB and has 1000");
+        let history = HistoryBuilder::new().starts(&large).starts(&on(1, 2, "a"));
+        assert_eq!(history.verdict::<WithinCapacity>(), "n1 runs jobs of 1050 MiB and has 1000");
     }
 }

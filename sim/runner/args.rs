@@ -1,28 +1,28 @@
-//! The command line.
+//! Command-line options. The doc comments of the fields are their help text.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::cli;
 use crate::engine::Engine;
-use crate::scenario::{Agreement, Scenario};
+use crate::scenario::{ConsensusMode, Scenario};
 use crate::world::Nanos;
 use crate::world::script::parse_span;
 
-/// What to do.
+/// A subcommand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Sweep seeds.
     Run,
     /// Sweep seeds, each under every engine.
     CompareEngines,
-    /// Measure.
+    /// Measure the cost of a seed.
     Bench,
-    /// Tell one seed.
+    /// Print the trace of one seed.
     Replay,
-    /// Reduce a failing seed.
+    /// Minimize a failing seed.
     Shrink,
-    /// Write a seed's plan out.
+    /// Print a seed's fault plan.
     Explain,
     /// Replay a production log.
     FromLog,
@@ -30,25 +30,25 @@ pub enum Command {
     Histories,
     /// Print a hash.
     Digest,
-    /// Compare runs.
+    /// Compare runs of a seed across processes.
     CheckDeterminism,
-    /// Reach for what is forbidden.
+    /// Test the tripwires.
     CheckTripwires,
-    /// Explain.
+    /// Print help.
     Help,
 }
 
-/// One part of many.
+/// One of several interleaved parts of a seed range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
-    /// Which, from 0.
+    /// Zero-based index.
     pub index: u64,
-    /// Of how many.
+    /// Number of shards.
     pub count: u64,
 }
 
 impl Shard {
-    /// The whole.
+    /// The entire range.
     pub const WHOLE: Self = Self { index: 0, count: 1 };
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -137,7 +137,7 @@ pub struct Args {
     /// The first or only seed (default: the scenario's `seed`, else 0).
     #[arg(long, value_name = "SEED", value_parser = number)]
     pub first: Option<u64>,
-    /// Total wall time to spend, such as 10m. Without `--first`, a sweep starts at a random seed.
+    /// Total wall time to spend, such as 10m. Without `--first`, sweeps start at a random seed.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub time: Option<Duration>,
     /// Run every Nth seed, starting with the Ith.
@@ -150,8 +150,8 @@ pub struct Args {
     #[arg(long, default_value = "own", value_parser = Engine::parse)]
     pub engine: Engine,
     /// Override the scenario's consensus: full (openraft) or light (a model of it).
-    #[arg(long, value_parser = Agreement::parse)]
-    pub world: Option<Agreement>,
+    #[arg(long, value_parser = ConsensusMode::parse)]
+    pub world: Option<ConsensusMode>,
     /// Continue after a failure.
     #[arg(long)]
     pub keep_going: bool,
@@ -175,7 +175,7 @@ pub struct Args {
     pub as_json: bool,
 }
 
-/// Seeds at the same time, at most.
+/// Upper bound of `--jobs`.
 const JOBS_MAX: u64 = 256;
 
 impl Args {
@@ -187,19 +187,19 @@ impl Args {
         }
     }
 
-    /// Engine and world, as words of a command line.
+    /// Returns the value of `--engine`, followed by the `--world` option if one was given.
     pub fn how(&self) -> String {
         let world = self.world.map_or_else(String::new, |w| format!(" --world {}", w.name()));
         format!("{}{world}", self.engine.name())
     }
 
-    /// The seed of a command about one seed: as given, else the scenario's own, else 0.
+    /// Returns the seed for a single-seed command: `--seed`, else the scenario's `seed`, else 0.
     pub fn seed(&self, scenario: &Scenario) -> u64 {
         self.first.or(scenario.seed).unwrap_or(0)
     }
 
-    /// The scenario files that are meant, folders opened, in order. Of a folder those are left out that
-    /// the world of the command line cannot run.
+    /// Loads the scenarios in order, searching directories recursively. A scenario found in a
+    /// directory is skipped if the selected world cannot run it.
     pub fn scenarios(&self) -> Result<Vec<(PathBuf, Scenario)>, String> {
         let mut found = Vec::new();
         for path in &self.paths {
@@ -215,12 +215,13 @@ impl Args {
             if let Some(world) = self.world {
                 scenario.cluster.consensus = world;
             }
-            if scenario.cluster.consensus == Agreement::Light && scenario.changes_members() {
-                let text = format!("{}: the members of a light log never change", path.display());
+            if scenario.cluster.consensus == ConsensusMode::Light && scenario.changes_members() {
+                let text =
+                    format!("{}: light worlds do not support membership changes", path.display());
                 if self.paths.contains(&path) {
                     return Err(text);
                 }
-                println!("left out: {text}");
+                println!("skipped: {text}");
                 continue;
             }
             scenarios.push((path, scenario));
@@ -246,14 +247,14 @@ fn number(text: &str) -> Result<u64, String> {
     text.replace('_', "").parse().map_err(|_| format!("invalid number `{text}`"))
 }
 
-/// A point in virtual time: `12.5s`, or seconds without a unit.
+/// Parses a virtual time such as `12.5s`. The default unit is seconds.
 pub(super) fn time(text: &str) -> Result<Nanos, String> {
     let plain = text.trim().chars().all(|c| c.is_ascii_digit() || c == '.');
     if plain { parse_span(&format!("{}s", text.trim())) } else { parse_span(text.trim()) }
 }
 
-fn collect(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), String> {
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+fn collect(dir: &Path, found: &mut Vec<PathBuf>) -> Result<(), String> {
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     paths.sort();
     for path in paths {
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_is_described_by_its_words() {
+    fn parses_sweep_options() {
         let line = "run a.toml b --seeds 10_000 --first 7 --jobs 2 --keep-going --shard 3/64";
         let args = parse(line).unwrap();
         assert_eq!((args.seeds, args.first, args.jobs), (Some(10_000), Some(7), 2));
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_story_is_chosen_by_words_machines_kinds_and_times() {
+    fn parses_trace_filters() {
         let line = "replay a --only job=3 --machine n1,n2 --kind fault,log --from 2 --until 1.5m";
         let choice = parse(line).unwrap().choice;
         assert_eq!(

@@ -1,6 +1,6 @@
-//! `flurm-sim bench`: what a seed costs, and what it is spent on.
+//! `flurm-sim bench`: the cost of a seed and its breakdown.
 //!
-//! Times are processor time of this process, so that a busy machine says the same as an idle one.
+//! Times are CPU time of this process, so results do not depend on machine load.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,14 +10,14 @@ use crate::run::{Keep, Outcome};
 use crate::scenario::Scenario;
 use crate::world::SECOND;
 
-/// Seeds of each scenario unless told otherwise.
+/// Default number of seeds per scenario.
 const SEEDS_DEFAULT: u64 = 100;
-/// Kinds of tasks shown.
+/// Number of task types listed.
 const TASKS_SHOWN: usize = 25;
-/// Microseconds of a tick in `/proc/self/stat`: Linux counts a hundred a second for programs.
+/// Microseconds per tick in `/proc/self/stat` (`USER_HZ` is 100).
 const TICK_US: u64 = 10_000;
 
-/// Processor time of this process, microseconds.
+/// CPU time of this process in microseconds.
 fn cpu_us() -> u64 {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The name, in parentheses, may contain anything.
@@ -26,7 +26,7 @@ fn cpu_us() -> u64 {
     user_and_system.sum::<u64>() * TICK_US
 }
 
-/// A line of `/proc/self/status`, KiB.
+/// Reads a field of `/proc/self/status`, in KiB.
 fn memory_kib(name: &str) -> u64 {
     let text = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name));
@@ -109,9 +109,9 @@ fn measure(args: &Args, path: &Path, scenario: &Scenario) {
     let peak_kib = memory_kib("VmHWM:");
     println!("  memory: {:.1} MB above the start", mib(before_kib, peak_kib));
     if args.jobs > 1 {
-        beside_each_other(args, scenario, first);
+        run_concurrently(args, scenario, first);
         let others = mib(peak_kib, memory_kib("VmHWM:")) / (args.jobs - 1) as f64;
-        println!("  a world beside others takes {others:.1} MB");
+        println!("  each additional concurrent world takes {others:.1} MB");
     }
     for (kind, count) in &sums.kinds {
         println!("  {:>9} {kind}", count / seeds);
@@ -127,9 +127,9 @@ fn mib(from_kib: u64, to_kib: u64) -> f64 {
     to_kib.saturating_sub(from_kib) as f64 / 1024.0
 }
 
-/// Runs the same seed as often at the same time as there are jobs: what tables all worlds share is there
-/// already, so what each further world takes is its own.
-fn beside_each_other(args: &Args, scenario: &Scenario, seed: u64) {
+/// Runs `--jobs` copies of one seed at once. Shared tables are already allocated, so the growth in
+/// memory is the cost of the additional worlds.
+fn run_concurrently(args: &Args, scenario: &Scenario, seed: u64) {
     std::thread::scope(|scope| {
         for _ in 0..args.jobs {
             scope.spawn(|| run_fresh(args.engine, scenario, seed, Keep::default()));

@@ -1,8 +1,8 @@
-//! Simpler versions of a scenario about one seed: fewer clients, jobs and nodes, a shorter time, a
-//! world without quirks, shorter faults between fewer machines.
+//! Shrinking candidates for a single-seed scenario: fewer clients, jobs and nodes, a shorter fault
+//! phase, default world settings, and simpler faults between fewer machines.
 //!
-//! They are made of the file's own keys and numbers, so a workload or fault that is added later is
-//! reduced as well.
+//! Candidates are derived from the TOML keys and values, so new workloads and faults need no code
+//! here.
 
 use toml::{Table, Value};
 
@@ -11,7 +11,7 @@ use crate::scenario::Scenario;
 use crate::world::script::{parse_span, span_text};
 use crate::world::{MILLI, Nanos, SECOND};
 
-/// A simpler version, and what is simpler.
+/// A simplified scenario and a description of the change.
 pub(super) struct Candidate {
     pub(super) what: String,
     pub(super) table: Table,
@@ -42,12 +42,12 @@ pub(super) fn plan(table: &Table) -> &[Value] {
     items(table, "plan")
 }
 
-/// With another plan.
+/// Returns `table` with its plan replaced.
 pub(super) fn with_plan(table: &Table, plan: &[Value]) -> Table {
     changed(table, String::new(), |table| *list(table, "plan") = plan.to_vec()).table
 }
 
-/// Simpler values than this one, simplest first. A range becomes its low end.
+/// Returns simpler values, simplest first. A range collapses to one of its bounds.
 fn simpler(value: &Value) -> Vec<Value> {
     match value {
         Value::Integer(number) if *number > 1 => {
@@ -71,13 +71,13 @@ fn simpler(value: &Value) -> Vec<Value> {
     }
 }
 
-/// Simpler versions, those that save most first.
+/// Returns the candidates, largest saving first.
 pub(super) fn candidates(table: &Table) -> Vec<Candidate> {
     let mut found = Vec::new();
     times(table, &mut found);
     workloads(table, &mut found);
     cluster(table, &mut found);
-    quirks(table, &mut found);
+    world_settings(table, &mut found);
     found
 }
 
@@ -86,12 +86,12 @@ fn span(table: &Table, key: &str) -> Option<Nanos> {
     parse_span(text.rsplit("..").next()?).ok()
 }
 
-/// The time until everything is healed, and the time it may take to settle.
+/// Shortens `trouble_for` and `settles_within`.
 fn times(table: &Table, found: &mut Vec<Candidate>) {
     let last_fault = plan(table).iter().filter_map(|fault| span(fault.as_table()?, "at")).max();
     let trouble = span(table, "trouble_for").unwrap_or(0);
     for shorter in [SECOND, trouble / 8, trouble / 4, trouble / 2, trouble * 3 / 4] {
-        // A whole number of seconds, and not before the last fault: that would be another plan.
+        // Round up to seconds, and keep the last fault inside the fault phase.
         let shorter = shorter.max(last_fault.unwrap_or(0)).div_ceil(SECOND) * SECOND;
         if shorter < trouble {
             let text = span_text(shorter);
@@ -102,7 +102,7 @@ fn times(table: &Table, found: &mut Vec<Candidate>) {
     }
     let settles = table.get("expect").and_then(Value::as_table);
     let settles = settles.and_then(|expect| span(expect, "settles_within")).unwrap_or(180 * SECOND);
-    // A quarter at a time: less than the system's own time-outs would be a failure of its own.
+    // Keep at least a minute: less than the daemons' own timeouts would fail by itself.
     if settles > 60 * SECOND {
         let text = span_text((settles / 4).max(60 * SECOND));
         found.push(changed(table, format!("{text} to settle"), |table| {
@@ -121,7 +121,7 @@ fn workloads(table: &Table, found: &mut Vec<Candidate>) {
         for (key, value) in workload.iter().filter(|(key, _)| *key != "name") {
             let set = |table: &mut Table, value: Option<Value>| {
                 let workload = list(table, "workload")[nth].as_table_mut();
-                let workload = workload.expect("it was looked at just now");
+                let workload = workload.expect("checked above");
                 match value {
                     Some(value) => workload.insert(key.clone(), value),
                     None => workload.remove(key),
@@ -165,8 +165,7 @@ fn cluster(table: &Table, found: &mut Vec<Candidate>) {
     }
 }
 
-/// Takes planned faults of machines that do not exist (any more) out of the plan; of a fault between
-/// many machines, what is between those that do.
+/// Drops planned faults of machines that do not exist, and restricts link faults to those that do.
 fn forget_machines(table: &mut Table) {
     let planned = std::mem::take(list(table, "plan"));
     let names = toml::to_string(table).ok().and_then(|text| Scenario::parse(&text).ok());
@@ -189,16 +188,16 @@ fn forget_machines(table: &mut Table) {
     *list(table, "plan") = planned.into_iter().filter_map(keep).collect();
 }
 
-/// The sides of a fault between machines.
+/// Keys of the two sides of a link fault.
 pub(super) const SIDES: [&str; 2] = ["sources", "targets"];
 
-/// The machines on one of them.
+/// Returns the machines on one side of a link fault.
 pub(super) fn side_of<'f>(fault: &'f mut Value, side: &str) -> Option<&'f mut Vec<Value>> {
     fault.get_mut("act")?.get_mut("links")?.get_mut(side)?.as_array_mut()
 }
 
-/// What is peculiar about the world, the configuration of it, and keys that this file does not know.
-fn quirks(table: &Table, found: &mut Vec<Candidate>) {
+/// Removes `world` settings and optional top-level keys, one at a time.
+fn world_settings(table: &Table, found: &mut Vec<Candidate>) {
     let world = table.get("world").and_then(Value::as_table);
     for key in world.into_iter().flat_map(|world| world.keys()) {
         found.push(changed(table, format!("without {key}"), |table| {
@@ -223,7 +222,7 @@ fn quirks(table: &Table, found: &mut Vec<Candidate>) {
     }
 }
 
-/// Simpler versions of the planned faults: at round times, shorter, without their power loss.
+/// Simplifies planned faults: rounds their times and clears flags such as `power`.
 pub(super) fn simpler_faults(table: &Table) -> Vec<Candidate> {
     let mut found = Vec::new();
     for (nth, fault) in plan(table).iter().enumerate() {
@@ -231,7 +230,7 @@ pub(super) fn simpler_faults(table: &Table) -> Vec<Candidate> {
         let set = |key: &str, value: Value| {
             changed(table, format!("fault {}: {key} = {value}", nth + 1), |table| {
                 let fault = list(table, "plan")[nth].as_table_mut();
-                fault.expect("it was looked at just now").insert(key.into(), value.clone());
+                fault.expect("checked above").insert(key.into(), value.clone());
             })
         };
         for (key, coarse) in [("lasts", SECOND), ("lasts", 100 * MILLI), ("at", SECOND)] {
@@ -243,20 +242,20 @@ pub(super) fn simpler_faults(table: &Table) -> Vec<Candidate> {
         }
         let Some(act) = fault.get("act") else { continue };
         let mut plain = act.clone();
-        if calm(&mut plain) {
+        if clear_flags(&mut plain) {
             found.push(set("act", plain));
         }
     }
     found
 }
 
-/// Turns what is on in an act off; whether there was anything.
-fn calm(value: &mut Value) -> bool {
+/// Clears every flag of an act except `cut`. Returns whether any was set.
+fn clear_flags(value: &mut Value) -> bool {
     match value {
         Value::Boolean(on) => std::mem::take(on),
-        Value::Table(table) => {
-            table.iter_mut().fold(false, |any, (key, value)| (key != "cut" && calm(value)) | any)
-        }
+        Value::Table(table) => table
+            .iter_mut()
+            .fold(false, |any, (key, value)| (key != "cut" && clear_flags(value)) | any),
         _ => false,
     }
 }

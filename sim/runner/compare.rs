@@ -1,12 +1,12 @@
-//! One seed under every engine. Its faults and its clients' wishes are the same under all, the order of
-//! tasks and the times of messages are not; so verdicts are compared, not traces.
+//! Runs one seed on every engine. The fault plan and workload are the same on all, but task order
+//! and message timing differ, so verdicts are compared rather than traces.
 
 use super::run_fresh;
 use crate::engine::Engine;
 use crate::run::{Failure, Keep, Outcome};
 use crate::scenario::Scenario;
 
-/// What our own engine made of a seed, with a failure where the others' verdict is another.
+/// Returns the outcome on our own engine, marked as failed if the engines disagree.
 pub(super) fn run(scenario: &Scenario, seed: u64) -> Outcome {
     let under = |engine: &Engine| run_fresh(*engine, scenario, seed, Keep::default());
     let mut outcomes: Vec<Outcome> = Engine::ALL.iter().map(under).collect();

@@ -1,5 +1,5 @@
-//! Checks of determinism: the same seed in this process, beside and after other seeds, and in a
-//! fresh process, must do the same, event by event.
+//! Determinism check: a seed must produce the same events in a fresh process as in this one, where
+//! other seeds run before and alongside it.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -13,22 +13,22 @@ use crate::run::{Keep, Outcome};
 use crate::scenario::Scenario;
 use crate::world::trace::clock_text;
 
-/// Seeds of each scenario unless told otherwise.
+/// Default number of seeds per scenario.
 const SEEDS_DEFAULT: u64 = 5;
-/// Lines of the story told before the first event that differs.
+/// Trace lines shown before the first differing event.
 const LINES_BEFORE: usize = 8;
 
-/// Everything that is told of an event, a line each: what two runs are compared by.
+/// Formats each event as one line, for comparing two runs.
 fn events_of(outcome: &Outcome) -> Vec<String> {
     let mut words: std::collections::BTreeMap<u64, String> = std::collections::BTreeMap::new();
     for line in outcome.lines.iter().filter(|line| line.kind.name() != "log") {
         words.insert(line.event, format!("{} {}", line.lane, line.text));
     }
-    let told = |(nth, stamp): (usize, &crate::world::trace::Stamp)| {
+    let describe = |(nth, stamp): (usize, &crate::world::trace::Stamp)| {
         let words = words.get(&(nth as u64 + 1)).map_or("", String::as_str);
         format!("{} {:016x} {} {words}", stamp.at, stamp.hash, stamp.kind.name())
     };
-    outcome.hashes.iter().enumerate().map(told).collect()
+    outcome.hashes.iter().enumerate().map(describe).collect()
 }
 
 /// Prints the digest of one run.
@@ -44,7 +44,7 @@ pub(super) fn digest(args: &Args) -> Result<Exit, String> {
     Ok(Exit::Fine)
 }
 
-/// Runs pairs.
+/// Runs `check-determinism`.
 pub(super) fn check(args: &Args) -> Result<Exit, String> {
     let mut worst = Exit::Fine;
     for (path, scenario) in &args.scenarios()? {
@@ -62,8 +62,8 @@ pub(super) fn check(args: &Args) -> Result<Exit, String> {
     Ok(worst)
 }
 
-/// Runs each seed here, on several threads one after the other, and in a fresh process; how many
-/// there were, and those that differ.
+/// Runs each seed on a worker thread and in a fresh process. Returns the number of seeds and those
+/// that differ.
 fn pairs(args: &Args, path: &Path, scenario: &Scenario) -> Result<(u64, Vec<u64>), String> {
     let first = args.seed(scenario);
     let count = if scenario.seed.is_some() { 1 } else { args.seeds.unwrap_or(SEEDS_DEFAULT) };
@@ -97,10 +97,10 @@ fn pairs(args: &Args, path: &Path, scenario: &Scenario) -> Result<(u64, Vec<u64>
             scope.spawn(work);
         }
     });
-    let (mut differing, trouble) = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let (mut differing, error) = found.into_inner().unwrap_or_else(PoisonError::into_inner);
     differing.sort_unstable();
-    match trouble {
-        Some(trouble) => Err(trouble),
+    match error {
+        Some(error) => Err(error),
         None => Ok((count, differing)),
     }
 }
@@ -118,14 +118,17 @@ fn fresh(args: &Args, path: &Path, seed: u64, events: bool) -> Result<String, St
     }
     let output = command.output().map_err(|error| error.to_string())?;
     if !output.status.success() {
-        return Err(format!("it ended with {}", output.status));
+        return Err(format!("child failed: {}", output.status));
     }
     String::from_utf8(output.stdout).map_err(|error| error.to_string())
 }
 
-/// Where two runs part: the number of the first event that differs, from 1, and what each says.
-fn parting<'a>(ours: &'a [String], theirs: &[&'a str]) -> Option<(usize, &'a str, &'a str)> {
-    let none = "the run is over";
+/// Returns the one-based number of the first differing event and its text in each run.
+fn first_divergence<'a>(
+    ours: &'a [String],
+    theirs: &[&'a str],
+) -> Option<(usize, &'a str, &'a str)> {
+    let none = "end of run";
     let most = ours.len().max(theirs.len());
     (0..most).find_map(|nth| {
         let (left, right) = (ours.get(nth), theirs.get(nth));
@@ -134,7 +137,7 @@ fn parting<'a>(ours: &'a [String], theirs: &[&'a str]) -> Option<(usize, &'a str
     })
 }
 
-/// Names the first event at which two runs part.
+/// Prints the first event at which two runs diverge.
 fn explain(args: &Args, path: &Path, scenario: &Scenario, seed: u64) -> Result<(), String> {
     let keep = Keep { lines: true, hashes: true, ..Keep::default() };
     let here = run_fresh(args.engine, scenario, seed, keep);
@@ -143,11 +146,11 @@ fn explain(args: &Args, path: &Path, scenario: &Scenario, seed: u64) -> Result<(
     let mut theirs: Vec<&str> = there.lines().collect();
     // The last line is the digest.
     theirs.pop();
-    let Some((number, left, right)) = parting(&ours, &theirs) else {
-        println!("  run once more, they do not differ: something was left over from other seeds");
+    let Some((number, left, right)) = first_divergence(&ours, &theirs) else {
+        println!("  a rerun does not differ: state leaked from other seeds");
         return Ok(());
     };
-    println!("  they part at event #{number}");
+    println!("  the runs diverge at event #{number}");
     println!("    here:  {left}");
     println!("    there: {right}");
     let before: Vec<_> = here.lines.iter().filter(|line| line.event < number as u64).collect();
@@ -164,8 +167,8 @@ mod tests {
     #[test]
     fn the_first_event_that_differs_is_named() {
         let ours = ["a", "b", "c"].map(str::to_owned);
-        assert_eq!(parting(&ours, &["a", "b", "c"]), None);
-        assert_eq!(parting(&ours, &["a", "x", "c"]), Some((2, "b", "x")));
-        assert_eq!(parting(&ours, &["a", "b"]), Some((3, "c", "the run is over")));
+        assert_eq!(first_divergence(&ours, &["a", "b", "c"]), None);
+        assert_eq!(first_divergence(&ours, &["a", "x", "c"]), Some((2, "b", "x")));
+        assert_eq!(first_divergence(&ours, &["a", "b"]), Some((3, "c", "end of run")));
     }
 }

@@ -1,8 +1,8 @@
-//! Replays the replicated log of a controller into any of its states.
+//! `flurm-sim from-log`: replays a controller's Raft log up to any index or time.
 //!
-//! Input: data folders as `flurmctld` leaves them, of one cluster: of one controller, or of several,
-//! or copies of one made at different times. Output: commands, events and the state, and whether
-//! every snapshot on the way is what the log adds up to. The folders are read and never changed.
+//! The input is one or more `flurmctld` data directories of one cluster, from different controllers
+//! or copied at different times; they are only read. The output lists commands, events and the
+//! final state, and whether each snapshot matches the replayed state.
 
 mod difference;
 
@@ -22,14 +22,14 @@ use super::args::Args;
 /// Largest file that is read, bytes.
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
-/// Up to where a log is replayed.
+/// The end point of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Until {
-    /// To its end.
+    /// The end of the log.
     End,
-    /// To this entry, included.
+    /// This index, inclusive.
     Index(u64),
-    /// To the last entry made at or before this time.
+    /// The last entry proposed at or before this time.
     Time(Time),
 }
 
@@ -53,10 +53,10 @@ impl Until {
     }
 }
 
-fn read_folder(folder: &Path) -> Result<Archive, String> {
-    let wrong = |error: &dyn std::fmt::Display| format!("{}: {error}", folder.display());
+fn read_data_dir(dir: &Path) -> Result<Archive, String> {
+    let wrong = |error: &dyn std::fmt::Display| format!("{}: {error}", dir.display());
     let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(folder).map_err(|error| wrong(&error))? {
+    for entry in std::fs::read_dir(dir).map_err(|error| wrong(&error))? {
         let entry = entry.map_err(|error| wrong(&error))?;
         let facts = entry.metadata().map_err(|error| wrong(&error))?;
         if !facts.is_file() || facts.len() > FILE_BYTES_MAX {
@@ -68,7 +68,7 @@ fn read_folder(folder: &Path) -> Result<Archive, String> {
     Archive::read(&files).map_err(|error| wrong(&error))
 }
 
-/// All folders together.
+/// The merged contents of all data directories.
 #[derive(Default)]
 struct Logs {
     entries: BTreeMap<u64, ArchivedEntry>,
@@ -77,15 +77,15 @@ struct Logs {
 }
 
 impl Logs {
-    fn add(&mut self, folder: &Path, archive: Archive) -> Result<(), String> {
+    fn add(&mut self, dir: &Path, archive: Archive) -> Result<(), String> {
         for entry in archive.entries {
             match self.entries.get(&entry.index) {
-                // Where members differ, neither is committed; the newer term has replaced the other.
+                // If members disagree at an index, the entry of the later term wins.
                 Some(known) if known.term > entry.term => {}
                 Some(known) if known.term == entry.term && known.what != entry.what => {
                     return Err(format!(
-                        "{}: entry {} of term {} is another than in a folder before",
-                        folder.display(),
+                        "{}: entry {} of term {} conflicts with an earlier directory",
+                        dir.display(),
                         entry.index,
                         entry.term
                     ));
@@ -96,14 +96,14 @@ impl Logs {
             }
         }
         if let Some(snapshot) = archive.snapshot {
-            let name = folder.display().to_string();
+            let name = dir.display().to_string();
             self.snapshots.entry(snapshot.index).or_default().push((name, snapshot));
         }
         self.committed = self.committed.max(archive.committed);
         Ok(())
     }
 
-    /// The oldest state from which the log goes on: before the first entry, or a snapshot.
+    /// Returns the earliest index to replay from and the state before it: empty, or a snapshot.
     fn start(&self) -> Result<(u64, Cluster), String> {
         if self.entries.contains_key(&0) {
             return Ok((0, Cluster::default()));
@@ -124,16 +124,16 @@ impl Logs {
     }
 }
 
-/// Writes what happens, as text or as a JSON value on each line.
-struct Teller<'a> {
+/// Prints the replay as text or as JSON lines.
+struct Printer<'a> {
     out: &'a mut dyn Write,
     json: bool,
     quiet: bool,
 }
 
-impl Teller<'_> {
+impl Printer<'_> {
     fn line(&mut self, text: &str) {
-        // A closed pipe (`| head`) ends the reading, not the replay.
+        // A closed pipe (`| head`) is not an error.
         let _reader_may_be_gone = writeln!(self.out, "{text}");
     }
 
@@ -143,7 +143,7 @@ impl Teller<'_> {
     }
 }
 
-/// A command's own time.
+/// Returns a command's timestamp.
 fn time_of(command: &Value) -> Option<Time> {
     let (_, fields) = command.as_object()?.iter().next()?;
     fields.get("at")?.as_i64().map(Time)
@@ -155,21 +155,21 @@ fn name_of(command: &Value) -> &str {
 }
 
 fn to_json<T: serde::Serialize>(value: &T) -> Result<Value, String> {
-    serde_json::to_value(value).map_err(|error| format!("could not be written as JSON: {error}"))
+    serde_json::to_value(value).map_err(|error| format!("could not encode JSON: {error}"))
 }
 
-/// The replay so far.
+/// State of a replay.
 struct Replay<'a> {
     logs: &'a Logs,
     cluster: Cluster,
-    teller: Teller<'a>,
+    printer: Printer<'a>,
     applied: u64,
     snapshots_same: u64,
     snapshots_other: u64,
 }
 
 impl Replay<'_> {
-    /// Applies one entry; false when it is past the end.
+    /// Applies one entry. Returns false if it is past `until`.
     fn apply(&mut self, entry: &ArchivedEntry, until: Until) -> Result<bool, String> {
         let (index, term) = (entry.index, entry.term);
         let bytes = match &entry.what {
@@ -188,7 +188,7 @@ impl Replay<'_> {
             }
         };
         let command = Command::decode(bytes)
-            .map_err(|error| format!("entry {index} is no command of this release: {error}"))?;
+            .map_err(|error| format!("entry {index} cannot be decoded by this release: {error}"))?;
         let value = to_json(&command)?;
         let at = time_of(&value);
         if until.is_past(index, at) {
@@ -196,14 +196,14 @@ impl Replay<'_> {
         }
         let applied = self.cluster.apply(&command);
         self.applied += 1;
-        if !self.teller.quiet {
+        if !self.printer.quiet {
             let events: Vec<String> = applied.events.iter().map(|e| format!("{e:?}")).collect();
             let reply = to_json(&applied.reply)?;
             let facts = json!({
                 "index": index, "term": term, "at": at.map(calendar::text),
                 "command": value, "reply": reply, "events": events,
             });
-            self.teller.say(&facts, || {
+            self.printer.say(&facts, || {
                 let at = at.map_or_else(|| "-".to_owned(), calendar::text);
                 let fields = value.as_object().and_then(|command| command.values().next());
                 let fields = fields.map_or_else(String::new, Value::to_string);
@@ -216,17 +216,17 @@ impl Replay<'_> {
     }
 
     fn note(&mut self, entry: &ArchivedEntry, what: Value, text: impl FnOnce() -> String) {
-        if self.teller.quiet {
+        if self.printer.quiet {
             return;
         }
         let (index, term) = (entry.index, entry.term);
         let facts = json!({ "index": index, "term": term, "entry": what });
-        self.teller.say(&facts, || format!("{index:>8} t{term} {}", text()));
+        self.printer.say(&facts, || format!("{index:>8} t{term} {}", text()));
     }
 
-    /// Compares the state with the snapshots made here.
+    /// Compares the state with every snapshot taken at `index`.
     fn compare(&mut self, index: u64) -> Result<(), String> {
-        for (folder, snapshot) in self.logs.snapshots.get(&index).into_iter().flatten() {
+        for (dir, snapshot) in self.logs.snapshots.get(&index).into_iter().flatten() {
             let own = self.cluster.snapshot();
             let same = own == snapshot.data;
             let difference = if same {
@@ -236,11 +236,11 @@ impl Replay<'_> {
                 self.snapshots_other += 1;
                 Some(self.difference(snapshot)?)
             };
-            let facts = json!({ "snapshot": index, "folder": folder, "same": same,
+            let facts = json!({ "snapshot": index, "folder": dir, "same": same,
                 "difference": difference });
-            self.teller.say(&facts, || match &difference {
-                None => format!("snapshot at {index} in {folder}: the same, {} bytes", own.len()),
-                Some(where_) => format!("snapshot at {index} in {folder}: DIFFERS: {where_}"),
+            self.printer.say(&facts, || match &difference {
+                None => format!("snapshot at {index} in {dir}: the same, {} bytes", own.len()),
+                Some(where_) => format!("snapshot at {index} in {dir}: DIFFERS: {where_}"),
             });
         }
         Ok(())
@@ -252,19 +252,19 @@ impl Replay<'_> {
             Err(error) => return Ok(format!("it cannot be read: {error}")),
         };
         let found = first_difference(&to_json(&self.cluster)?, &to_json(&theirs)?);
-        Ok(found.unwrap_or_else(|| "only in how it is written".to_owned()))
+        Ok(found.unwrap_or_else(|| "only in its encoding".to_owned()))
     }
 
-    /// Replays entries in order; the last index that counts.
+    /// Replays entries in order and returns the last applied index.
     fn run(&mut self, first: u64, until: Until) -> Result<Option<u64>, String> {
         let mut last = first.checked_sub(1);
         if let Some(start) = last {
             let facts = json!({ "start": start });
-            self.teller.say(&facts, || format!("the state begins with the snapshot at {start}"));
+            self.printer.say(&facts, || format!("the state begins with the snapshot at {start}"));
         }
         for (index, entry) in self.logs.entries.range(first..) {
             if *index != last.map_or(0, |last| last + 1) {
-                return Err(format!("entries before {index} are in none of the folders"));
+                return Err(format!("entries before {index} are in none of the directories"));
             }
             if !self.apply(entry, until)? {
                 break;
@@ -280,13 +280,13 @@ impl Replay<'_> {
         let at = last.map_or_else(|| "the beginning".to_owned(), |last| last.to_string());
         let facts = json!({ "state_at": last, "state": state });
         let cluster = &self.cluster;
-        self.teller.say(&facts, || format!("the state at {at}\n{}", state_text(cluster)));
+        self.printer.say(&facts, || format!("the state at {at}\n{}", state_text(cluster)));
         if let (Some(last), committed) = (last, self.logs.committed)
             && committed.is_none_or(|committed| committed < last)
         {
             let from = committed.map_or(0, |committed| committed + 1);
             let facts = json!({ "not_known_to_be_committed_from": from });
-            self.teller.say(&facts, || {
+            self.printer.say(&facts, || {
                 format!("entries {from} to {last} were not yet known to be committed")
             });
         }
@@ -325,35 +325,35 @@ fn state_text(cluster: &Cluster) -> String {
     lines.join("\n")
 }
 
-/// Replays the folders of the command line.
+/// Runs `from-log`.
 pub(super) fn from_log(args: &Args) -> Result<Exit, String> {
     let until = Until::parse(args.until.as_deref())?;
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let (json, quiet) = (args.as_json, args.choice.quiet);
-    let mut teller = Teller { out: &mut out, json, quiet };
+    let mut printer = Printer { out: &mut out, json, quiet };
     let mut logs = Logs::default();
-    for folder in &args.paths {
-        let archive = read_folder(folder)?;
+    for dir in &args.paths {
+        let archive = read_data_dir(dir)?;
         let range = |entries: &[ArchivedEntry]| match (entries.first(), entries.last()) {
             (Some(first), Some(last)) => format!("entries {} to {}", first.index, last.index),
             _ => "no entries".to_owned(),
         };
         let snapshot = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
-        let facts = json!({ "folder": folder.display().to_string(), "member": archive.member,
+        let facts = json!({ "folder": dir.display().to_string(), "member": archive.member,
             "cluster": archive.cluster, "entries": archive.entries.len(), "snapshot": snapshot,
             "committed": archive.committed, "cut": archive.cut });
-        teller.say(&facts, || {
+        printer.say(&facts, || {
             let snapshot = snapshot.map_or_else(String::new, |at| format!(", snapshot at {at}"));
             let cut = archive.cut.as_ref().map_or_else(String::new, |cut| format!("; {cut}"));
             let (member, cluster) = (archive.member, &archive.cluster);
             let range = range(&archive.entries);
-            format!("{}: member {member} of {cluster:?}, {range}{snapshot}{cut}", folder.display())
+            format!("{}: member {member} of {cluster:?}, {range}{snapshot}{cut}", dir.display())
         });
-        logs.add(folder, archive)?;
+        logs.add(dir, archive)?;
     }
     let (first, cluster) = logs.start()?;
     let mut replay =
-        Replay { logs: &logs, cluster, teller, applied: 0, snapshots_same: 0, snapshots_other: 0 };
+        Replay { logs: &logs, cluster, printer, applied: 0, snapshots_same: 0, snapshots_other: 0 };
     let last = replay.run(first, until)?;
     if let Until::Index(wanted) = until
         && last.is_none_or(|last| last < wanted)
@@ -363,7 +363,7 @@ pub(super) fn from_log(args: &Args) -> Result<Exit, String> {
     replay.state(last)?;
     let (applied, same, other) = (replay.applied, replay.snapshots_same, replay.snapshots_other);
     let facts = json!({ "commands": applied, "snapshots_same": same, "snapshots_other": other });
-    replay.teller.say(&facts, || {
+    replay.printer.say(&facts, || {
         format!("{applied} commands; {same} snapshots are the same, {other} differ")
     });
     Ok(if other > 0 { Exit::SnapshotDiffers } else { Exit::Fine })

@@ -1,4 +1,4 @@
-//! `flurm-sim histories`: writes down what was seen of each job, a line each, for a model checker.
+//! `flurm-sim histories`: writes job and log histories for the model checker, one per line.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -8,21 +8,21 @@ use super::{Args, Exit, run_fresh};
 use crate::run::{Failure, Keep, Outcome};
 use crate::scenario::{Scenario, System};
 
-/// Seeds of each scenario unless told otherwise.
+/// Default number of seeds per scenario.
 const SEEDS_DEFAULT: u64 = 5;
 
-/// Writes the histories of each scenario's seeds; those of a negative scenario are of the first seed
-/// that is caught.
+/// Writes the histories of each scenario's seeds. For a negative scenario, writes only those of the
+/// first seed that catches the bug.
 pub(super) fn write(args: &Args) -> Result<Exit, String> {
     let out = args.files.out.as_ref().ok_or("histories needs --out")?;
-    let told = |error: std::io::Error| format!("could not write {}: {error}", out.display());
-    let mut file = std::io::BufWriter::new(std::fs::File::create(out).map_err(told)?);
+    let write_error = |error: std::io::Error| format!("could not write {}: {error}", out.display());
+    let mut file = std::io::BufWriter::new(std::fs::File::create(out).map_err(write_error)?);
     let mut exit = Exit::Fine;
     for (path, scenario) in &args.scenarios()? {
         let seeds = scenario.expect.within_seeds.or(args.seeds).unwrap_or(SEEDS_DEFAULT);
         let first = args.seed(scenario);
         let count = if scenario.seed.is_some() { 1 } else { seeds };
-        // What was written of other seeds need not be written again.
+        // Job histories are deduplicated across seeds.
         let mut written: BTreeSet<Vec<String>> = BTreeSet::new();
         let mut caught = scenario.expect.planted.is_none();
         for seed in first..first.saturating_add(count) {
@@ -32,7 +32,7 @@ pub(super) fn write(args: &Args) -> Result<Exit, String> {
                 continue;
             }
             for line in lines(path, scenario, &outcome, &mut written) {
-                writeln!(file, "{line}").map_err(told)?;
+                writeln!(file, "{line}").map_err(write_error)?;
             }
             if scenario.expect.planted.is_some() {
                 caught = true;
@@ -48,7 +48,7 @@ pub(super) fn write(args: &Args) -> Result<Exit, String> {
             exit = exit.max(Exit::Missed);
         }
     }
-    file.flush().map_err(told)?;
+    file.flush().map_err(write_error)?;
     Ok(exit)
 }
 
@@ -65,11 +65,11 @@ fn lines(
 ) -> Vec<String> {
     let run = format!("{} --seed {}", path.display(), outcome.seed);
     let mut lines = Vec::new();
-    // Where no command was agreed on there is nothing to judge.
+    // An empty log history has nothing to check.
     if !outcome.histories.log.0.is_empty() {
         lines.push(outcome.histories.log.line(&run));
     }
-    // Where the log is all there is it is short enough to be judged entry by entry.
+    // Only log-only scenarios are short enough to check entry by entry.
     if scenario.cluster.system == System::Log && !outcome.histories.raft.0.is_empty() {
         lines.push(outcome.histories.raft.line(&run));
     }

@@ -1,4 +1,4 @@
-//! Listens to what components log, and puts it into the story.
+//! Copies the components' log messages into the trace.
 
 use std::fmt::Write as _;
 
@@ -7,12 +7,12 @@ use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use crate::world;
 
-/// Puts what components log into the trace of the world on this thread.
+/// Subscriber that writes to the trace of this thread's world.
 struct IntoTrace;
 
-struct Words(String);
+struct Message(String);
 
-impl Visit for Words {
+impl Visit for Message {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
         let written = match field.name() {
             "message" => write!(self.0, "{value:?}"),
@@ -37,13 +37,13 @@ impl Subscriber for IntoTrace {
     fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let mut words = Words(String::new());
-        event.record(&mut words);
+        let mut message = Message(String::new());
+        event.record(&mut message);
         let level = event.metadata().level().as_str().to_lowercase();
         let target = event.metadata().target().trim_start_matches("flurm_");
-        let text = format!("{level} {target}: {}", words.0);
+        let text = format!("{level} {target}: {}", message.0);
         let place = world::current();
-        // A component that logs while the world is borrowed would be the simulator itself.
+        // The world is not borrowed here: only the simulator itself runs inside a borrow.
         world::try_with(|w| {
             let lane = place.map_or("world".to_owned(), |p| w.machine(p.machine).name.clone());
             let now = w.now();
@@ -56,8 +56,8 @@ impl Subscriber for IntoTrace {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// Lets the worlds of this process hear what components log.
+/// Installs the subscriber for all worlds of this process.
 pub(super) fn install() {
-    // A second subscriber in one process is a second replay; the first one serves it too.
+    // Fails only if an earlier replay has already installed it.
     let _first_serves_all = tracing::subscriber::set_global_default(IntoTrace);
 }

@@ -1,7 +1,7 @@
 //! Delta debugging: the smallest part of a list that still fails.
 
-/// Reduces a list while `fails` says that the rest still fails. Every part that is tried keeps the
-/// order. `fails` may say no for ever after (its time is up); what was reached until then is kept.
+/// Removes items, preserving order, for as long as `fails` holds for the rest. If `fails` starts to
+/// return false for everything (its time budget is spent), the best result so far is returned.
 pub(super) fn minimize<T: Clone>(items: &[T], mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut items = items.to_vec();
     if items.is_empty() {
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_without_anything_needs_nothing() {
+    fn minimizes_trivial_inputs() {
         assert!(minimize(&[1, 2, 3], |_| true).is_empty());
         assert_eq!(minimize(&[1, 2, 3], |_| false), [1, 2, 3]);
         assert_eq!(minimize(&[5], |part| part == [5]), [5]);

@@ -1,4 +1,4 @@
-//! The runner: sweeps of seeds, replays, reductions, and checks of determinism.
+//! The `flurm-sim` subcommands: seed sweeps, replay, shrinking and determinism checks.
 
 mod args;
 mod bench;
@@ -33,27 +33,27 @@ use crate::run::{Keep, Outcome, run_seed_until};
 use crate::scenario::{Scenario, explicit, write};
 use crate::world::trace::Break;
 
-/// How the program ends, by kind of failure.
+/// Exit status, by kind of failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Exit {
-    /// All is well.
+    /// Success.
     Fine = 0,
-    /// The command line or a scenario file is wrong.
+    /// Invalid command line or scenario file.
     Usage = 2,
-    /// An oracle found something.
+    /// An oracle reported a violation.
     Oracle = 10,
-    /// Not everything was done in time.
+    /// The cluster did not settle in time.
     Unsettled = 11,
-    /// Something panicked.
+    /// A component or the simulator panicked.
     Panic = 12,
     /// Two runs of one seed differed.
     Nondeterminism = 13,
-    /// A state that should be reached was not.
+    /// A required mark was not reached.
     Unreached = 14,
     /// A planted bug was not caught.
     Missed = 15,
-    /// A snapshot is not what its log adds up to.
+    /// A snapshot differs from the state replayed from the log.
     SnapshotDiffers = 16,
     /// A seed failed under some engines only.
     EnginesDiffer = 17,
@@ -73,7 +73,7 @@ impl Exit {
         Self::EnginesDiffer,
     ];
 
-    /// The exit with this code.
+    /// Converts a numeric exit status.
     pub fn from_code(code: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|exit| *exit as u8 == code)
     }
@@ -85,13 +85,12 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Runs one seed on a thread of its own, so that nothing a thread remembers passes from seed to
-/// seed.
+/// Runs one seed on a new thread, so that no thread-local state leaks between seeds.
 pub(crate) fn run_fresh(engine: Engine, scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
     run_fresh_until(engine, scenario, seed, keep, None)
 }
 
-/// As [`run_fresh`], with a place where the story stops.
+/// Like [`run_fresh`], with an optional breakpoint.
 pub(crate) fn run_fresh_until(
     engine: Engine,
     scenario: &Scenario,
@@ -106,7 +105,7 @@ pub(crate) fn run_fresh_until(
             crate::tripwire::settle_hashing();
             run_seed_until(engine, scenario, seed, keep, stop)
         };
-        let handle = builder.spawn_scoped(scope, body).expect("the system has room for a thread");
+        let handle = builder.spawn_scoped(scope, body).expect("could not spawn a thread");
         match handle.join() {
             Ok(outcome) => outcome,
             Err(payload) => std::panic::resume_unwind(payload),
@@ -114,7 +113,7 @@ pub(crate) fn run_fresh_until(
     })
 }
 
-/// Runs the command line; how the program ends.
+/// Runs the command line and returns the exit status.
 pub fn main(arguments: &[String]) -> Exit {
     crate::engine::remember_panics();
     let args = match cli::parse(arguments) {
@@ -146,22 +145,21 @@ pub fn main(arguments: &[String]) -> Exit {
     })
 }
 
-/// The only scenario of a command about one.
+/// Loads the scenario of a command that takes exactly one.
 fn only_scenario(args: &Args) -> Result<(PathBuf, Scenario), String> {
     let mut scenarios = args.scenarios()?;
     match scenarios.len() {
         1 => Ok(scenarios.remove(0)),
-        count => Err(format!("{count} scenarios are given where one is meant")),
+        count => Err(format!("expected one scenario, got {count}")),
     }
 }
 
-/// The file of a scenario with everything about one seed written out, in the world of the command
-/// line.
+/// Returns the scenario file with the explicit plan of `seed` and the `--world` override.
 fn written_out(args: &Args, path: &std::path::Path, seed: u64) -> Result<toml::Table, String> {
     let mut table = explicit(&file::read(path)?, seed)?;
     if let Some(world) = args.world {
         let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
-        let cluster = cluster.as_table_mut().ok_or("`cluster` is no table")?;
+        let cluster = cluster.as_table_mut().ok_or("`cluster` is not a table")?;
         cluster.insert("consensus".into(), world.name().into());
     }
     Ok(table)

@@ -1,4 +1,7 @@
-//! Progress of a sweep for whoever watches: a bar on a terminal, a line now and then elsewhere.
+//! Sweep progress: a bar on a terminal, otherwise a periodic log line.
+//!
+//! indicatif reads the real clock, so it is called only from the sweep's own threads, never from a
+//! simulation thread, where the tripwires are armed.
 
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
@@ -7,18 +10,18 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::tally::Tally;
 
-/// Between two lines of progress in a log.
+/// Interval between log lines.
 const LINE_EVERY: Duration = Duration::from_secs(10);
-/// Between two drawings of the bar.
+/// Interval between updates of the bar.
 const BAR_EVERY: Duration = Duration::from_millis(100);
 const BAR_TEMPLATE: &str = "[{bar:24}] {msg}";
 
-/// What a sweep is measured against.
+/// The limits against which progress is measured.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Goal {
-    /// Seeds to do; `None` without an end.
+    /// Number of seeds; `None` if unbounded.
     pub(super) seeds: Option<u64>,
-    /// Real time to spend.
+    /// Wall time budget.
     pub(super) time: Option<Duration>,
 }
 
@@ -39,7 +42,7 @@ fn permille(goal: Goal, done: u64, took: Duration) -> Option<u64> {
     of_seeds.into_iter().chain(of_time).max().map(|share| share.min(1000))
 }
 
-/// One line that says how far a sweep is.
+/// Formats the progress message.
 fn line(name: &str, goal: Goal, tally: &Tally, took: Duration) -> String {
     let done = tally.done;
     let of = goal.seeds.map_or_else(String::new, |seeds| format!(" of {seeds}"));
@@ -68,7 +71,7 @@ impl Progress {
         Self { name, goal, begun, shown: begun, bar }
     }
 
-    /// Shows where the sweep is, when it is time.
+    /// Updates the display, at most once per interval.
     pub(super) fn show(&mut self, tally: &Tally) {
         let every = if self.bar.is_some() { BAR_EVERY } else { LINE_EVERY };
         if self.shown.elapsed() < every {
@@ -85,7 +88,7 @@ impl Progress {
         bar.set_message(text);
     }
 
-    /// Takes the bar away, so that what is printed next stands alone.
+    /// Clears the bar.
     pub(super) fn end(&mut self) {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! Replays: one seed as a story on one time line.
+//! `flurm-sim replay`: prints the trace of one seed in time order.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -26,13 +26,13 @@ fn break_of(text: &str) -> Break {
     time(text).map_or_else(|_| Break::Text(text.to_owned()), Break::At)
 }
 
-/// One line as it is printed.
-fn told(line: &Line, numbers: bool) -> String {
+/// Formats one trace line.
+fn format_line(line: &Line, numbers: bool) -> String {
     let number = if numbers { format!("#{:<8} ", line.event) } else { String::new() };
     format!("{} {number}{:<8} {}", clock_text(line.at), line.lane, line.text)
 }
 
-/// Tells one seed.
+/// Runs `replay`.
 pub(super) fn replay(args: &Args) -> Result<Exit, String> {
     let (path, scenario) = only_scenario(args)?;
     let seed = args.seed(&scenario);
@@ -41,30 +41,30 @@ pub(super) fn replay(args: &Args) -> Result<Exit, String> {
     let scene = args.files.html.is_some();
     let keep = Keep { lines: true, scene, disks: args.files.disks.is_some(), ..Keep::default() };
     let outcome = run_fresh_until(args.engine, &scenario, seed, keep, stop);
-    tell(args, &path, &outcome);
+    print_trace(args, &path, &outcome);
     if let Some(file) = &args.files.html {
         let name = path.file_stem().map_or_else(String::new, |s| s.to_string_lossy().into_owned());
         let page = timeline::page(&name, &scenario, &outcome);
         super::file::write(file, &page)?;
         println!("the timeline is in {}", file.display());
     }
-    if let Some(folder) = &args.files.disks {
-        write_disks(folder, &outcome)?;
-        println!("the disks are in {}", folder.display());
+    if let Some(dir) = &args.files.disks {
+        write_disks(dir, &outcome)?;
+        println!("the disks are in {}", dir.display());
     }
     Ok(outcome.failure.as_ref().map_or(Exit::Fine, exit_of))
 }
 
-fn tell(args: &Args, path: &Path, outcome: &Outcome) {
+fn print_trace(args: &Args, path: &Path, outcome: &Outcome) {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut print = |text: String| {
-        // A closed pipe (`| head`) ends the reading, not the replay.
+        // A closed pipe (`| head`) is not an error.
         let _reader_may_be_gone = writeln!(out, "{text}");
     };
     let last = outcome.stopped.as_ref().map_or(u64::MAX, |(event, _)| *event);
     let lines = outcome.lines.iter().filter(|line| line.event <= last);
     for line in lines.filter(|line| shown(line, &args.choice)) {
-        print(told(line, args.choice.numbers));
+        print(format_line(line, args.choice.numbers));
     }
     match (&outcome.stopped, &args.break_at) {
         (Some((event, state)), _) => {
@@ -86,11 +86,11 @@ fn tell(args: &Args, path: &Path, outcome: &Outcome) {
     }
 }
 
-fn write_disks(folder: &Path, outcome: &Outcome) -> Result<(), String> {
+fn write_disks(dir: &Path, outcome: &Outcome) -> Result<(), String> {
     for (machine, files) in &outcome.disks {
         for (path, bytes) in files {
-            let target = folder.join(machine).join(path.strip_prefix("/").unwrap_or(path));
-            let parent = target.parent().unwrap_or(folder);
+            let target = dir.join(machine).join(path.strip_prefix("/").unwrap_or(path));
+            let parent = target.parent().unwrap_or(dir);
             std::fs::create_dir_all(parent)
                 .and_then(|()| std::fs::write(&target, bytes))
                 .map_err(|error| format!("could not write {}: {error}", target.display()))?;
@@ -99,7 +99,7 @@ fn write_disks(folder: &Path, outcome: &Outcome) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether lines of a kind are for people who want to see everything only.
+/// Whether `kind` is low-level detail that the timeline's text omits.
 pub(super) fn is_detail(kind: Kind) -> bool {
     matches!(kind, Kind::Poll | Kind::Connection | Kind::Send | Kind::Read | Kind::Disk)
 }
@@ -129,11 +129,11 @@ mod tests {
     }
 
     #[test]
-    fn a_place_to_stop_is_a_time_an_event_or_words() {
+    fn breakpoint_is_a_time_an_event_or_text() {
         assert_eq!(break_of("12.5s"), Break::At(12_500_000_000));
         assert_eq!(break_of("#99"), Break::Event(99));
         assert_eq!(break_of("fault: kill"), Break::Text("fault: kill".into()));
-        let text = told(&line(1_500_000_000, "ctl1", Kind::Log, "x"), true);
+        let text = format_line(&line(1_500_000_000, "ctl1", Kind::Log, "x"), true);
         assert_eq!(text, "    1.500000 #7        ctl1     x");
     }
 }

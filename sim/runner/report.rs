@@ -1,4 +1,4 @@
-//! Reports of a whole run for programs: JSON, and JUnit's XML for CI servers.
+//! Machine-readable sweep reports: JSON and JUnit XML.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::Exit;
 use super::tally::{Failed, Tally};
 
-/// What became of one scenario.
+/// Result of one scenario.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Verdict {
     pub(super) scenario: String,
@@ -16,7 +16,7 @@ pub(super) struct Verdict {
     pub(super) outcome: &'static str,
     pub(super) exit: u8,
     pub(super) first: u64,
-    /// Real time, seconds.
+    /// Wall time in seconds.
     pub(super) took_s: f64,
     pub(super) seeds: u64,
     pub(super) simulated_s: f64,
@@ -24,7 +24,7 @@ pub(super) struct Verdict {
     pub(super) jobs_accepted: u64,
     pub(super) processes_started: u64,
     pub(super) situations: usize,
-    /// In how many seeds each mark was reached.
+    /// Number of seeds that reached each mark.
     pub(super) marks: std::collections::BTreeMap<String, u64>,
     pub(super) unreached: Vec<String>,
     pub(super) failures: Vec<Finding>,
@@ -36,7 +36,7 @@ pub(super) struct Finding {
     pub(super) kind: String,
     #[serde(flatten)]
     pub(super) failed: Failed,
-    /// The command that tells its story.
+    /// The command that replays it.
     pub(super) replay: String,
 }
 
@@ -75,20 +75,20 @@ impl Verdict {
     }
 }
 
-/// The whole run.
+/// Result of the whole sweep.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Report {
     pub(super) engine: String,
     pub(super) shard: String,
     pub(super) exit: u8,
-    /// Marks of the list that no scenario reached.
+    /// Required marks that no scenario reached.
     pub(super) never_reached: Vec<String>,
     pub(super) scenarios: Vec<Verdict>,
 }
 
 /// The report as JSON.
 pub(super) fn json(report: &Report) -> String {
-    serde_json::to_string_pretty(report).expect("a report has texts as keys only")
+    serde_json::to_string_pretty(report).expect("a report has only string keys")
 }
 
 fn escaped(text: &str) -> String {
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ci_server_is_told_what_failed_and_how_to_see_it() {
+    fn junit_report_has_failure_and_replay_command() {
         let text = junit(&report());
         assert!(
             text.contains("tests=\"2\" failures=\"1\" errors=\"0\" skipped=\"0\" time=\"1.500\"")

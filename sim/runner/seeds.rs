@@ -1,12 +1,11 @@
-//! Which seeds a sweep runs: from where, how many or how long, which share of them, and which were
-//! done before.
+//! Seed selection for a sweep: range, deadline, shard and already completed seeds.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use super::args::Shard;
 
-/// Sorted ranges `[from, to)` of numbers that are done.
+/// Sorted half-open ranges of completed seed indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ranges(pub(super) Vec<(u64, u64)>);
 
@@ -30,7 +29,7 @@ impl Ranges {
         }
     }
 
-    /// The first number from `from` on that is not done.
+    /// Returns the first index at or after `from` that is not completed.
     pub(super) fn next_free(&self, from: u64) -> u64 {
         let at = self.0.partition_point(|(begin, _)| *begin <= from);
         match at.checked_sub(1).map(|before| self.0[before].1) {
@@ -40,21 +39,21 @@ impl Ranges {
     }
 }
 
-/// What a sweep may run.
+/// Bounds of a sweep.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// The first seed of all shards.
     pub(super) first: u64,
-    /// Seeds of all shards together; no end when `None`.
+    /// Number of seeds across all shards; `None` if unbounded.
     pub(super) seeds: Option<u64>,
-    /// No seed is begun after this.
+    /// No seed starts after this time.
     pub(super) deadline: Option<Instant>,
-    /// Which share of them.
+    /// The shard to run.
     pub(super) shard: Shard,
 }
 
 struct Position {
-    /// Counts the seeds of this shard.
+    /// Next index within the shard.
     next: u64,
     stopped: bool,
 }
@@ -72,13 +71,13 @@ impl Seeds {
         Self { limits, done_before, position }
     }
 
-    /// How many seeds this shard has; `None` without an end.
+    /// Number of seeds in this shard; `None` if unbounded.
     pub(super) fn count(&self) -> Option<u64> {
         let Shard { index, count } = self.limits.shard;
         self.limits.seeds.map(|seeds| seeds.saturating_sub(index).div_ceil(count))
     }
 
-    /// The next seed, with its number in the shard.
+    /// Returns the next index within the shard and its seed.
     pub(super) fn next(&self) -> Option<(u64, u64)> {
         let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         let late = self.limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
@@ -95,7 +94,7 @@ impl Seeds {
         Some((number, seed))
     }
 
-    /// Hands out no more.
+    /// Stops handing out seeds.
     pub(super) fn stop(&self) {
         self.position.lock().unwrap_or_else(PoisonError::into_inner).stopped = true;
     }
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_is_not_done_again() {
+    fn completed_seeds_are_skipped() {
         assert_eq!(all(Shard::WHOLE, 5, &[0, 1, 3]), [102, 104]);
         assert_eq!(all(Shard { index: 1, count: 2 }, 6, &[1]), [101, 105]);
     }

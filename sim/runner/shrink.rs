@@ -1,5 +1,5 @@
-//! Reduces a failing run while it fails in the same way: fewer faults, clients, jobs and nodes, a
-//! shorter time. What is left is a scenario file that replays.
+//! `flurm-sim shrink`: minimizes the faults, clients, jobs, nodes and duration of a failing run
+//! while preserving the kind of failure, and writes the result as a scenario file.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,17 +14,17 @@ use crate::engine::Engine;
 use crate::run::{Failure, Keep};
 use crate::scenario::{Scenario, write};
 
-/// Real time spent unless told otherwise.
+/// Default wall time budget.
 const TIME_DEFAULT: Duration = Duration::from_secs(50);
-/// Other seeds tried when a simpler version does not fail under the one at hand. They only change
-/// what is drawn, never the plan.
+/// Additional seeds to try when a candidate passes with the current one. They change the random
+/// draws but not the plan.
 const OTHER_SEEDS: u64 = 3;
 
-/// What must stay the same about a failure.
+/// The failure signature that shrinking preserves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Kind {
     name: String,
-    /// Where it panicked: another panic is another failure.
+    /// Source location of a panic; a panic elsewhere is a different failure.
     place: Option<String>,
 }
 
@@ -36,15 +36,15 @@ fn kind_of(failure: &Failure) -> Kind {
     Kind { name: failure.kind().to_owned(), place }
 }
 
-/// Tries versions of a run.
-struct Trier {
+/// Runs candidates until the deadline.
+struct Shrinker {
     engine: Engine,
     kind: Kind,
     deadline: Instant,
     runs: u64,
 }
 
-impl Trier {
+impl Shrinker {
     fn out_of_time(&self) -> bool {
         Instant::now() >= self.deadline
     }
@@ -60,7 +60,7 @@ impl Trier {
         outcome.failure.filter(|failure| kind_of(failure) == self.kind)
     }
 
-    /// The version, with the seed under which it fails, when it does.
+    /// Returns the candidate with a seed that reproduces the failure, if there is one.
     fn fails(&mut self, mut table: Table, others: u64) -> Option<Table> {
         let seed = table.get("seed").and_then(Value::as_integer)?;
         for seed in seed..=seed.saturating_add(i64::try_from(others).ok()?) {
@@ -72,14 +72,14 @@ impl Trier {
         None
     }
 
-    /// As few faults as possible.
+    /// Minimizes the list of faults.
     fn fewer_faults(&mut self, table: Table) -> Table {
         let faults = plan(&table).to_vec();
         let rest = minimize(&faults, |part| self.fails(with_plan(&table, part), 0).is_some());
         with_plan(&table, &rest)
     }
 
-    /// Of each fault between machines, as few links as possible.
+    /// Minimizes the machines on each side of each link fault.
     fn fewer_links(&mut self, mut table: Table) -> Table {
         for (nth, side) in (0..plan(&table).len()).flat_map(|nth| SIDES.map(|side| (nth, side))) {
             let faults = plan(&table).to_vec();
@@ -89,8 +89,8 @@ impl Trier {
                 *side_of(&mut faults[nth], side).expect("it has links") = links.to_vec();
                 with_plan(&table, &faults)
             };
-            let works = |trier: &mut Self, part: &[Value]| {
-                !part.is_empty() && trier.fails(with(part), 0).is_some()
+            let works = |shrinker: &mut Self, part: &[Value]| {
+                !part.is_empty() && shrinker.fails(with(part), 0).is_some()
             };
             let rest = minimize(&links, |part| works(self, part));
             table = with(&rest);
@@ -98,7 +98,7 @@ impl Trier {
         table
     }
 
-    /// Takes simpler versions over until none fails any more.
+    /// Greedily adopts failing candidates until none is left.
     fn simpler(
         &mut self,
         mut table: Table,
@@ -110,7 +110,7 @@ impl Trier {
             let all = versions(&table);
             let count = all.len();
             let mut taken = None;
-            // What follows the last success is tried before what failed before it.
+            // Continue at the last adopted candidate before retrying rejected ones.
             for step in 0..count {
                 let nth = (from + step) % count;
                 if let Some(better) = self.fails(all[nth].table.clone(), others) {
@@ -136,7 +136,7 @@ impl Trier {
     }
 }
 
-/// How large a run is, in words.
+/// Describes the size of a scenario.
 fn size(table: &Table) -> Result<String, String> {
     let text = toml::to_string(table).map_err(|error| error.to_string())?;
     let scenario = Scenario::parse(&text)?;
@@ -154,7 +154,7 @@ fn out_path(args: &Args, path: &Path, seed: u64) -> PathBuf {
     args.files.out.clone().unwrap_or_else(|| PathBuf::from(format!("{stem}-{seed}-small.toml")))
 }
 
-/// Reduces the seed of the command line.
+/// Runs `shrink`.
 pub(super) fn shrink(args: &Args) -> Result<Exit, String> {
     let begun = Instant::now();
     let (path, scenario) = only_scenario(args)?;
@@ -166,14 +166,14 @@ pub(super) fn shrink(args: &Args) -> Result<Exit, String> {
     println!("seed {seed} fails: {failure}");
     let table = written_out(args, &path, seed)?;
     let deadline = begun + args.time.unwrap_or(TIME_DEFAULT);
-    let mut trier = Trier { engine: args.engine, kind: kind_of(&failure), deadline, runs: 0 };
-    if trier.fails_under(&table, seed).is_none() {
+    let mut shrinker = Shrinker { engine: args.engine, kind: kind_of(&failure), deadline, runs: 0 };
+    if shrinker.fails_under(&table, seed).is_none() {
         return Err("with its plan written out, the seed does not fail in the same way".into());
     }
     println!("  {}", size(&table)?);
-    let small = trier.reduce(table);
-    let ended = if trier.out_of_time() { "; the time was up" } else { "" };
-    let (runs, took) = (trier.runs, begun.elapsed().as_secs_f64());
+    let small = shrinker.reduce(table);
+    let ended = if shrinker.out_of_time() { "; time budget exhausted" } else { "" };
+    let (runs, took) = (shrinker.runs, begun.elapsed().as_secs_f64());
     println!("  {}", size(&small)?);
     println!("  {runs} runs in {took:.1} s{ended}");
     let out = out_path(args, &path, seed);

@@ -1,5 +1,4 @@
-//! The state file of a long sweep: which seeds of which scenario are done and what they added up to,
-//! so that an interrupted run goes on where it was.
+//! The `--state` file: completed seeds and totals per scenario, for resuming an interrupted sweep.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use crate::world::trace::digest_bytes;
 
 const FORMAT: u32 = 1;
 
-/// One scenario's part.
+/// Progress of one scenario.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Progress {
@@ -21,13 +20,13 @@ pub(super) struct Progress {
     scenario: String,
     /// The first seed of all shards.
     pub(super) first: u64,
-    /// Numbers of seeds within the shard that are done: from, up to but not including.
+    /// Half-open ranges of completed seed indices within the shard.
     done: Vec<(u64, u64)>,
     pub(super) tally: Tally,
 }
 
 impl Progress {
-    /// Nothing done yet.
+    /// Starts a sweep at seed `first`.
     pub(super) fn from(first: u64) -> Self {
         Self { first, ..Self::default() }
     }
@@ -41,14 +40,14 @@ impl Progress {
 #[serde(deny_unknown_fields)]
 struct Stored {
     format: u32,
-    /// Hash of the executable: another build runs other things under the same seed.
+    /// Hash of the executable: the same seed behaves differently in another build.
     build: String,
     engine: String,
     shard: (u64, u64),
     scenarios: BTreeMap<String, Progress>,
 }
 
-/// The open state file; without a path it remembers nothing.
+/// The open state file. Without a path, nothing is saved.
 pub(super) struct State {
     path: Option<PathBuf>,
     stored: Stored,
@@ -61,8 +60,8 @@ fn hash_of(path: &Path) -> Result<String, String> {
 }
 
 impl State {
-    /// Opens the state file of a command line. What another build or another shard did is dropped,
-    /// and said.
+    /// Opens the `--state` file. Progress of another build, engine or shard is discarded with a
+    /// warning.
     pub(super) fn open(args: &Args) -> Result<Self, String> {
         let Shard { index, count } = args.shard;
         let path = args.files.state.clone();
@@ -81,7 +80,7 @@ impl State {
             Err(error) => return Err(error.into()),
         };
         let found: Stored = serde_json::from_str(&text)
-            .map_err(|error| format!("{} is no state file: {error}", path.display()))?;
+            .map_err(|error| format!("{} is not a valid state file: {error}", path.display()))?;
         let own = &state.stored;
         let same = (found.format, &found.build, &found.engine, found.shard)
             == (own.format, &own.build, &own.engine, own.shard);
@@ -89,14 +88,14 @@ impl State {
             state.stored.scenarios = found.scenarios;
         } else {
             eprintln!(
-                "{}: of another build, engine or shard; everything is run again",
+                "{}: written by another build, engine or shard; starting over",
                 path.display()
             );
         }
         Ok(state)
     }
 
-    /// What is known of a scenario; `first` is its first seed when nothing is.
+    /// Returns the saved progress of a scenario, or a new one that starts at `first`.
     pub(super) fn of(&self, scenario: &Path, first: u64) -> Result<Progress, String> {
         if self.path.is_none() {
             return Ok(Progress { first, ..Progress::default() });
@@ -109,7 +108,7 @@ impl State {
         })
     }
 
-    /// Writes what a scenario has come to.
+    /// Saves a scenario's progress atomically.
     pub(super) fn save(
         &mut self,
         scenario: &Path,

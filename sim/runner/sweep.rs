@@ -17,18 +17,18 @@ use crate::marks;
 use crate::run::{ENGINES_DIFFER, Keep, Outcome};
 use crate::scenario::Scenario;
 
-/// Failures told in full.
+/// Failures of each kind that are printed in full.
 const FAILURES_SHOWN: usize = 10;
-/// Seeds of each scenario unless told otherwise.
+/// Default number of seeds per scenario.
 const SEEDS_DEFAULT: u64 = 100;
-/// Seeds of a scenario in which a missing mark is sought.
+/// Maximum number of seeds per scenario in the search for a missing mark.
 const SOUGHT_SEEDS_MAX: u64 = 3_000;
-/// Between two writes of the state file.
+/// Interval between writes of the state file.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-/// Fresh seeds begin below this number, so that they are easy to read and to type.
+/// Upper bound of a random first seed, to keep seeds easy to read and type.
 const FRESH_BELOW: u64 = 1_000_000_000_000;
 
-/// When a sweep ends before its last seed.
+/// Condition for stopping a sweep early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Until<'a> {
     /// Never.
@@ -56,7 +56,7 @@ impl Until<'_> {
     }
 }
 
-/// Runs the sweep of the command line.
+/// Runs `run` or `compare-engines`.
 pub(super) fn run(args: &Args) -> Exit {
     match Sweep::new(args).and_then(Sweep::run) {
         Ok(exit) => exit,
@@ -70,19 +70,19 @@ pub(super) fn run(args: &Args) -> Exit {
 struct Sweep<'a> {
     args: &'a Args,
     state: State,
-    /// First seed where no scenario says its own.
+    /// First seed, unless a scenario sets `seed`.
     first: u64,
     deadline: Option<Instant>,
     verdicts: Vec<Verdict>,
     reached: BTreeSet<String>,
 }
 
-/// A seed that nobody has chosen: this process's own entropy, outside of every simulation.
+/// Picks a random seed from the process's entropy, outside any simulation.
 fn fresh_seed() -> u64 {
     RandomState::new().hash_one(0_u8) % FRESH_BELOW
 }
 
-/// What the threads of one sweep share.
+/// State shared by the worker threads of a sweep.
 struct Shared<'a> {
     tally: Tally,
     done: Ranges,
@@ -93,7 +93,7 @@ struct Shared<'a> {
     bar: Bar,
     state: &'a mut State,
     saved: Instant,
-    trouble: Option<String>,
+    save_error: Option<String>,
 }
 
 impl<'a> Sweep<'a> {
@@ -125,7 +125,7 @@ impl<'a> Sweep<'a> {
                     self.verdicts.push(verdict.ends("skipped", Exit::Fine));
                     Exit::Fine
                 }
-                Some(_) => self.hunt(path, scenario)?,
+                Some(_) => self.run_negative(path, scenario)?,
                 None if self.args.seeds == Some(0) => Exit::Fine,
                 None => self.sweep(path, scenario, left)?,
             };
@@ -134,12 +134,12 @@ impl<'a> Sweep<'a> {
                 break;
             }
         }
-        self.remember()?;
+        self.merge_reached_marks()?;
         let mut never = must_reach.unwrap_or_default();
         for mark in &never {
-            worst = worst.max(self.seek(mark, &scenarios)?);
+            worst = worst.max(self.search_for_mark(mark, &scenarios)?);
         }
-        self.remember()?;
+        self.merge_reached_marks()?;
         never.retain(|mark| !self.reached.contains(mark));
         for mark in &never {
             println!("never reached by any scenario: {mark}");
@@ -151,16 +151,25 @@ impl<'a> Sweep<'a> {
         Ok(worst)
     }
 
-    /// Runs the scenarios that seldom reach a mark, until one has.
-    fn seek(&mut self, mark: &String, scenarios: &[(PathBuf, Scenario)]) -> Result<Exit, String> {
+    /// Runs the scenarios that list `mark` as `seldom` until one reaches it.
+    fn search_for_mark(
+        &mut self,
+        mark: &String,
+        scenarios: &[(PathBuf, Scenario)],
+    ) -> Result<Exit, String> {
         for (path, scenario) in scenarios {
             if self.reached.contains(mark) || !scenario.expect.seldom.contains(mark) {
                 continue;
             }
             let (first, seeds) = (self.first, Some(SOUGHT_SEEDS_MAX));
             let limits = Limits { first, seeds, deadline: None, shard: Shard::WHOLE };
-            let tally =
-                self.gather(path, scenario, &Progress::from(first), limits, Until::Reached(mark))?;
+            let tally = self.run_seeds(
+                path,
+                scenario,
+                &Progress::from(first),
+                limits,
+                Until::Reached(mark),
+            )?;
             println!("sought in {} seeds of {}: {mark}", tally.done, path.display());
             self.reached.extend(tally.marks.keys().cloned());
             if let Some(exit) = tally.worst() {
@@ -173,8 +182,8 @@ impl<'a> Sweep<'a> {
         Ok(Exit::Fine)
     }
 
-    /// Adds the marks of earlier runs to those of this one, and writes all of them.
-    fn remember(&mut self) -> Result<(), String> {
+    /// Merges the reached marks with the `--reached` file and rewrites it.
+    fn merge_reached_marks(&mut self) -> Result<(), String> {
         let Some(path) = self.args.files.reached.as_deref() else { return Ok(()) };
         if path.exists() {
             self.reached.extend(lines_of(path)?);
@@ -201,7 +210,7 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// What one scenario may run. A file about one seed is about that seed.
+    /// Returns the bounds for one scenario. A scenario that sets `seed` runs only that seed.
     fn limits(&self, scenario: &Scenario, known: &Progress, scenarios_left: u32) -> Limits {
         if let Some(seed) = scenario.seed {
             let shard = Shard::WHOLE;
@@ -220,7 +229,7 @@ impl<'a> Sweep<'a> {
         Limits { first: known.first, seeds, deadline, shard: self.args.shard }
     }
 
-    fn gather(
+    fn run_seeds(
         &mut self,
         path: &Path,
         scenario: &Scenario,
@@ -241,10 +250,10 @@ impl<'a> Sweep<'a> {
             bar,
             state: &mut self.state,
             saved: begun,
-            trouble: None,
+            save_error: None,
         });
         let took = || before + u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        // A search for a mark is no part of its scenario's sweep.
+        // A search for a mark does not count as progress of the scenario's sweep.
         let saves = !matches!(until, Until::Reached(_));
         let compares = self.args.command == Command::CompareEngines
             || matches!(until, Until::Caught(ENGINES_DIFFER, _));
@@ -275,8 +284,8 @@ impl<'a> Sweep<'a> {
         if saves {
             shared.save(path, known);
         }
-        match shared.trouble {
-            Some(trouble) => Err(trouble),
+        match shared.save_error {
+            Some(save_error) => Err(save_error),
             None => Ok(shared.tally),
         }
     }
@@ -306,16 +315,16 @@ impl<'a> Sweep<'a> {
         let known = self.state.of(path, self.first)?;
         let until = if self.args.keep_going { Until::Done } else { Until::Failure };
         let limits = self.limits(scenario, &known, left);
-        let mut tally = self.gather(path, scenario, &known, limits, until)?;
+        let mut tally = self.run_seeds(path, scenario, &known, limits, until)?;
         let regressions = self.run_regressions(scenario, limits, &mut tally);
         self.reached.extend(tally.marks.keys().cloned());
         print_sweep(path, self.args, &tally);
         if regressions > 0 {
             println!("  {regressions} regression seeds checked");
         }
-        // One seed, or the few of a comparison, owe no marks.
-        let owes = scenario.seed.is_none() && self.args.command == Command::Run;
-        let unreached: Vec<String> = match owes {
+        // Single-seed scenarios and engine comparisons run too few seeds to require marks.
+        let requires_marks = scenario.seed.is_none() && self.args.command == Command::Run;
+        let unreached: Vec<String> = match requires_marks {
             false => Vec::new(),
             true => {
                 let reached = |mark: &&String| tally.marks.contains_key(mark.as_str());
@@ -325,10 +334,9 @@ impl<'a> Sweep<'a> {
         for mark in &unreached {
             println!("  never reached: {mark}");
         }
-        if let Some(folder) = self.args.files.corpus.as_deref().filter(|_| scenario.seed.is_none())
-        {
-            let written = corpus::keep(self.args, folder, path, &tally)?;
-            println!("  kept {} seeds in {}", written.len(), folder.display());
+        if let Some(dir) = self.args.files.corpus.as_deref().filter(|_| scenario.seed.is_none()) {
+            let written = corpus::keep(self.args, dir, path, &tally)?;
+            println!("  kept {} seeds in {}", written.len(), dir.display());
         }
         let verdict = Verdict::new(path, &self.engine(), limits.first, &tally);
         let verdict = match tally.worst() {
@@ -341,8 +349,8 @@ impl<'a> Sweep<'a> {
         Ok(exit)
     }
 
-    /// A negative scenario: its bug must be caught, by its oracle, within its seeds.
-    fn hunt(&mut self, path: &Path, scenario: &Scenario) -> Result<Exit, String> {
+    /// Runs a negative scenario: `caught_by` must catch its planted bug within `within_seeds`.
+    fn run_negative(&mut self, path: &Path, scenario: &Scenario) -> Result<Exit, String> {
         let oracle = scenario.expect.caught_by.as_deref().unwrap_or("");
         let bug = scenario.expect.planted.as_deref().unwrap_or("");
         let seeds = scenario.expect.within_seeds.or(self.args.seeds).unwrap_or(SEEDS_DEFAULT);
@@ -355,7 +363,8 @@ impl<'a> Sweep<'a> {
         };
         let begun = Instant::now();
         let action = scenario.expect.refused.as_deref();
-        let tally = self.gather(path, scenario, &known, limits, Until::Caught(oracle, action))?;
+        let tally =
+            self.run_seeds(path, scenario, &known, limits, Until::Caught(oracle, action))?;
         let verdict = Verdict::new(path, &self.engine(), limits.first, &tally);
         let caught = tally.failures.get(oracle).and_then(|failures| failures.kept.first());
         let Some(failed) = caught else {
@@ -400,19 +409,19 @@ impl Shared<'_> {
         self.bar.show(&self.tally);
     }
 
-    /// Writes the state file; true when that failed, so that nobody counts on it.
+    /// Writes the state file. Returns true on failure, which stops the sweep.
     fn save(&mut self, path: &Path, known: &Progress) -> bool {
         self.saved = Instant::now();
         if let Err(text) = self.state.save(path, known, &self.done, &self.tally) {
-            self.trouble = Some(text);
+            self.save_error = Some(text);
         }
-        self.trouble.is_some()
+        self.save_error.is_some()
     }
 }
 
 fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
     let engine = args.how();
-    let others = if args.command == Command::CompareEngines { " and the judges" } else { "" };
+    let others = if args.command == Command::CompareEngines { ", madsim and turmoil" } else { "" };
     let rate = tally.rate(Duration::from_millis(tally.took_ms));
     println!(
         "{} on {engine}{others}: {} seeds, {} failed, {rate}, \
@@ -448,7 +457,7 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
     }
 }
 
-/// The marks of a list, a line each, `#` begins a remark; or, for the word `all`, every known one.
+/// Reads the marks listed in a file, or returns every known mark for `all`.
 fn marks_of(path: &Path) -> Result<Vec<String>, String> {
     if path.as_os_str() == "all" {
         return Ok(marks::KNOWN.iter().map(|mark| (*mark).to_owned()).collect());
@@ -456,7 +465,7 @@ fn marks_of(path: &Path) -> Result<Vec<String>, String> {
     lines_of(path)
 }
 
-/// The lines of a file that say something.
+/// Reads a file's lines, skipping blank lines and `#` comments.
 fn lines_of(path: &Path) -> Result<Vec<String>, String> {
     let text = file::read(path)?;
     let lines = text.lines().map(str::trim);

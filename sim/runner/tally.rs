@@ -1,4 +1,4 @@
-//! What the seeds of one scenario add up to.
+//! Aggregated results of one scenario's seeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::run::{Failure, Outcome};
 use crate::situation::Situation;
 use crate::world::SECOND;
 
-/// Failures of one kind that are kept with their words; further ones are counted.
+/// Failures of each kind whose messages are kept; further ones are only counted.
 const FAILURES_KEPT: usize = 100;
 /// A mark weighs as much as this many situations when seeds are compared by rarity.
 const MARK_WEIGHT: f64 = 10.0;
@@ -20,11 +20,11 @@ const MARK_WEIGHT: f64 = 10.0;
 pub(super) struct Failed {
     pub(super) seed: u64,
     pub(super) text: String,
-    /// The exit code for it.
+    /// Exit status for this failure.
     pub(super) exit: u8,
 }
 
-/// How often something was reached, and by which seed first.
+/// The number of seeds that reached a mark or situation, and the first that did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Reached {
     pub(super) seeds: u64,
@@ -47,7 +47,7 @@ pub(super) struct Failures {
     pub(super) kept: Vec<Failed>,
 }
 
-/// What the seeds add up to.
+/// Totals over the completed seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) done: u64,
@@ -56,14 +56,14 @@ pub(super) struct Tally {
     pub(super) events: u64,
     pub(super) accepted: u64,
     pub(super) started: u64,
-    /// Real time spent, milliseconds; over all runs when a state file is used.
+    /// Wall time in milliseconds, including earlier runs with the same state file.
     pub(super) took_ms: u64,
     pub(super) marks: BTreeMap<String, Reached>,
     pub(super) situations: BTreeMap<Situation, Reached>,
     /// Seeds done when a new situation was last reached.
     pub(super) newest_at: u64,
     pub(super) failures: BTreeMap<String, Failures>,
-    /// The first step that was refused, by the action that refused it.
+    /// The first step that each action of `Step.tla` refused.
     #[serde(default)]
     pub(super) refused: BTreeMap<String, Failed>,
 }
@@ -129,7 +129,7 @@ impl Tally {
         format!("{seeds:.1} seeds/s, {simulated:.0} simulated s per wall s")
     }
 
-    /// The seeds that reached what few others did, rarest first.
+    /// Returns the seeds with rare marks or situations and their scores, rarest first.
     pub(super) fn rarest(&self, most: usize) -> Vec<(u64, f64)> {
         let mut worth: BTreeMap<u64, f64> = BTreeMap::new();
         let mut add = |reached: &Reached, weight: f64| {

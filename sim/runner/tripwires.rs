@@ -1,4 +1,4 @@
-//! Shows that the tripwires work: each forbidden thing is reached for within a small world.
+//! `flurm-sim check-tripwires`: triggers each tripwire inside a minimal world.
 
 use std::net::IpAddr;
 
@@ -10,17 +10,17 @@ fn stopped(reach: impl FnOnce() + 'static) -> bool {
     let mut world = World::new(1, false);
     world.add_machine("alone", IpAddr::from([10, 0, 0, 1]), 1, 1);
     let (_, result) = Engine::Own.run(world, move || Box::pin(async move { reach() }));
-    result.is_err_and(|text| text.contains("a simulation reached for"))
+    result.is_err_and(|text| text.contains("the simulation used"))
 }
 
-/// Reaches for the clock, entropy and a thread.
+/// Checks that using the clock, entropy or a thread fails the simulation.
 pub(super) fn check() -> Exit {
     let checks: [(&str, fn()); 3] = [
         ("clock", || {
             let _now = std::time::Instant::now();
         }),
         ("entropy", || {
-            // The first one of a thread draws its keys.
+            // The first `RandomState` of a thread draws its keys.
             let _keys = std::hash::RandomState::new();
         }),
         ("thread", || drop(std::thread::spawn(|| {}))),

@@ -1,5 +1,5 @@
-//! Scenario files about one seed: everything that the seed decides about faults is written out as a
-//! plan, so that the file can be kept, read, cut by hand or by the shrinker, and run again.
+//! Single-seed scenario files, in which the random faults are replaced by an explicit plan that can
+//! be saved, edited, shrunk and rerun.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::world::script::span_text;
 /// Keys that come first in a written file, in this order.
 const FIRST_KEYS: [&str; 4] = ["description", "story", "seed", "trouble_for"];
 
-/// A scenario file's content with the faults of `seed` written out.
+/// Returns the scenario with the explicit fault plan of `seed`.
 pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     let scenario = Scenario::parse(text)?;
     let mut table: Table = toml::from_str(text).map_err(|error| error.to_string())?;
@@ -24,7 +24,7 @@ pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     table.insert("seed".into(), Value::Integer(seed));
     table.insert("trouble_for".into(), Value::String(span_text(trouble)));
     table.insert("plan".into(), Value::Array(plan.into_iter().map(Value::Table).collect()));
-    // One seed need not reach what a sweep must.
+    // These keys apply only to sweeps.
     if let Some(Value::Table(expect)) = table.get_mut("expect") {
         expect.remove("reached");
         expect.remove("regression_seeds");
@@ -32,7 +32,7 @@ pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     Ok(table)
 }
 
-/// Writes such a file: remarks, the story, the plan with a fault on each line, and the rest.
+/// Formats a single-seed scenario: comments, description, one planned fault per line, and the rest.
 pub fn write(table: &Table, remarks: &[String]) -> Result<String, String> {
     let mut text = String::new();
     let mut line = |words: std::fmt::Arguments<'_>| {

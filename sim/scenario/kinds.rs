@@ -1,14 +1,14 @@
-//! Tables of a scenario file that name their kind: faults and workloads. A kind is registered once,
-//! in the list of its own module.
+//! Dispatch on the `name` key of fault and workload tables. Each kind is registered once, in its
+//! module's `KINDS`.
 
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-/// Reads the rest of a table.
+/// Parses a table without its `name`.
 pub type Read<T> = fn(toml::Table) -> Result<Arc<T>, String>;
 
-/// A kind of table: its name and how its other keys are read.
+/// A named kind of table and its parser.
 pub struct Kind<T: ?Sized> {
     /// Value of `name`.
     pub name: &'static str,
@@ -16,7 +16,7 @@ pub struct Kind<T: ?Sized> {
     pub read: Read<T>,
 }
 
-/// Reads the keys of one kind; unknown ones are refused by the type.
+/// Deserializes a table. `T` is responsible for rejecting unknown keys.
 pub fn read<T: DeserializeOwned>(table: toml::Table) -> Result<T, String> {
     T::deserialize(toml::Value::Table(table)).map_err(|error| error.to_string())
 }
@@ -29,11 +29,11 @@ pub fn by_name<T: ?Sized>(
 ) -> Result<Arc<T>, String> {
     let name = match table.remove("name") {
         Some(toml::Value::String(name)) => name,
-        _ => return Err(format!("a {what} has a `name`")),
+        _ => return Err(format!("a {what} needs a `name`")),
     };
     let Some(kind) = kinds.iter().find(|kind| kind.name == name) else {
         let known: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
-        return Err(format!("no {what} is called `{name}`; there are {}", known.join(", ")));
+        return Err(format!("unknown {what} `{name}`; expected one of {}", known.join(", ")));
     };
     (kind.read)(table).map_err(|error| format!("{what} `{name}`: {}", error.trim_end()))
 }

@@ -1,5 +1,4 @@
-//! Scenario files: a story with a few numbers, read from TOML. Unknown keys are errors; a range is
-//! drawn from the seed.
+//! The TOML scenario format. Unknown keys are errors; ranges are sampled using the seed.
 
 mod explicit;
 pub mod kinds;
@@ -19,36 +18,36 @@ use crate::workload::WorkloadSpec;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Why it exists.
+    /// The purpose of the scenario: key `description`, or its alias `story`.
     #[serde(rename = "description", alias = "story")]
     pub story: String,
-    /// What stands in the world.
+    /// Cluster size and configuration.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// How long faults and workloads go on before everything is healed.
+    /// Length of the fault phase, after which the cluster is healed.
     #[serde(default = "default_trouble")]
     pub trouble_for: SpanRange,
-    /// How the world behaves when nothing is broken.
+    /// Network, disk and clock behaviour without faults.
     #[serde(default)]
     pub world: WorldSpec,
-    /// Whether limits and time-outs of the components are drawn from their legal ranges.
+    /// Whether the components' limits and timeouts are randomized.
     #[serde(default)]
     pub knobs: Knobs,
-    /// What clients do.
+    /// Client workloads.
     #[serde(default)]
     pub workload: Vec<WorkloadSpec>,
-    /// What breaks.
+    /// Faults to inject.
     #[serde(default)]
     pub fault: Vec<FaultSpec>,
-    /// What must hold.
+    /// Pass criteria.
     pub expect: Expect,
-    /// The one seed that this file is about: a failure that was kept.
+    /// The only seed to run, for a saved failure.
     pub seed: Option<u64>,
-    /// What breaks, fault by fault, instead of `fault`.
+    /// An explicit fault plan, instead of `fault`.
     pub plan: Option<Vec<toml::Table>>,
 }
 
-/// What runs on the controllers.
+/// The system under test.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum System {
@@ -59,24 +58,24 @@ pub enum System {
     Log,
 }
 
-/// How controllers agree.
+/// The consensus implementation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Agreement {
-    /// By openraft, over the simulated network and disks.
+pub enum ConsensusMode {
+    /// openraft over the simulated network and disks.
     #[default]
     Full,
-    /// By a log that does what failover allows; see [`crate::light`].
+    /// An abstract model of Raft; see [`crate::light`].
     Light,
 }
 
-impl Agreement {
+impl ConsensusMode {
     /// Reads a name from the command line.
     pub fn parse(text: &str) -> Result<Self, String> {
         match text {
             "full" => Ok(Self::Full),
             "light" => Ok(Self::Light),
-            _ => Err(format!("a world is full or light, not `{text}`")),
+            _ => Err(format!("unknown world `{text}`; expected full or light")),
         }
     }
 
@@ -89,48 +88,48 @@ impl Agreement {
     }
 }
 
-/// What limits and time-outs the components run with.
+/// Source of the components' limits and timeouts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Knobs {
-    /// Those of a product.
+    /// The production defaults.
     #[default]
     Default,
     /// Drawn from their legal ranges.
     Drawn,
 }
 
-/// What stands in the world.
+/// Cluster size and configuration.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSpec {
-    /// What runs on the controllers.
+    /// The system under test.
     pub system: System,
-    /// How the controllers agree.
-    pub consensus: Agreement,
-    /// Controllers.
+    /// The consensus implementation.
+    pub consensus: ConsensusMode,
+    /// Number of controllers.
     pub controllers: u8,
-    /// So many of them, the last ones, are not in the configuration at first.
+    /// Number of controllers, counted from the last, that are not initially configured.
     pub spare_controllers: u8,
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: u16,
     /// CPUs of a node.
     pub cpus: u32,
     /// Memory of a node, MiB.
     pub memory_mib: u64,
-    /// Machines are named in slurm.conf without their addresses, so daemons ask the resolver.
+    /// Omit addresses from slurm.conf, so that daemons resolve host names.
     pub by_name: bool,
     /// Lines added to the generated slurm.conf.
     pub conf: Vec<String>,
-    /// Lines of flurm.conf, which is there when there are any.
+    /// Lines added to flurm.conf.
     pub flurm_conf: Vec<String>,
-    /// Lines of gres.conf, which is there when there are any.
+    /// Lines of gres.conf; the file is omitted if there are none.
     pub gres_conf: Vec<String>,
 }
 
 impl Default for ClusterSpec {
     fn default() -> Self {
-        let (system, consensus) = (System::default(), Agreement::default());
+        let (system, consensus) = (System::default(), ConsensusMode::default());
         Self {
             system,
             consensus,
@@ -147,24 +146,23 @@ impl Default for ClusterSpec {
     }
 }
 
-/// How the world behaves when nothing is broken.
+/// Network, disk and clock behaviour without faults.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct WorldSpec {
-    /// Time a segment takes over the network.
+    /// One-way network latency.
     pub latency: SpanRange,
-    /// Time a sync takes.
+    /// Duration of an fsync.
     pub sync: SpanRange,
-    /// Time that work on a thread of its own takes: a look at the whole queue.
+    /// Duration of blocking work, such as a scheduling pass.
     pub work: SpanRange,
-    /// How wrong each machine's wall clock is, fast or slow.
+    /// Offset of each machine's wall clock, in either direction.
     pub clock_skew: SpanRange,
-    /// How fast or slow each machine's clocks run at most, in parts per million.
+    /// Maximum clock drift in parts per million, in either direction.
     pub clock_drift_ppm: u32,
-    /// How often a leading controller shows that it lives; elections wait for three to eight times as
-    /// long.
+    /// Raft heartbeat interval. The election timeout is three to eight times as long.
     pub heartbeat: SpanRange,
-    /// Probability that an unsynced sector or name survives a power loss.
+    /// Probability that an unsynced sector or directory entry survives a power loss.
     pub unsynced_survive: f64,
 }
 
@@ -182,28 +180,28 @@ impl Default for WorldSpec {
     }
 }
 
-/// What must hold.
+/// Pass criteria.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expect {
-    /// Oracles that judge each run.
+    /// Oracles that check each run.
     pub oracles: Vec<String>,
     /// Marks that must be reached by at least one seed of a sweep.
     #[serde(default)]
     pub reached: Vec<String>,
-    /// Marks that few of its seeds reach: it is run for them when they are missing in the end (`--marks`).
+    /// Marks that few seeds reach. `--marks` runs more seeds of this scenario if one is missing.
     #[serde(default)]
     pub seldom: Vec<String>,
-    /// How long after healing everything must be done.
+    /// Time after healing within which all work must finish.
     #[serde(default = "default_settle")]
     pub settles_within: SpanRange,
-    /// Who is healed at the end; the rest stays broken. Everybody when absent.
+    /// The machines to heal; the rest stay broken. `None` heals all.
     pub core: Option<Core>,
-    /// A bug that is planted, in a negative scenario.
+    /// The planted bug of a negative scenario.
     pub planted: Option<String>,
     /// The oracle that must catch it.
     pub caught_by: Option<String>,
-    /// The action of `tla/Step/Step.tla` that must refuse a step of it as well, or `any`.
+    /// The action of `tla/Step/Step.tla` that must also refuse a step, or `any`.
     pub refused: Option<String>,
     /// Seeds within which it must be caught.
     pub within_seeds: Option<u64>,
@@ -216,9 +214,9 @@ pub struct Expect {
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Core {
-    /// So many controllers: a majority.
+    /// Number of controllers; at least a quorum.
     pub controllers: u8,
-    /// So many nodes.
+    /// Number of nodes.
     pub nodes: u16,
 }
 
@@ -250,7 +248,7 @@ impl Scenario {
         Self::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Names of the machines in the world, in the order of their numbers.
+    /// Host names, indexed by machine ID.
     pub fn machine_names(&self) -> Vec<String> {
         let controllers = (1..=self.cluster.controllers).map(|n| format!("ctl{n}"));
         let nodes = (1..=self.cluster.nodes).map(|n| format!("n{n}"));
@@ -267,7 +265,7 @@ impl Scenario {
 
     fn check(&self) -> Result<(), String> {
         if self.story.trim().is_empty() {
-            return Err("a scenario has a story".into());
+            return Err("`description` must not be empty".into());
         }
         let controllers = self.cluster.controllers;
         if !(1..=9).contains(&controllers) {
@@ -276,27 +274,29 @@ impl Scenario {
         for name in &self.expect.oracles {
             if !crate::oracle::NAMES.contains(&name.as_str()) {
                 let known = crate::oracle::NAMES.join(", ");
-                return Err(format!("no oracle is called `{name}`; there are {known}"));
+                return Err(format!("unknown oracle `{name}`; expected one of {known}"));
             }
         }
         let mut marks = self.expect.reached.iter().chain(&self.expect.seldom);
         if let Some(mark) = marks.find(|mark| !crate::marks::KNOWN.contains(&mark.as_str())) {
-            return Err(format!("no mark is called `{mark}`; sim/marks.rs names them"));
+            return Err(format!("unknown mark `{mark}`; see sim/marks.rs"));
         }
         if self.plan.is_some() && !self.fault.is_empty() {
             return Err("a scenario has `fault` or `plan`, not both".into());
         }
         let late = |planned: &Planned| planned.at > self.trouble_for.high();
         if self.planned()?.unwrap_or_default().iter().any(late) {
-            return Err("a planned fault begins when trouble is over already".into());
+            return Err("a planned fault starts after `trouble_for` has elapsed".into());
         }
         if let Some(core) = self.expect.core {
             let all = self.cluster.controllers;
             if core.controllers > all || core.controllers * 2 <= all {
-                return Err(format!("a core has a majority of the {all} controllers"));
+                return Err(format!(
+                    "`core.controllers` must be a majority of the {all} controllers"
+                ));
             }
             if core.nodes == 0 || core.nodes > self.cluster.nodes {
-                return Err("a core has nodes, of those there are".into());
+                return Err("`core.nodes` must be between 1 and `cluster.nodes`".into());
             }
         }
         let kinds = [
@@ -308,19 +308,23 @@ impl Scenario {
         ];
         let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::NAMES.contains(&kind);
         if let Some(kind) = self.expect.caught_by.as_deref().filter(|kind| !is_kind(kind)) {
-            return Err(format!("nothing called `{kind}` catches bugs"));
+            return Err(format!("unknown failure kind `{kind}` in `caught_by`"));
         }
         if let Some(bug) = &self.expect.planted {
             if self.expect.within_seeds.is_none() || self.expect.caught_by.is_none() {
                 return Err("a planted bug needs `caught_by` and `within_seeds`".into());
             }
             if !flurm_base::planted::known(bug) {
-                return Err(format!("no bug called `{bug}` can be planted"));
+                return Err(format!("unknown planted bug `{bug}`"));
             }
         }
         Ok(())
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ConsensusMode as Agreement;
 
 #[cfg(test)]
 mod tests {

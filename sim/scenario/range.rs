@@ -1,4 +1,4 @@
-//! Numbers and spans of time in scenario files: one value, or `low..high`, drawn from the seed.
+//! Counts and durations in scenario files: a single value or an inclusive range `low..high`.
 
 use flurm_base::Rng;
 use serde::{Deserialize, Deserializer};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer};
 use crate::world::script::parse_span;
 use crate::world::{MICRO, Nanos, SECOND};
 
-/// A span of time, or a range of spans.
+/// An inclusive range of durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpanRange {
     low: Nanos,
@@ -24,17 +24,17 @@ impl SpanRange {
         Self { low: low * SECOND, high: high * SECOND }
     }
 
-    /// Shortest.
+    /// The lower bound.
     pub fn low(&self) -> Nanos {
         self.low
     }
 
-    /// Longest.
+    /// The upper bound.
     pub fn high(&self) -> Nanos {
         self.high
     }
 
-    /// One of them.
+    /// Samples the range uniformly.
     pub fn draw(&self, rng: &mut Rng) -> Nanos {
         rng.range(self.low..=self.high)
     }
@@ -56,7 +56,7 @@ impl<'de> Deserialize<'de> for SpanRange {
     }
 }
 
-/// A number, or a range of numbers.
+/// An inclusive range of integers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountRange {
     low: u64,
@@ -64,22 +64,22 @@ pub struct CountRange {
 }
 
 impl CountRange {
-    /// From a smallest and a largest.
+    /// Creates a range from its bounds.
     pub const fn new(low: u64, high: u64) -> Self {
         Self { low, high }
     }
 
-    /// One of them.
+    /// Samples the range uniformly.
     pub fn draw(&self, rng: &mut Rng) -> u64 {
         rng.range(self.low..=self.high)
     }
 
-    /// Smallest.
+    /// The lower bound.
     pub fn low(&self) -> u64 {
         self.low
     }
 
-    /// Largest.
+    /// The upper bound.
     pub fn high(&self) -> u64 {
         self.high
     }
@@ -94,8 +94,7 @@ enum NumberOrText {
 
 impl<'de> Deserialize<'de> for CountRange {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let wrong =
-            |text: &str| serde::de::Error::custom(format!("`{text}` is no range of numbers"));
+        let wrong = |text: &str| serde::de::Error::custom(format!("invalid range `{text}`"));
         let text = match NumberOrText::deserialize(deserializer)? {
             NumberOrText::Number(number) => return Ok(Self { low: number, high: number }),
             NumberOrText::Text(text) => text,

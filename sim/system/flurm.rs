@@ -1,4 +1,4 @@
-//! The whole of FLURM: controllers, node daemons and step daemons, configured as a site would.
+//! The full system: controllers, node daemons and step daemons, with generated configuration files.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -13,21 +13,21 @@ use flurm_raft::Replicated;
 
 use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::light::Light;
-use crate::scenario::{Agreement, Scenario};
+use crate::scenario::{ConsensusMode, Scenario};
 use crate::steps::Tap;
-use crate::world::env::{Place, SimEnv};
+use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::process::Start;
 use crate::world::{self, MILLI, MachineId, TaskFuture};
 
-/// Where every machine has its slurm.conf.
+/// Path of slurm.conf on every machine.
 pub(crate) const CONF: &str = "/etc/slurm/slurm.conf";
-/// Where it has the key of auth/slurm.
+/// Path of the auth/slurm key.
 pub(crate) const KEY: &str = "/etc/slurm/slurm.key";
-/// What the cluster shares for auth/slurm, in scenarios that use it.
+/// The initial auth/slurm key.
 const SLURM_KEY: &[u8] = b"the key that all simulated machines share";
-/// Where every controller has its flurm.conf.
+/// Path of flurm.conf.
 const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
-/// uid and gid of SlurmUser, as [`world::ident::Users`] knows it.
+/// uid and gid of SlurmUser in [`world::ident::Users`].
 const SLURM: (u32, u32) = (64030, 64030);
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
@@ -86,12 +86,12 @@ fn controller_lines(cluster: &Cluster, by_name: bool) -> String {
     named(cluster).into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Their lines in flurm.conf, where controllers come and go.
+/// The `Peer` lines of flurm.conf, for scenarios with membership changes.
 fn peer_lines(cluster: &Cluster) -> String {
     named(cluster).into_iter().map(|(id, name, _)| format!("Peer={name} Id={id}\n")).collect()
 }
 
-/// Number, name and address of each controller in the configuration.
+/// ID, name and address of each configured controller.
 fn named(cluster: &Cluster) -> Vec<(u64, String, IpAddr)> {
     let one = |id: u64| {
         let place = usize::try_from(id - 1).expect("controllers are few");
@@ -103,8 +103,7 @@ fn named(cluster: &Cluster) -> Vec<(u64, String, IpAddr)> {
     cluster.members().into_iter().map(one).collect()
 }
 
-/// Rewrites the files of every machine with the controllers that are in the configuration now. Where
-/// there are no files, there is nothing to do.
+/// Writes the current controller list into the configuration files of every machine that has them.
 pub(super) fn configure_controllers(cluster: &Cluster) {
     let is_controller = |line: &&str| line.starts_with("SlurmctldHost=");
     let is_peer = |line: &&str| line.starts_with("Peer=");
@@ -125,13 +124,13 @@ pub(super) fn configure_controllers(cluster: &Cluster) {
                 let rest = text.lines().filter(|line| !is_old(line));
                 let lines: Vec<&str> = head.lines().chain(rest).collect();
                 let installed = disk.install(path.as_ref(), (lines.join("\n") + "\n").as_bytes());
-                installed.expect("an administrator's copy has room");
+                installed.expect("the disk has room for the file");
             }
         }
     });
 }
 
-/// Times of the controllers' own: any that a site may set.
+/// Generates the controllers' flurm.conf, with a random heartbeat interval.
 fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     let heartbeat_ms = scenario.world.heartbeat.draw(rng) / MILLI;
     let (least, most) = (heartbeat_ms * 3, heartbeat_ms * 8);
@@ -149,7 +148,7 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     text
 }
 
-/// What Linux would say about a simulated machine.
+/// Installs `/proc/cpuinfo` and `/proc/meminfo`.
 fn install_machine_facts(machine: MachineId) {
     world::with(|w| {
         let (cpus, memory) = (w.machine(machine).cpus, w.machine(machine).memory_mib);
@@ -185,7 +184,7 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
     let agreement = scenario.cluster.consensus;
     world::with(|w| w.set_programs(Rc::new(program)));
     for machine in &cluster.controllers {
-        let make = move |place: Place| -> TaskFuture {
+        let make = move |place: ProcessRef| -> TaskFuture {
             let env = SimEnv::new(place);
             Box::pin(async move {
                 let own = Identity { uid: SLURM.0, gid: SLURM.1 }.into();
@@ -194,18 +193,20 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                 let options = controller::Options { conf, host: None, own, bell, dial, lua };
                 let never = std::future::pending();
                 let ended = match agreement {
-                    Agreement::Full => {
+                    ConsensusMode::Full => {
                         controller::run_over(env, options, Tap(Replicated), never).await
                     }
-                    Agreement::Light => controller::run_over(env, options, Tap(Light), never).await,
+                    ConsensusMode::Light => {
+                        controller::run_over(env, options, Tap(Light), never).await
+                    }
                 };
-                told("flurmctld", ended);
+                log_exit("flurmctld", ended);
             })
         };
         cluster.add(*machine, CONTROLLER, SLURM, Rc::new(make));
     }
     for machine in &cluster.nodes {
-        let make = |place: Place| -> TaskFuture {
+        let make = |place: ProcessRef| -> TaskFuture {
             let env = SimEnv::new(place);
             Box::pin(async move {
                 let options = node::Options {
@@ -218,14 +219,14 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                     bell: Notify::default(),
                     dial: LogControl::default(),
                 };
-                told("flurmd", node::run(env, options, std::future::pending()).await);
+                log_exit("flurmd", node::run(env, options, std::future::pending()).await);
             })
         };
         cluster.add(*machine, NODE, (0, 0), Rc::new(make));
     }
 }
 
-/// The files that every machine has beside slurm.conf.
+/// Installs the configuration files and the key on a machine.
 fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, conf: &Arc<Vec<u8>>) {
     let others_conf = scenario.cluster.flurm_conf.join("\n") + "\n";
     let path = PathBuf::from(CONF);
@@ -248,14 +249,15 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
     }
 }
 
-/// A daemon that ends says why in its log.
-fn told(daemon: &str, ended: Result<(), String>) {
+/// Logs the error with which a daemon exited.
+fn log_exit(daemon: &str, ended: Result<(), String>) {
     if let Err(reason) = ended {
         tracing::error!("{daemon} ended: {reason}");
     }
 }
 
-/// The step daemon, when a node daemon starts it, and what a controller runs about nodes.
+/// Returns the main task of a spawned program: the step daemon, the power program or a site
+/// program.
 fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(super::NODE_POWER) {
         return super::power::program(start);
@@ -268,13 +270,13 @@ fn program(start: &Start) -> Option<TaskFuture> {
         start.spawn.argv.get(at + 1).map(PathBuf::from)
     };
     let (folder, spool, conf) = (argument("--folder")?, argument("--spool")?, argument("-f")?);
-    let env = SimEnv::new(Place { machine: start.machine, process: start.key });
+    let env = SimEnv::new(ProcessRef { machine: start.machine, process: start.key });
     Some(Box::pin(async move {
         let own = Identity { uid: 0, gid: 0 }.into();
         let ended = match stepd::load(env, &conf, &own).await {
             Ok(setup) => stepd::run(setup, &folder, &spool).await,
             Err(text) => Err(text),
         };
-        told("flurmstepd", ended);
+        log_exit("flurmstepd", ended);
     }))
 }

@@ -1,9 +1,13 @@
-//! The replicated log alone: replicas of `flurm-raft` that keep a list of keys, and clients that
-//! add keys. It judges the engines and the log before anything is built on them.
+//! The log-only system: `flurm-raft` replicas that store a list of keys, and clients that add keys.
+//! It tests the engines and the log in isolation.
 //!
-//! A client sends one line and reads one: `A <key>` is answered `I <number>`, `L` is answered with
-//! all keys in order; `M <ids>` changes the members and is answered `I 0` once they are these,
-//! `W` before, `R` where they cannot be; `N` means "not here, not now".
+//! The protocol is one line each way:
+//! - `A <key>` adds a key and returns `I <number>`.
+//! - `L` returns all keys in order.
+//! - `M <ids>` changes the membership and returns `I 0` when done, `W` while in progress, or `R` if
+//!   refused.
+//!
+//! The reply `N` means that the client should try another controller.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,22 +24,22 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::cluster::{CONTROLLER, Cluster};
 use crate::light::Light;
-use crate::scenario::{Agreement, Scenario};
+use crate::scenario::{ConsensusMode, Scenario};
 use crate::steps::Tap;
-use crate::workload::{ClientApi, Doing, Heard, Prepared, Wanted};
-use crate::world::env::{Place, SimEnv};
+use crate::workload::{ClientApi, ClientFuture, JobRequest, Prepared, Response};
+use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::{self, Nanos, TaskFuture};
 
-/// A controller that is not in the configuration looks again after this long.
+/// Interval at which a spare controller checks whether it has been configured.
 const UNNAMED_PAUSE: Duration = Duration::from_secs(1);
-/// A client waits this long for an answer.
+/// Client request timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Entries between two snapshots: few, so that snapshots are exercised.
 const SNAPSHOT_EVERY: u64 = 40;
 /// Entries kept behind a snapshot.
 const KEEP_BEHIND: u64 = 10;
-/// The state that stands for "over" in Slurm's protocol without claiming that anything ran.
+/// State in which keys are listed: finished, without implying that a process ran.
 const CANCELLED: u32 = 4;
 
 /// The replicated list of keys.
@@ -90,7 +94,7 @@ impl Handshake for Trust {
     }
 }
 
-/// These controllers, as members.
+/// Converts controller IDs to Raft members.
 fn members(ids: &[u64]) -> Vec<Member> {
     let cluster = crate::cluster::current().expect("replicas live within a cluster");
     let member = |id: &u64| {
@@ -121,9 +125,9 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>) {
     for (index, machine) in cluster.controllers.iter().enumerate() {
         let folder = PathBuf::from("/var/lib/flurm");
         world::with(|w| w.machine_mut(*machine).disk.install_folder(&folder))
-            .expect("a new disk has room for a folder");
+            .expect("a new disk has room for a directory");
         let (id, port) = (index as u64 + 1, cluster.client_port);
-        let make = move |place: Place| -> TaskFuture {
+        let make = move |place: ProcessRef| -> TaskFuture {
             let (env, folder) = (SimEnv::new(place), folder.clone());
             Box::pin(async move {
                 let members = configured::<SimEnv>(id).await;
@@ -132,8 +136,8 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>) {
                 config.keep_behind_snapshot = KEEP_BEHIND;
                 config.limits.segment_bytes = 8 * 1024;
                 let ended = match agreement {
-                    Agreement::Full => replica(env, config, port, Tap(Replicated)).await,
-                    Agreement::Light => replica(env, config, port, Tap(Light)).await,
+                    ConsensusMode::Full => replica(env, config, port, Tap(Replicated)).await,
+                    ConsensusMode::Light => replica(env, config, port, Tap(Light)).await,
                 };
                 if let Err(reason) = ended {
                     tracing::error!("the replica stopped: {reason}");
@@ -160,7 +164,7 @@ async fn replica<E: Env>(
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
             let serving = serve::<E>(Arc::clone(&node), Arc::clone(&keys), stream);
-            // The handle is dropped: the session ends by itself.
+            // Dropping the handle detaches the session.
             drop(E::Rt::spawn(serving));
         }
     };
@@ -201,14 +205,14 @@ async fn serve<E: Env>(
             Err(_) => "N\n".to_owned(),
         },
     };
-    // The client may be gone; it asks again.
+    // A client that has disconnected retries.
     let mut stream = stream.into_inner();
     if stream.write_all(answer.as_bytes()).await.is_ok() {
         let _the_client_may_be_gone = stream.shutdown().await;
     }
 }
 
-/// Brings the members nearer to these ids, as far as it goes at once; the answer.
+/// Advances the membership toward `ids` as far as possible without waiting, and returns the reply.
 async fn steer<E: Env>(node: &dyn OrderedLog<E>, ids: &str) -> String {
     let ids: Vec<u64> = ids.split(',').filter_map(|id| id.parse().ok()).collect();
     let wanted = members(&ids);
@@ -248,14 +252,14 @@ impl<E: Env> Client<E> {
 
     async fn exchange(&mut self, line: &str) -> Option<String> {
         let addr = Addr::Ip(self.addrs[self.next % self.addrs.len()]);
-        let talk = async {
+        let call = async {
             let mut stream = self.env.net().connect(&addr).await.ok()?;
             stream.write_all(line.as_bytes()).await.ok()?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer).await.ok()?;
             answer.ends_with('\n').then(|| answer.trim_end().to_owned())
         };
-        let answer = E::Rt::timeout(ANSWER_MAX, talk).await.ok().flatten();
+        let answer = E::Rt::timeout(ANSWER_MAX, call).await.ok().flatten();
         if answer.as_deref().is_none_or(|answer| answer == "N") {
             self.next += 1;
         }
@@ -264,16 +268,16 @@ impl<E: Env> Client<E> {
 }
 
 impl<E: Env> Client<E> {
-    async fn add(&mut self, prepared: &Prepared) -> Heard<u32> {
+    async fn add(&mut self, prepared: &Prepared) -> Response<u32> {
         let line = String::from_utf8_lossy(&prepared.0).into_owned();
         let answer = self.exchange(&line).await;
         let number = answer.and_then(|answer| answer.strip_prefix("I ")?.parse().ok());
-        number.map_or(Heard::Nothing, Heard::Answer)
+        number.map_or(Response::Nothing, Response::Answer)
     }
 
-    async fn read(&mut self) -> Heard<Vec<SeenJob>> {
-        let Some(answer) = self.exchange("L\n").await else { return Heard::Nothing };
-        let Some(keys) = answer.strip_prefix('L') else { return Heard::Nothing };
+    async fn read(&mut self) -> Response<Vec<SeenJob>> {
+        let Some(answer) = self.exchange("L\n").await else { return Response::Nothing };
+        let Some(keys) = answer.strip_prefix('L') else { return Response::Nothing };
         let seen = |(index, key): (usize, &str)| SeenJob {
             job: index as u32 + 1,
             name: key.to_owned(),
@@ -285,27 +289,30 @@ impl<E: Env> Client<E> {
             lasts_s: 0,
             notice_s: None,
         };
-        Heard::Answer(keys.split_whitespace().enumerate().map(seen).collect())
+        Response::Answer(keys.split_whitespace().enumerate().map(seen).collect())
     }
 }
 
 impl<E: Env> ClientApi for Client<E> {
-    fn prepare<'a>(&'a mut self, wanted: &'a Wanted) -> Doing<'a, Option<Prepared>> {
+    fn prepare<'a>(&'a mut self, wanted: &'a JobRequest) -> ClientFuture<'a, Option<Prepared>> {
         Box::pin(async move { Some(Prepared(format!("A {}\n", wanted.key).into_bytes())) })
     }
 
-    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, Heard<u32>> {
+    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> ClientFuture<'a, Response<u32>> {
         Box::pin(self.add(prepared))
     }
 
-    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> Doing<'a, ()> {
+    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> ClientFuture<'a, ()> {
         Box::pin(async move {
             let adding = Box::pin(self.add(prepared));
             let _whatever_came = E::Rt::timeout(Duration::from_nanos(after), adding).await;
         })
     }
 
-    fn submit_twice<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, [Heard<u32>; 2]> {
+    fn submit_twice<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+    ) -> ClientFuture<'a, [Response<u32>; 2]> {
         Box::pin(async move {
             let mut other = Self::clone(self);
             other.next += 1;
@@ -318,31 +325,31 @@ impl<E: Env> ClientApi for Client<E> {
         true
     }
 
-    fn cancel(&mut self, _job: u32) -> Doing<'_, Heard<()>> {
-        Box::pin(async { Heard::Refused(0) })
+    fn cancel(&mut self, _job: u32) -> ClientFuture<'_, Response<()>> {
+        Box::pin(async { Response::Refused(0) })
     }
 
-    fn list(&mut self) -> Doing<'_, Heard<Vec<SeenJob>>> {
+    fn list(&mut self) -> ClientFuture<'_, Response<Vec<SeenJob>>> {
         Box::pin(self.read())
     }
 
-    fn nodes(&mut self) -> Doing<'_, Heard<Vec<SeenNode>>> {
-        Box::pin(async { Heard::Refused(0) })
+    fn nodes(&mut self) -> ClientFuture<'_, Response<Vec<SeenNode>>> {
+        Box::pin(async { Response::Refused(0) })
     }
 
-    fn order<'a>(&'a mut self, order: &'a Order) -> Doing<'a, Heard<()>> {
+    fn order<'a>(&'a mut self, order: &'a Order) -> ClientFuture<'a, Response<()>> {
         Box::pin(async move {
-            let Order::Controllers(ids) = order else { return Heard::Refused(0) };
+            let Order::Controllers(ids) = order else { return Response::Refused(0) };
             let ids: Vec<String> = ids.iter().map(u64::to_string).collect();
             match self.exchange(&format!("M {}\n", ids.join(","))).await.as_deref() {
-                Some("I 0") => Heard::Answer(()),
-                Some("R") => Heard::Refused(0),
-                Some(_) | None => Heard::Nothing,
+                Some("I 0") => Response::Answer(()),
+                Some("R") => Response::Refused(0),
+                Some(_) | None => Response::Nothing,
             }
         })
     }
 
-    fn nap(&self, span: Nanos) -> Doing<'static, ()> {
+    fn nap(&self, span: Nanos) -> ClientFuture<'static, ()> {
         Box::pin(E::Rt::sleep(Duration::from_nanos(span)))
     }
 }

@@ -1,5 +1,4 @@
-//! Systems under test: what runs on the controllers and nodes of a world, and how clients talk to
-//! it.
+//! Systems under test: the daemons of a world and their clients.
 
 mod flurm;
 pub mod log;
@@ -17,9 +16,9 @@ pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
 use crate::cluster::{self, Cluster, MUNGED};
-use crate::scenario::{Agreement, Scenario, System};
+use crate::scenario::{ConsensusMode, Scenario, System};
 use crate::workload::{ClientApi, ClientContext, WorkloadSpec};
-use crate::world::env::{Place, SimEnv};
+use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::process::{self, ProcKey};
 use crate::world::{self, MachineId, TaskFuture, munged};
 use flurm_rt::Env;
@@ -35,15 +34,15 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     process::start_component(machine, name, (uid, uid), |process| -> TaskFuture {
-        Box::pin(body(SimEnv::new(Place { machine, process })))
+        Box::pin(body(SimEnv::new(ProcessRef { machine, process })))
     })
 }
 
-/// Starts munged on a machine, and with each of its boots.
+/// Adds munged as a service of a machine.
 fn add_munged(cluster: &Cluster, machine: MachineId, key: u64) {
-    let make = move |place: Place| -> TaskFuture {
+    let make = move |place: ProcessRef| -> TaskFuture {
         Box::pin(async move {
-            // munged ends with its process only; an error is a second munged on the same socket.
+            // munged runs until it is killed; an error means that its socket is already bound.
             let ended = munged::run(place.machine, key).await;
             assert!(ended.is_ok(), "munged could not start: {ended:?}");
         })
@@ -57,7 +56,7 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     for machine in cluster.machines() {
         add_munged(cluster, machine, key);
     }
-    if scenario.cluster.consensus == Agreement::Light {
+    if scenario.cluster.consensus == ConsensusMode::Light {
         crate::light::begin(rng.child("light"));
     }
     let spec = &scenario.cluster;
@@ -69,14 +68,14 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     }
 }
 
-/// Puts these controllers into the configuration of every machine, for whoever reads it next.
+/// Writes these controllers into every machine's configuration, without triggering a reload.
 pub(crate) fn configure_controllers(members: &[u64]) {
     let Some(cluster) = cluster::current() else { return };
     cluster.set_members(members.to_vec());
     flurm::configure_controllers(&cluster);
 }
 
-/// Starts the clients of a scenario; the processes that end when their work is done.
+/// Starts the clients of a scenario and returns those that the run must wait for.
 pub fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> Vec<ProcKey> {
     match scenario.cluster.system {
         System::Log => {
@@ -87,7 +86,7 @@ pub fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> V
     }
 }
 
-/// Numbers of clients that belong to no workload.
+/// Client ID of the built-in queue observer.
 const OBSERVER: u32 = 1_000;
 
 fn clients_with<C: ClientApi + 'static>(
@@ -105,8 +104,8 @@ fn clients_with<C: ClientApi + 'static>(
         for nth in 0..of {
             let operates = spec.workload().operates();
             let uid = if operates { 0 } else { users[number as usize % users.len()] };
-            let place = Sitter { client: number, nth, of, uid };
-            let process = sit_down::<C>(cluster, spec, place, &rng, make);
+            let place = ClientIdentity { client: number, nth, of, uid };
+            let process = start_workload_client::<C>(cluster, spec, place, &rng, make);
             if spec.workload().ends() {
                 working.push(process);
             }
@@ -114,14 +113,14 @@ fn clients_with<C: ClientApi + 'static>(
         }
     }
     let rng = rng.child("observer");
-    let place = Sitter { client: OBSERVER, nth: 0, of: 1, uid: 0 };
-    sit_down::<C>(cluster, &WorkloadSpec::observer(), place, &rng, make);
+    let place = ClientIdentity { client: OBSERVER, nth: 0, of: 1, uid: 0 };
+    start_workload_client::<C>(cluster, &WorkloadSpec::observer(), place, &rng, make);
     working
 }
 
-/// Which client, and as whom.
+/// A client's position in its workload, and its uid.
 #[derive(Clone, Copy)]
-struct Sitter {
+struct ClientIdentity {
     client: u32,
     nth: u64,
     of: u64,
@@ -129,20 +128,20 @@ struct Sitter {
 }
 
 /// Starts one client of a workload on its machine.
-fn sit_down<C: ClientApi + 'static>(
+fn start_workload_client<C: ClientApi + 'static>(
     cluster: &Rc<Cluster>,
     spec: &WorkloadSpec,
-    who: Sitter,
+    who: ClientIdentity,
     rng: &Rng,
     make: impl Fn(SimEnv, u32, u32) -> C + Copy + Send + 'static,
 ) -> ProcKey {
-    let Sitter { client, nth, of, uid } = who;
+    let ClientIdentity { client, nth, of, uid } = who;
     let machine = cluster.logins[client as usize % cluster.logins.len()];
     start_client(machine, "client", uid, |env| {
         let lane = env.hostname();
         let api = Box::new(make(env, client, uid));
         let own = rng.child_at("client", nth);
-        let seat = ClientContext { client, nth, of, lane, api, rng: own, shared: rng.clone() };
-        spec.workload().start(seat)
+        let ctx = ClientContext { client, nth, of, lane, api, rng: own, shared: rng.clone() };
+        spec.workload().start(ctx)
     })
 }

@@ -1,4 +1,4 @@
-//! The program by which a simulated site takes power from its nodes and gives it back.
+//! The simulated `SuspendProgram` and `ResumeProgram`.
 
 use flurm_base::Hostlist;
 
@@ -9,7 +9,7 @@ use crate::world::{self, TaskFuture};
 /// The program: `SuspendProgram=/usr/sbin/node_power off`, `ResumeProgram=/usr/sbin/node_power on`.
 pub(crate) const NODE_POWER: &str = "node_power";
 
-/// One run of it.
+/// Returns the main task of one invocation.
 pub(super) fn program(start: &Start) -> Option<TaskFuture> {
     let [path, what, hosts] = &start.spawn.argv[..] else { return None };
     let on = what == "on";

@@ -1,15 +1,15 @@
-//! A program that a simulated site has run about its jobs: it takes its time, and sometimes fails.
+//! A simulated prolog or epilog, with a random duration and occasional failures.
 
 use crate::world::process::Start;
 use crate::world::{self, MILLI, TaskFuture};
 
-/// The program: `PrologSlurmctld="/usr/sbin/site_program 3000 5"` runs for up to 3,000 ms, and fails in 5 of
-/// 100 runs. Where nothing is said, these are 2,000 ms and 8.
+/// `PrologSlurmctld="/usr/sbin/site_program 3000 5"` runs for up to 3,000 ms and fails 5% of the
+/// time. The defaults are 2,000 ms and 8%.
 pub(crate) const SITE_PROGRAM: &str = "site_program";
 
-/// One run of it.
+/// Returns the main task of one invocation.
 pub(super) fn program(start: &Start) -> Option<TaskFuture> {
-    // A node's program comes without words of its own.
+    // Node prologs and epilogs get no arguments.
     let words: Vec<u64> = start.spawn.argv.iter().skip(1).flat_map(|word| word.parse()).collect();
     let (longest_ms, percent) = match words[..] {
         [] => (2_000, 8),

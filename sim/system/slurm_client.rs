@@ -1,5 +1,5 @@
-//! A client that speaks Slurm's protocol: what `sbatch`, `squeue` and `scancel` send, byte for byte
-//! the same when it is sent again.
+//! A Slurm protocol client that sends the requests of `sbatch`, `squeue`, `scancel` and `scontrol`.
+//! A retried submission is byte-identical.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,12 +21,13 @@ use flurm_wire::{
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::workload::{
-    ClientApi, Doing, Heard, Prepared, StepSeen, StepWanted, Wanted, component_name,
+    ClientApi, ClientFuture, JobRequest, Prepared, Response, StepRequest, StepResult,
+    component_name,
 };
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::{self, MachineId, Nanos};
 
-/// Slurm's `MessageTimeout`: a client waits this long for an answer.
+/// Slurm's `MessageTimeout`.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Slurm's `TCPTimeout`.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
@@ -34,17 +35,17 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 const NODE_STATE_DOWN: u32 = 1;
 const NODE_STATE_RESUME: u32 = 1 << 8;
 const NODE_STATE_DRAIN: u32 = 1 << 9;
-/// What `scontrol suspend` and `scontrol resume` send (slurm.h, `suspend_opts`).
+/// Operations of `scontrol suspend` and `scontrol resume` (slurm.h, `suspend_opts`).
 const SUSPEND_JOB: u16 = 0;
 const RESUME_JOB: u16 = 1;
-/// A reservation of nodes that jobs run on (slurm.h, `RESERVE_FLAG_IGN_JOBS`).
+/// Reserve nodes even if jobs run on them (slurm.h, `RESERVE_FLAG_IGN_JOBS`).
 const IGNORE_JOBS: u64 = 1 << 6;
-/// One that ends when it has no jobs (slurm.h, `RESERVE_FLAG_PURGE_COMP`).
+/// Delete the reservation once it is idle (slurm.h, `RESERVE_FLAG_PURGE_COMP`).
 const PURGE_COMP: u64 = 1 << 20;
 /// `--kill-on-invalid-dep` (slurm.h).
 const KILL_INV_DEP: u64 = 1 << 0;
 /// A port that no client listens on.
-const DEAF_PORT: u16 = 7;
+const CLOSED_PORT: u16 = 7;
 /// Signal of `scancel`.
 const SIGKILL: u16 = 9;
 
@@ -59,7 +60,7 @@ pub(super) struct SlurmClient<E: Env> {
 }
 
 impl<E: Env> SlurmClient<E> {
-    /// The `number`th client: each speaks another release.
+    /// Creates a client. `number` selects its Slurm release and its first controller.
     pub(super) fn new(env: E, number: u32, uid: u32) -> Self {
         let cluster = crate::cluster::current().expect("clients are started within a cluster");
         let addr = |machine: &MachineId| {
@@ -82,25 +83,25 @@ impl<E: Env> SlurmClient<E> {
     }
 
     /// Sends a frame to a controller and waits for its reply.
-    pub(super) async fn talk(&self, at: usize, bytes: &[u8]) -> Option<Message> {
-        self.talk_to(self.addrs[at % self.addrs.len()], bytes).await
+    pub(super) async fn call(&self, at: usize, bytes: &[u8]) -> Option<Message> {
+        self.call_addr(self.addrs[at % self.addrs.len()], bytes).await
     }
 
     /// Sends a frame to a daemon and waits for its reply.
-    pub(super) async fn talk_to(&self, addr: SocketAddr, bytes: &[u8]) -> Option<Message> {
+    pub(super) async fn call_addr(&self, addr: SocketAddr, bytes: &[u8]) -> Option<Message> {
         let addr = Addr::Ip(addr);
-        let talk = async {
+        let call = async {
             let connect = self.env.net().connect(&addr);
             let mut stream = E::Rt::timeout(CONNECT_MAX, connect).await.ok()?.ok()?;
             stream.write_all(bytes).await.ok()?;
             read_message(&mut stream).await
         };
-        E::Rt::timeout(ANSWER_MAX, Box::pin(talk)).await.ok().flatten()
+        E::Rt::timeout(ANSWER_MAX, Box::pin(call)).await.ok().flatten()
     }
 
     /// Sends a frame to the next controller and waits for its reply.
     pub(super) async fn exchange(&mut self, bytes: &[u8]) -> Option<Message> {
-        let reply = self.talk(self.next, bytes).await;
+        let reply = self.call(self.next, bytes).await;
         let retries = |reply| error_of(reply).is_some_and(|error| self.may_retry(error));
         if reply.as_ref().is_none_or(retries) {
             self.next += 1;
@@ -132,8 +133,8 @@ pub(super) fn error_of(reply: &Message) -> Option<u32> {
     }
 }
 
-/// Errors that mean "another controller, or later".
-pub(super) fn goes_elsewhere(error: u32) -> bool {
+/// Whether the error asks the client to retry later or at another controller.
+pub(super) fn is_standby_or_backoff(error: u32) -> bool {
     [
         Errno::ESLURM_IN_STANDBY_MODE.0,
         Errno::ESLURM_IN_STANDBY_USE_BACKUP.0,
@@ -142,7 +143,7 @@ pub(super) fn goes_elsewhere(error: u32) -> bool {
     .contains(&error)
 }
 
-fn job_desc(wanted: &Wanted, uid: u32) -> JobDesc {
+fn job_desc(wanted: &JobRequest, uid: u32) -> JobDesc {
     let plan = &wanted.plan;
     let memory = (plan.memory_mib > 0).then_some(plan.memory_mib);
     JobDesc {
@@ -172,8 +173,8 @@ fn job_desc(wanted: &Wanted, uid: u32) -> JobDesc {
     }
 }
 
-/// What `sbatch` sends for a heterogeneous job: the first component has the script.
-fn components(wanted: &Wanted, first: JobDesc) -> Vec<JobDesc> {
+/// Builds a heterogeneous job as `sbatch` does: only the first component has the script.
+fn components(wanted: &JobRequest, first: JobDesc) -> Vec<JobDesc> {
     let mut all = vec![first];
     for (cpus, offset) in wanted.components.iter().zip(1..) {
         all.push(JobDesc {
@@ -210,7 +211,7 @@ fn booked(name: &str, nodes: u32, lasts_min: u32, idle_max_s: u32) -> Message {
     }))
 }
 
-/// What `scontrol` sends for an order.
+/// Builds the message that `scontrol` sends for an order.
 fn order_message(order: &Order) -> Message {
     let job = |job: u32| JobDesc { job_id_str: Some(job.to_string().into()), ..JobDesc::default() };
     let node = |name: &String, node_state: u32| {
@@ -271,7 +272,7 @@ fn order_message(order: &Order) -> Message {
 }
 
 impl<E: Env> SlurmClient<E> {
-    async fn make(&mut self, wanted: &Wanted) -> Option<Prepared> {
+    async fn make(&mut self, wanted: &JobRequest) -> Option<Prepared> {
         let desc = Box::new(job_desc(wanted, self.uid));
         let message = if !wanted.components.is_empty() {
             let components = components(wanted, *desc);
@@ -279,8 +280,8 @@ impl<E: Env> SlurmClient<E> {
         } else if wanted.interactive {
             Message::RequestResourceAllocation(Box::new(JobDesc {
                 script: None,
-                // Nobody listens there: this client asks.
-                alloc_resp_port: DEAF_PORT,
+                // This client polls instead of listening.
+                alloc_resp_port: CLOSED_PORT,
                 ..*desc
             }))
         } else {
@@ -289,35 +290,35 @@ impl<E: Env> SlurmClient<E> {
         self.frame(&message).await.map(Prepared)
     }
 
-    async fn submit_once(&mut self, prepared: &Prepared) -> Heard<u32> {
+    async fn submit_once(&mut self, prepared: &Prepared) -> Response<u32> {
         submitted(self.exchange(&prepared.0).await)
     }
 
-    async fn done(&mut self, message: &Message) -> Heard<()> {
+    async fn done(&mut self, message: &Message) -> Response<()> {
         let reply = self.ask(message).await;
         if let Some(Message::ResponseCreateReservation(_)) = reply {
-            return Heard::Answer(());
+            return Response::Answer(());
         }
         match reply.as_ref().and_then(error_of) {
-            Some(0) => Heard::Answer(()),
-            Some(error) => Heard::Refused(error),
-            None => Heard::Nothing,
+            Some(0) => Response::Answer(()),
+            Some(error) => Response::Refused(error),
+            None => Response::Nothing,
         }
     }
 
-    async fn read_jobs(&mut self) -> Heard<Vec<SeenJob>> {
+    async fn read_jobs(&mut self) -> Response<Vec<SeenJob>> {
         let request =
             JobInfoRequest { last_update: UnixTime(0), show_flags: 1, job_ids: List::default() };
         match self.ask(&Message::RequestJobInfo(request)).await {
             Some(Message::ResponseJobInfo(listing)) => {
-                Heard::Answer(listing.jobs.iter().map(seen).collect())
+                Response::Answer(listing.jobs.iter().map(seen).collect())
             }
-            Some(reply) => error_of(&reply).map_or(Heard::Nothing, Heard::Refused),
-            None => Heard::Nothing,
+            Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
+            None => Response::Nothing,
         }
     }
 
-    async fn read_nodes(&mut self) -> Heard<Vec<SeenNode>> {
+    async fn read_nodes(&mut self) -> Response<Vec<SeenNode>> {
         let request = InfoRequest { last_update: UnixTime(0), show_flags: 1 };
         match self.ask(&Message::RequestNodeInfo(request)).await {
             Some(Message::ResponseNodeInfo(listing)) => {
@@ -325,58 +326,61 @@ impl<E: Env> SlurmClient<E> {
                     name: node.name.clone().unwrap_or_default().into(),
                     state: node.node_state,
                 };
-                Heard::Answer(listing.nodes.iter().map(seen).collect())
+                Response::Answer(listing.nodes.iter().map(seen).collect())
             }
-            Some(reply) => error_of(&reply).map_or(Heard::Nothing, Heard::Refused),
-            None => Heard::Nothing,
+            Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
+            None => Response::Nothing,
         }
     }
 }
 
-fn submitted(reply: Option<Message>) -> Heard<u32> {
+fn submitted(reply: Option<Message>) -> Response<u32> {
     match reply {
-        Some(Message::ResponseSubmitBatchJob(answer)) => Heard::Answer(answer.step_id.job_id),
+        Some(Message::ResponseSubmitBatchJob(answer)) => Response::Answer(answer.step_id.job_id),
         Some(Message::ResponseResourceAllocation(answer)) => {
             let id = if answer.job_id == 0 { answer.step_id.job_id } else { answer.job_id };
-            Heard::Answer(id)
+            Response::Answer(id)
         }
-        Some(reply) => error_of(&reply).map_or(Heard::Nothing, Heard::Refused),
-        None => Heard::Nothing,
+        Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
+        None => Response::Nothing,
     }
 }
 
 impl<E: Env> ClientApi for SlurmClient<E> {
-    fn prepare<'a>(&'a mut self, wanted: &'a Wanted) -> Doing<'a, Option<Prepared>> {
+    fn prepare<'a>(&'a mut self, wanted: &'a JobRequest) -> ClientFuture<'a, Option<Prepared>> {
         Box::pin(self.make(wanted))
     }
 
-    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, Heard<u32>> {
+    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> ClientFuture<'a, Response<u32>> {
         Box::pin(self.submit_once(prepared))
     }
 
-    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> Doing<'a, ()> {
+    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> ClientFuture<'a, ()> {
         Box::pin(async move {
             let talking = Box::pin(self.exchange(&prepared.0));
             let _whatever_came = E::Rt::timeout(Duration::from_nanos(after), talking).await;
         })
     }
 
-    fn submit_twice<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, [Heard<u32>; 2]> {
+    fn submit_twice<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+    ) -> ClientFuture<'a, [Response<u32>; 2]> {
         Box::pin(async move {
             let (one, two) =
-                (self.talk(self.next, &prepared.0), self.talk(self.next + 1, &prepared.0));
+                (self.call(self.next, &prepared.0), self.call(self.next + 1, &prepared.0));
             let (one, two) = futures_util::future::join(one, two).await;
             [submitted(one), submitted(two)]
         })
     }
 
     fn may_retry(&self, refusal: u32) -> bool {
-        // A credential that munged has seen, of a submission this controller does not know (yet):
-        // another controller may.
-        goes_elsewhere(refusal) || refusal == Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR.0
+        // A controller rejects a replayed credential if it does not know the submission yet;
+        // another controller may know it.
+        is_standby_or_backoff(refusal) || refusal == Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR.0
     }
 
-    fn cancel(&mut self, job: u32) -> Doing<'_, Heard<()>> {
+    fn cancel(&mut self, job: u32) -> ClientFuture<'_, Response<()>> {
         let kill = JobStepKill {
             sjob_id: Some(job.to_string()),
             signal: SIGKILL,
@@ -385,33 +389,36 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         Box::pin(async move { self.done(&Message::RequestKillJob(kill)).await })
     }
 
-    fn list(&mut self) -> Doing<'_, Heard<Vec<SeenJob>>> {
+    fn list(&mut self) -> ClientFuture<'_, Response<Vec<SeenJob>>> {
         Box::pin(self.read_jobs())
     }
 
-    fn nodes(&mut self) -> Doing<'_, Heard<Vec<SeenNode>>> {
+    fn nodes(&mut self) -> ClientFuture<'_, Response<Vec<SeenNode>>> {
         Box::pin(self.read_nodes())
     }
 
-    fn order<'a>(&'a mut self, order: &'a Order) -> Doing<'a, Heard<()>> {
+    fn order<'a>(&'a mut self, order: &'a Order) -> ClientFuture<'a, Response<()>> {
         Box::pin(async move { self.done(&order_message(order)).await })
     }
 
-    fn is_granted(&mut self, job: u32) -> Doing<'_, Heard<bool>> {
+    fn is_granted(&mut self, job: u32) -> ClientFuture<'_, Response<bool>> {
         Box::pin(async move {
             let ask = JobAllocInfo { job: JobRef(StepId::job(job)), req_cluster: None };
             match self.ask(&Message::RequestJobAllocationInfo(ask)).await {
-                Some(Message::ResponseJobAllocationInfo(_)) => Heard::Answer(true),
+                Some(Message::ResponseJobAllocationInfo(_)) => Response::Answer(true),
                 Some(reply) => match error_of(&reply) {
-                    Some(error) if error == Errno::ESLURM_JOB_PENDING.0 => Heard::Answer(false),
-                    error => error.map_or(Heard::Nothing, Heard::Refused),
+                    Some(error) if error == Errno::ESLURM_JOB_PENDING.0 => Response::Answer(false),
+                    error => error.map_or(Response::Nothing, Response::Refused),
                 },
-                None => Heard::Nothing,
+                None => Response::Nothing,
             }
         })
     }
 
-    fn run_steps<'a>(&'a mut self, wanted: &'a [StepWanted]) -> Doing<'a, Vec<Heard<StepSeen>>> {
+    fn run_steps<'a>(
+        &'a mut self,
+        wanted: &'a [StepRequest],
+    ) -> ClientFuture<'a, Vec<Response<StepResult>>> {
         let srun = |step| {
             let mut own = self.clone();
             async move { own.srun(step).await }
@@ -419,12 +426,12 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         Box::pin(futures_util::future::join_all(wanted.iter().map(srun)))
     }
 
-    fn give_back(&mut self, job: u32, status: u32) -> Doing<'_, Heard<()>> {
+    fn give_back(&mut self, job: u32, status: u32) -> ClientFuture<'_, Response<()>> {
         let end = CompleteJobAllocation { job: JobRef(StepId::job(job)), job_rc: status };
         Box::pin(async move { self.done(&Message::RequestCompleteJobAllocation(end)).await })
     }
 
-    fn nap(&self, span: Nanos) -> Doing<'static, ()> {
+    fn nap(&self, span: Nanos) -> ClientFuture<'static, ()> {
         Box::pin(E::Rt::sleep(Duration::from_nanos(span)))
     }
 }
@@ -436,7 +443,7 @@ fn seen(job: &flurm_wire::records::JobInfo) -> SeenJob {
         job.step_id.job_id
     };
     let between = |from: i64, to: i64| u64::try_from(to.saturating_sub(from)).unwrap_or(0);
-    let told = Some(job.preempt_time.0).filter(|time| *time > 0);
+    let preempted = Some(job.preempt_time.0).filter(|time| *time > 0);
     SeenJob {
         job: job_id,
         name: job.name.clone().unwrap_or_default().into(),
@@ -449,6 +456,6 @@ fn seen(job: &flurm_wire::records::JobInfo) -> SeenJob {
         nodes: job.nodes.clone().unwrap_or_default().into(),
         exit: job.exit_code,
         lasts_s: between(job.start_time.0, job.end_time.0),
-        notice_s: told.map(|told| between(told, job.end_time.0)),
+        notice_s: preempted.map(|preempted| between(preempted, job.end_time.0)),
     }
 }

@@ -1,5 +1,5 @@
-//! What `srun` does inside an allocation: asks for a step, launches its tasks on every node of it,
-//! takes their output, and hears how each of them ended.
+//! A simulated `srun`: creates a step in an allocation, launches its tasks on every node, and
+//! collects their output and exit statuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
@@ -18,31 +18,30 @@ use flurm_wire::{Errno, Message, NO_VAL, NO_VAL16, StepId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::slurm_client::{SlurmClient, error_of, read_message};
-use crate::workload::{Heard, StepSeen, StepWanted};
+use crate::workload::{Response, StepRequest, StepResult};
 use crate::world::{self, MILLI, Nanos, SECOND};
 
 /// Port of node daemons.
 const SLURMD_PORT: u16 = 6818;
-/// How often tasks that ended are looked for, and how long a listener waits before it looks whether
-/// it is still wanted.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// Times a step is asked for.
+/// Interval for polling task exits and listener shutdown.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum number of step creation requests.
 const CREATE_TRIES: u32 = 20;
-/// Times a launch is sent to a node.
+/// Maximum number of launch requests per node.
 const LAUNCH_TRIES: u32 = 3;
-/// Times the kill of a step is asked for.
+/// Maximum number of kill requests.
 const KILL_TRIES: u32 = 3;
 const SIGKILL: u16 = 9;
 /// The plugin mpi/none.
 const MPI_NONE: u32 = 101;
-/// What srun tells of a node that did not start its tasks: exit code 1.
+/// Wait status that srun reports for a node that did not start its tasks: exit code 1.
 const NOT_STARTED: u32 = 1 << 8;
 /// `--distribution=block`.
 const DIST_BLOCK: u32 = 2;
 
-/// What came for a step.
+/// Messages and output received for a step.
 #[derive(Default)]
-struct Told {
+struct Received {
     launched: BTreeSet<String>,
     exits: BTreeMap<u32, u32>,
     bytes: BTreeMap<u32, u64>,
@@ -50,25 +49,25 @@ struct Told {
     over: bool,
 }
 
-type Shared = Arc<Mutex<Told>>;
+type Shared = Arc<Mutex<Received>>;
 type ListenerOf<E> = <<E as Env>::Net as Net>::Listener;
 type StreamOf<E> = <<E as Env>::Net as Net>::Stream;
 
-fn with<R>(told: &Shared, look: impl FnOnce(&mut Told) -> R) -> R {
-    look(&mut told.lock().unwrap_or_else(PoisonError::into_inner))
+fn with<R>(received: &Shared, look: impl FnOnce(&mut Received) -> R) -> R {
+    look(&mut received.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Where a step may be told of.
-struct Ears<E: Env> {
-    told: Shared,
+/// A step's listening ports for messages and output.
+struct Listeners<E: Env> {
+    received: Shared,
     messages: u16,
     output: u16,
     of: PhantomData<E>,
 }
 
-impl<E: Env> Drop for Ears<E> {
+impl<E: Env> Drop for Listeners<E> {
     fn drop(&mut self) {
-        with(&self.told, |told| told.over = true);
+        with(&self.received, |received| received.over = true);
     }
 }
 
@@ -82,61 +81,61 @@ async fn listen<E: Env>(env: &E) -> Option<(ListenerOf<E>, u16)> {
     }
 }
 
-impl<E: Env> Ears<E> {
+impl<E: Env> Listeners<E> {
     async fn open(env: &E) -> Option<Self> {
-        let told = Shared::default();
+        let received = Shared::default();
         let (listener, messages) = listen(env).await?;
-        drop(E::Rt::spawn(hear::<E>(listener, told.clone())));
+        drop(E::Rt::spawn(receive_messages::<E>(listener, received.clone())));
         let (listener, output) = listen(env).await?;
-        drop(E::Rt::spawn(take_output::<E>(listener, told.clone())));
-        Some(Self { told, messages, output, of: PhantomData })
+        drop(E::Rt::spawn(take_output::<E>(listener, received.clone())));
+        Some(Self { received, messages, output, of: PhantomData })
     }
 
-    /// Waits until all tasks have ended; false when that takes longer than `patience`.
+    /// Waits for all tasks to exit. Returns false if `patience` expires first.
     async fn wait(&self, tasks: u32, patience: Nanos) -> bool {
         let all = async {
-            while with(&self.told, |told| told.exits.len()) < tasks as usize {
-                E::Rt::sleep(LOOK_AGAIN).await;
+            while with(&self.received, |received| received.exits.len()) < tasks as usize {
+                E::Rt::sleep(POLL_INTERVAL).await;
             }
-            // What tasks wrote last may still be on its way.
-            E::Rt::sleep(LOOK_AGAIN).await;
+            // The last output may still be in flight.
+            E::Rt::sleep(POLL_INTERVAL).await;
         };
         E::Rt::timeout(Duration::from_nanos(patience), all).await.is_ok()
     }
 }
 
-async fn hear<E: Env>(mut listener: ListenerOf<E>, told: Shared) {
-    while !with(&told, |told| told.over) {
-        let Ok(Ok((mut stream, _))) = E::Rt::timeout(LOOK_AGAIN, listener.accept()).await else {
+async fn receive_messages<E: Env>(mut listener: ListenerOf<E>, received: Shared) {
+    while !with(&received, |received| received.over) {
+        let Ok(Ok((mut stream, _))) = E::Rt::timeout(POLL_INTERVAL, listener.accept()).await else {
             continue;
         };
-        // srun hangs up where a message needs no answer.
+        // srun closes the connection if a message needs no reply.
         let message = E::Rt::timeout(Duration::from_secs(2), read_message(&mut stream)).await;
         match message.ok().flatten() {
             Some(Message::ResponseLaunchTasks(answer)) => {
-                with(&told, |told| told.launched.extend(answer.node_name));
+                with(&received, |received| received.launched.extend(answer.node_name));
             }
-            Some(Message::MessageTaskExit(exit)) => with(&told, |told| {
-                told.exits.extend(exit.task_ids.iter().map(|task| (*task, exit.return_code)));
+            Some(Message::MessageTaskExit(exit)) => with(&received, |received| {
+                received.exits.extend(exit.task_ids.iter().map(|task| (*task, exit.return_code)));
             }),
             _ => {}
         }
     }
 }
 
-async fn take_output<E: Env>(mut listener: ListenerOf<E>, told: Shared) {
-    while !with(&told, |told| told.over) {
-        if let Ok(Ok((stream, _))) = E::Rt::timeout(LOOK_AGAIN, listener.accept()).await {
-            let told = told.clone();
+async fn take_output<E: Env>(mut listener: ListenerOf<E>, received: Shared) {
+    while !with(&received, |received| received.over) {
+        if let Ok(Ok((stream, _))) = E::Rt::timeout(POLL_INTERVAL, listener.accept()).await {
+            let received = received.clone();
             drop(E::Rt::spawn(async move {
-                let _whatever_broke = channel::<E>(stream, &told).await;
+                let _whatever_broke = channel::<E>(stream, &received).await;
             }));
         }
     }
 }
 
-/// Takes what one node sends, to its end.
-async fn channel<E: Env>(mut stream: StreamOf<E>, told: &Shared) -> Option<()> {
+/// Reads one node's I/O stream until it closes.
+async fn channel<E: Env>(mut stream: StreamOf<E>, received: &Shared) -> Option<()> {
     let mut prefix = [0; INIT_LENGTH_BYTES];
     stream.read_exact(&mut prefix).await.ok()?;
     let mut introduction = vec![0; Introduction::length(prefix).ok()?];
@@ -154,16 +153,16 @@ async fn channel<E: Env>(mut stream: StreamOf<E>, told: &Shared) -> Option<()> {
             continue;
         }
         let task = u32::from(header.gtaskid);
-        with(told, |told| {
-            *told.bytes.entry(task).or_default() += u64::from(header.length);
+        with(received, |received| {
+            *received.bytes.entry(task).or_default() += u64::from(header.length);
             if header.ends() {
-                told.whole.insert(task);
+                received.whole.insert(task);
             }
         });
     }
 }
 
-/// A node of a step, and the tasks it is to start.
+/// A node of a step: its index and address.
 struct Part {
     range: u32,
     addr: SocketAddr,
@@ -179,7 +178,12 @@ fn parts(layout: &StepLayout) -> Option<Vec<Part>> {
     names.iter().map(String::as_str).enumerate().map(part).collect()
 }
 
-fn launch(wanted: &StepWanted, ears: (u16, u16), uid: u32, created: &StepCreated) -> LaunchTasks {
+fn launch(
+    wanted: &StepRequest,
+    listeners: (u16, u16),
+    uid: u32,
+    created: &StepCreated,
+) -> LaunchTasks {
     let step = created.step_id.step_id;
     let layout = created.step_layout.clone().unwrap_or_default();
     let tasks = |ids: &Vec<u32>| NodeTasks {
@@ -205,16 +209,16 @@ fn launch(wanted: &StepWanted, ears: (u16, u16), uid: u32, created: &StepCreated
         ],
         cwd: Some("/home".into()),
         argv: wanted.plan.argv(),
-        resp_port: vec![ears.0],
-        io_port: vec![ears.1],
+        resp_port: vec![listeners.0],
+        io_port: vec![listeners.1],
         complete_nodelist: layout.node_list,
         ..LaunchTasks::default()
     }
 }
 
 impl<E: Env> SlurmClient<E> {
-    /// Asks for a step until there is one, or none can be.
-    async fn create(&mut self, wanted: &StepWanted, port: u16) -> Heard<Box<StepCreated>> {
+    /// Requests a step, retrying transient errors.
+    async fn create(&mut self, wanted: &StepRequest, port: u16) -> Response<Box<StepCreated>> {
         let host = self.env.hostname();
         let ask = Message::RequestJobStepCreate(Box::new(StepCreate {
             step_id: StepId::step(wanted.job, NO_VAL),
@@ -234,57 +238,59 @@ impl<E: Env> SlurmClient<E> {
         }));
         let mut bytes = self.frame(&ask).await;
         for _ in 0..CREATE_TRIES {
-            let Some(frame) = &bytes else { return Heard::Nothing };
+            let Some(frame) = &bytes else { return Response::Nothing };
             match self.exchange(frame).await {
-                Some(Message::ResponseJobStepCreate(created)) => return Heard::Answer(created),
+                Some(Message::ResponseJobStepCreate(created)) => return Response::Answer(created),
                 Some(reply) => match error_of(&reply) {
                     Some(error) if error == Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR.0 => {
-                        // Seen before by this controller's munged, and the command did not come
-                        // to pass: nothing was made from it, or it is about to be forgotten.
+                        // The credential was replayed and its request created no lasting step, so
+                        // retry with a new one.
                         bytes = self.frame(&ask).await;
                     }
-                    Some(error) if waits(error) || super::slurm_client::goes_elsewhere(error) => {}
-                    other => return Heard::Refused(other.unwrap_or(0)),
+                    Some(error)
+                        if is_retryable(error)
+                            || super::slurm_client::is_standby_or_backoff(error) => {}
+                    other => return Response::Refused(other.unwrap_or(0)),
                 },
                 None => {}
             }
             E::Rt::sleep(Duration::from_millis(700)).await;
         }
-        Heard::Nothing
+        Response::Nothing
     }
 
-    /// Runs a step; returns when its tasks have ended, or the client's patience.
-    pub(super) async fn srun(&mut self, wanted: &StepWanted) -> Heard<StepSeen> {
+    /// Runs a step until its tasks exit or the client times out.
+    pub(super) async fn srun(&mut self, wanted: &StepRequest) -> Response<StepResult> {
         let env = self.env.clone();
-        let Some(ears) = Ears::open(&env).await else { return Heard::Nothing };
-        let created = match self.create(wanted, ears.messages).await {
-            Heard::Answer(created) => created,
-            Heard::Refused(error) => return Heard::Refused(error),
-            Heard::Nothing => return Heard::Nothing,
+        let Some(listeners) = Listeners::open(&env).await else { return Response::Nothing };
+        let created = match self.create(wanted, listeners.messages).await {
+            Response::Answer(created) => created,
+            Response::Refused(error) => return Response::Refused(error),
+            Response::Nothing => return Response::Nothing,
         };
         let step = StepId::step(wanted.job, created.step_id.step_id);
         let step = step.with_sluid(created.step_id.sluid);
         if wanted.launches {
             let cancelling = self.cancel_after(wanted);
-            let launching = self.launch_all(wanted, &ears, &created);
+            let launching = self.launch_all(wanted, &listeners, &created);
             futures_util::future::join(launching, cancelling).await;
-            if !ears.wait(wanted.tasks, wanted.patience).await {
+            if !listeners.wait(wanted.tasks, wanted.patience).await {
                 self.kill_step(step).await;
-                ears.wait(wanted.tasks, 10 * SECOND).await;
+                listeners.wait(wanted.tasks, 10 * SECOND).await;
             }
         } else {
             self.kill_step(step).await;
         }
-        Heard::Answer(with(&ears.told, |told| StepSeen {
+        Response::Answer(with(&listeners.received, |received| StepResult {
             step: step.step_id,
-            exits: told.exits.clone(),
-            bytes: told.bytes.clone(),
-            whole: told.whole.clone(),
+            exits: received.exits.clone(),
+            bytes: received.bytes.clone(),
+            whole: received.whole.clone(),
         }))
     }
 
-    /// Cancels the job while its step is launched, where the client is to do so.
-    async fn cancel_after(&self, wanted: &StepWanted) {
+    /// Cancels the job during the launch, if `cancels_after` is set.
+    async fn cancel_after(&self, wanted: &StepRequest) {
         let Some(after) = wanted.cancels_after else { return };
         let kill = JobStepKill {
             sjob_id: Some(wanted.job.to_string()),
@@ -293,22 +299,27 @@ impl<E: Env> SlurmClient<E> {
         };
         let Some(bytes) = self.frame(&Message::RequestKillJob(kill)).await else { return };
         E::Rt::sleep(Duration::from_nanos(after)).await;
-        let _asked_again_at_the_end = self.talk(self.next, &bytes).await;
+        let _asked_again_at_the_end = self.call(self.next, &bytes).await;
     }
 
-    async fn launch_all(&self, wanted: &StepWanted, ears: &Ears<E>, created: &StepCreated) {
+    async fn launch_all(
+        &self,
+        wanted: &StepRequest,
+        listeners: &Listeners<E>,
+        created: &StepCreated,
+    ) {
         let Some(parts) = created.step_layout.as_ref().and_then(parts) else { return };
-        let launch = launch(wanted, (ears.messages, ears.output), self.uid, created);
+        let launch = launch(wanted, (listeners.messages, listeners.output), self.uid, created);
         let step = launch.step_id;
         let message = Message::RequestLaunchTasks(Box::new(launch));
         for part in parts {
             let mut started = false;
             for _ in 0..LAUNCH_TRIES {
-                // With a credential of its own each time, as srun does: a node takes one once.
+                // Like srun, use a new credential each time: a node rejects replays.
                 let Some(bytes) = self.frame(&message).await else { break };
-                match self.talk_to(part.addr, &bytes).await.as_ref().and_then(error_of) {
+                match self.call_addr(part.addr, &bytes).await.as_ref().and_then(error_of) {
                     Some(0) => started = true,
-                    // Sent before, and the answer got lost.
+                    // An earlier request succeeded, but its reply was lost.
                     Some(error) if error == Errno::ESLURMD_STEP_EXISTS.0 => started = true,
                     Some(_) | None => {
                         E::Rt::sleep(Duration::from_nanos(500 * MILLI)).await;
@@ -323,7 +334,7 @@ impl<E: Env> SlurmClient<E> {
         }
     }
 
-    /// srun tells the controllers of a node that did not take its part.
+    /// Reports to the controller that a node did not launch its tasks, as srun does.
     async fn not_started(&self, step: StepId, range: u32) {
         let end = Message::RequestStepComplete(Box::new(StepComplete {
             step_id: step,
@@ -333,7 +344,7 @@ impl<E: Env> SlurmClient<E> {
             ..StepComplete::default()
         }));
         if let Some(bytes) = self.frame(&end).await {
-            let _the_job_ends_all_the_same = self.talk(self.next, &bytes).await;
+            let _the_job_ends_all_the_same = self.call(self.next, &bytes).await;
         }
     }
 
@@ -349,8 +360,8 @@ impl<E: Env> SlurmClient<E> {
     }
 }
 
-/// Errors that srun answers by asking again some time later.
-fn waits(error: u32) -> bool {
+/// Whether srun retries after this error.
+fn is_retryable(error: u32) -> bool {
     [
         Errno::ESLURM_NODES_BUSY.0,
         Errno::ESLURM_PORTS_BUSY.0,

@@ -1,4 +1,4 @@
-//! The runner's commands, as whoever types them sees them.
+//! End-to-end tests of the `flurm-sim` subcommands.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,14 +22,14 @@ const SHORT: &str = r#"
     oracles = ["job_exists_once", "reads_never_go_back", "every_job_ends"]
 "#;
 
-/// A folder of one test.
-struct Place(PathBuf);
+/// A test's scratch directory.
+struct TestDir(PathBuf);
 
-impl Place {
+impl TestDir {
     fn new(name: &str) -> Self {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _there_may_be_none = std::fs::remove_dir_all(&path);
-        std::fs::create_dir_all(&path).expect("a folder for the test");
+        std::fs::create_dir_all(&path).expect("the test directory");
         Self(path)
     }
 
@@ -47,7 +47,7 @@ impl Place {
     }
 }
 
-/// Runs the program: exit code and output.
+/// Runs `flurm-sim` and returns its exit status and output.
 fn sim(words: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_flurm-sim")).args(words).output();
     let output = output.expect("the program starts");
@@ -56,22 +56,22 @@ fn sim(words: &[&str]) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_seed_written_out_is_the_same_run() {
-    let place = Place::new("explain");
-    let wild = place.file("wild.toml", SHORT);
-    let (code, text) = sim(&["explain", &wild, "--seed", "4"]);
+fn explained_seed_has_the_same_digest() {
+    let test_dir = TestDir::new("explain");
+    let original = test_dir.file("wild.toml", SHORT);
+    let (code, text) = sim(&["explain", &original, "--seed", "4"]);
     assert_eq!(code, Some(0), "{text}");
-    let tame = place.file("tame.toml", &text);
-    assert_eq!(sim(&["digest", &wild, "--seed", "4"]), sim(&["digest", &tame]));
-    assert_ne!(sim(&["digest", &wild, "--seed", "5"]), sim(&["digest", &tame]));
+    let explicit = test_dir.file("tame.toml", &text);
+    assert_eq!(sim(&["digest", &original, "--seed", "4"]), sim(&["digest", &explicit]));
+    assert_ne!(sim(&["digest", &original, "--seed", "5"]), sim(&["digest", &explicit]));
 }
 
 #[test]
 fn a_sweep_reports_resumes_and_keeps_rare_seeds() {
-    let place = Place::new("sweep");
-    let scenario = place.file("short.toml", SHORT);
-    let (state, json) = (place.path("state"), place.path("report.json"));
-    let (junit, corpus) = (place.path("report.xml"), place.path("corpus"));
+    let test_dir = TestDir::new("sweep");
+    let scenario = test_dir.file("short.toml", SHORT);
+    let (state, json) = (test_dir.path("state"), test_dir.path("report.json"));
+    let (junit, corpus) = (test_dir.path("report.xml"), test_dir.path("corpus"));
     let run = |seeds: &str| {
         let words = ["run", &scenario, "--jobs", "2", "--seeds", seeds, "--state", &state];
         let files = ["--json", &json, "--junit", &junit, "--corpus", &corpus];
@@ -79,40 +79,40 @@ fn a_sweep_reports_resumes_and_keeps_rare_seeds() {
     };
     let (code, text) = run("3");
     assert_eq!(code, Some(0), "{text}");
-    let report = |place: &Place| -> serde_json::Value {
-        serde_json::from_str(&place.read("report.json")).unwrap()
+    let report = |test_dir: &TestDir| -> serde_json::Value {
+        serde_json::from_str(&test_dir.read("report.json")).unwrap()
     };
-    let first = report(&place)["scenarios"][0].clone();
+    let first = report(&test_dir)["scenarios"][0].clone();
     assert_eq!((&first["seeds"], &first["outcome"]), (&3.into(), &"passed".into()));
     assert!(first["situations"].as_u64() > Some(5), "{first}");
-    assert!(place.read("report.xml").contains("failures=\"0\""));
-    // What was done before counts and is not done again.
-    let stored = place.read("state");
+    assert!(test_dir.read("report.xml").contains("failures=\"0\""));
+    // A resumed sweep counts completed seeds without rerunning them.
+    let stored = test_dir.read("state");
     assert!(stored.contains("\"done\":[[0,3]]"), "{stored}");
     let (code, text) = run("4");
-    assert_eq!((code, &report(&place)["scenarios"][0]["seeds"]), (Some(0), &4.into()), "{text}");
-    assert!(place.read("state").contains("\"done\":[[0,4]]"));
-    let kept = std::fs::read_dir(place.0.join("corpus/rare")).unwrap().count();
+    assert_eq!((code, &report(&test_dir)["scenarios"][0]["seeds"]), (Some(0), &4.into()), "{text}");
+    assert!(test_dir.read("state").contains("\"done\":[[0,4]]"));
+    let kept = std::fs::read_dir(test_dir.0.join("corpus/rare")).unwrap().count();
     assert!((1..=12).contains(&kept), "{kept} kept");
-    let (code, text) = sim(&["run", &place.path("corpus")]);
+    let (code, text) = sim(&["run", &test_dir.path("corpus")]);
     assert_eq!((code, text.matches(": 1 seeds, 0 failed").count()), (Some(0), kept), "{text}");
 }
 
 #[test]
-fn a_mark_of_the_list_that_nobody_reaches_is_told() {
-    let place = Place::new("marks");
-    let scenario = place.file("short.toml", SHORT);
-    let marks = place.file("marks", "# marks\nnobody ever reaches this\n");
+fn unreached_mark_is_reported() {
+    let test_dir = TestDir::new("marks");
+    let scenario = test_dir.file("short.toml", SHORT);
+    let marks = test_dir.file("marks", "# marks\nnobody ever reaches this\n");
     let (code, text) = sim(&["run", &scenario, "--seeds", "1", "--marks", &marks]);
     assert_eq!(code, Some(14), "{text}");
     assert!(text.contains("never reached by any scenario: nobody ever reaches this"), "{text}");
 }
 
 #[test]
-fn a_story_is_filtered_stopped_and_drawn() {
-    let place = Place::new("story");
-    let scenario = place.file("short.toml", SHORT);
-    let html = place.path("run.html");
+fn replay_filters_breaks_and_writes_a_timeline() {
+    let test_dir = TestDir::new("story");
+    let scenario = test_dir.file("short.toml", SHORT);
+    let html = test_dir.path("run.html");
     let words = ["replay", &scenario, "--seed", "4", "--kind", "fault", "--break-at"];
     let (code, text) = sim(&[&words[..], &["fault: kill of", "--html", &html]].concat());
     assert_eq!(code, Some(0), "{text}");
@@ -123,30 +123,30 @@ fn a_story_is_filtered_stopped_and_drawn() {
     {
         assert!(after.contains(wanted), "{wanted}: {after}");
     }
-    let page = place.read("run.html");
+    let page = test_dir.read("run.html");
     for wanted in ["\"title\":\"short\"", "heartbeat, term", "kill of the leader", "</html>"] {
         assert!(page.contains(wanted), "{wanted}");
     }
     assert!(!page.contains("/*DATA*/"));
-    assert!(!page.contains("http"), "a page has no outside parts");
+    assert!(!page.contains("http"), "the page must be self-contained");
     let (_, unstopped) = sim(&["replay", &scenario, "--seed", "4", "--quiet"]);
     let digest = |text: &str| text.split_once("digest ").map(|(_, rest)| rest[..32].to_owned());
-    assert_eq!(digest(&unstopped), digest(&text), "who looks changes nothing");
+    assert_eq!(digest(&unstopped), digest(&text), "tracing changed the digest");
 }
 
 #[test]
 fn a_failing_run_is_reduced_to_what_makes_it_fail() {
-    let place = Place::new("shrink");
-    let scenario = place.file("slow.toml", &always_failing());
-    let small = place.path("small.toml");
+    let test_dir = TestDir::new("shrink");
+    let scenario = test_dir.file("slow.toml", &always_failing());
+    let small = test_dir.path("small.toml");
     let (code, text) = sim(&["shrink", &scenario, "--seed", "3", "--out", &small, "--for", "600m"]);
     assert_eq!(code, Some(0), "{text}");
     // The time budget never runs out, so the result does not depend on the machine.
     assert!(text.contains("  0 faults, 1 workloads, "), "{text}");
-    let kept = place.read("small.toml");
+    let kept = test_dir.read("small.toml");
     assert!(kept.contains("plan = [\n]"), "{kept}");
     assert_eq!(sim(&["replay", &small, "--quiet"]).0, Some(11));
-    let (code, text) = sim(&["shrink", &place.file("fine.toml", SHORT), "--seed", "3"]);
+    let (code, text) = sim(&["shrink", &test_dir.file("fine.toml", SHORT), "--seed", "3"]);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("does not fail"), "{text}");
 }
@@ -159,7 +159,7 @@ fn always_failing() -> String {
 
 #[test]
 fn parallel_sweep_stops_at_the_lowest_failing_seed() {
-    let scenario = Place::new("order").file("slow.toml", &always_failing());
+    let scenario = TestDir::new("order").file("slow.toml", &always_failing());
     let (code, text) = sim(&["run", &scenario, "--first", "3", "--seeds", "4", "--jobs", "4"]);
     assert_eq!(code, Some(11), "{text}");
     assert!(text.contains(": 1 seeds, 1 failed") && text.contains("  seed 3: "), "{text}");
@@ -168,7 +168,7 @@ fn parallel_sweep_stops_at_the_lowest_failing_seed() {
 #[test]
 fn regression_seeds_run_once_inside_or_outside_the_range() {
     let text = always_failing() + "regression_seeds = [3, 77]";
-    let scenario = Place::new("regression").file("slow.toml", &text);
+    let scenario = TestDir::new("regression").file("slow.toml", &text);
     let (code, text) = sim(&["run", &scenario, "--first", "3", "--seeds", "1"]);
     assert_eq!(code, Some(11), "{text}");
     assert!(text.contains(": 2 seeds, 2 failed") && text.contains("  seed 77: "), "{text}");
@@ -187,28 +187,28 @@ const WORK: &str = r#"
     oracles = ["job_exists_once", "every_job_ends"]
 "#;
 
-fn data_folder(folder: &Path) -> Option<PathBuf> {
-    let entries = std::fs::read_dir(folder).ok()?;
+fn data_dir(dir: &Path) -> Option<PathBuf> {
+    let entries = std::fs::read_dir(dir).ok()?;
     let paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     if paths.iter().any(|path| path.ends_with("log-mark")) {
-        return Some(folder.to_owned());
+        return Some(dir.to_owned());
     }
-    paths.iter().find_map(|path| data_folder(path))
+    paths.iter().find_map(|path| data_dir(path))
 }
 
 #[test]
 fn a_log_written_by_a_controller_is_replayed_into_its_states() {
-    let place = Place::new("log");
-    let scenario = place.file("work.toml", WORK);
-    let disks = place.path("disks");
+    let test_dir = TestDir::new("log");
+    let scenario = test_dir.file("work.toml", WORK);
+    let disks = test_dir.path("disks");
     let (code, text) = sim(&["replay", &scenario, "--quiet", "--disks", &disks]);
     assert_eq!(code, Some(0), "{text}");
-    let data = data_folder(&place.0.join("disks/ctl1")).expect("a controller has a data folder");
+    let data = data_dir(&test_dir.0.join("disks/ctl1")).expect("a controller has a data directory");
     let data = data.display().to_string();
     let (code, text) = sim(&["from-log", &data]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("member 1 of \"sim\", entries 0 to"), "{text}");
-    let (commands, state) = text.split_once("the state at ").expect("the state is told");
+    let (commands, state) = text.split_once("the state at ").expect("the state is printed");
     assert_eq!(commands.matches(" Submit ").count(), 2, "{commands}");
     assert!(commands.contains("JobSubmitted"), "{commands}");
     assert_eq!(state.matches("Completed").count(), 2, "{state}");
@@ -230,24 +230,24 @@ fn a_log_written_by_a_controller_is_replayed_into_its_states() {
 
 #[test]
 fn pairs_of_processes_agree() {
-    let place = Place::new("pairs");
-    let scenario = place.file("short.toml", SHORT);
+    let test_dir = TestDir::new("pairs");
+    let scenario = test_dir.file("short.toml", SHORT);
     let (code, text) = sim(&["check-determinism", &scenario, "--seeds", "2", "--jobs", "2"]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("2 seeds, 0 differ between two processes"), "{text}");
 }
 
 #[test]
-fn a_light_world_leaves_out_what_changes_its_members() {
-    let place = Place::new("light-members");
-    let short = place.file("short.toml", SHORT);
+fn light_world_skips_membership_changes() {
+    let test_dir = TestDir::new("light-members");
+    let short = test_dir.file("short.toml", SHORT);
     let members = SHORT.replace("controllers = 3", "controllers = 4, spare_controllers = 1");
-    let members = place.file("members.toml", &members);
-    let folder = place.0.display().to_string();
-    let (code, told) = sim(&["run", &folder, "--world", "light", "--seeds", "1"]);
-    assert_eq!(code, Some(0), "{told}");
-    let left_out = format!("left out: {members}: the members of a light log never change");
-    assert!(told.contains(&left_out) && told.contains(&format!("{short} on own")), "{told}");
-    let (code, told) = sim(&["run", &members, "--world", "light", "--seeds", "1"]);
-    assert!(code != Some(0) && told.contains("never change"), "{told}");
+    let members = test_dir.file("members.toml", &members);
+    let dir = test_dir.0.display().to_string();
+    let (code, output) = sim(&["run", &dir, "--world", "light", "--seeds", "1"]);
+    assert_eq!(code, Some(0), "{output}");
+    let left_out = format!("skipped: {members}: light worlds do not support");
+    assert!(output.contains(&left_out) && output.contains(&format!("{short} on own")), "{output}");
+    let (code, output) = sim(&["run", &members, "--world", "light", "--seeds", "1"]);
+    assert!(code != Some(0) && output.contains("membership changes"), "{output}");
 }

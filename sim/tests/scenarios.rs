@@ -1,4 +1,4 @@
-//! The scenario files and the executable, from outside.
+//! Black-box tests of the scenario files, determinism and the tripwires.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,9 +7,9 @@ use flurm_sim::engine::Engine;
 use flurm_sim::run::{Keep, run_seed};
 use flurm_sim::scenario::Scenario;
 
-fn files(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).expect("the scenarios' folder") {
-        let path = entry.expect("a name in the scenarios' folder").path();
+fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(dir).expect("the scenario directory") {
+        let path = entry.expect("a directory entry").path();
         if path.is_dir() {
             files(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "toml") {
@@ -19,12 +19,11 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 fn scenarios() -> Vec<(PathBuf, Scenario)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let mut found = Vec::new();
-    files(&folder, &mut found);
+    files(&dir, &mut found);
     assert!(found.len() >= 8, "{found:?}");
-    let load =
-        |path: PathBuf| (path.clone(), Scenario::load(&path).expect("a scenario that reads"));
+    let load = |path: PathBuf| (path.clone(), Scenario::load(&path).expect("a valid scenario"));
     found.into_iter().map(load).collect()
 }
 
@@ -37,12 +36,12 @@ fn every_scenario_can_be_read_and_negative_ones_plant_a_bug() {
 }
 
 #[test]
-fn every_oracle_is_hunted_for_by_a_negative_scenario() {
+fn every_oracle_has_a_negative_scenario() {
     let caught: Vec<String> =
         scenarios().into_iter().filter_map(|(_, scenario)| scenario.expect.caught_by).collect();
     for oracle in flurm_sim::oracle::NAMES {
         let own = caught.iter().any(|name| name == oracle);
-        // What never ends is told by the run itself, before the oracle is asked.
+        // A job that never ends fails the run as unsettled before this oracle is checked.
         let by_the_run = *oracle == "every_job_ends" && caught.contains(&"unsettled".to_owned());
         assert!(own || by_the_run, "no negative scenario is caught by {oracle}");
     }
@@ -66,7 +65,7 @@ const SHORT: &str = r#"
 "#;
 
 #[test]
-fn one_seed_is_one_run_and_a_reader_changes_nothing() {
+fn tracing_does_not_change_the_digest() {
     let scenario = Scenario::parse(SHORT).unwrap();
     let quiet = run_seed(Engine::Own, &scenario, 4, Keep::default());
     let read =
@@ -80,7 +79,7 @@ fn one_seed_is_one_run_and_a_reader_changes_nothing() {
 }
 
 #[test]
-fn a_simulation_that_reaches_for_the_real_world_is_stopped() {
+fn tripwires_detect_clock_entropy_and_threads() {
     let output = Command::new(env!("CARGO_BIN_EXE_flurm-sim")).arg("check-tripwires").output();
     let output = output.unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
@@ -91,7 +90,7 @@ fn a_simulation_that_reaches_for_the_real_world_is_stopped() {
 }
 
 #[test]
-fn the_exit_code_tells_a_wrong_command_line() {
+fn usage_error_exits_with_2() {
     let output = Command::new(env!("CARGO_BIN_EXE_flurm-sim")).arg("dance").output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&output.stderr).contains("unrecognized subcommand 'dance'"));

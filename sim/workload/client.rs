@@ -1,4 +1,4 @@
-//! What a workload may ask of a system, whatever the system is.
+//! The client interface that workloads use, independent of the system under test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -8,26 +8,26 @@ use crate::world::Nanos;
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::script::Plan;
 
-/// Something that a client does.
-pub type Doing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+/// The future of a client operation.
+pub type ClientFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What a client heard.
+/// Result of a client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard<T> {
-    /// An answer.
+pub enum Response<T> {
+    /// A successful reply.
     Answer(T),
     /// A refusal with Slurm's error number.
     Refused(u32),
-    /// Nothing in time, or a broken connection.
+    /// A timeout or a broken connection.
     Nothing,
 }
 
-/// A job as a client wants it.
+/// A job to submit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
-    /// What the submission is called; the job's name.
+pub struct JobRequest {
+    /// Unique submission key, also used as the job name.
     pub key: String,
-    /// What the job does, and the CPUs and memory it asks for.
+    /// The job's behaviour, CPUs and memory.
     pub plan: Plan,
     /// The partition; the default one when absent.
     pub partition: Option<String>,
@@ -51,97 +51,103 @@ pub struct Wanted {
     pub features: Option<String>,
     /// An allocation, as salloc asks for one, in place of a batch job.
     pub interactive: bool,
-    /// Nodes; one when 0.
+    /// Number of nodes; 0 means 1.
     pub nodes: u32,
-    /// CPUs of further components of the same job.
+    /// CPUs of each additional heterogeneous component.
     pub components: Vec<u32>,
 }
 
-/// A step as a client wants it.
+/// A step to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StepWanted {
-    /// The allocation that it is to run in.
+pub struct StepRequest {
+    /// Job ID of the allocation.
     pub job: u32,
-    /// What it is called.
+    /// Step name.
     pub name: String,
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: u32,
-    /// Tasks.
+    /// Number of tasks.
     pub tasks: u32,
-    /// What each task does.
+    /// Behaviour of each task.
     pub plan: Plan,
     /// `--time`, minutes.
     pub time_limit_min: Option<u32>,
-    /// Whether its tasks are launched; otherwise the client goes away after it has its step.
+    /// Whether to launch the tasks; otherwise the step is created and then killed.
     pub launches: bool,
-    /// The client asks to cancel the whole job so long after it began to launch.
+    /// Cancel the whole job this long after the launch begins.
     pub cancels_after: Option<Nanos>,
-    /// How long its tasks are waited for before the step is killed.
+    /// Time to wait for the tasks before killing the step.
     pub patience: Nanos,
 }
 
-/// What a client heard of a step.
+/// Result of a step as the client observed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StepSeen {
-    /// Its number.
+pub struct StepResult {
+    /// Step ID.
     pub step: u32,
-    /// How tasks ended, as `wait(2)` encodes it.
+    /// Wait status of each task.
     pub exits: BTreeMap<u32, u32>,
     /// Bytes that tasks wrote to their standard output.
     pub bytes: BTreeMap<u32, u64>,
-    /// Tasks whose output came to its end.
+    /// Tasks whose output reached EOF.
     pub whole: BTreeSet<u32>,
 }
 
-/// A submission made ready to be sent; sending it twice sends the same bytes.
+/// An encoded submission; retries send the same bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepared(pub Vec<u8>);
 
 /// A client of a system.
 pub trait ClientApi: Send {
-    /// Prepares a submission. `None` when this machine cannot (its munged does not answer).
-    fn prepare<'a>(&'a mut self, wanted: &'a Wanted) -> Doing<'a, Option<Prepared>>;
+    /// Encodes a submission. Returns `None` if the local munged does not respond.
+    fn prepare<'a>(&'a mut self, wanted: &'a JobRequest) -> ClientFuture<'a, Option<Prepared>>;
 
     /// Sends a prepared submission once.
-    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, Heard<u32>>;
+    fn submit<'a>(&'a mut self, prepared: &'a Prepared) -> ClientFuture<'a, Response<u32>>;
 
-    /// Sends a prepared submission and hangs up after a while, whatever came.
-    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> Doing<'a, ()>;
+    /// Sends a submission and disconnects after `after`, ignoring any reply.
+    fn hang_up<'a>(&'a mut self, prepared: &'a Prepared, after: Nanos) -> ClientFuture<'a, ()>;
 
     /// Sends a prepared submission to two controllers at the same time.
-    fn submit_twice<'a>(&'a mut self, prepared: &'a Prepared) -> Doing<'a, [Heard<u32>; 2]>;
+    fn submit_twice<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+    ) -> ClientFuture<'a, [Response<u32>; 2]>;
 
-    /// Whether a refusal only means "not now": the same bytes may be sent again.
+    /// Whether a refusal is transient, so that the same bytes may be resent.
     fn may_retry(&self, refusal: u32) -> bool;
 
     /// Asks to cancel a job.
-    fn cancel(&mut self, job: u32) -> Doing<'_, Heard<()>>;
+    fn cancel(&mut self, job: u32) -> ClientFuture<'_, Response<()>>;
 
     /// Reads the whole queue.
-    fn list(&mut self) -> Doing<'_, Heard<Vec<SeenJob>>>;
+    fn list(&mut self) -> ClientFuture<'_, Response<Vec<SeenJob>>>;
 
     /// Reads the table of nodes.
-    fn nodes(&mut self) -> Doing<'_, Heard<Vec<SeenNode>>>;
+    fn nodes(&mut self) -> ClientFuture<'_, Response<Vec<SeenNode>>>;
 
-    /// Gives an order of an operator or of a job's owner.
-    fn order<'a>(&'a mut self, order: &'a Order) -> Doing<'a, Heard<()>>;
+    /// Sends an `scontrol` request.
+    fn order<'a>(&'a mut self, order: &'a Order) -> ClientFuture<'a, Response<()>>;
 
     /// Whether an allocation has its nodes. A system without allocations refuses.
-    fn is_granted(&mut self, _job: u32) -> Doing<'_, Heard<bool>> {
-        Box::pin(async { Heard::Refused(0) })
+    fn is_granted(&mut self, _job: u32) -> ClientFuture<'_, Response<bool>> {
+        Box::pin(async { Response::Refused(0) })
     }
 
     /// Runs steps in an allocation, each by an srun of its own and all at once. A system without steps
     /// refuses.
-    fn run_steps<'a>(&'a mut self, wanted: &'a [StepWanted]) -> Doing<'a, Vec<Heard<StepSeen>>> {
-        Box::pin(async { vec![Heard::Refused(0); wanted.len()] })
+    fn run_steps<'a>(
+        &'a mut self,
+        wanted: &'a [StepRequest],
+    ) -> ClientFuture<'a, Vec<Response<StepResult>>> {
+        Box::pin(async { vec![Response::Refused(0); wanted.len()] })
     }
 
-    /// Gives an allocation back. A system without allocations refuses.
-    fn give_back(&mut self, _job: u32, _status: u32) -> Doing<'_, Heard<()>> {
-        Box::pin(async { Heard::Refused(0) })
+    /// Releases an allocation. A system without allocations refuses.
+    fn give_back(&mut self, _job: u32, _status: u32) -> ClientFuture<'_, Response<()>> {
+        Box::pin(async { Response::Refused(0) })
     }
 
-    /// Waits for a span of the client's own time.
-    fn nap(&self, span: Nanos) -> Doing<'static, ()>;
+    /// Sleeps on the client's local clock.
+    fn nap(&self, span: Nanos) -> ClientFuture<'static, ()>;
 }

@@ -1,8 +1,8 @@
-//! Submits jobs, hangs up before the answer, and asks again some time later.
+//! Submits jobs, disconnects before the reply, and retries later.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
@@ -12,19 +12,19 @@ fn soon() -> SpanRange {
     SpanRange::micros(0, 20_000)
 }
 
-/// Sends a submission, hangs up, and after a while sends it again until it is answered.
+/// Sends each submission, disconnects, then retries until it is answered.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HangUp {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they submit together.
+    /// Total number of jobs.
     jobs: CountRange,
-    /// Wait between two submissions, and before the second try.
+    /// Pause between submissions, and before the second try.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// After how long it hangs up.
+    /// Time until the disconnect.
     #[serde(default = "soon")]
     after: SpanRange,
 }
@@ -34,20 +34,20 @@ impl Workload for HangUp {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for number in 0..seat.share(what.jobs) {
-                seat.pause(what.pause).await;
-                let key = format!("h{}-{number}", seat.client);
+            for number in 0..ctx.share(what.jobs) {
+                ctx.pause(what.pause).await;
+                let key = format!("h{}-{number}", ctx.client);
                 let plan = Plan { key: Some(key.clone()), ..Plan::default() };
-                let wanted = Wanted { key: key.clone(), plan, ..Wanted::default() };
-                let prepared = seat.prepare(&wanted).await;
-                seat.tell(Effect::Submitting { key: key.clone(), tries: 0 });
-                let after = what.after.draw(&mut seat.rng);
-                seat.api.hang_up(&prepared, after).await;
-                seat.pause(what.pause).await;
-                seat.insist(&key, &prepared, 1).await;
+                let wanted = JobRequest { key: key.clone(), plan, ..JobRequest::default() };
+                let prepared = ctx.prepare(&wanted).await;
+                ctx.tell(Effect::Submitting { key: key.clone(), tries: 0 });
+                let after = what.after.draw(&mut ctx.rng);
+                ctx.api.hang_up(&prepared, after).await;
+                ctx.pause(what.pause).await;
+                ctx.submit_until_answered(&key, &prepared, 1).await;
             }
         })
     }

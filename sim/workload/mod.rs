@@ -1,7 +1,7 @@
-//! Workloads: what clients do, from their own machines and through the network.
+//! Workloads: clients that run on login hosts and use the system over the network.
 //!
-//! A workload is a type in a file of its own: what it takes from a scenario, what each of its clients
-//! does, and what must hold of what they saw. Its name stands in [`KINDS`].
+//! To add one, implement [`Workload`] for a type that holds its scenario keys and register it in
+//! [`KINDS`].
 
 mod change_controllers;
 mod client;
@@ -36,10 +36,12 @@ pub(crate) use submit_related::{
     AFTER_SUCCESS_OF, ON_AN_EVEN_NODE, TASKS, TASKS_AT_ONCE, feature_of,
 };
 
-pub(crate) use submit_together::{COMPONENTS, component_name, is_led};
+pub(crate) use submit_together::{COMPONENTS, component_name, is_het_follower};
 pub(crate) use submit_urgent::{GRACE, URGENT};
 
-pub use client::{ClientApi, Doing, Heard, Prepared, StepSeen, StepWanted, Wanted};
+pub use client::{
+    ClientApi, ClientFuture, JobRequest, Prepared, Response, StepRequest, StepResult,
+};
 
 use crate::scenario::kinds::{self, Kind};
 use crate::scenario::{CountRange, SpanRange};
@@ -48,9 +50,9 @@ use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
 use crate::world::trace::{Kind as Noted, digest_bytes};
 
-/// What a number of clients do.
+/// The behaviour of a group of clients.
 pub trait Workload: Debug + Send + Sync {
-    /// How many clients it has.
+    /// Number of clients.
     fn clients(&self) -> u8;
 
     /// Whether the run waits until its clients are done.
@@ -63,49 +65,49 @@ pub trait Workload: Debug + Send + Sync {
         false
     }
 
-    /// What one client does, until it is done or for ever.
-    fn start(&self, seat: ClientContext) -> TaskFuture;
+    /// Returns the main task of one client.
+    fn start(&self, ctx: ClientContext) -> TaskFuture;
 
-    /// Judges what its clients saw, once everything is over.
+    /// Checks the clients' observations at the end of the run.
     fn check(&self, _history: &History) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// Where a client of a workload sits.
+/// Identity, connection and randomness of one client.
 pub struct ClientContext {
-    /// Its number in the whole world.
+    /// Client ID, unique in the world.
     pub client: u32,
-    /// Its number among the workload's clients, from 0.
+    /// Zero-based index within the workload.
     pub nth: u64,
-    /// How many clients the workload has.
+    /// Number of clients in the workload.
     pub of: u64,
     /// Its machine's name, for the trace.
     pub lane: String,
-    /// How it talks to the system.
+    /// Interface to the system under test.
     pub api: Box<dyn ClientApi>,
-    /// Its own chance.
+    /// This client's RNG.
     pub rng: Rng,
-    /// Chance that all clients of the workload draw the same from.
+    /// An RNG that yields the same values for every client of the workload.
     pub shared: Rng,
 }
 
 impl ClientContext {
-    /// This client's part of a number of things that all clients do together.
+    /// Draws a workload-wide total and returns this client's share.
     pub fn share(&mut self, all: CountRange) -> u64 {
         let all = all.draw(&mut self.shared);
         all / self.of + u64::from(self.nth < all % self.of)
     }
 
-    /// Waits for a span drawn from the client's chance.
+    /// Sleeps for a random duration.
     pub async fn pause(&mut self, pause: SpanRange) {
         let span = pause.draw(&mut self.rng);
         self.api.nap(span).await;
     }
 
-    /// Notes what crossed the boundary.
+    /// Records an effect in the history and the trace.
     pub fn tell(&self, effect: Effect) {
-        tell(&self.lane, effect);
+        record(&self.lane, effect);
     }
 }
 
@@ -146,12 +148,12 @@ kinds! {
 pub struct WorkloadSpec(Arc<dyn Workload>);
 
 impl WorkloadSpec {
-    /// What it is.
+    /// The parsed workload.
     pub fn workload(&self) -> &dyn Workload {
         &*self.0
     }
 
-    /// A workload that no file names: someone who looks at the queue now and then.
+    /// The implicit workload that lists the queue periodically.
     pub fn observer() -> Self {
         Self(Arc::new(read_queue::ReadQueue::observer()))
     }
@@ -164,8 +166,8 @@ impl<'de> Deserialize<'de> for WorkloadSpec {
     }
 }
 
-/// Notes what crossed the boundary, in the history and in the trace.
-pub(crate) fn tell(lane: &str, effect: Effect) {
+/// Records an effect in the history and the trace.
+fn record(lane: &str, effect: Effect) {
     world::with(|w| {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),
@@ -193,3 +195,8 @@ fn percent(rng: &mut Rng, percent: u8) -> bool {
 // Released names.
 #[doc(hidden)]
 pub use self::ClientContext as Seat;
+#[doc(hidden)]
+pub use self::{
+    ClientFuture as Doing, JobRequest as Wanted, Response as Heard, StepRequest as StepWanted,
+    StepResult as StepSeen,
+};

@@ -1,9 +1,9 @@
-//! What operators do all day: hold and release jobs, requeue and update them, drain nodes and put
-//! them back, reconfigure, and make partitions and take them away.
+//! Routine administration: holding, releasing, requeuing and updating jobs, draining and resuming
+//! nodes, reconfiguring, and creating and deleting partitions.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Workload, one_client};
+use super::{ClientContext, Response, Workload, one_client};
 use crate::scenario::{CountRange, SpanRange};
 use crate::system::{CONF, KEY};
 use crate::world::history::{Answer, Order, SeenJob, SeenNode};
@@ -13,89 +13,89 @@ fn pause() -> SpanRange {
     SpanRange::micros(200_000, 4_000_000)
 }
 
-/// Cores of a node that an operator reserves, at most: nodes have one more at least.
+/// Maximum number of cores to reserve on a node; nodes must have at least one more.
 const CORES_RESERVED_MAX: u64 = 3;
 
 /// Orders that an operator may give.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Does {
-    /// Holds a waiting job, and releases it later.
+enum Operation {
+    /// Holds a pending job, and releases it later.
     Hold,
     /// Requeues a running job.
     Requeue,
-    /// Changes a waiting job's priority.
+    /// Changes a pending job's priority.
     Priority,
     /// Changes a job's time limit.
     TimeLimit,
     /// Drains a node, and resumes it later.
     Drain,
-    /// Reserves a node for nobody, and gives it back later.
+    /// Reserves a node for an unused account, and deletes the reservation later.
     Reserve,
-    /// Reserves some cores of a node for nobody, and gives them back later.
+    /// Like `Reserve`, for some cores of a node.
     ReserveCores,
     /// Reads the configuration files again.
     Reconfigure,
-    /// Makes a partition, and takes it away later.
+    /// Creates a partition, and deletes it later.
     Partition,
     /// Asks another controller to take over.
     Takeover,
-    /// Sets a node DOWN that was seen to have no power, and resumes it later.
+    /// Sets a powered-off node DOWN, and resumes it later.
     BuryTheDead,
-    /// Sets a node DOWN that answers and that every controller reaches, and resumes it later.
+    /// Sets a responding node DOWN if every controller reaches it, and resumes it later.
     TakeDown,
-    /// Sets a node DOWN that does not answer and that has power, wrongly, and resumes it later.
+    /// Mistakenly sets an unresponsive but running node DOWN, and resumes it later.
     BuryTheLiving,
     /// Takes the last node out of the configuration, and puts it back later.
     RemoveNode,
-    /// Gives every machine another `slurm.key`, and has it read.
+    /// Installs a new `slurm.key` on every machine and reconfigures.
     ReplaceKey,
 }
 
-fn everything() -> Vec<Does> {
-    use Does::{Drain, Hold, Partition, Priority, Reconfigure, Requeue, TimeLimit};
+fn everything() -> Vec<Operation> {
+    use Operation::{Drain, Hold, Partition, Priority, Reconfigure, Requeue, TimeLimit};
     vec![Hold, Requeue, Priority, TimeLimit, Drain, Reconfigure, Partition]
 }
 
-/// An operator at work.
+/// Operators who issue random orders.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Operate {
-    /// How many operators.
+    /// Number of operators.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many orders they give together.
+    /// Total number of orders.
     orders: CountRange,
-    /// Wait between two orders.
+    /// Pause between orders.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// Which orders.
+    /// Operations to choose from.
     #[serde(default = "everything")]
-    does: Vec<Does>,
+    does: Vec<Operation>,
 }
 
 /// Base states of Slurm's protocol.
 const PENDING: u32 = 0;
 const RUNNING: u32 = 1;
-/// The flag of a node that does not answer.
+/// Node state flag for "not responding".
 const NO_RESPOND: u32 = 1 << 11;
 /// Longest time limit that is set, minutes.
 const LIMIT_MAX_MIN: u64 = 600;
 
-/// What takes back something done earlier.
+/// A pending reversal of an earlier operation.
 enum Undo {
     Order(Order),
-    /// The configuration as it was.
+    /// The previous slurm.conf.
     Conf(String),
 }
 
 struct Operator {
-    seat: ClientContext,
+    ctx: ClientContext,
     later: Vec<Undo>,
     made: u32,
 }
 
-/// Whether a machine has power, if there is one.
+/// Whether a machine has power; `None` if it does not exist.
 fn is_up(name: &str) -> Option<bool> {
     world::with(|w| Some(w.machine(w.machine_named(name)?).up))
 }
@@ -118,17 +118,17 @@ fn conf() -> Option<String> {
 }
 
 /// Puts a file onto every machine.
-fn spread(path: &str, text: &str) {
+fn install_everywhere(path: &str, text: &str) {
     world::with(|w| {
         for machine in &mut w.machines {
             let installed = machine.disk.install(path.as_ref(), text.as_bytes());
-            installed.expect("an administrator's copy has room");
+            installed.expect("the disk has room for the file");
         }
     });
 }
 
-/// A configuration without its last node; `None` when there is only one, or when another operator
-/// has taken one out: whoever puts back what he found would take that one out for good.
+/// Removes the last node from slurm.conf. Returns `None` if only one is left, or if another
+/// operator has removed one, since restoring this version would make that removal permanent.
 fn without_last_node(text: &str) -> Option<String> {
     let nodes = text.lines().filter(|line| line.starts_with("NodeName=")).count();
     let taken_out = format!("n{}", nodes + 1);
@@ -143,22 +143,22 @@ fn without_last_node(text: &str) -> Option<String> {
 
 impl Operator {
     async fn job_in(&mut self, state: u32) -> Option<SeenJob> {
-        let Heard::Answer(jobs) = self.seat.api.list().await else { return None };
+        let Response::Answer(jobs) = self.ctx.api.list().await else { return None };
         let fit: Vec<SeenJob> = jobs.into_iter().filter(|job| job.state == state).collect();
-        self.seat.rng.pick(&fit).cloned()
+        self.ctx.rng.pick(&fit).cloned()
     }
 
     async fn node(&mut self) -> Option<String> {
-        let Heard::Answer(nodes) = self.seat.api.nodes().await else { return None };
-        self.seat.rng.pick(&nodes).map(|node| node.name.clone())
+        let Response::Answer(nodes) = self.ctx.api.nodes().await else { return None };
+        self.ctx.rng.pick(&nodes).map(|node| node.name.clone())
     }
 
-    /// A fit one of the nodes that are silent, or that answer.
+    /// Picks a node that satisfies `fit` and whose not-responding flag equals `silent`.
     async fn node_that(&mut self, silent: bool, fit: fn(&str) -> bool) -> Option<String> {
-        let Heard::Answer(nodes) = self.seat.api.nodes().await else { return None };
+        let Response::Answer(nodes) = self.ctx.api.nodes().await else { return None };
         let is_one = |node: &&SeenNode| (node.state & NO_RESPOND != 0) == silent && fit(&node.name);
         let nodes: Vec<&SeenNode> = nodes.iter().filter(is_one).collect();
-        Some(self.seat.rng.pick(&nodes)?.name.clone())
+        Some(self.ctx.rng.pick(&nodes)?.name.clone())
     }
 
     fn remove_node(&mut self) -> Option<Order> {
@@ -166,72 +166,72 @@ impl Operator {
         if self.later.iter().any(|undo| matches!(undo, Undo::Conf(_))) {
             return None;
         }
-        spread(CONF, &without_last_node(&before)?);
+        install_everywhere(CONF, &without_last_node(&before)?);
         self.later.push(Undo::Conf(before));
         Some(Order::Reconfigure)
     }
 
     fn replace_key(&mut self) -> Order {
-        spread(KEY, &format!("the simulated key number {}", self.seat.rng.next_u64()));
+        install_everywhere(KEY, &format!("the simulated key number {}", self.ctx.rng.next_u64()));
         Order::Reconfigure
     }
 
-    async fn act(&mut self, does: Does) -> Option<()> {
+    async fn act(&mut self, does: Operation) -> Option<()> {
         let (order, undo) = match does {
-            Does::RemoveNode => (self.remove_node()?, None),
-            Does::ReplaceKey => (self.replace_key(), None),
-            Does::BuryTheDead => {
+            Operation::RemoveNode => (self.remove_node()?, None),
+            Operation::ReplaceKey => (self.replace_key(), None),
+            Operation::BuryTheDead => {
                 let node = self.node().await?;
                 (!is_up(&node)?).then_some(())?;
                 (Order::Down(node.clone()), Some(Order::Resume(node)))
             }
-            Does::BuryTheLiving => {
+            Operation::BuryTheLiving => {
                 let node = self.node_that(true, |name| is_up(name) == Some(true)).await?;
                 (Order::Down(node.clone()), Some(Order::Resume(node)))
             }
-            Does::TakeDown => {
+            Operation::TakeDown => {
                 let node = self.node_that(false, |_| true).await?;
                 reached_by_all(&node).then_some(())?;
                 (Order::Down(node.clone()), Some(Order::Resume(node)))
             }
-            Does::Hold => {
+            Operation::Hold => {
                 let job = self.job_in(PENDING).await?.job;
                 (Order::Hold(job), Some(Order::Release(job)))
             }
-            Does::Requeue => (Order::Requeue(self.job_in(RUNNING).await?.job), None),
-            Does::Priority => {
+            Operation::Requeue => (Order::Requeue(self.job_in(RUNNING).await?.job), None),
+            Operation::Priority => {
                 let job = self.job_in(PENDING).await?.job;
-                let priority = self.seat.rng.range(1..=1_000_000) as u32;
+                let priority = self.ctx.rng.range(1..=1_000_000) as u32;
                 (Order::Priority(job, priority), None)
             }
-            Does::TimeLimit => {
-                let state = if self.seat.rng.chance(0.5) { PENDING } else { RUNNING };
+            Operation::TimeLimit => {
+                let state = if self.ctx.rng.chance(0.5) { PENDING } else { RUNNING };
                 let job = self.job_in(state).await?.job;
-                let minutes = self.seat.rng.range(LIMIT_MAX_MIN / 2..=LIMIT_MAX_MIN) as u32;
+                let minutes = self.ctx.rng.range(LIMIT_MAX_MIN / 2..=LIMIT_MAX_MIN) as u32;
                 (Order::TimeLimit(job, minutes), None)
             }
-            Does::Drain => {
+            Operation::Drain => {
                 let node = self.node().await?;
                 (Order::Drain(node.clone()), Some(Order::Resume(node)))
             }
-            Does::Reserve => {
+            Operation::Reserve => {
                 let node = self.node().await?;
                 (Order::Reserve(node.clone(), 0), Some(Order::Unreserve(node)))
             }
-            Does::ReserveCores => {
+            Operation::ReserveCores => {
                 let node = self.node().await?;
-                let cores = self.seat.rng.range(1..=CORES_RESERVED_MAX) as u32;
+                let cores = self.ctx.rng.range(1..=CORES_RESERVED_MAX) as u32;
                 (Order::Reserve(node.clone(), cores), Some(Order::Unreserve(node)))
             }
-            Does::Reconfigure => (Order::Reconfigure, None),
-            Does::Takeover => (Order::Takeover, None),
-            Does::Partition => {
+            Operation::Reconfigure => (Order::Reconfigure, None),
+            Operation::Takeover => (Order::Takeover, None),
+            Operation::Partition => {
                 self.made += 1;
-                let name = format!("extra{}x{}", self.seat.client, self.made);
+                let name = format!("extra{}x{}", self.ctx.client, self.made);
                 (Order::CreatePartition(name.clone()), Some(Order::DeletePartition(name)))
             }
         };
-        let answer = self.seat.order(order).await;
+        let answer = self.ctx.order(order).await;
         if answer != Answer::None {
             flurm_base::sometimes!(answer == Answer::Done, "an operator's order was done");
         }
@@ -239,17 +239,17 @@ impl Operator {
         Some(())
     }
 
-    async fn take_back(&mut self) {
-        let nth = self.seat.rng.index(0..self.later.len());
+    async fn undo_one(&mut self) {
+        let nth = self.ctx.rng.index(0..self.later.len());
         let order = match self.later.swap_remove(nth) {
             Undo::Order(order) => order,
             Undo::Conf(text) => {
-                spread(CONF, &text);
+                install_everywhere(CONF, &text);
                 Order::Reconfigure
             }
         };
-        // A refusal is fine: the job may be over by now.
-        let _judged_from_the_history = self.seat.order(order).await;
+        // A refusal is fine: the job may have finished.
+        let _checked_by_oracles = self.ctx.order(order).await;
     }
 }
 
@@ -262,23 +262,23 @@ impl Workload for Operate {
         true
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            let orders = seat.share(what.orders);
-            let mut operator = Operator { seat, later: Vec::new(), made: 0 };
+            let orders = ctx.share(what.orders);
+            let mut operator = Operator { ctx, later: Vec::new(), made: 0 };
             for _ in 0..orders {
-                operator.seat.pause(what.pause).await;
-                if !operator.later.is_empty() && operator.seat.rng.chance(0.5) {
-                    operator.take_back().await;
+                operator.ctx.pause(what.pause).await;
+                if !operator.later.is_empty() && operator.ctx.rng.chance(0.5) {
+                    operator.undo_one().await;
                     continue;
                 }
-                if let Some(does) = operator.seat.rng.pick(&what.does).copied() {
+                if let Some(does) = operator.ctx.rng.pick(&what.does).copied() {
                     let _nothing_to_do_it_to = operator.act(does).await;
                 }
             }
             while !operator.later.is_empty() {
-                operator.take_back().await;
+                operator.undo_one().await;
             }
         })
     }

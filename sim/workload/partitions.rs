@@ -1,62 +1,62 @@
-//! Makes partitions, runs jobs in them, and takes them away when the jobs are over.
+//! Creates partitions, runs jobs in them, and deletes them once the jobs finish.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Wanted, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Response, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Order};
 use crate::world::script::Plan;
 use crate::world::{SECOND, TaskFuture};
 
-/// Looks at the queue before a partition is taken away whether or not its jobs are over.
+/// Queue polls after which deletion is requested even if jobs remain.
 const LOOKS_MAX: u32 = 60;
-/// Base states below this one are not over (slurm.h, `enum job_states`).
+/// First finished base state (slurm.h, `enum job_states`).
 const OVER_FROM: u32 = 3;
-/// Slurm's mask of base states, and the flag of a job that is being cleaned up.
+/// Slurm's base state mask and COMPLETING flag.
 const STATE_BASE: u32 = 0xff;
 const COMPLETING: u32 = 0x8000;
 
-/// An operator whose partitions come and go.
+/// Operators who create, use and delete partitions.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PartitionsComeAndGo {
-    /// How many operators.
+    /// Number of operators.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many partitions they make together.
+    /// Total number of partitions.
     partitions: CountRange,
-    /// Jobs in each.
+    /// Jobs per partition.
     jobs: CountRange,
-    /// Wait between two requests.
+    /// Pause between requests.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
 
 impl PartitionsComeAndGo {
-    async fn use_one(&self, seat: &mut ClientContext, name: &str) {
+    async fn use_one(&self, ctx: &mut ClientContext, name: &str) {
         let mut jobs = Vec::new();
-        for number in 0..self.jobs.draw(&mut seat.rng) {
-            seat.pause(self.pause).await;
+        for number in 0..self.jobs.draw(&mut ctx.rng) {
+            ctx.pause(self.pause).await;
             let key = format!("{name}-{number}");
             let plan = Plan { key: Some(key.clone()), ..Plan::default() };
             let partition = Some(name.to_owned());
-            let wanted = Wanted { key: key.clone(), plan, partition, ..Wanted::default() };
-            let prepared = seat.prepare(&wanted).await;
-            if let Answer::Accepted(job) = seat.insist(&key, &prepared, 0).await {
+            let wanted = JobRequest { key: key.clone(), plan, partition, ..JobRequest::default() };
+            let prepared = ctx.prepare(&wanted).await;
+            if let Answer::Accepted(job) = ctx.submit_until_answered(&key, &prepared, 0).await {
                 jobs.push(job);
             }
         }
         for _ in 0..LOOKS_MAX {
-            seat.api.nap(SECOND).await;
-            if all_over(seat, &jobs).await {
+            ctx.api.nap(SECOND).await;
+            if all_over(ctx, &jobs).await {
                 return;
             }
         }
     }
 }
 
-async fn all_over(seat: &mut ClientContext, jobs: &[u32]) -> bool {
-    let Heard::Answer(listing) = seat.api.list().await else { return false };
+async fn all_over(ctx: &mut ClientContext, jobs: &[u32]) -> bool {
+    let Response::Answer(listing) = ctx.api.list().await else { return false };
     let over = |state: u32| state & STATE_BASE >= OVER_FROM && state & COMPLETING == 0;
     let mine = listing.iter().filter(|job| jobs.contains(&job.job));
     mine.into_iter().all(|job| over(job.state))
@@ -71,15 +71,15 @@ impl Workload for PartitionsComeAndGo {
         true
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for number in 0..seat.share(what.partitions) {
-                let name = format!("p{}x{number}", seat.client);
-                if seat.order(Order::CreatePartition(name.clone())).await == Answer::Done {
-                    what.use_one(&mut seat, &name).await;
+            for number in 0..ctx.share(what.partitions) {
+                let name = format!("p{}x{number}", ctx.client);
+                if ctx.order(Order::CreatePartition(name.clone())).await == Answer::Done {
+                    what.use_one(&mut ctx, &name).await;
                 }
-                let gone = seat.order(Order::DeletePartition(name)).await;
+                let gone = ctx.order(Order::DeletePartition(name)).await;
                 flurm_base::sometimes!(gone == Answer::Done, "a partition was used and deleted");
             }
         })

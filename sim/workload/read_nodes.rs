@@ -1,22 +1,22 @@
-//! Reads the table of nodes again and again.
+//! Polls the node table.
 
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Workload, one_client, pause};
+use super::{ClientContext, Response, Workload, one_client, pause};
 use crate::scenario::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History};
 
-/// Reads the table of nodes again and again, for ever.
+/// Lists the nodes until the run ends.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReadNodes {
-    /// How many clients read.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// Wait between two looks.
+    /// Polling interval.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
@@ -30,13 +30,13 @@ impl Workload for ReadNodes {
         false
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let pause = self.pause;
         Box::pin(async move {
             loop {
-                seat.pause(pause).await;
-                if let Heard::Answer(nodes) = seat.api.nodes().await {
-                    seat.tell(Effect::NodesListed { client: seat.client, nodes });
+                ctx.pause(pause).await;
+                if let Response::Answer(nodes) = ctx.api.nodes().await {
+                    ctx.tell(Effect::NodesListed { client: ctx.client, nodes });
                 }
             }
         })
@@ -50,7 +50,7 @@ impl Workload for ReadNodes {
             let expected = history.machines.len();
             if names.len() != expected || nodes.len() != expected {
                 let count = nodes.len();
-                return Err(format!("client {client} was told of {count} nodes of {expected}"));
+                return Err(format!("client {client} saw {count} of {expected} nodes"));
             }
         }
         Ok(())

@@ -1,29 +1,29 @@
-//! Reads the queue again and again.
+//! Polls the job queue.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Workload, one_client, pause};
+use super::{ClientContext, Response, Workload, one_client, pause};
 use crate::scenario::SpanRange;
 use crate::world::history::Effect;
 use crate::world::{self, TaskFuture};
 
-/// Who reads a queue that is so long waits twice as long before the next look; and so on.
+/// The reader adds one pause for each multiple of this many listed jobs.
 const LONG: u64 = 4_000;
 
-/// Reads the queue again and again, for ever.
+/// Lists the jobs until the run ends.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ReadQueue {
-    /// How many clients read.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// Wait between two looks.
+    /// Polling interval.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
 
 impl ReadQueue {
-    /// One reader that is in no hurry.
+    /// A single reader with a long polling interval.
     pub(super) fn observer() -> Self {
         Self { clients: 1, pause: SpanRange::secs(2, 4) }
     }
@@ -38,18 +38,18 @@ impl Workload for ReadQueue {
         false
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let pause = self.pause;
         Box::pin(async move {
             let mut times = 1;
             loop {
                 for _ in 0..times {
-                    seat.pause(pause).await;
+                    ctx.pause(pause).await;
                 }
                 let asked = world::with(|w| w.now());
-                if let Heard::Answer(jobs) = seat.api.list().await {
+                if let Response::Answer(jobs) = ctx.api.list().await {
                     times = 1 + jobs.len() as u64 / LONG;
-                    seat.tell(Effect::Listed { client: seat.client, asked, jobs });
+                    ctx.tell(Effect::Listed { client: ctx.client, asked, jobs });
                 }
             }
         })

@@ -1,14 +1,13 @@
-//! An operator who looks after the nodes: whichever was drained or is DOWN is put back, and jobs that
-//! are held because of it are released.
+//! An operator who resumes drained and DOWN nodes, and releases jobs held after failed launches.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Workload, one_client};
+use super::{ClientContext, Response, Workload, one_client};
 use crate::scenario::SpanRange;
 use crate::world::TaskFuture;
 use crate::world::history::{Order, SeenNode};
 
-/// Slurm's node state DOWN and the mask of base states, and its flag of a drained node.
+/// Slurm's node base state mask, state DOWN and flag DRAIN.
 const STATE_BASE: u32 = 0xf;
 const STATE_DOWN: u32 = 1;
 const FLAG_DRAIN: u32 = 1 << 9;
@@ -17,30 +16,30 @@ fn pause() -> SpanRange {
     SpanRange::secs(4, 12)
 }
 
-/// Resumes nodes that were taken out of service, for ever.
+/// Resumes out-of-service nodes until the run ends.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResumeNodes {
-    /// How many operators.
+    /// Number of operators.
     #[serde(default = "one_client")]
     clients: u8,
-    /// Wait between two rounds.
+    /// Pause between rounds.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// Jobs that nodes refused to start are tried again.
+    /// Also release jobs held after failed launches.
     #[serde(default)]
     releases: bool,
 }
 
-/// What jobs say that are held because a node could not start them.
+/// Part of the reason of a job held after a failed launch.
 const REFUSED: &str = "requeued held";
 
-/// Tries jobs again that nodes refused to start.
-async fn release(seat: &mut ClientContext) {
-    let Heard::Answer(jobs) = seat.api.list().await else { return };
+/// Releases the jobs held after failed launches.
+async fn release(ctx: &mut ClientContext) {
+    let Response::Answer(jobs) = ctx.api.list().await else { return };
     for job in jobs.into_iter().filter(|job| job.reason.contains(REFUSED)) {
-        // Where that is lost, the next round does it.
-        let _again_if_lost = seat.order(Order::Release(job.job)).await;
+        // A lost request is repeated in the next round.
+        let _again_if_lost = ctx.order(Order::Release(job.job)).await;
     }
 }
 
@@ -61,18 +60,18 @@ impl Workload for ResumeNodes {
         true
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let (pause, releases) = (self.pause, self.releases);
         Box::pin(async move {
             loop {
-                seat.pause(pause).await;
+                ctx.pause(pause).await;
                 if releases {
-                    release(&mut seat).await;
+                    release(&mut ctx).await;
                 }
-                let Heard::Answer(nodes) = seat.api.nodes().await else { continue };
+                let Response::Answer(nodes) = ctx.api.nodes().await else { continue };
                 for node in nodes.into_iter().filter(is_out) {
-                    // Refused while the node still does not answer; tried again in the next round.
-                    let _again_if_refused = seat.order(Order::Resume(node.name)).await;
+                    // Refused while the node is not responding; retried in the next round.
+                    let _again_if_refused = ctx.order(Order::Resume(node.name)).await;
                 }
             }
         })

@@ -5,27 +5,28 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::{
-    ClientContext, Heard, StepSeen, StepWanted, Wanted, Workload, one_client, pause, percent,
+    ClientContext, JobRequest, Response, StepRequest, StepResult, Workload, one_client, pause,
+    percent,
 };
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History};
 use crate::world::script::Plan;
 use crate::world::{MILLI, SECOND, TaskFuture};
 
-/// What a client says that saw a step end in a way it cannot have ended.
-const WRONG: &str = "a task ended otherwise than it was told: ";
-/// Times an allocation is asked after, and a request sent again.
+/// Prefix of the observation that reports an impossible step result.
+const WRONG: &str = "impossible task result: ";
+/// Maximum number of allocation polls and request retries.
 const TRIES: u32 = 60;
-/// Longer than any task needs that nothing happens to.
+/// Timeout that exceeds the run time of any undisturbed task.
 const PATIENCE: u64 = 40 * SECOND;
-/// Signals that the system ends tasks with.
+/// Signals with which the system terminates tasks.
 const ENDS_WITH: [u32; 2] = [9, 15];
 /// Status of a task that could not be started.
 const NOT_STARTED: u32 = 1 << 8;
-/// Minutes after which an allocation ends even if its client is gone.
+/// Time limit in minutes, so that an allocation ends even without its client.
 const ALLOCATION_MIN: u32 = 4;
 
-/// Longest wait between a launch and the cancellation that comes with it.
+/// Maximum delay between a launch and the cancellation that races with it.
 const HASTE_MAX: u64 = 30 * MILLI;
 
 fn run_time() -> SpanRange {
@@ -44,15 +45,15 @@ fn one() -> CountRange {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunSteps {
-    /// How many clients do so at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many allocations they take together.
+    /// Total number of allocations.
     allocations: CountRange,
-    /// Steps in each.
+    /// Steps per allocation.
     #[serde(default = "few")]
     steps: CountRange,
-    /// Steps of one task that are asked for beside each of these, and want the same CPUs.
+    /// Number of single-task steps that compete with each step for its CPUs.
     rivals: Option<CountRange>,
     /// Nodes of an allocation.
     #[serde(default = "one")]
@@ -63,7 +64,7 @@ pub(super) struct RunSteps {
     /// How long tasks run.
     #[serde(default = "run_time")]
     run: SpanRange,
-    /// Wait between two allocations of one client.
+    /// Pause between allocations of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
     /// Percent of steps whose tasks fail.
@@ -75,7 +76,7 @@ pub(super) struct RunSteps {
     /// Percent of steps that are killed instead of launched.
     #[serde(default)]
     unlaunched_percent: u8,
-    /// Percent of allocations that are cancelled rather than given back.
+    /// Percent of allocations that are cancelled rather than released.
     #[serde(default)]
     cancel_percent: u8,
     /// Percent of allocations that are cancelled while a step runs.
@@ -87,8 +88,8 @@ pub(super) struct RunSteps {
 }
 
 impl RunSteps {
-    fn step(&self, seat: &mut ClientContext, of: &Wanted, job: u32, nth: u64) -> StepWanted {
-        let rng = &mut seat.rng;
+    fn step(&self, ctx: &mut ClientContext, of: &JobRequest, job: u32, nth: u64) -> StepRequest {
+        let rng = &mut ctx.rng;
         let overlong = percent(rng, self.overlong_percent);
         let fails = percent(rng, self.failing_percent);
         let plan = Plan {
@@ -98,7 +99,7 @@ impl RunSteps {
             key: Some(of.key.clone()),
             ..Plan::default()
         };
-        StepWanted {
+        StepRequest {
             job,
             name: format!("{}-{nth}", of.key),
             nodes: of.nodes,
@@ -111,71 +112,73 @@ impl RunSteps {
         }
     }
 
-    /// Runs a step beside its rivals; whether a task of any ended well.
-    async fn run(&self, seat: &mut ClientContext, key: &str, step: StepWanted) -> bool {
-        let rival = StepWanted { nodes: 1, tasks: 1, cancels_after: None, ..step.clone() };
-        let rivals = self.rivals.map_or(0, |rivals| rivals.draw(&mut seat.rng));
+    /// Runs a step concurrently with its rivals. Returns whether any task exited 0.
+    async fn run(&self, ctx: &mut ClientContext, key: &str, step: StepRequest) -> bool {
+        let rival = StepRequest { nodes: 1, tasks: 1, cancels_after: None, ..step.clone() };
+        let rivals = self.rivals.map_or(0, |rivals| rivals.draw(&mut ctx.rng));
         let mut steps = vec![rival; rivals as usize];
         steps.push(step);
         let mut went_well = false;
-        for (step, heard) in steps.iter().zip(seat.api.run_steps(&steps).await) {
-            let Heard::Answer(seen) = heard else { continue };
+        for (step, heard) in steps.iter().zip(ctx.api.run_steps(&steps).await) {
+            let Response::Answer(seen) = heard else { continue };
             went_well |= seen.exits.values().any(|status| *status == 0);
             if let Some(text) = wrong(step, &seen) {
                 let who = format!("{key} step {}", seen.step);
-                seat.tell(Effect::Observed { who, what: format!("{WRONG}{text}"), value: 1 });
+                ctx.tell(Effect::Observed { who, what: format!("{WRONG}{text}"), value: 1 });
             }
         }
         went_well
     }
 
-    async fn allocation(&self, seat: &mut ClientContext, number: u64) {
-        let nodes = self.nodes.draw(&mut seat.rng).max(1) as u32;
-        let tasks = self.tasks.draw(&mut seat.rng).max(1) as u32;
-        let key = format!("c{}-{number}", seat.client);
-        let wanted = Wanted {
+    async fn allocation(&self, ctx: &mut ClientContext, number: u64) {
+        let nodes = self.nodes.draw(&mut ctx.rng).max(1) as u32;
+        let tasks = self.tasks.draw(&mut ctx.rng).max(1) as u32;
+        let key = format!("c{}-{number}", ctx.client);
+        let wanted = JobRequest {
             key: key.clone(),
             plan: Plan { cpus: nodes * tasks, key: Some(key.clone()), ..Plan::default() },
             nodes,
             interactive: true,
             time_limit_min: Some(ALLOCATION_MIN),
-            ..Wanted::default()
+            ..JobRequest::default()
         };
-        let prepared = seat.prepare(&wanted).await;
-        let Answer::Accepted(job) = seat.insist(&key, &prepared, 0).await else { return };
-        if !seat.granted(job).await {
+        let prepared = ctx.prepare(&wanted).await;
+        let Answer::Accepted(job) = ctx.submit_until_answered(&key, &prepared, 0).await else {
+            return;
+        };
+        if !ctx.granted(job).await {
             return;
         }
         let mut went_well = false;
-        for nth in 0..self.steps.draw(&mut seat.rng) {
-            let mut step = self.step(seat, &wanted, job, nth);
-            let abandoned = percent(&mut seat.rng, self.abandoned_percent);
-            let hasty = step.launches && percent(&mut seat.rng, self.hasty_percent);
+        for nth in 0..self.steps.draw(&mut ctx.rng) {
+            let mut step = self.step(ctx, &wanted, job, nth);
+            let abandoned = percent(&mut ctx.rng, self.abandoned_percent);
+            let hasty = step.launches && percent(&mut ctx.rng, self.hasty_percent);
             if abandoned || hasty {
-                step.patience = seat.rng.range(0..=2 * SECOND);
+                step.patience = ctx.rng.range(0..=2 * SECOND);
             }
             if hasty {
-                step.cancels_after = Some(seat.rng.range(0..=HASTE_MAX));
-                seat.tell(Effect::Cancelling { job });
+                step.cancels_after = Some(ctx.rng.range(0..=HASTE_MAX));
+                ctx.tell(Effect::Cancelling { job });
             }
-            went_well |= self.run(seat, &key, step).await;
+            went_well |= self.run(ctx, &key, step).await;
             if hasty {
-                seat.tell(Effect::Cancelled { job, answer: Answer::None });
+                ctx.tell(Effect::Cancelled { job, answer: Answer::None });
             }
             if abandoned || hasty {
                 break;
             }
         }
-        if percent(&mut seat.rng, self.cancel_percent) {
-            seat.cancel(job).await;
+        if percent(&mut ctx.rng, self.cancel_percent) {
+            ctx.cancel(job).await;
         } else {
-            seat.give_back(job, if went_well { 0 } else { NOT_STARTED }).await;
+            ctx.give_back(job, if went_well { 0 } else { NOT_STARTED }).await;
         }
     }
 }
 
-/// What is wrong with what a client heard of a step.
-fn wrong(step: &StepWanted, seen: &StepSeen) -> Option<String> {
+/// Describes why a step result is impossible, if it is.
+fn wrong(step: &StepRequest, seen: &StepResult) -> Option<String> {
     let own = u32::from(step.plan.exit) << 8;
     let odd = |status: u32| {
         status != own && !ENDS_WITH.contains(&(status & 0x7f)) && status != NOT_STARTED
@@ -198,13 +201,13 @@ fn wrong(step: &StepWanted, seen: &StepSeen) -> Option<String> {
 }
 
 impl ClientContext {
-    /// Waits until an allocation has its nodes; false when it will have none.
+    /// Waits for an allocation to be granted. Returns false if it is refused or times out.
     async fn granted(&mut self, job: u32) -> bool {
         for _ in 0..TRIES {
             match self.api.is_granted(job).await {
-                Heard::Answer(true) => return true,
-                Heard::Refused(error) if !self.api.may_retry(error) => return false,
-                Heard::Answer(false) | Heard::Refused(_) | Heard::Nothing => {}
+                Response::Answer(true) => return true,
+                Response::Refused(error) if !self.api.may_retry(error) => return false,
+                Response::Answer(false) | Response::Refused(_) | Response::Nothing => {}
             }
             self.api.nap(SECOND).await;
         }
@@ -215,9 +218,9 @@ impl ClientContext {
     async fn give_back(&mut self, job: u32, status: u32) {
         for _ in 0..TRIES {
             match self.api.give_back(job, status).await {
-                Heard::Answer(()) => return,
-                Heard::Refused(error) if !self.api.may_retry(error) => return,
-                Heard::Refused(_) | Heard::Nothing => self.api.nap(SECOND).await,
+                Response::Answer(()) => return,
+                Response::Refused(error) if !self.api.may_retry(error) => return,
+                Response::Refused(_) | Response::Nothing => self.api.nap(SECOND).await,
             }
         }
     }
@@ -228,17 +231,17 @@ impl Workload for RunSteps {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for number in 0..seat.share(what.allocations) {
-                seat.pause(what.pause).await;
-                what.allocation(&mut seat, number).await;
+            for number in 0..ctx.share(what.allocations) {
+                ctx.pause(what.pause).await;
+                what.allocation(&mut ctx, number).await;
             }
         })
     }
 
-    /// No task is started twice in one boot, and nobody heard of an end that cannot have been.
+    /// No task starts twice within one boot, and no client sees an impossible result.
     fn check(&self, history: &History) -> Result<(), String> {
         let mut started = BTreeMap::new();
         for (_, effect) in history.effects() {
@@ -264,9 +267,9 @@ impl Workload for RunSteps {
 mod tests {
     use super::*;
 
-    fn step() -> StepWanted {
+    fn step() -> StepRequest {
         let plan = Plan { exit: 3, output: 10, ..Plan::default() };
-        StepWanted {
+        StepRequest {
             job: 1,
             name: "s".into(),
             nodes: 1,
@@ -279,8 +282,8 @@ mod tests {
         }
     }
 
-    fn seen(status: u32, bytes: u64) -> StepSeen {
-        StepSeen {
+    fn seen(status: u32, bytes: u64) -> StepResult {
+        StepResult {
             step: 0,
             exits: [(1, status)].into(),
             bytes: [(1, bytes)].into(),
@@ -289,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn only_an_end_that_can_have_been_is_believed() {
+    fn detects_impossible_task_results() {
         assert_eq!(wrong(&step(), &seen(3 << 8, 10)), None);
         assert_eq!(wrong(&step(), &seen(9, 4)), None);
         let text = "task 1 with status 0 instead of 768";
         assert_eq!(wrong(&step(), &seen(0, 10)).as_deref(), Some(text));
         let text = "task 1 after 9 bytes instead of 10";
         assert_eq!(wrong(&step(), &seen(3 << 8, 9)).as_deref(), Some(text));
-        let stranger = StepSeen { exits: [(2, 3 << 8)].into(), ..StepSeen::default() };
+        let stranger = StepResult { exits: [(2, 3 << 8)].into(), ..StepResult::default() };
         assert_eq!(wrong(&step(), &stranger).as_deref(), Some("task 2 of 2 tasks"));
     }
 }

@@ -1,19 +1,19 @@
-//! One submission, or one cancellation, by a client that does not give up.
+//! Client requests with retries, recorded in the history.
 
-use super::{ClientContext, Heard, Prepared, Wanted};
+use super::{ClientContext, JobRequest, Prepared, Response};
 use crate::world;
 use crate::world::history::{Answer, Effect, Order};
 
-/// Times a submission is sent before the client gives up and nobody knows.
+/// Submission attempts before the client gives up with an unknown outcome.
 const SUBMIT_TRIES: u32 = 40;
-/// Times another request is sent before the client gives up.
+/// Attempts for other requests.
 const REQUEST_TRIES: u32 = 30;
-/// Wait before a request is sent again.
+/// Delay before a retry.
 const AGAIN: std::ops::RangeInclusive<u64> = world::SECOND / 10..=3 * world::SECOND;
 
 impl ClientContext {
-    /// Prepares a submission; tries until this machine can.
-    pub(super) async fn prepare(&mut self, wanted: &Wanted) -> Prepared {
+    /// Encodes a submission, retrying until munged is available.
+    pub(super) async fn prepare(&mut self, wanted: &JobRequest) -> Prepared {
         let asked = Effect::Wanted {
             key: wanted.key.clone(),
             cpus: wanted.plan.cpus,
@@ -32,21 +32,27 @@ impl ClientContext {
         }
     }
 
-    /// Sends a submission until it is answered; `tries` were made before.
-    pub(super) async fn insist(&mut self, key: &str, prepared: &Prepared, tries: u32) -> Answer {
+    /// Sends a submission until it is answered. `tries` counts earlier attempts.
+    pub(super) async fn submit_until_answered(
+        &mut self,
+        key: &str,
+        prepared: &Prepared,
+        tries: u32,
+    ) -> Answer {
         let mut tries = tries;
         let answer = loop {
             self.tell(Effect::Submitting { key: key.to_owned(), tries });
             match self.api.submit(prepared).await {
-                Heard::Answer(job) => {
+                Response::Answer(job) => {
                     flurm_base::sometimes!(tries > 0, "a retry was answered");
                     break Answer::Accepted(job);
                 }
-                Heard::Refused(error) if !self.api.may_retry(error) => {
-                    // A no is a no after any try: a repetition of what was taken gets its job.
+                Response::Refused(error) if !self.api.may_retry(error) => {
+                    // A refusal is final even on a retry: an accepted submission would return its
+                    // job ID.
                     break Answer::Refused(error);
                 }
-                Heard::Refused(_) | Heard::Nothing => {}
+                Response::Refused(_) | Response::Nothing => {}
             }
             tries += 1;
             if tries >= SUBMIT_TRIES {
@@ -59,10 +65,10 @@ impl ClientContext {
         answer
     }
 
-    /// Prepares a submission and insists on it; its job, when it was accepted.
-    pub(super) async fn submit(&mut self, wanted: &Wanted) -> Option<u32> {
+    /// Encodes and sends a submission with retries. Returns the job ID if it is accepted.
+    pub(super) async fn submit(&mut self, wanted: &JobRequest) -> Option<u32> {
         let prepared = self.prepare(wanted).await;
-        match self.insist(&wanted.key, &prepared, 0).await {
+        match self.submit_until_answered(&wanted.key, &prepared, 0).await {
             Answer::Accepted(job) => Some(job),
             Answer::Done | Answer::Refused(_) | Answer::None => None,
         }
@@ -73,9 +79,9 @@ impl ClientContext {
         self.tell(Effect::Cancelling { job });
         for _ in 0..REQUEST_TRIES {
             let answer = match self.api.cancel(job).await {
-                Heard::Answer(()) => Answer::Done,
-                Heard::Refused(error) if !self.api.may_retry(error) => Answer::Refused(error),
-                Heard::Refused(_) | Heard::Nothing => {
+                Response::Answer(()) => Answer::Done,
+                Response::Refused(error) if !self.api.may_retry(error) => Answer::Refused(error),
+                Response::Refused(_) | Response::Nothing => {
                     self.api.nap(world::SECOND).await;
                     continue;
                 }
@@ -86,15 +92,15 @@ impl ClientContext {
         self.tell(Effect::Cancelled { job, answer: Answer::None });
     }
 
-    /// Gives an order until it is answered.
+    /// Sends an order with retries.
     pub(super) async fn order(&mut self, order: Order) -> Answer {
         self.tell(Effect::Ordering(order.clone()));
         let mut answer = Answer::None;
         for _ in 0..REQUEST_TRIES {
             answer = match self.api.order(&order).await {
-                Heard::Answer(()) => Answer::Done,
-                Heard::Refused(error) if !self.api.may_retry(error) => Answer::Refused(error),
-                Heard::Refused(_) | Heard::Nothing => {
+                Response::Answer(()) => Answer::Done,
+                Response::Refused(error) if !self.api.may_retry(error) => Answer::Refused(error),
+                Response::Refused(_) | Response::Nothing => {
                     self.api.nap(world::SECOND).await;
                     continue;
                 }

@@ -1,55 +1,55 @@
-//! Submits jobs that need licences, of which there are few.
+//! Submits jobs that compete for licenses.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Effect;
 use crate::world::script::Plan;
 
-/// What the oracles are told of a submission: how many licences it asks for.
+/// Observation: the number of licenses that a submission requests.
 pub(crate) const LICENSES: &str = "licences";
-/// How many there are.
+/// Observation: the number of configured licenses.
 pub(crate) const LICENSES_IN_ALL: &str = "licences in all";
 
 fn run_time() -> SpanRange {
     SpanRange::micros(100_000, 4_000_000)
 }
 
-/// Submits jobs that ask for one licence or several; a submission without an answer is sent again,
-/// byte for byte. The scenario configures `Licenses=sim:N`.
+/// Submits jobs that request one or more licenses, with retries. The scenario must configure
+/// `Licenses=sim:N`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubmitLicensed {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they submit together.
+    /// Total number of jobs.
     jobs: CountRange,
-    /// How many licences the site has.
+    /// Number of configured licenses.
     licenses: u64,
-    /// Wait between two submissions of one client.
+    /// Pause between submissions of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// How long the jobs run.
+    /// Job run time.
     #[serde(default = "run_time")]
     run: SpanRange,
 }
 
 impl SubmitLicensed {
-    async fn submit(&self, seat: &mut ClientContext, nth: u64) {
-        seat.pause(self.pause).await;
-        let count = seat.rng.range(1..=self.licenses);
-        let key = format!("c{}-licensed{nth}", seat.client);
+    async fn submit(&self, ctx: &mut ClientContext, nth: u64) {
+        ctx.pause(self.pause).await;
+        let count = ctx.rng.range(1..=self.licenses);
+        let key = format!("c{}-licensed{nth}", ctx.client);
         let what = LICENSES.to_owned();
-        seat.tell(Effect::Observed { who: key.clone(), what, value: count });
-        let run = self.run.draw(&mut seat.rng);
+        ctx.tell(Effect::Observed { who: key.clone(), what, value: count });
+        let run = self.run.draw(&mut ctx.rng);
         let plan = Plan { run, cpus: 1, key: Some(key.clone()), ..Plan::default() };
         let licenses = Some(format!("sim:{count}"));
-        let wanted = Wanted { key, plan, licenses, ..Wanted::default() };
-        let prepared = seat.prepare(&wanted).await;
-        let _judged_from_the_history = seat.insist(&wanted.key, &prepared, 0).await;
+        let wanted = JobRequest { key, plan, licenses, ..JobRequest::default() };
+        let prepared = ctx.prepare(&wanted).await;
+        let _checked_by_oracles = ctx.submit_until_answered(&wanted.key, &prepared, 0).await;
     }
 }
 
@@ -58,13 +58,13 @@ impl Workload for SubmitLicensed {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let (who, text) = (String::new(), LICENSES_IN_ALL.to_owned());
-            seat.tell(Effect::Observed { who, what: text, value: what.licenses });
-            for nth in 0..seat.share(what.jobs) {
-                what.submit(&mut seat, nth).await;
+            ctx.tell(Effect::Observed { who, what: text, value: what.licenses });
+            for nth in 0..ctx.share(what.jobs) {
+                what.submit(&mut ctx, nth).await;
             }
         })
     }

@@ -1,55 +1,56 @@
-//! Submits jobs that name a node and may have several, and gives nodes back while they run.
+//! Submits jobs that require a specific node, and shrinks running multi-node jobs.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Effect, History, Order};
 use crate::world::script::Plan;
 
-/// Between the key of a job of one node and the node that it names.
+/// Separator before the required node in the key of a single-node job.
 const ON: &str = "-on-";
-/// After its last submission a client waits so long, and cancels what is left.
+/// Delay between a client's last submission and the cancellation of its remaining jobs.
 const PATIENCE: SpanRange = SpanRange::secs(10, 20);
 
 /// Jobs with `--nodelist` and `--nodes`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubmitPlaced {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they submit together.
+    /// Total number of jobs.
     jobs: CountRange,
-    /// The number of the node that a job names.
+    /// Number of the required node.
     names_node: CountRange,
-    /// Nodes of a job, a task on each.
+    /// Nodes per job, with one task each.
     nodes: CountRange,
-    /// How long the jobs run.
+    /// Job run time.
     run: SpanRange,
-    /// Percent of jobs of several nodes that give some of them back.
+    /// Percent of multi-node jobs that are shrunk.
     #[serde(default)]
     shrink_percent: u8,
-    /// Wait between two requests of one client.
+    /// Pause between requests of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
 
 impl SubmitPlaced {
-    async fn submit(&self, seat: &mut ClientContext, nth: u64) -> Option<u32> {
-        let node = format!("n{}", self.names_node.draw(&mut seat.rng));
-        let nodes = self.nodes.draw(&mut seat.rng) as u32;
+    async fn submit(&self, ctx: &mut ClientContext, nth: u64) -> Option<u32> {
+        let node = format!("n{}", self.names_node.draw(&mut ctx.rng));
+        let nodes = self.nodes.draw(&mut ctx.rng) as u32;
         let place = if nodes > 1 { String::new() } else { format!("{ON}{node}") };
-        let key = format!("c{}-{nth}{place}", seat.client);
-        let run = self.run.draw(&mut seat.rng);
+        let key = format!("c{}-{nth}{place}", ctx.client);
+        let run = self.run.draw(&mut ctx.rng);
         let plan = Plan { run, cpus: 1, key: Some(key.clone()), ..Plan::default() };
-        let wanted = Wanted { key, plan, nodes, node_list: Some(node), ..Wanted::default() };
-        let job = seat.submit(&wanted).await?;
-        seat.pause(self.pause).await;
-        if nodes > 1 && percent(&mut seat.rng, self.shrink_percent) {
-            let left = seat.rng.range(1..=u64::from(nodes - 1)) as u32;
-            let _refused_when_it_is_over = seat.order(Order::Shrink(job, left)).await;
+        let wanted =
+            JobRequest { key, plan, nodes, node_list: Some(node), ..JobRequest::default() };
+        let job = ctx.submit(&wanted).await?;
+        ctx.pause(self.pause).await;
+        if nodes > 1 && percent(&mut ctx.rng, self.shrink_percent) {
+            let left = ctx.rng.range(1..=u64::from(nodes - 1)) as u32;
+            let _refused_when_it_is_over = ctx.order(Order::Shrink(job, left)).await;
         }
         Some(job)
     }
@@ -60,23 +61,23 @@ impl Workload for SubmitPlaced {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let mut jobs = Vec::new();
-            for nth in 0..seat.share(what.jobs) {
-                seat.pause(what.pause).await;
-                jobs.extend(what.submit(&mut seat, nth).await);
+            for nth in 0..ctx.share(what.jobs) {
+                ctx.pause(what.pause).await;
+                jobs.extend(what.submit(&mut ctx, nth).await);
             }
-            // A job whose node left the configuration is held for good.
-            seat.pause(PATIENCE).await;
+            // A job whose node was removed from the configuration stays held.
+            ctx.pause(PATIENCE).await;
             for job in jobs {
-                seat.cancel(job).await;
+                ctx.cancel(job).await;
             }
         })
     }
 
-    /// A job of one node runs on the one that it names.
+    /// A single-node job runs on its required node.
     fn check(&self, history: &History) -> Result<(), String> {
         for (_, effect) in history.effects() {
             let Effect::Started(process) = effect else { continue };

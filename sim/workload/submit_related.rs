@@ -1,22 +1,20 @@
-//! Submits jobs that have to do with each other or are particular: arrays with a limit on how many run
-//! at once, pairs of which the second waits for the success of the first, and jobs that run on some
-//! nodes only.
+//! Submits throttled arrays, `afterok` pairs and jobs with feature constraints.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
 use crate::world::script::Plan;
 
-/// What the oracles are told of a submission: how many tasks its array has.
+/// Observation: the number of tasks in an array.
 pub(crate) const TASKS: &str = "tasks of its array";
-/// How many of them may run at once.
+/// Observation: an array's throttle.
 pub(crate) const TASKS_AT_ONCE: &str = "tasks at once";
-/// The job whose success it waits for.
+/// Observation: the job ID in an `afterok` dependency.
 pub(crate) const AFTER_SUCCESS_OF: &str = "after success of";
-/// Whether it runs on nodes of even number only (1), or of odd number only (0).
+/// Observation: the required feature, `even` (1) or `odd` (0).
 pub(crate) const ON_AN_EVEN_NODE: &str = "on an even node";
 
 /// The feature of the node of this number.
@@ -36,84 +34,84 @@ fn limit() -> CountRange {
     CountRange::new(1, 3)
 }
 
-/// Submits arrays, pairs and particular jobs; a submission without an answer is sent again, byte for byte.
+/// Submits an array, a dependent pair and a constrained job per round, with retries.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubmitRelated {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many arrays, and as many pairs and particular jobs, they submit together.
+    /// Total number of rounds.
     rounds: CountRange,
     /// Tasks of an array.
     #[serde(default = "few")]
     tasks: CountRange,
-    /// How many of them may run at once.
+    /// The array throttle (`%`).
     #[serde(default = "limit")]
     at_once: CountRange,
-    /// Wait between two submissions of one client.
+    /// Pause between submissions of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// How long the jobs run.
+    /// Job run time.
     #[serde(default = "run_time")]
     run: SpanRange,
-    /// Percent of jobs that fail.
+    /// Percent of pairs whose first job fails.
     #[serde(default)]
     failing_percent: u8,
 }
 
 impl SubmitRelated {
-    fn job(&self, seat: &mut ClientContext, key: String, fails: bool) -> Wanted {
+    fn job(&self, ctx: &mut ClientContext, key: String, fails: bool) -> JobRequest {
         let plan = Plan {
-            run: self.run.draw(&mut seat.rng),
+            run: self.run.draw(&mut ctx.rng),
             exit: u8::from(fails),
             cpus: 1,
             key: Some(key.clone()),
             ..Plan::default()
         };
-        Wanted { key, plan, ..Wanted::default() }
+        JobRequest { key, plan, ..JobRequest::default() }
     }
 
-    async fn submit(&self, seat: &mut ClientContext, wanted: &Wanted) -> Answer {
-        seat.pause(self.pause).await;
-        let prepared = seat.prepare(wanted).await;
-        seat.insist(&wanted.key, &prepared, 0).await
+    async fn submit(&self, ctx: &mut ClientContext, wanted: &JobRequest) -> Answer {
+        ctx.pause(self.pause).await;
+        let prepared = ctx.prepare(wanted).await;
+        ctx.submit_until_answered(&wanted.key, &prepared, 0).await
     }
 
-    async fn array(&self, seat: &mut ClientContext, round: u64) {
-        let tasks = self.tasks.draw(&mut seat.rng).max(1);
-        let at_once = self.at_once.draw(&mut seat.rng).max(1);
-        let key = format!("c{}-array{round}", seat.client);
-        note(seat, &key, TASKS, tasks);
-        note(seat, &key, TASKS_AT_ONCE, at_once);
+    async fn array(&self, ctx: &mut ClientContext, round: u64) {
+        let tasks = self.tasks.draw(&mut ctx.rng).max(1);
+        let at_once = self.at_once.draw(&mut ctx.rng).max(1);
+        let key = format!("c{}-array{round}", ctx.client);
+        note(ctx, &key, TASKS, tasks);
+        note(ctx, &key, TASKS_AT_ONCE, at_once);
         let array = Some(format!("0-{}%{at_once}", tasks - 1));
-        let wanted = Wanted { array, ..self.job(seat, key, false) };
-        let _judged_from_the_history = self.submit(seat, &wanted).await;
+        let wanted = JobRequest { array, ..self.job(ctx, key, false) };
+        let _checked_by_oracles = self.submit(ctx, &wanted).await;
     }
 
-    async fn picky(&self, seat: &mut ClientContext, round: u64) {
-        let even = seat.rng.range(0..=1);
-        let key = format!("c{}-picky{round}", seat.client);
-        note(seat, &key, ON_AN_EVEN_NODE, even);
+    async fn constrained(&self, ctx: &mut ClientContext, round: u64) {
+        let even = ctx.rng.range(0..=1);
+        let key = format!("c{}-picky{round}", ctx.client);
+        note(ctx, &key, ON_AN_EVEN_NODE, even);
         let features = Some(feature_of(if even == 1 { 2 } else { 1 }).to_owned());
-        let wanted = Wanted { features, ..self.job(seat, key, false) };
-        let _judged_from_the_history = self.submit(seat, &wanted).await;
+        let wanted = JobRequest { features, ..self.job(ctx, key, false) };
+        let _checked_by_oracles = self.submit(ctx, &wanted).await;
     }
 
-    async fn pair(&self, seat: &mut ClientContext, round: u64) {
-        let fails = percent(&mut seat.rng, self.failing_percent);
-        let first = self.job(seat, format!("c{}-first{round}", seat.client), fails);
-        let Answer::Accepted(job) = self.submit(seat, &first).await else { return };
-        let key = format!("c{}-second{round}", seat.client);
-        note(seat, &key, AFTER_SUCCESS_OF, u64::from(job));
+    async fn pair(&self, ctx: &mut ClientContext, round: u64) {
+        let fails = percent(&mut ctx.rng, self.failing_percent);
+        let first = self.job(ctx, format!("c{}-first{round}", ctx.client), fails);
+        let Answer::Accepted(job) = self.submit(ctx, &first).await else { return };
+        let key = format!("c{}-second{round}", ctx.client);
+        note(ctx, &key, AFTER_SUCCESS_OF, u64::from(job));
         let dependency = Some(format!("afterok:{job}"));
-        let second = Wanted { dependency, ..self.job(seat, key, false) };
-        let _judged_from_the_history = self.submit(seat, &second).await;
+        let second = JobRequest { dependency, ..self.job(ctx, key, false) };
+        let _checked_by_oracles = self.submit(ctx, &second).await;
     }
 }
 
-fn note(seat: &ClientContext, key: &str, what: &str, value: u64) {
-    seat.tell(Effect::Observed { who: key.to_owned(), what: what.to_owned(), value });
+fn note(ctx: &ClientContext, key: &str, what: &str, value: u64) {
+    ctx.tell(Effect::Observed { who: key.to_owned(), what: what.to_owned(), value });
 }
 
 impl Workload for SubmitRelated {
@@ -121,13 +119,13 @@ impl Workload for SubmitRelated {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for round in 0..seat.share(what.rounds) {
-                what.array(&mut seat, round).await;
-                what.pair(&mut seat, round).await;
-                what.picky(&mut seat, round).await;
+            for round in 0..ctx.share(what.rounds) {
+                what.array(&mut ctx, round).await;
+                what.pair(&mut ctx, round).await;
+                what.constrained(&mut ctx, round).await;
             }
         })
     }

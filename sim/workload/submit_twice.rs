@@ -1,9 +1,8 @@
-//! Sends each submission to two controllers at the same time: a request that the network, or a
-//! client in a hurry, delivers twice and in any order.
+//! Sends each submission to two controllers at once, to model duplicated and reordered requests.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Wanted, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Response, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::{Answer, Effect};
@@ -13,12 +12,12 @@ use crate::world::script::Plan;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubmitTwice {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they submit together.
+    /// Total number of jobs.
     jobs: CountRange,
-    /// Wait between two submissions of one client.
+    /// Pause between submissions of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
@@ -28,29 +27,29 @@ impl Workload for SubmitTwice {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for number in 0..seat.share(what.jobs) {
-                seat.pause(what.pause).await;
-                let key = format!("d{}-{number}", seat.client);
+            for number in 0..ctx.share(what.jobs) {
+                ctx.pause(what.pause).await;
+                let key = format!("d{}-{number}", ctx.client);
                 let plan = Plan { key: Some(key.clone()), ..Plan::default() };
-                let wanted = Wanted { key: key.clone(), plan, ..Wanted::default() };
-                let prepared = seat.prepare(&wanted).await;
-                seat.tell(Effect::Submitting { key: key.clone(), tries: 0 });
-                let heard = seat.api.submit_twice(&prepared).await;
-                let both = heard.iter().all(|heard| matches!(heard, Heard::Answer(_)));
+                let wanted = JobRequest { key: key.clone(), plan, ..JobRequest::default() };
+                let prepared = ctx.prepare(&wanted).await;
+                ctx.tell(Effect::Submitting { key: key.clone(), tries: 0 });
+                let heard = ctx.api.submit_twice(&prepared).await;
+                let both = heard.iter().all(|heard| matches!(heard, Response::Answer(_)));
                 flurm_base::sometimes!(both, "two controllers answered the same submission");
-                let mut told = false;
+                let mut answered = false;
                 for heard in heard {
-                    if let Heard::Answer(job) = heard {
+                    if let Response::Answer(job) = heard {
                         let answer = Answer::Accepted(job);
-                        seat.tell(Effect::Submitted { key: key.clone(), answer });
-                        told = true;
+                        ctx.tell(Effect::Submitted { key: key.clone(), answer });
+                        answered = true;
                     }
                 }
-                if !told {
-                    seat.insist(&key, &prepared, 1).await;
+                if !answered {
+                    ctx.submit_until_answered(&key, &prepared, 1).await;
                 }
             }
         })

@@ -1,16 +1,16 @@
-//! Submits jobs and does not give up; cancels some of them.
+//! Submits batch jobs with retries, and cancels some of them.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause, percent};
+use super::{ClientContext, JobRequest, Workload, one_client, pause, percent};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::TaskFuture;
 use crate::world::history::Answer;
 use crate::world::script::Plan;
 
-/// Bytes that a job writes which floods its output.
+/// Output size of a flooding job.
 const FLOOD_BYTES: u64 = 3 << 20;
-/// How long SIGKILL takes to work on a job that is stuck in the kernel.
+/// Delay of SIGKILL for a job in uninterruptible sleep.
 const STUCK_FOR: SpanRange = SpanRange::secs(1, 20);
 
 fn run_time() -> SpanRange {
@@ -25,32 +25,32 @@ fn none() -> CountRange {
     CountRange::new(0, 0)
 }
 
-/// Submits jobs; a submission without an answer is sent again, byte for byte.
+/// Submits jobs, and resends an unanswered submission byte for byte.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SubmitWithRetry {
-    /// How many clients submit at the same time.
+    /// Number of concurrent clients.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they submit together.
+    /// Total number of jobs.
     jobs: CountRange,
-    /// Wait between two submissions of one client.
+    /// Pause between submissions of one client.
     #[serde(default = "pause")]
     pause: SpanRange,
-    /// How long the jobs run.
+    /// Job run time.
     #[serde(default = "run_time")]
     run: SpanRange,
-    /// CPUs they ask for.
+    /// CPUs per job.
     #[serde(default = "one")]
     cpus: CountRange,
-    /// Memory they ask for, MiB; none is the partition's default.
+    /// Memory per job in MiB; 0 uses the partition's default.
     #[serde(default = "none")]
     memory_mib: CountRange,
-    /// Time limit they ask for, minutes; none is the partition's default.
+    /// Time limit in minutes; `None` uses the partition's default.
     time_limit_min: Option<CountRange>,
-    /// Partition they ask for.
+    /// Partition to submit to.
     partition: Option<String>,
-    /// Bytes they write to their output.
+    /// Bytes of output per job.
     #[serde(default = "none")]
     output: CountRange,
     /// Percent of jobs that ignore SIGTERM.
@@ -77,9 +77,9 @@ pub(super) struct SubmitWithRetry {
 }
 
 impl SubmitWithRetry {
-    fn job(&self, seat: &mut ClientContext, number: u64) -> Wanted {
-        let rng = &mut seat.rng;
-        let key = format!("c{}-{number}", seat.client);
+    fn job(&self, ctx: &mut ClientContext, number: u64) -> JobRequest {
+        let rng = &mut ctx.rng;
+        let key = format!("c{}-{number}", ctx.client);
         let fails = percent(rng, self.failing_percent);
         let floods = percent(rng, self.flooding_percent);
         let plan = Plan {
@@ -97,7 +97,7 @@ impl SubmitWithRetry {
         let time_limit_min = self.time_limit_min.map(|limit| limit.draw(rng) as u32);
         let held = percent(rng, self.held_percent);
         let partition = self.partition.clone();
-        Wanted { key, plan, partition, time_limit_min, held, ..Wanted::default() }
+        JobRequest { key, plan, partition, time_limit_min, held, ..JobRequest::default() }
     }
 }
 
@@ -106,36 +106,36 @@ impl Workload for SubmitWithRetry {
         self.clients
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
             let mut cancels = Vec::new();
             let mut held = Vec::new();
-            for number in 0..seat.share(what.jobs) {
-                seat.pause(what.pause).await;
-                let wanted = what.job(&mut seat, number);
-                let prepared = seat.prepare(&wanted).await;
-                let answer = seat.insist(&wanted.key, &prepared, 0).await;
+            for number in 0..ctx.share(what.jobs) {
+                ctx.pause(what.pause).await;
+                let wanted = what.job(&mut ctx, number);
+                let prepared = ctx.prepare(&wanted).await;
+                let answer = ctx.submit_until_answered(&wanted.key, &prepared, 0).await;
                 let Answer::Accepted(job) = answer else { continue };
                 if wanted.held {
                     held.push(job);
-                } else if percent(&mut seat.rng, what.cancel_percent) {
+                } else if percent(&mut ctx.rng, what.cancel_percent) {
                     cancels.push(job);
                 }
-                if !cancels.is_empty() && seat.rng.chance(0.5) {
+                if !cancels.is_empty() && ctx.rng.chance(0.5) {
                     let job = cancels.remove(0);
-                    seat.cancel(job).await;
+                    ctx.cancel(job).await;
                 }
-                if !held.is_empty() && seat.rng.chance(0.3) {
+                if !held.is_empty() && ctx.rng.chance(0.3) {
                     let job = held.remove(0);
-                    seat.release(job).await;
+                    ctx.release(job).await;
                 }
             }
             for job in cancels {
-                seat.cancel(job).await;
+                ctx.cancel(job).await;
             }
             for job in held {
-                seat.release(job).await;
+                ctx.release(job).await;
             }
         })
     }
@@ -143,7 +143,7 @@ impl Workload for SubmitWithRetry {
 
 impl ClientContext {
     async fn release(&mut self, job: u32) {
-        // Whatever comes of it: an answer that did not come is judged as one that may have.
-        let _judged_from_the_history = self.order(crate::world::history::Order::Release(job)).await;
+        // The oracles assume that an unanswered release may have taken effect.
+        let _checked_by_oracles = self.order(crate::world::history::Order::Release(job)).await;
     }
 }

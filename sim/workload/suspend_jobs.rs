@@ -1,8 +1,8 @@
-//! An operator who suspends jobs that run, and lets them go on after a long rest.
+//! An operator who suspends running jobs and resumes them much later.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Heard, Workload, one_client, pause};
+use super::{ClientContext, Response, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Order, SeenJob};
 use crate::world::{Nanos, SECOND, TaskFuture};
@@ -10,23 +10,23 @@ use crate::world::{Nanos, SECOND, TaskFuture};
 /// Base states of Slurm's protocol.
 const RUNNING: u32 = 1;
 const SUSPENDED: u32 = 2;
-/// How long an order of unknown fate may still be on its way.
+/// Time for which an unanswered order may still be in flight.
 const LATE_ORDER_MAX: Nanos = 30 * SECOND;
 
 fn rest() -> SpanRange {
     SpanRange::secs(60, 90)
 }
 
-/// Suspends jobs and lets them go on.
+/// Suspends and resumes jobs.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SuspendJobs {
-    /// How many operators.
+    /// Number of operators.
     #[serde(default = "one_client")]
     clients: u8,
-    /// How many jobs they suspend together.
+    /// Total number of suspensions.
     rounds: CountRange,
-    /// Wait between two jobs.
+    /// Pause between jobs.
     #[serde(default = "pause")]
     pause: SpanRange,
     /// How long a job is suspended.
@@ -34,44 +34,44 @@ pub(super) struct SuspendJobs {
     rest: SpanRange,
 }
 
-async fn jobs_in(seat: &mut ClientContext, state: u32) -> Option<Vec<SeenJob>> {
-    let Heard::Answer(jobs) = seat.api.list().await else { return None };
+async fn jobs_in(ctx: &mut ClientContext, state: u32) -> Option<Vec<SeenJob>> {
+    let Response::Answer(jobs) = ctx.api.list().await else { return None };
     Some(jobs.into_iter().filter(|job| job.state == state).collect())
 }
 
-/// Lets a job go on, until there is an answer.
-async fn go_on(seat: &mut ClientContext, job: u32) {
-    while seat.order(Order::ResumeJob(job)).await == Answer::None {
-        seat.api.nap(SECOND).await;
+/// Resumes a job, retrying until there is a reply.
+async fn resume(ctx: &mut ClientContext, job: u32) {
+    while ctx.order(Order::ResumeJob(job)).await == Answer::None {
+        ctx.api.nap(SECOND).await;
     }
 }
 
 impl SuspendJobs {
-    async fn round(&self, seat: &mut ClientContext) {
-        let running = jobs_in(seat, RUNNING).await.unwrap_or_default();
-        let Some(job) = seat.rng.pick(&running).map(|job| job.job) else { return };
-        match seat.order(Order::SuspendJob(job)).await {
+    async fn round(&self, ctx: &mut ClientContext) {
+        let running = jobs_in(ctx, RUNNING).await.unwrap_or_default();
+        let Some(job) = ctx.rng.pick(&running).map(|job| job.job) else { return };
+        match ctx.order(Order::SuspendJob(job)).await {
             Answer::Done => {
                 flurm_base::sometimes!("a running job was suspended");
-                seat.pause(self.rest).await;
-                go_on(seat, job).await;
+                ctx.pause(self.rest).await;
+                resume(ctx, job).await;
             }
             // The job may be suspended nevertheless.
-            Answer::None => go_on(seat, job).await,
+            Answer::None => resume(ctx, job).await,
             Answer::Accepted(_) | Answer::Refused(_) => {}
         }
     }
 
-    /// Leaves no job suspended, not even by an order that came late.
-    async fn tidy_up(&self, seat: &mut ClientContext) {
+    /// Resumes all suspended jobs, including those hit by a delayed order.
+    async fn tidy_up(&self, ctx: &mut ClientContext) {
         loop {
-            seat.api.nap(LATE_ORDER_MAX).await;
-            let Some(left) = jobs_in(seat, SUSPENDED).await else { continue };
+            ctx.api.nap(LATE_ORDER_MAX).await;
+            let Some(left) = jobs_in(ctx, SUSPENDED).await else { continue };
             if left.is_empty() {
                 return;
             }
             for job in left {
-                go_on(seat, job.job).await;
+                resume(ctx, job.job).await;
             }
         }
     }
@@ -86,14 +86,14 @@ impl Workload for SuspendJobs {
         true
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            for _ in 0..seat.share(what.rounds) {
-                seat.pause(what.pause).await;
-                what.round(&mut seat).await;
+            for _ in 0..ctx.share(what.rounds) {
+                ctx.pause(what.pause).await;
+                what.round(&mut ctx).await;
             }
-            what.tidy_up(&mut seat).await;
+            what.tidy_up(&mut ctx).await;
         })
     }
 }

@@ -1,51 +1,52 @@
-//! Reserves nodes for a minute, and submits more or less work than fits into it.
+//! Creates one-minute reservations and submits too much or too little work for them.
 
 use serde::Deserialize;
 
-use super::{ClientContext, Wanted, Workload, one_client, pause};
+use super::{ClientContext, JobRequest, Workload, one_client, pause};
 use crate::scenario::{CountRange, SpanRange};
 use crate::world::history::{Answer, Effect, History, Order};
 use crate::world::script::Plan;
 use crate::world::{SECOND, TaskFuture};
 
-/// How long a reservation lasts: the least that can be said.
+/// Reservation length in minutes: the shortest possible.
 const LASTS_MIN: u32 = 1;
-/// After this long a reservation is over for certain.
+/// Time after which a reservation has certainly ended.
 const OVER_AFTER: SpanRange = SpanRange::secs(70, 80);
-/// Longest time for which a reservation may be without jobs, seconds.
+/// Maximum idle time before a reservation is purged, in seconds.
 const IDLE_MAX_S: u64 = 20;
-/// A job that was started in its reservation's last moment has its process within this time, unless
-/// faults are in the way.
+/// Allowed launch latency, without faults, for a job started just before its reservation ends.
 const LAUNCH_MAX: u64 = 5 * SECOND;
 
 /// Operators who use reservations of their own.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UseReservations {
-    /// How many operators; each has one reservation of one node.
+    /// Number of operators; each reserves one node.
     #[serde(default = "one_client")]
     clients: u8,
-    /// Jobs in each.
+    /// Jobs per reservation.
     jobs: CountRange,
-    /// CPUs they ask for.
+    /// CPUs per job.
     cpus: CountRange,
-    /// How long they run.
+    /// Job run time.
     run: SpanRange,
-    /// Wait between two requests.
+    /// Pause between requests.
     #[serde(default = "pause")]
     pause: SpanRange,
 }
 
 impl UseReservations {
-    async fn fill(&self, seat: &mut ClientContext, name: &str) -> Vec<u32> {
+    async fn fill(&self, ctx: &mut ClientContext, name: &str) -> Vec<u32> {
         let mut jobs = Vec::new();
-        for number in 0..self.jobs.draw(&mut seat.rng) {
-            seat.pause(self.pause).await;
+        for number in 0..self.jobs.draw(&mut ctx.rng) {
+            ctx.pause(self.pause).await;
             let key = format!("{name}-{number}");
-            let (run, cpus) = (self.run.draw(&mut seat.rng), self.cpus.draw(&mut seat.rng) as u32);
+            let (run, cpus) = (self.run.draw(&mut ctx.rng), self.cpus.draw(&mut ctx.rng) as u32);
             let plan = Plan { run, cpus, key: Some(key.clone()), ..Plan::default() };
             let reservation = Some(name.to_owned());
-            jobs.extend(seat.submit(&Wanted { key, plan, reservation, ..Wanted::default() }).await);
+            jobs.extend(
+                ctx.submit(&JobRequest { key, plan, reservation, ..JobRequest::default() }).await,
+            );
         }
         jobs
     }
@@ -60,27 +61,27 @@ impl Workload for UseReservations {
         true
     }
 
-    fn start(&self, mut seat: ClientContext) -> TaskFuture {
+    fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
         Box::pin(async move {
-            seat.pause(SpanRange::secs(3, 8)).await;
-            let name = format!("r{}", seat.client);
-            let idle_max_s = seat.rng.range(1..=IDLE_MAX_S) as u32;
+            ctx.pause(SpanRange::secs(3, 8)).await;
+            let name = format!("r{}", ctx.client);
+            let idle_max_s = ctx.rng.range(1..=IDLE_MAX_S) as u32;
             let book =
                 Order::Book { name: name.clone(), nodes: 1, lasts_min: LASTS_MIN, idle_max_s };
-            if seat.order(book).await != Answer::Done {
+            if ctx.order(book).await != Answer::Done {
                 return;
             }
-            let jobs = what.fill(&mut seat, &name).await;
-            seat.pause(OVER_AFTER).await;
-            // What found no room is held by now.
+            let jobs = what.fill(&mut ctx, &name).await;
+            ctx.pause(OVER_AFTER).await;
+            // Jobs that did not fit are held at this point.
             for job in jobs {
-                seat.cancel(job).await;
+                ctx.cancel(job).await;
             }
         })
     }
 
-    /// In a healed cluster no job of a reservation starts for the first time when that is over.
+    /// In a healed cluster, no job first starts after its reservation has ended.
     fn check(&self, history: &History) -> Result<(), String> {
         let healed = history.healed_at().unwrap_or(u64::MAX);
         let mut ends = std::collections::BTreeMap::new();

@@ -1,19 +1,19 @@
-//! The clocks of a machine: a monotonic one that may run fast or slow, and a wall clock that may
-//! also be wrong and jump.
+//! A machine's clocks: a monotonic clock that may drift, and a wall clock that may also be skewed
+//! and jump.
 
 use flurm_base::{Span, Time};
 use flurm_rt::Clock;
 
-use super::env::Place;
+use super::env::ProcessRef;
 use super::{EPOCH, MICRO, Nanos, SECOND};
 
-/// Of which drifts are parts.
+/// Denominator of drift rates.
 const MILLION: u64 = 1_000_000;
-/// Monotonic time every machine boots with, so that subtracting a while from "now" is possible.
+/// Initial monotonic time, large enough that subtracting a duration does not underflow.
 const MONOTONIC_START: Nanos = 100_000 * SECOND;
 
-/// How wrong jumps make a wall clock at most: two that are wrong by this much in opposite ways are
-/// still nearer than the 300 s for which munge takes a credential.
+/// Maximum wall clock error from jumps. Two clocks with opposite errors stay within MUNGE's 300 s
+/// credential lifetime.
 const WRONG_MAX_US: i64 = 130_000_000;
 
 /// The clocks of one machine.
@@ -30,7 +30,7 @@ pub struct MachineClock {
 }
 
 impl MachineClock {
-    /// Right clocks.
+    /// Creates clocks without skew or drift.
     pub fn new(now: Nanos) -> Self {
         Self {
             base_global: now,
@@ -57,7 +57,7 @@ impl MachineClock {
             .saturating_add(rest)
     }
 
-    /// How long `span` of local time takes in global time.
+    /// Converts a local duration to global time.
     pub fn global_span(&self, now: Nanos, span: Nanos) -> Nanos {
         self.global(self.local(now).saturating_add(span)).saturating_sub(now)
     }
@@ -68,14 +68,14 @@ impl MachineClock {
         Time(EPOCH.0 + ticked as i64 + self.wall_offset_us)
     }
 
-    /// Wall time of the last boot as the machine's own clocks tell it.
+    /// Boot time according to the machine's own clocks.
     pub fn boot(&self, now: Nanos) -> Time {
         let up = (self.local(now) - self.booted_local) / MICRO;
         Time(self.wall(now).0 - up as i64)
     }
 
-    /// Makes the wall clock jump; by how much it did. One that would then be wrong by more than
-    /// [`WRONG_MAX_US`] jumps the other way: jumps do not add up.
+    /// Steps the wall clock and returns the applied offset. The sign is inverted if the error would
+    /// exceed `WRONG_MAX_US`.
     pub fn jump(&mut self, now: Nanos, by_us: i64) -> i64 {
         let off = self.wall(now).0 - truth(now);
         let by_us = if (off + by_us).abs() > WRONG_MAX_US { -by_us } else { by_us };
@@ -83,20 +83,20 @@ impl MachineClock {
         by_us
     }
 
-    /// Sets how fast the clocks run from now on; how fast they ran before.
+    /// Sets the drift and returns the previous value.
     pub fn set_drift(&mut self, now: Nanos, ppm: i64) -> i64 {
-        assert!(ppm.abs() <= 100_000, "a clock that is ten percent wrong is no clock");
+        assert!(ppm.abs() <= 100_000, "clock drift exceeds 10 percent");
         self.base_local = self.local(now);
         self.base_global = now;
         std::mem::replace(&mut self.drift_ppm, ppm)
     }
 
-    /// Sets the wall clock right.
+    /// Resets the wall clock to true time.
     pub fn correct(&mut self, now: Nanos) {
         self.wall_offset_us += truth(now) - self.wall(now).0;
     }
 
-    /// The machine boots.
+    /// Records a boot.
     pub fn boot_now(&mut self, now: Nanos) {
         self.booted_local = self.local(now);
     }
@@ -107,7 +107,7 @@ fn truth(now: Nanos) -> i64 {
     EPOCH.0 + (now / MICRO) as i64
 }
 
-/// In two parts, so that 64 bits suffice: every look at a clock comes here.
+/// Applies drift in two parts so that 64 bits suffice; this runs on every clock read.
 fn scale(span: Nanos, ppm: i64) -> Nanos {
     let factor = MILLION.saturating_add_signed(ppm);
     span / MILLION * factor + span % MILLION * factor / MILLION
@@ -115,7 +115,7 @@ fn scale(span: Nanos, ppm: i64) -> Nanos {
 
 /// The clocks as a component sees them.
 #[derive(Clone)]
-pub struct SimClock(pub(crate) Place);
+pub struct SimClock(pub(crate) ProcessRef);
 
 impl Clock for SimClock {
     fn wall(&self) -> Time {

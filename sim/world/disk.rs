@@ -1,8 +1,8 @@
-//! The disk of a machine: what processes see (the page cache) and what a power loss leaves.
+//! A machine's disk: the page cache that processes see, and the durable state.
 //!
-//! Names and contents become durable separately: a file's content by `sync`, a folder's names by
-//! `sync_dir`. A process kill changes nothing. A power loss keeps, of what was not synced, an
-//! arbitrary part: single names of a folder, single 512-byte sectors of a file, its length or not.
+//! `sync` makes a file's content durable, and `sync_dir` a directory's entries. Killing a process
+//! loses nothing. A power loss keeps a random subset of the unsynced directory entries, 512-byte
+//! sectors and length changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,17 +14,17 @@ use flurm_rt::{Entry, OpenMode};
 
 use super::{MICRO, Nanos};
 
-/// Bytes that reach the disk together or not at all.
+/// Size of an atomic write.
 pub const SECTOR: usize = 512;
 
-/// How a disk behaves.
+/// Disk parameters.
 #[derive(Clone, Debug)]
 pub struct Knobs {
-    /// Shortest and longest sync; the draw is even over the logarithm.
+    /// Shortest sync; durations are log-uniform.
     pub sync_min: Nanos,
     /// Longest sync.
     pub sync_max: Nanos,
-    /// Probability that an unsynced sector or name survives a power loss.
+    /// Probability that an unsynced sector or directory entry survives a power loss.
     pub survive: f64,
 }
 
@@ -34,23 +34,23 @@ impl Default for Knobs {
     }
 }
 
-/// A file or folder.
+/// A file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inode(u64);
 
-/// Machines share what was installed on all of them, until one changes it.
+/// File content, shared copy-on-write between machines.
 #[derive(Clone, Debug, Default)]
 struct Content {
     cache: Arc<Vec<u8>>,
     durable: Arc<Vec<u8>>,
     dirty: BTreeSet<usize>,
     len_dirty: bool,
-    /// A failed sync let go of changes that never reached the disk.
+    /// A failed sync marked unwritten sectors as clean.
     forgotten: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Folder {
+struct Directory {
     cache: BTreeMap<String, Inode>,
     durable: BTreeMap<String, Inode>,
 }
@@ -58,7 +58,7 @@ struct Folder {
 #[derive(Clone, Debug)]
 enum Body {
     File(Content),
-    Folder(Folder),
+    Directory(Directory),
 }
 
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub struct Disk {
     items: BTreeMap<Inode, Item>,
     root: Inode,
     next: u64,
-    /// Bytes all files may hold together; writing more is `ENOSPC`.
+    /// Capacity in bytes; exceeding it gives `ENOSPC`.
     pub capacity: u64,
     used: u64,
 }
@@ -81,7 +81,7 @@ pub struct Disk {
 impl Default for Disk {
     fn default() -> Self {
         let root = Inode(0);
-        let item = Item { body: Body::Folder(Folder::default()), owner: (0, 0) };
+        let item = Item { body: Body::Directory(Directory::default()), owner: (0, 0) };
         let items = BTreeMap::from([(root, item)]);
         Self { items, root, next: 1, capacity: u64::MAX, used: 0 }
     }
@@ -115,7 +115,7 @@ impl Disk {
         while let Some((path, inode)) = folders.pop() {
             match &self.items[&inode].body {
                 Body::File(content) => files.push((path, content.cache.to_vec())),
-                Body::Folder(folder) => {
+                Body::Directory(folder) => {
                     folders.extend(folder.cache.iter().map(|(name, at)| (path.join(name), *at)));
                 }
             }
@@ -127,7 +127,7 @@ impl Disk {
     fn find(&self, path: &Path) -> io::Result<Inode> {
         let mut at = self.root;
         for name in steps(path)? {
-            let Body::Folder(folder) = &self.items[&at].body else {
+            let Body::Directory(folder) = &self.items[&at].body else {
                 return Err(io::ErrorKind::NotADirectory.into());
             };
             at = *folder.cache.get(name).ok_or_else(|| missing(path))?;
@@ -140,7 +140,7 @@ impl Disk {
         let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
         let mut at = self.root;
         for step in names {
-            let Body::Folder(folder) = &self.items[&at].body else {
+            let Body::Directory(folder) = &self.items[&at].body else {
                 return Err(io::ErrorKind::NotADirectory.into());
             };
             at = *folder.cache.get(step).ok_or_else(|| missing(path))?;
@@ -148,9 +148,9 @@ impl Disk {
         Ok((at, name))
     }
 
-    fn folder(&mut self, inode: Inode) -> io::Result<&mut Folder> {
+    fn folder(&mut self, inode: Inode) -> io::Result<&mut Directory> {
         match self.items.get_mut(&inode).map(|item| &mut item.body) {
-            Some(Body::Folder(folder)) => Ok(folder),
+            Some(Body::Directory(folder)) => Ok(folder),
             Some(Body::File(_)) => Err(io::ErrorKind::NotADirectory.into()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
@@ -159,7 +159,7 @@ impl Disk {
     fn content(&mut self, inode: Inode) -> io::Result<&mut Content> {
         match self.items.get_mut(&inode).map(|item| &mut item.body) {
             Some(Body::File(content)) => Ok(content),
-            Some(Body::Folder(_)) => Err(io::ErrorKind::IsADirectory.into()),
+            Some(Body::Directory(_)) => Err(io::ErrorKind::IsADirectory.into()),
             None => Err(io::Error::from_raw_os_error(5)),
         }
     }
@@ -187,7 +187,7 @@ impl Disk {
         }
     }
 
-    /// Whether a file or folder is there.
+    /// Whether a file or directory exists.
     pub fn exists(&self, path: &Path) -> bool {
         self.find(path).is_ok()
     }
@@ -216,7 +216,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Cuts or grows a file.
+    /// Truncates or extends a file.
     pub fn set_len(&mut self, inode: Inode, len: u64) -> io::Result<()> {
         self.resize(inode, usize::try_from(len).map_err(|_| io::ErrorKind::FileTooLarge)?)
     }
@@ -261,8 +261,8 @@ impl Disk {
         Ok(())
     }
 
-    /// A sync of a file fails as Linux lets it: the changes stay visible, count as clean from now
-    /// on, and are not on the disk.
+    /// Fails a sync as Linux does: the changes stay visible and are marked clean, but are not
+    /// durable.
     pub fn fail_sync(&mut self, inode: Inode) -> io::Result<()> {
         let content = self.content(inode)?;
         let len = content.cache.len();
@@ -273,7 +273,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes a folder's names durable.
+    /// Makes a directory's entries durable.
     pub fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let inode = self.find(path)?;
         let folder = self.folder(inode)?;
@@ -302,7 +302,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Removes a folder and all below it.
+    /// Removes a directory recursively.
     pub fn remove_tree(&mut self, path: &Path) -> io::Result<()> {
         let (parent, name) = self.parent_of(path)?;
         let inode = *self.folder(parent)?.cache.get(name).ok_or_else(|| missing(path))?;
@@ -311,7 +311,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Creates a folder and its parents.
+    /// Creates a directory and its parents.
     pub fn create_folder(&mut self, path: &Path) -> io::Result<()> {
         let mut at = self.root;
         for name in steps(path)? {
@@ -321,7 +321,7 @@ impl Disk {
                     next
                 }
                 None => {
-                    let made = self.add(Body::Folder(Folder::default()), (0, 0));
+                    let made = self.add(Body::Directory(Directory::default()), (0, 0));
                     self.folder(at)?.cache.insert(name.to_owned(), made);
                     made
                 }
@@ -330,18 +330,18 @@ impl Disk {
         Ok(())
     }
 
-    /// The names in a folder.
+    /// Lists a directory.
     pub fn list(&mut self, path: &Path) -> io::Result<Vec<Entry>> {
         let inode = self.find(path)?;
         let names = self.folder(inode)?.cache.clone();
         let describe = |(name, inode): (String, Inode)| match &self.items[&inode].body {
             Body::File(content) => Entry { name, folder: false, len: content.cache.len() as u64 },
-            Body::Folder(_) => Entry { name, folder: true, len: 0 },
+            Body::Directory(_) => Entry { name, folder: true, len: 0 },
         };
         Ok(names.into_iter().map(describe).collect())
     }
 
-    /// Gives a file or folder away.
+    /// Changes the owner of a file or directory.
     pub fn set_owner(&mut self, path: &Path, uid: u32, gid: u32) -> io::Result<()> {
         let inode = self.find(path)?;
         let item = self.items.get_mut(&inode).ok_or_else(|| missing(path))?;
@@ -349,13 +349,12 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes a file with its folders at once and durably: what an installer does before the story
-    /// begins.
+    /// Writes a file and its parent directories instantly and durably, for setup.
     pub fn install(&mut self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.install_shared(path, &Arc::new(bytes.to_vec()))
     }
 
-    /// The same with bytes that other machines have, too.
+    /// Like [`Self::install`], sharing the content with other machines.
     pub fn install_shared(&mut self, path: &Path, bytes: &Arc<Vec<u8>>) -> io::Result<()> {
         if let Some(folder) = path.parent() {
             self.create_folder(folder)?;
@@ -372,7 +371,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Creates a folder durably.
+    /// Creates a directory durably.
     pub fn install_folder(&mut self, path: &Path) -> io::Result<()> {
         self.create_folder(path)?;
         self.sync_all_names();
@@ -381,35 +380,36 @@ impl Disk {
 
     fn sync_all_names(&mut self) {
         for item in self.items.values_mut() {
-            if let Body::Folder(folder) = &mut item.body {
+            if let Body::Directory(folder) = &mut item.body {
                 folder.durable.clone_from(&folder.cache);
             }
         }
     }
 
-    /// A whole file, when it exists.
+    /// Reads a whole file, bypassing fault injection.
     pub fn peek(&mut self, path: &Path) -> io::Result<Vec<u8>> {
         let inode = self.find(path)?;
         Ok(self.content(inode)?.cache.to_vec())
     }
 
-    /// The power fails: of what was not synced, each sector and each name survives with probability
+    /// Simulates a power loss: each unsynced sector and directory entry survives with probability
     /// `survive`.
     pub fn lose_power(&mut self, survive: f64, rng: &mut Rng) {
         for item in self.items.values_mut() {
             match &mut item.body {
                 Body::File(content) => tear_content(content, survive, rng),
-                Body::Folder(folder) => tear_names(folder, survive, rng),
+                Body::Directory(folder) => tear_names(folder, survive, rng),
             }
         }
         self.drop_unreachable();
     }
 
-    /// A folder at the root and everything below it is gone for good.
+    /// Durably deletes a top-level directory and its contents.
     pub fn wipe_below(&mut self, folder: &Path) {
         let root = self.root;
         for name in steps(folder).unwrap_or_default().into_iter().take(1) {
-            if let Some(Body::Folder(top)) = self.items.get_mut(&root).map(|item| &mut item.body) {
+            if let Some(Body::Directory(top)) = self.items.get_mut(&root).map(|item| &mut item.body)
+            {
                 top.cache.remove(name);
                 top.durable.remove(name);
             }
@@ -417,28 +417,28 @@ impl Disk {
         self.drop_unreachable();
     }
 
-    /// Whether nothing of the files that are named so would be lost with the power.
+    /// Whether the content of all files whose names start with `prefix` is durable.
     pub fn is_durable(&self, prefix: &str) -> bool {
         let folders = self.items.values().filter_map(|item| match &item.body {
-            Body::Folder(folder) => Some(&folder.cache),
+            Body::Directory(folder) => Some(&folder.cache),
             Body::File(_) => None,
         });
         let mut named = folders.flatten().filter(|(name, _)| name.starts_with(prefix));
         named.all(|(_, inode)| match &self.items[inode].body {
             Body::File(content) => content.cache == content.durable,
-            Body::Folder(_) => true,
+            Body::Directory(_) => true,
         })
     }
 
-    /// Flips a bit of a file below `folder` whose content is on the disk; false when there is none.
-    /// `draw` decides which.
+    /// Flips a bit, selected by `draw`, in a durable file under `folder`. Returns false if there is
+    /// no such file.
     pub fn rot(&mut self, folder: &Path, draw: u64) -> bool {
         let Ok(top) = self.find(folder) else { return false };
         let mut open = vec![top];
         let mut files = Vec::new();
         while let Some(inode) = open.pop() {
             match &self.items[&inode].body {
-                Body::Folder(folder) => open.extend(folder.cache.values().rev()),
+                Body::Directory(folder) => open.extend(folder.cache.values().rev()),
                 Body::File(content) if content.durable.is_empty() => {}
                 Body::File(_) => files.push(inode),
             }
@@ -461,14 +461,14 @@ impl Disk {
         let mut reached = BTreeSet::from([self.root]);
         let mut open = vec![self.root];
         while let Some(inode) = open.pop() {
-            if let Body::Folder(folder) = &self.items[&inode].body {
+            if let Body::Directory(folder) = &self.items[&inode].body {
                 open.extend(folder.cache.values().filter(|child| reached.insert(**child)));
             }
         }
         self.items.retain(|inode, _| reached.contains(inode));
         let lens = self.items.values().map(|item| match &item.body {
             Body::File(content) => content.cache.len() as u64,
-            Body::Folder(_) => 0,
+            Body::Directory(_) => 0,
         });
         self.used = lens.sum();
     }
@@ -495,7 +495,7 @@ fn tear_content(content: &mut Content, survive: f64, rng: &mut Rng) {
     content.len_dirty = false;
 }
 
-fn tear_names(folder: &mut Folder, survive: f64, rng: &mut Rng) {
+fn tear_names(folder: &mut Directory, survive: f64, rng: &mut Rng) {
     if folder.cache == folder.durable {
         return;
     }
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_forgets_and_the_next_one_does_not_remember() {
+    fn later_sync_does_not_recover_a_failed_one() {
         let path = Path::new("/a/log");
         let mut disk = disk_with("/a/log", &[1; 1024]);
         let inode = disk.open(path, OpenMode::Update).unwrap();
@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bit_rots_and_a_folder_can_be_lost() {
+    fn bit_rot_and_directory_loss() {
         let mut disk = disk_with("/var/log", &[0; 64]);
         assert!(disk.rot(Path::new("/var"), 12_345));
         let ones: u32 =
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_name_needs_a_sync_of_its_folder() {
+    fn new_entry_needs_a_directory_sync() {
         let path = Path::new("/a/new");
         for (sync_names, survives) in [(false, false), (true, true)] {
             let mut disk = disk_with("/a/old", b"x");
@@ -613,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_listed_in_order_and_removed_whole() {
+    fn directories_list_in_order_and_remove_recursively() {
         let mut disk = disk_with("/s/job2/launch", b"22");
         disk.install(Path::new("/s/job1/launch"), b"1").unwrap();
         let names = |disk: &mut Disk, path: &str| -> Vec<String> {

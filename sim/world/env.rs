@@ -1,4 +1,4 @@
-//! The bundle a simulated process gets: its machine's clocks, disk, processes, users and network.
+//! `rt::Env` for a simulated process: its machine's clocks, disk, processes, users and network.
 
 use std::fmt::Debug;
 
@@ -12,18 +12,18 @@ use super::proc::SimProc;
 use super::process::ProcKey;
 use crate::engine::{EngineNet, SimRt};
 
-/// Which process, on which machine.
+/// Identifies a process and its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ProcessRef {
     /// The machine.
     pub machine: MachineId,
     /// The process.
     pub process: ProcKey,
 }
 
-/// What a simulated process sees of the world.
+/// The environment of a simulated process.
 pub struct SimEnv {
-    place: Place,
+    place: ProcessRef,
     net: EngineNet,
     fs: SimFs,
     clock: SimClock,
@@ -32,8 +32,8 @@ pub struct SimEnv {
 }
 
 impl SimEnv {
-    /// The world as this process sees it.
-    pub fn new(place: Place) -> Self {
+    /// Creates the environment of a process.
+    pub fn new(place: ProcessRef) -> Self {
         Self {
             place,
             net: EngineNet::new(place),
@@ -44,8 +44,8 @@ impl SimEnv {
         }
     }
 
-    /// Where this is.
-    pub fn place(&self) -> Place {
+    /// The process that owns this environment.
+    pub fn place(&self) -> ProcessRef {
         self.place
     }
 }
@@ -98,3 +98,7 @@ impl Env for SimEnv {
         super::with(|w| w.machine(self.place.machine).name.clone())
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ProcessRef as Place;

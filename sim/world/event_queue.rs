@@ -1,18 +1,17 @@
-//! What is to happen, ordered by time and then by the order of its making.
+//! The event queue, ordered by time and then by insertion.
 //!
-//! Most events are time-outs that are taken out again before they are due, so taking one out only
-//! empties its place; the empty place is passed over when its time comes, or swept out with
-//! others when they have become the most.
+//! Most events are timeouts that get cancelled, so removal only empties a slot. Stale heap entries
+//! are skipped when due, or swept once they are the majority.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Event, Nanos};
 
-/// Names an event that is to happen.
+/// Handle of a scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventKey {
-    /// When.
+    /// Due time.
     pub at: Nanos,
     sequence: u64,
     place: u32,
@@ -29,16 +28,16 @@ impl Slot {
     }
 }
 
-/// The future.
+/// The pending events.
 #[derive(Default)]
-pub(super) struct Agenda {
+pub(super) struct EventQueue {
     order: BinaryHeap<Reverse<EventKey>>,
     places: Vec<Slot>,
     free: Vec<u32>,
     sequence: u64,
 }
 
-impl Agenda {
+impl EventQueue {
     /// Adds an event.
     pub(super) fn add(&mut self, at: Nanos, event: Event) -> EventKey {
         if self.order.len() > 2 * self.places.len() {
@@ -53,7 +52,7 @@ impl Agenda {
             }
             None => {
                 self.places.push(slot);
-                u32::try_from(self.places.len() - 1).expect("a world has fewer events to come")
+                u32::try_from(self.places.len() - 1).expect("fewer than 2^32 pending events")
             }
         };
         let key = EventKey { at, sequence: self.sequence, place };
@@ -61,7 +60,7 @@ impl Agenda {
         key
     }
 
-    /// Takes an event out, if it has not happened.
+    /// Cancels an event, unless it has fired.
     pub(super) fn remove(&mut self, key: EventKey) -> Option<Event> {
         let slot = &mut self.places[key.place as usize];
         if slot.sequence != key.sequence {
@@ -105,19 +104,19 @@ mod tests {
 
     #[test]
     fn events_come_in_the_order_of_time_and_what_was_taken_out_does_not_come() {
-        let mut agenda = Agenda::default();
-        let late = agenda.add(9, nothing());
-        let gone = agenda.add(3, nothing());
-        agenda.add(5, nothing());
-        assert!(agenda.remove(gone).is_some());
-        assert!(agenda.remove(gone).is_none(), "it is taken out once");
-        assert_eq!(agenda.next_at(), Some(5));
-        assert!(agenda.take_due(4).is_none());
-        assert!(agenda.take_due(5).is_some());
-        let again = agenda.add(7, nothing());
-        assert!(agenda.remove(gone).is_none(), "its place belongs to another event");
-        assert_eq!(agenda.next_at(), Some(7));
-        assert!(agenda.remove(again).is_some() && agenda.remove(late).is_some());
-        assert_eq!(agenda.next_at(), None);
+        let mut queue = EventQueue::default();
+        let late = queue.add(9, nothing());
+        let gone = queue.add(3, nothing());
+        queue.add(5, nothing());
+        assert!(queue.remove(gone).is_some());
+        assert!(queue.remove(gone).is_none(), "it is taken out once");
+        assert_eq!(queue.next_at(), Some(5));
+        assert!(queue.take_due(4).is_none());
+        assert!(queue.take_due(5).is_some());
+        let again = queue.add(7, nothing());
+        assert!(queue.remove(gone).is_none(), "its place belongs to another event");
+        assert_eq!(queue.next_at(), Some(7));
+        assert!(queue.remove(again).is_some() && queue.remove(late).is_some());
+        assert_eq!(queue.next_at(), None);
     }
 }

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use flurm_rt::{Access, Entry, File, Fs, OpenMode};
 
 use super::disk::{self, Disk, Inode};
-use super::env::Place;
+use super::env::ProcessRef;
 use super::trace::{Kind, digest_bytes};
-use super::{MachineId, Nanos, World, even_over_logarithm, trouble, wait};
+use super::{MachineId, Nanos, World, log_uniform, trouble, wait};
 
 /// The disk as one process sees it.
 #[derive(Clone, Debug)]
-pub struct SimFs(pub(crate) Place);
+pub struct SimFs(pub(crate) ProcessRef);
 
 /// An open file.
 #[derive(Debug)]
@@ -30,15 +30,15 @@ fn note(w: &mut World, machine: MachineId, path: &Path, facts: u64, what: &str) 
     w.trace.note(w.now, Kind::Disk, [u64::from(machine.0), fact], words);
 }
 
-/// How long a sync of a machine's disk takes.
+/// Draws the duration of a sync on a machine's disk.
 pub(crate) fn sync_time(w: &mut World, machine: MachineId) -> Nanos {
     let disk::Knobs { sync_min, sync_max, .. } = w.disk_knobs;
-    let time = even_over_logarithm(sync_min, sync_max, &mut w.rng.disk);
+    let time = log_uniform(sync_min, sync_max, &mut w.rng.disk);
     time + w.machine(machine).troubles.sum().slower
 }
 
-/// The name under which a file is written before it takes its own.
-fn beside(path: &Path) -> io::Result<PathBuf> {
+/// Returns the temporary path for an atomic write of `path`.
+fn temporary_path(path: &Path) -> io::Result<PathBuf> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".tmp");
     Ok(path.with_file_name(name))
@@ -93,14 +93,14 @@ impl Fs for SimFs {
     }
 
     async fn replace(&self, path: &Path, bytes: &[u8], _unix_mode: u32) -> io::Result<()> {
-        let temporary = beside(path)?;
+        let temporary = temporary_path(path)?;
         self.write(&temporary, bytes).await?.sync().await?;
         self.rename(&temporary, path).await?;
         self.sync_dir(path.parent().unwrap_or(Path::new("/"))).await
     }
 
     async fn put(&self, path: &Path, bytes: &[u8], _unix_mode: u32) -> io::Result<()> {
-        let temporary = beside(path)?;
+        let temporary = temporary_path(path)?;
         self.write(&temporary, bytes).await?;
         self.rename(&temporary, path).await
     }
@@ -136,7 +136,7 @@ impl Fs for SimFs {
         self.change(path, "sync names of", |disk| disk.sync_dir(path))
     }
 
-    /// Simulated files are all well kept.
+    /// Simulated files always appear root-owned and private.
     async fn access(&self, path: &Path) -> io::Result<Access> {
         self.open(path, OpenMode::Read).await?;
         Ok(Access { uid: 0, unix_mode: 0o600 })

@@ -1,5 +1,5 @@
-//! What crossed a boundary of the system under test: what clients asked and were told, and what
-//! processes ran where. Oracles see this and nothing else.
+//! The externally visible history of a run: client requests and replies, and job processes. This is
+//! the only input of the oracles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,19 +9,19 @@ use super::{MachineId, Nanos};
 /// A process that runs a job, as the machine sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobProcess {
-    /// Where.
+    /// The machine it runs on.
     pub machine: MachineId,
     /// Process id; unique on a machine between two boots.
     pub pid: u32,
     /// `SLURM_JOB_ID` of its environment.
     pub job: Option<u32>,
-    /// What tells attempts of one job apart in its environment.
+    /// Identifies the attempt: `SLURM_JOB_SLUID`, or else the script's directory name.
     pub attempt: Option<String>,
-    /// The submission, as the client wrote it into the script.
+    /// Submission key, from the script.
     pub key: Option<String>,
-    /// CPUs the client asked for, as it wrote them into the script.
+    /// Requested CPUs, from the script.
     pub cpus: u32,
-    /// Memory in MiB the client asked for, as it wrote it into the script.
+    /// Requested memory in MiB, from the script.
     pub memory_mib: u64,
     /// The user it runs as.
     pub uid: u32,
@@ -31,11 +31,11 @@ pub struct JobProcess {
     pub left_behind: bool,
     /// The devices that its environment names (`CUDA_VISIBLE_DEVICES`).
     pub devices: Option<String>,
-    /// The CPUs that the kernel binds it to; none where it is not bound.
+    /// CPU affinity; empty if unbound.
     pub bound: flurm_base::BitSet,
 }
 
-/// Why a process is gone.
+/// The cause of a process's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gone {
     /// It ended with this wait status.
@@ -44,43 +44,43 @@ pub enum Gone {
     PowerLost,
 }
 
-/// How a request of a client ended.
+/// Final result of a client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The submission was accepted under this id.
     Accepted(u32),
-    /// The request was done.
+    /// The request succeeded.
     Done,
     /// The request was refused with this Slurm error.
     Refused(u32),
-    /// No answer came.
+    /// No reply arrived; the outcome is unknown.
     None,
 }
 
-/// A job as a reply to a query told it.
+/// A job in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenJob {
-    /// Its id.
+    /// Job ID.
     pub job: u32,
     /// Its name: the submission's key.
     pub name: String,
-    /// Base state number of Slurm's protocol.
+    /// Slurm's job state, including flags.
     pub state: u32,
     /// Times it was requeued.
     pub restarts: u32,
-    /// Slurm's reason, for people.
+    /// Slurm's state reason, as text.
     pub reason: String,
-    /// Where it runs or ran.
+    /// Node list.
     pub nodes: String,
-    /// How its script ended, as `wait(2)` encodes it.
+    /// Wait status of the script.
     pub exit: u32,
-    /// From its start to its end as told, or to its time limit; seconds.
+    /// Seconds from the listed start time to the listed (or expected) end time.
     pub lasts_s: u64,
-    /// From when it was told to make room to its end, as told; seconds.
+    /// Seconds from the listed preemption time to the end time.
     pub notice_s: Option<u64>,
 }
 
-/// A node as a reply to a query told it.
+/// A node in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenNode {
     /// Its name.
@@ -110,19 +110,19 @@ pub enum Order {
     Drain(String),
     /// `scontrol update node State=RESUME`.
     Resume(String),
-    /// `scontrol update node State=DOWN`: the operator answers for it.
+    /// `scontrol update node State=DOWN`: the operator vouches that its jobs are dead.
     Down(String),
-    /// `scontrol create reservation`, for nobody: so many cores of a node, or all of it for 0.
+    /// `scontrol create reservation` for an unused account: node and core count, 0 for all.
     Reserve(String, u32),
     /// `scontrol create reservation`, for root, of any nodes.
     Book {
-        /// What it is called.
+        /// Reservation name.
         name: String,
-        /// How many nodes.
+        /// Number of nodes.
         nodes: u32,
-        /// How long it lasts from now on, minutes.
+        /// Duration in minutes, starting immediately.
         lasts_min: u32,
-        /// It ends early when it had no job for so many seconds.
+        /// Idle seconds after which it is purged.
         idle_max_s: u32,
     },
     /// `scontrol update job NumNodes=`.
@@ -142,7 +142,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// The job it is about.
+    /// The job that the order targets.
     pub fn job(&self) -> Option<u32> {
         match self {
             Self::Hold(job)
@@ -168,24 +168,24 @@ impl Order {
     }
 }
 
-/// Something that crossed a boundary.
+/// An externally visible event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// A job's process started.
     Started(JobProcess),
-    /// A job's process is gone.
+    /// A job's process ended.
     Gone(JobProcess, Gone),
     /// A job's process was stopped by a signal.
     Paused(JobProcess),
-    /// It goes on.
+    /// A stopped process was continued.
     Continued(JobProcess),
     /// A client is about to submit a job.
     Wanted {
-        /// Which submission.
+        /// Submission key.
         key: String,
-        /// CPUs it asks for.
+        /// Requested CPUs.
         cpus: u32,
-        /// Memory it asks for, MiB; 0 is the default.
+        /// Requested memory in MiB; 0 means the default.
         memory_mib: u64,
         /// The partition, unless the default one.
         partition: Option<String>,
@@ -196,68 +196,68 @@ pub enum Effect {
     },
     /// A client sent a submission (again).
     Submitting {
-        /// Which submission.
+        /// Submission key.
         key: String,
-        /// How often it was sent before.
+        /// Number of earlier attempts.
         tries: u32,
     },
     /// A submission was answered, or given up.
     Submitted {
-        /// Which submission.
+        /// Submission key.
         key: String,
-        /// How.
+        /// The result.
         answer: Answer,
     },
     /// A client asks to cancel a job.
     Cancelling {
-        /// Which job.
+        /// Job ID.
         job: u32,
     },
     /// A client asked to cancel a job and was answered.
     Cancelled {
-        /// Which job.
+        /// Job ID.
         job: u32,
-        /// How.
+        /// The result.
         answer: Answer,
     },
     /// A client read the queue.
     Listed {
-        /// Which client.
+        /// Client ID.
         client: u32,
         /// When the request was sent.
         asked: Nanos,
-        /// What it saw.
+        /// The listed jobs.
         jobs: Vec<SeenJob>,
     },
-    /// Somebody gives an order.
+    /// A client sends an order.
     Ordering(Order),
     /// An order was answered, or given up.
     Ordered(Order, Answer),
     /// A client read the table of nodes.
     NodesListed {
-        /// Which client.
+        /// Client ID.
         client: u32,
-        /// What it saw.
+        /// The listed nodes.
         nodes: Vec<SeenNode>,
     },
-    /// At the end, a job's output file was looked at.
+    /// A job's output file was read at the end of the run.
     OutputRead {
-        /// Where.
+        /// The machine that holds the file.
         machine: MachineId,
-        /// Which file.
+        /// Path of the file.
         path: PathBuf,
-        /// What processes wrote to it.
+        /// The content that processes wrote.
         written: Content,
-        /// What it holds.
+        /// The content found.
         found: Content,
     },
     /// Any other named observation of a workload, for its own oracle.
     Observed {
-        /// Which workload or client.
+        /// The subject: a submission key, step or node.
         who: String,
-        /// What.
+        /// Name of the observation.
         what: String,
-        /// How much.
+        /// Observed value.
         value: u64,
     },
     /// The daemon of some node was killed.
@@ -266,14 +266,14 @@ pub enum Effect {
     PowerLost(MachineId),
     /// A machine lost all that it had stored.
     DiskLost(MachineId),
-    /// Faults have stopped; what was broken is healed.
+    /// The fault phase ended and the cluster was healed.
     Healed,
 }
 
-/// Bytes, as far as telling them apart needs.
+/// Length and hash of a byte string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Content {
-    /// How many.
+    /// Length in bytes.
     pub len: u64,
     digest: u64,
 }
@@ -285,7 +285,7 @@ impl Default for Content {
 }
 
 impl Content {
-    /// What these bytes are.
+    /// Hashes `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
         let mut content = Self::default();
         content.add(bytes);
@@ -305,13 +305,13 @@ impl Content {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     effects: Vec<(Nanos, Effect)>,
-    /// Host names and capacities of machines, for words and for the capacity oracle.
+    /// Host name, CPUs and memory in MiB of each node.
     pub machines: BTreeMap<MachineId, (String, u32, u64)>,
-    /// What processes wrote to each output file since its machine had power.
+    /// Content written to each output file since its machine booted.
     pub outputs: BTreeMap<(MachineId, PathBuf), Content>,
     /// Machines that were left broken when the others were healed.
     pub left_broken: BTreeSet<String>,
-    /// How far the wall clocks of machines were apart at most, with all they jumped.
+    /// Upper bound on the disagreement between wall clocks, including jumps.
     pub clocks_wrong: Nanos,
 }
 
@@ -334,7 +334,7 @@ impl History {
         self.machines.get(&id).map_or("?", |(name, _, _)| name)
     }
 
-    /// Virtual time of healing, once it came.
+    /// Virtual time of healing, if it has happened.
     pub fn healed_at(&self) -> Option<Nanos> {
         let healed = |(at, effect): &(Nanos, Effect)| (*effect == Effect::Healed).then_some(*at);
         self.effects.iter().find_map(healed)

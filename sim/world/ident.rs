@@ -1,4 +1,4 @@
-//! The users every machine knows.
+//! The user database, shared by all machines.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! What one direction between two machines does to bytes, and how long they travel.
+//! Latency and faults of the directed links between machines.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use flurm_rt::PeerCredential;
 use super::net::*;
 use super::*;
 
-/// What a link does to what travels over it, in one direction.
+/// The state of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Link {
-    /// Nothing passes.
+    /// All traffic is blocked.
     pub cut: bool,
     /// Added to the latency.
     pub delay: Nanos,
-    /// Probability that a segment has to be sent again.
+    /// Probability that a segment must be retransmitted.
     pub loss: f64,
 }
 
@@ -28,7 +28,7 @@ impl Default for Link {
 }
 
 impl Link {
-    /// Nothing passes.
+    /// A cut link.
     pub const CUT: Self = Self { cut: true, delay: 0, loss: 0.0 };
 
     fn with(self, other: Self) -> Self {
@@ -37,36 +37,36 @@ impl Link {
     }
 }
 
-/// The same trouble on all links from one side to another. Sides are kept, not pairs: a cut through two
-/// thousand machines has millions of those.
+/// A fault on all links from one set of machines to another. Stored as sets because a partition of
+/// two thousand machines has millions of pairs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LinkFault {
-    /// One side.
+    /// The sending side.
     pub sources: BTreeSet<MachineId>,
-    /// The other.
+    /// The receiving side.
     pub targets: BTreeSet<MachineId>,
-    /// The links back have it too.
+    /// Also affects the reverse direction.
     #[serde(default)]
     pub both_ways: bool,
-    /// What these links do.
+    /// State of the affected links.
     pub link: Link,
 }
 
 impl LinkFault {
-    /// Between two sides, in both directions. Who is named on both is on the first.
+    /// Creates a bidirectional fault. A machine in both lists counts as a source.
     pub fn between(sources: &[MachineId], targets: &[MachineId], link: Link) -> Self {
         let sources: BTreeSet<MachineId> = sources.iter().copied().collect();
         let targets = targets.iter().copied().filter(|id| !sources.contains(id)).collect();
         Self { sources, targets, both_ways: true, link }
     }
 
-    /// The same with the links back left whole.
+    /// Restricts the fault to the forward direction.
     pub fn one_way(self) -> Self {
         Self { both_ways: false, ..self }
     }
 
-    /// As people read it.
+    /// Describes the fault.
     pub fn words(&self, name: impl Fn(MachineId) -> String) -> String {
         let side = |side: &BTreeSet<MachineId>| {
             let names: Vec<String> = side.iter().take(NAMED_MAX).map(|id| name(*id)).collect();
@@ -97,24 +97,24 @@ impl LinkFault {
     }
 }
 
-/// Machines of a side that are told by name.
+/// Maximum number of host names printed per side.
 const NAMED_MAX: usize = 12;
 
 impl NetState {
-    /// What all faults together make of one direction of a link.
+    /// Returns the combined effect of all faults on a directed link.
     pub fn link(&self, source: MachineId, target: MachineId) -> Link {
         let faults = self.faults.values().filter(|fault| fault.covers(source, target));
         faults.fold(Link::default(), |sum, fault| sum.with(fault.link))
     }
 }
 
-/// A fault of links begins; `number` ends it.
+/// Starts a link fault with the ID `number`.
 pub fn break_links(number: u64, fault: &LinkFault) {
     with(|w| w.net.faults.insert(number, fault.clone()));
     changed(fault);
 }
 
-/// A fault of links ends; what they held moves on.
+/// Heals a link fault and releases the data it blocked.
 pub fn mend_links(number: u64) {
     if let Some(fault) = with(|w| w.net.faults.remove(&number)) {
         with(release_held);
@@ -122,7 +122,7 @@ pub fn mend_links(number: u64) {
     }
 }
 
-/// Tells those who go link by link: a picture, and the network of a judge.
+/// Reports each affected link to the timeline and to the cross-check engine.
 fn changed(fault: &LinkFault) {
     let (hook, is_drawn) = with(|w| (w.link_hook.clone(), w.scene.is_some()));
     if hook.is_none() && !is_drawn {
@@ -145,9 +145,9 @@ fn changed(fault: &LinkFault) {
 /// Latency of a healthy link.
 #[derive(Clone, Copy, Debug)]
 pub struct Latency {
-    /// Shortest.
+    /// Lower bound.
     pub min: Nanos,
-    /// Longest.
+    /// Upper bound.
     pub max: Nanos,
 }
 
@@ -157,16 +157,16 @@ impl Default for Latency {
     }
 }
 
-/// What is asked for when connecting.
+/// Parameters of a connection attempt.
 #[derive(Clone, Debug)]
-pub struct Ask {
-    /// Who connects.
+pub struct ConnectRequest {
+    /// The connecting machine.
     pub source: MachineId,
-    /// Its process.
+    /// The connecting process.
     pub process: ProcKey,
-    /// To which machine.
+    /// Destination machine.
     pub target: MachineId,
-    /// To which port.
+    /// Destination port.
     pub port: Port,
     /// Identity of the connecting process.
     pub credential: PeerCredential,

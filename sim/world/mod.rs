@@ -1,8 +1,8 @@
 //! The simulated world: machines with disks, clocks, processes and users, joined by a network.
 //!
 //! One world lives on one thread. Everything in it is ordinary data, reached through [`with`];
-//! nothing here knows which engine polls the tasks. What happens later is an [`Event`] at a point
-//! in virtual time, and whoever drives the world calls [`fire_next`].
+//! nothing here knows which engine polls the tasks. Future work is an [`Event`] at a point
+//! in virtual time, and the engine calls [`fire_next`].
 
 pub mod clock;
 pub mod disk;
@@ -39,17 +39,17 @@ use std::time::Duration;
 pub use event_queue::EventKey;
 use flurm_base::{Rng, Time};
 
-use event_queue::Agenda;
+use event_queue::EventQueue;
 
 use clock::MachineClock;
 use disk::Disk;
-use env::Place;
+use env::ProcessRef;
 use history::History;
 use net::NetState;
 use process::{ProcKey, ProcessTable};
 use trace::Trace;
 
-/// Nanoseconds since the world began, as nobody inside it can see them.
+/// Global virtual time, or a duration, in nanoseconds. Components see only their machine's clocks.
 pub type Nanos = u64;
 
 /// One second.
@@ -59,8 +59,8 @@ pub const MILLI: Nanos = 1_000_000;
 /// One microsecond.
 pub const MICRO: Nanos = 1_000;
 
-/// A task that looks at the world so often in one poll spins: it would hold up its sweep for ever.
-const LOOKS_MAX: u32 = 10_000_000;
+/// World accesses in a single poll that indicate a busy loop, which would hang the sweep.
+const ACCESSES_MAX: u32 = 10_000_000;
 
 /// Wall time at which every world begins: 2026-01-05 00:00:00 UTC, a Monday.
 pub const EPOCH: Time = Time::from_secs(1_767_571_200);
@@ -69,7 +69,7 @@ pub const EPOCH: Time = Time::from_secs(1_767_571_200);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MachineId(pub u32);
 
-/// A future as engines run it.
+/// A boxed `Send` future.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A future of the driver, which stays on its thread.
@@ -78,14 +78,14 @@ pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 /// A task body.
 pub type TaskFuture = BoxFuture<()>;
 
-/// Something to be done at a point in time, outside any borrow of the world.
+/// A scheduled callback; runs while the world is not borrowed.
 pub type Action = Box<dyn FnOnce()>;
 
-/// What can happen at a point in time.
+/// A scheduled event.
 pub enum Event {
-    /// A waiting task goes on.
+    /// Wakes a task.
     Wake(Waker),
-    /// Bytes, an end or a reset arrive at one end of a connection.
+    /// Data, EOF or a reset arrives at one end of a connection.
     Arrive(net::End),
     /// A scripted process reaches its next step.
     Script(ProcKey, script::Step),
@@ -107,50 +107,50 @@ pub struct Machine {
     pub clock: MachineClock,
     /// Its disk.
     pub disk: Disk,
-    /// What is wrong with it.
+    /// Active disk, fork, resolver and buffer faults.
     pub troubles: trouble::Troubles,
-    /// CPUs it has, for oracles only.
+    /// Number of CPUs.
     pub cpus: u32,
-    /// Memory it has in MiB, for oracles only.
+    /// Memory in MiB.
     pub memory_mib: u64,
 }
 
-/// Independent seeded sources, so that one more draw in one place changes nothing in the others.
+/// Independent RNG streams, so that an extra draw in one subsystem does not affect the others.
 pub struct Sources {
     /// Order of ready tasks.
     pub schedule: Rng,
     /// Latency and loss.
     pub net: Rng,
-    /// Sync times and what a power loss leaves.
+    /// Sync durations and the data that survives a power loss.
     pub disk: Rng,
-    /// What components draw themselves.
+    /// Randomness requested by components.
     pub components: Rng,
-    /// How long signals take, and the like.
+    /// Spawn delays and the behaviour of site programs.
     pub process: Rng,
-    /// Which operations of a troubled machine fail.
+    /// Injected operation failures.
     pub trouble: Rng,
-    /// How long work beside everything else takes.
+    /// Duration of blocking work.
     pub work: Rng,
 }
 
 /// Starts and ends the tasks of simulated processes. Engines implement it.
 pub trait Launcher {
     /// Runs `main` as the first task of `process`.
-    fn start(&self, place: Place, main: TaskFuture);
-    /// Drops every task of `process`, in the order they were made.
+    fn start(&self, place: ProcessRef, main: TaskFuture);
+    /// Drops every task of `process` in spawn order.
     fn kill(&self, process: ProcKey);
 }
 
-/// Tells another runtime's network that one direction of a link changed.
+/// Notifies a cross-check engine that a directed link changed.
 pub type LinkHook = Rc<dyn Fn(MachineId, MachineId, net::Link)>;
 
-/// Makes the body of a simulated program that is not a scripted one.
+/// Creates the main task of a program that is not a scripted job.
 pub type Programs = Rc<dyn Fn(&process::Start) -> Option<TaskFuture>>;
 
 /// The whole world.
 pub struct World {
     now: Nanos,
-    agenda: Agenda,
+    queue: EventQueue,
     wakes: Vec<Waker>,
     time_source: Option<fn() -> Nanos>,
     pump: Option<Waker>,
@@ -162,23 +162,23 @@ pub struct World {
     pub net: NetState,
     /// The processes of all machines.
     pub processes: ProcessTable,
-    /// Users, as every machine knows them.
+    /// The user database.
     pub users: ident::Users,
-    /// Seeded sources.
+    /// The RNG streams.
     pub rng: Sources,
     /// The running hash of all that happened, and the readable trace.
     pub trace: Trace,
-    /// What crossed a boundary, for oracles.
+    /// Externally visible effects, for the oracles.
     pub history: History,
-    /// What to draw, when somebody looks.
+    /// Timeline data, if recorded.
     pub scene: Option<scene::Scene>,
-    /// Every wait that was cut short, every knob drawn: the fault model's settings.
+    /// Disk parameters.
     pub disk_knobs: disk::Knobs,
-    /// How long work beside everything else takes.
+    /// Duration of blocking work.
     pub work_knobs: work::Knobs,
     seed: u64,
     /// Calls of [`with`] since a task was last polled.
-    looks: u32,
+    accesses: u32,
     link_hook: Option<LinkHook>,
     launcher: Option<Rc<dyn Launcher>>,
     programs: Option<Programs>,
@@ -186,7 +186,7 @@ pub struct World {
 
 thread_local! {
     static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
-    static CURRENT: Cell<Option<Place>> = const { Cell::new(None) };
+    static CURRENT: Cell<Option<ProcessRef>> = const { Cell::new(None) };
 }
 
 impl World {
@@ -195,7 +195,7 @@ impl World {
         let root = Rng::from_seed(seed);
         Self {
             now: 0,
-            agenda: Agenda::default(),
+            queue: EventQueue::default(),
             wakes: Vec::new(),
             time_source: None,
             pump: None,
@@ -220,7 +220,7 @@ impl World {
             disk_knobs: disk::Knobs::default(),
             work_knobs: work::Knobs::default(),
             seed,
-            looks: 0,
+            accesses: 0,
             link_hook: None,
             launcher: None,
             programs: None,
@@ -253,12 +253,12 @@ impl World {
         self.now
     }
 
-    /// One machine.
+    /// Returns a machine.
     pub fn machine(&self, id: MachineId) -> &Machine {
         &self.machines[id.0 as usize]
     }
 
-    /// One machine, to change.
+    /// Returns a machine mutably.
     pub fn machine_mut(&mut self, id: MachineId) -> &mut Machine {
         &mut self.machines[id.0 as usize]
     }
@@ -278,13 +278,13 @@ impl World {
         self.machine(machine).clock.wall(self.now)
     }
 
-    /// Notes how far wall clocks are apart, for oracles. Called after each change of one.
+    /// Updates the clock skew bound for the oracles. Call after each clock change.
     pub fn compare_clocks(&mut self) {
         let walls: Vec<i64> =
             (0..self.machines.len() as u32).map(|id| self.wall(MachineId(id)).0).collect();
         let apart = walls.iter().max().unwrap_or(&0) - walls.iter().min().unwrap_or(&0);
         let apart = u64::try_from(apart).expect("a maximum is not below a minimum") * MICRO;
-        // A clock that jumps is apart from what it showed before, too.
+        // Doubled, because a clock that jumps also disagrees with its own earlier readings.
         self.history.clocks_wrong = self.history.clocks_wrong.max(2 * apart);
     }
 
@@ -293,9 +293,9 @@ impl World {
         Time(EPOCH.0 + (self.now / MICRO) as i64)
     }
 
-    /// A task of a process is about to be polled.
+    /// Records that a task is about to be polled.
     pub(crate) fn note_poll(&mut self, task: u64, process: ProcKey) {
-        self.looks = 0;
+        self.accesses = 0;
         let facts = [task, u64::from(process.0)];
         self.trace.note(self.now, trace::Kind::Poll, facts, Default::default);
     }
@@ -305,44 +305,44 @@ impl World {
         self.wakes.push(waker);
     }
 
-    /// Wakes and forgets a stored waker.
+    /// Takes a stored waker and wakes it.
     pub fn wake_stored(&mut self, waker: &mut Option<Waker>) {
         if let Some(waker) = waker.take() {
             self.wakes.push(waker);
         }
     }
 
-    /// Puts an event into the future; the key takes it out again.
+    /// Schedules an event and returns the key that cancels it.
     pub fn schedule(&mut self, at: Nanos, event: Event) -> EventKey {
         let at = at.max(self.now);
-        if self.pump.is_some() && self.agenda.next_at().is_none_or(|earliest| at < earliest) {
+        if self.pump.is_some() && self.queue.next_at().is_none_or(|earliest| at < earliest) {
             self.wakes.extend(self.pump.take());
         }
-        self.agenda.add(at, event)
+        self.queue.add(at, event)
     }
 
-    /// Takes an event out of the future.
+    /// Cancels an event.
     pub fn unschedule(&mut self, key: EventKey) -> Option<Event> {
-        self.agenda.remove(key)
+        self.queue.remove(key)
     }
 
     /// When the next event is due.
     pub fn next_event_at(&mut self) -> Option<Nanos> {
-        self.agenda.next_at()
+        self.queue.next_at()
     }
 
-    /// Moves time forward. Only the engine does.
+    /// Advances virtual time. For engines only.
     pub fn advance_to(&mut self, at: Nanos) {
         assert!(at >= self.now, "virtual time goes forward");
         self.now = at;
     }
 
-    /// Lets another runtime's clock say what time it is.
+    /// Takes virtual time from a cross-check engine's clock.
     pub fn follow_clock(&mut self, source: fn() -> Nanos) {
         self.time_source = Some(source);
     }
 
-    /// Sets who starts and ends tasks.
+    /// Sets the engine's task launcher.
     pub fn set_launcher(&mut self, launcher: Rc<dyn Launcher>) {
         self.launcher = Some(launcher);
     }
@@ -352,12 +352,12 @@ impl World {
         self.seed
     }
 
-    /// Tells another runtime's network about changes of links.
+    /// Sets the callback for link changes.
     pub fn set_link_hook(&mut self, hook: LinkHook) {
         self.link_hook = Some(hook);
     }
 
-    /// Sets which programs exist beside scripted ones.
+    /// Sets the factory for programs other than scripted jobs.
     pub fn set_programs(&mut self, programs: Programs) {
         self.programs = Some(programs);
     }
@@ -384,20 +384,20 @@ pub fn present() -> bool {
     WORLD.try_with(|slot| slot.try_borrow().is_ok_and(|slot| slot.is_some())).unwrap_or(false)
 }
 
-/// Looks at or changes the world. Must not be nested; wakers are called after `f`.
+/// Borrows this thread's world. Must not be nested; wakers are called after `f`.
 pub fn with<R>(f: impl FnOnce(&mut World) -> R) -> R {
     try_with(f).expect("there is a world on this thread")
 }
 
-/// As [`with`], when there may be no world: while one is being dropped.
+/// Like [`with`], but returns `None` if there is no world, as during teardown.
 pub fn try_with<R>(f: impl FnOnce(&mut World) -> R) -> Option<R> {
     let (result, has_more) = WORLD.with_borrow_mut(|slot| {
         let world = slot.as_mut()?;
         if let Some(source) = world.time_source {
             world.now = world.now.max(source());
         }
-        world.looks = world.looks.wrapping_add(1);
-        assert!(world.looks != LOOKS_MAX, "a task goes round without ever waiting");
+        world.accesses = world.accesses.wrapping_add(1);
+        assert!(world.accesses != ACCESSES_MAX, "a task spins without yielding");
         let result = f(world);
         Some((result, !world.wakes.is_empty() || world.trace.is_readable()))
     })?;
@@ -407,7 +407,7 @@ pub fn try_with<R>(f: impl FnOnce(&mut World) -> R) -> Option<R> {
     Some(result)
 }
 
-/// Stops a story where it is to stop, wakes, and gives the emptied list back for the next time.
+/// Handles a breakpoint, calls the deferred wakers, and recycles their buffer.
 fn after_borrow() {
     let take = |world: &mut World| (std::mem::take(&mut world.wakes), world.trace.take_break());
     let Some((mut wakes, broke)) = WORLD.with_borrow_mut(|slot| slot.as_mut().map(take)) else {
@@ -428,7 +428,7 @@ fn after_borrow() {
 
 /// Fires the earliest event when it is due at `now`. False when none is.
 pub fn fire_next() -> bool {
-    let due = with(|w| w.agenda.take_due(w.now));
+    let due = with(|w| w.queue.take_due(w.now));
     match due {
         None => return false,
         Some(Event::Wake(waker)) => waker.wake(),
@@ -439,7 +439,7 @@ pub fn fire_next() -> bool {
     true
 }
 
-/// Fires what is due for ever; engines with their own clock run it as a task, with their own sleep.
+/// Fires due events forever. Cross-check engines run this as a task with their own sleep.
 pub async fn pump<F: Future<Output = ()>>(sleep_for: impl Fn(Duration) -> F) {
     loop {
         while fire_next() {}
@@ -459,19 +459,19 @@ pub async fn pump<F: Future<Output = ()>>(sleep_for: impl Fn(Duration) -> F) {
 }
 
 /// The process whose task is being polled.
-pub fn current() -> Option<Place> {
+pub fn current() -> Option<ProcessRef> {
     CURRENT.get()
 }
 
 /// Sets the process whose task is being polled; returns the one before.
-pub fn set_current(place: Option<Place>) -> Option<Place> {
+pub fn set_current(place: Option<ProcessRef>) -> Option<ProcessRef> {
     CURRENT.replace(place)
 }
 
 /// Starts the tasks of a process.
 pub(crate) fn launch(process: ProcKey, machine: MachineId, main: TaskFuture) {
     let launcher = with(|w| w.launcher.clone()).expect("an engine runs this world");
-    launcher.start(Place { machine, process }, main);
+    launcher.start(ProcessRef { machine, process }, main);
 }
 
 /// Drops the tasks of a process.
@@ -485,7 +485,7 @@ pub(crate) fn program_for(start: &process::Start) -> Option<TaskFuture> {
     programs(start)
 }
 
-/// Waits in virtual time, whatever the engine. For the world's own use: it knows no drift.
+/// A timer in global virtual time, on any engine. For the simulator's own use: it ignores drift.
 #[derive(Debug)]
 pub struct Wait {
     until: Nanos,
@@ -493,8 +493,8 @@ pub struct Wait {
     registered: Option<Waker>,
 }
 
-/// A span between two others, drawn evenly over the logarithm, as times of disks and programs roughly are.
-fn even_over_logarithm(low: Nanos, high: Nanos, rng: &mut flurm_base::Rng) -> Nanos {
+/// Draws a log-uniform duration, which approximates disk and program latencies.
+fn log_uniform(low: Nanos, high: Nanos, rng: &mut flurm_base::Rng) -> Nanos {
     let (low, high) = (low.max(1), high.max(2));
     let span = (high as f64 / low as f64).ln();
     ((low as f64 * (rng.unit() * span).exp()) as Nanos).clamp(low.min(high), high)

@@ -1,8 +1,8 @@
-//! A simulated munged: vouches for the uid of whoever made a credential, judges its age by the
-//! machine's own wrong clock, and remembers what it has opened.
+//! A simulated munged: authenticates the uid that encoded a credential, checks its age against the
+//! machine's possibly skewed clock, and detects replays.
 //!
-//! Speaks the socket protocol of MUNGE 0.5. Credentials are opaque to everyone else; here they are
-//! the plain fields with a keyed checksum, in hexadecimal.
+//! It speaks the socket protocol of MUNGE 0.5. Clients treat credentials as opaque, so here they
+//! are just the hex-encoded fields with a keyed checksum.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -14,7 +14,7 @@ use flurm_rt::PeerCredential;
 use super::net::{self, Port};
 use super::{MachineId, World};
 
-/// Where it listens.
+/// Socket path.
 pub const SOCKET: &str = "/run/munge/munge.socket.2";
 
 const MAGIC: u32 = 0x0060_6d4b;
@@ -27,9 +27,9 @@ const DECODE_RESPONSE: u8 = 5;
 const TTL_DEFAULT_S: u32 = 300;
 const TTL_MAX_S: u32 = 3600;
 const MESSAGE_MAX: usize = 2 * 1_048_576;
-/// Credentials remembered at once; the oldest are forgotten first.
+/// Capacity of the replay cache; beyond it, the entry with the lowest checksum is evicted.
 const REMEMBERED_MAX: usize = 100_000;
-/// Seconds between two times that expired ones are forgotten.
+/// Interval in seconds between purges of expired cache entries.
 const SWEEP_EVERY_S: u32 = 60;
 const ANY: u32 = u32::MAX;
 
@@ -144,18 +144,18 @@ impl Credential {
     }
 }
 
-/// The daemon's memory.
+/// The daemon's key and replay cache.
 #[derive(Debug)]
 struct Memory {
     machine: MachineId,
     key: u64,
     opened: BTreeMap<u64, u32>,
-    /// When the expired ones were last forgotten.
+    /// Time of the last purge.
     swept_s: u32,
 }
 
 impl Memory {
-    fn judge(
+    fn validate(
         &mut self,
         credential: &Credential,
         sum: u64,
@@ -187,7 +187,7 @@ impl Memory {
     }
 }
 
-fn words(number: u8) -> &'static str {
+fn error_text(number: u8) -> &'static str {
     match number {
         0 => "",
         INVALID => "Invalid credential",
@@ -200,7 +200,7 @@ fn words(number: u8) -> &'static str {
 }
 
 fn put_error(out: &mut Vec<u8>, number: u8) {
-    let text = words(number);
+    let text = error_text(number);
     out.push(number);
     if text.is_empty() {
         out.push(0);
@@ -254,10 +254,10 @@ fn decode(
         put_decoded(&mut out, None, now_s);
         return Some(out);
     };
-    let number = memory.judge(&credential, sum, now_s, who, again);
+    let number = memory.validate(&credential, sum, now_s, who, again);
     put_error(&mut out, number);
-    let told = number != UNAUTHORIZED;
-    put_decoded(&mut out, told.then_some(&credential), now_s);
+    let authorized = number != UNAUTHORIZED;
+    put_decoded(&mut out, authorized.then_some(&credential), now_s);
     Some(out)
 }
 
@@ -275,13 +275,13 @@ fn put_decoded(out: &mut Vec<u8>, credential: Option<&Credential>, now_s: u32) {
     put_bytes(out, credential.map_or(&[], |c| &c.payload));
 }
 
-/// One whole request; none while more of it is to come.
+/// Returns the reply to a request, or `None` while the request is incomplete.
 fn answer(w: &mut World, memory: &mut Memory, who: PeerCredential, sent: &[u8]) -> Option<Vec<u8>> {
     let mut fields = Fields(sent);
     let (magic, version) = (fields.u32()?, fields.u8()?);
     let (kind, again, len) = (fields.u8()?, fields.u8()? > 0, fields.u32()? as usize);
     if magic != MAGIC || version != VERSION || len > MESSAGE_MAX {
-        // The real one hangs up.
+        // The real munged closes the connection.
         return Some(Vec::new());
     }
     let body = fields.take(len)?;
@@ -308,7 +308,7 @@ fn answer(w: &mut World, memory: &mut Memory, who: PeerCredential, sent: &[u8]) 
     Some(frame)
 }
 
-/// Stops answering when the daemon's process ends.
+/// Unbinds the socket when the daemon's process ends.
 struct Listening {
     machine: MachineId,
     number: u64,
@@ -321,8 +321,8 @@ impl Drop for Listening {
     }
 }
 
-/// Runs the daemon on a machine, until its process ends. `key` is the secret all machines of a
-/// cluster share. It costs a world nothing but the answers themselves.
+/// Runs the daemon until its process is killed. `key` is the cluster-wide secret. Requests are
+/// handled inline, without tasks.
 pub async fn run(machine: MachineId, key: u64) -> io::Result<()> {
     let mut memory = Memory { machine, key, opened: BTreeMap::new(), swept_s: 0 };
     let service: net::Service = Box::new(move |w, who, sent| answer(w, &mut memory, who, sent));

@@ -1,11 +1,10 @@
-//! The network model: listening sockets and connected byte streams with latency, faults per link
-//! and bounded buffers.
+//! The network model: listeners and byte streams with latency, per-link faults and bounded buffers.
 //!
-//! Each direction of a connection delivers in order. Bytes sent into a cut link wait, as TCP's
-//! retransmissions would make them wait, and arrive some time after the link heals. A machine that
-//! lost power says nothing; once it is back it resets what it does not know.
+//! Each direction of a connection delivers in order. Data sent over a cut link is held, as by TCP
+//! retransmission, and arrives some time after the link heals. A powered-off machine sends nothing;
+//! after booting it resets its old connections.
 
-pub use super::link::{Ask, Latency, Link, LinkFault, break_links, mend_links};
+pub use super::link::{ConnectRequest, Latency, Link, LinkFault, break_links, mend_links};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -20,9 +19,9 @@ use super::tap::Tap;
 use super::trace::{Kind, digest_bytes};
 use super::{Event, MICRO, MILLI, MachineId, Nanos, SECOND, World};
 
-/// Bytes one direction of a connection holds before its writer waits.
+/// Buffer size per direction; the writer blocks when it is full.
 pub const BUFFER_MAX: usize = 256 * 1024;
-/// Connections a listener holds before it accepts them.
+/// Length of a listener's accept queue.
 pub const BACKLOG_MAX: usize = 512;
 /// First port given to outgoing connections and to listeners that ask for port 0.
 const EPHEMERAL_FIRST: u16 = 32_768;
@@ -31,10 +30,10 @@ const RETRANSMIT: Nanos = 200 * MILLI;
 /// Longest wait of held bytes for the next retransmission after a link heals.
 const RETRANSMIT_MAX: Nanos = 8 * SECOND;
 
-/// How long local sockets and loopback take.
+/// Latency of Unix sockets and loopback.
 const LOCAL_LATENCY: Nanos = 15 * MICRO;
 
-/// A connection.
+/// A connection ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnId(pub u64);
 
@@ -43,7 +42,7 @@ pub struct ConnId(pub u64);
 pub struct End {
     /// The connection.
     pub conn: ConnId,
-    /// Which end.
+    /// 0 for the client, 1 for the server.
     pub side: usize,
 }
 
@@ -54,12 +53,12 @@ impl End {
     }
 }
 
-/// Where something listens.
+/// A listening address on a machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Port {
     /// A TCP port.
     Tcp(u16),
-    /// A path.
+    /// A Unix socket path.
     Local(Arc<str>),
 }
 
@@ -92,7 +91,7 @@ struct Half {
 pub struct Conn {
     halves: [Half; 2],
     local: bool,
-    /// Nothing that is sent on it arrives, ever.
+    /// Nothing sent on this connection is ever delivered.
     dead: bool,
     /// Addresses of both ends.
     pub addrs: [SocketAddr; 2],
@@ -102,12 +101,12 @@ pub struct Conn {
     pub credential: PeerCredential,
     /// Port that was connected to.
     pub port: u16,
-    /// What a service has been sent; none on other connections.
+    /// Buffered request for a [`Service`]; `None` on other connections.
     request: Option<Vec<u8>>,
 }
 
-/// Answers whole requests on local sockets at once, without a task of its own: given who asks and all
-/// that was sent, the reply once the request is whole.
+/// An inline handler for a Unix socket. Takes the caller's identity and the bytes received so far,
+/// and returns the reply once the request is complete.
 pub type Service = Box<dyn FnMut(&mut World, PeerCredential, &[u8]) -> Option<Vec<u8>>>;
 
 struct Listening {
@@ -117,7 +116,7 @@ struct Listening {
     waker: Option<Waker>,
 }
 
-/// Connections by number. Numbers rise, so a queue holds them.
+/// Connections by ID. IDs are sequential, so they index a deque.
 #[derive(Default)]
 struct Conns {
     first: u64,
@@ -172,18 +171,18 @@ impl Conns {
 pub struct NetState {
     conns: Conns,
     listeners: BTreeMap<(MachineId, Port), Listening>,
-    /// Faults of links that go on, by their numbers.
+    /// Active link faults by ID.
     pub(crate) faults: BTreeMap<u64, LinkFault>,
     held: BTreeSet<End>,
     next_listener: u64,
     next_port: u16,
     /// Latency of links between machines.
     pub latency: Latency,
-    /// What watches the traffic: fault triggers, and the finder of the leader.
+    /// Fault triggers that watch the traffic.
     pub tap: Tap,
 }
 
-/// Never, for bytes held by a cut link.
+/// Arrival time of data held by a cut link.
 const HELD: Nanos = Nanos::MAX;
 
 impl NetState {
@@ -233,18 +232,18 @@ fn travel_time(w: &mut World, source: MachineId, target: MachineId) -> Nanos {
     time
 }
 
-/// How long a message between two machines takes; `None` when it does not arrive.
-pub(crate) fn crossing(w: &mut World, source: MachineId, target: MachineId) -> Option<Nanos> {
+/// Draws the latency between two machines; `None` if the target is unreachable.
+pub(crate) fn transit_time(w: &mut World, source: MachineId, target: MachineId) -> Option<Nanos> {
     let arrives = w.machine(target).up && w.net.passes(source, target);
     arrives.then(|| travel_time(w, source, target))
 }
 
-/// Whether two machines hear each other.
+/// Whether the link is up in both directions.
 pub(crate) fn passes_both_ways(w: &World, one: MachineId, other: MachineId) -> bool {
     w.net.passes(one, other) && w.net.passes(other, one)
 }
 
-/// What was held moves on where links are open.
+/// Releases held data on links that are up again.
 pub(super) fn release_held(w: &mut World) {
     for end in w.net.held.clone() {
         let Some(conn) = w.net.conns.get(&end.conn) else { continue };
@@ -306,7 +305,7 @@ fn lane(w: &World, machine: Option<MachineId>) -> String {
     machine.map_or_else(|| "world".to_owned(), |id| w.machine(id).name.clone())
 }
 
-/// Notes something about a connection, seen from one end.
+/// Records a trace event for one end of a connection.
 pub(crate) fn note(w: &mut World, end: End, kind: Kind, fact: u64, what: &str) {
     let facts = [end.conn.0 << 1 | end.side as u64, fact];
     let now = w.now;
@@ -343,7 +342,7 @@ pub fn listen(w: &mut World, machine: MachineId, port: Port) -> io::Result<(u64,
     Ok((id, port))
 }
 
-/// Has a service answer on a local socket; its number, for [`unlisten`].
+/// Binds a service to a Unix socket and returns the ID for [`unlisten`].
 pub fn serve(
     w: &mut World,
     machine: MachineId,
@@ -357,7 +356,7 @@ pub fn serve(
     Ok(id)
 }
 
-/// Lets the service at the other end look at what has come; true when there is one.
+/// Passes data to the service at the other end. Returns false if the peer is not a service.
 fn served(w: &mut World, end: End, bytes: &[u8]) -> bool {
     let Some(conn) = w.net.conns.get_mut(&end.conn) else { return false };
     let Some(request) = conn.request.as_mut() else { return false };
@@ -405,7 +404,7 @@ pub fn unlisten(w: &mut World, machine: MachineId, port: &Port, id: u64) {
     }
 }
 
-/// Takes the next waiting connection, or remembers who waits.
+/// Takes the next pending connection, or registers `waker`.
 pub fn accept(w: &mut World, machine: MachineId, port: &Port, waker: &Waker) -> Option<ConnId> {
     let listening = w.net.listeners.get_mut(&(machine, port.clone()))?;
     let next = listening.backlog.pop_front();
@@ -415,29 +414,29 @@ pub fn accept(w: &mut World, machine: MachineId, port: &Port, waker: &Waker) -> 
     next
 }
 
-/// How an attempt to connect fared at its target.
-pub enum Knock {
-    /// Connected; the answer is back after this time.
+/// Result of a connection attempt.
+pub enum ConnectOutcome {
+    /// Connected; the reply arrives after this delay.
     Open(ConnId, Nanos),
-    /// Nobody listens; known after this time.
+    /// No listener; the refusal arrives after this delay.
     Refused(Nanos),
     /// No answer.
     Silence,
 }
 
-/// A connection request reaches its target.
-pub fn knock(w: &mut World, ask: &Ask) -> Knock {
+/// Handles a connection attempt at its target.
+pub fn knock(w: &mut World, ask: &ConnectRequest) -> ConnectOutcome {
     let (source, target) = (ask.source, ask.target);
     let both_ways = w.net.passes(source, target) && w.net.passes(target, source);
     if !w.machine(target).up || !both_ways {
-        return Knock::Silence;
+        return ConnectOutcome::Silence;
     }
     let back = travel_time(w, target, source);
     let key = (target, ask.port.clone());
     let full = w.net.listeners.get(&key).map(|listening| listening.backlog.len() >= BACKLOG_MAX);
     match full {
-        None => return Knock::Refused(back),
-        Some(true) => return Knock::Silence,
+        None => return ConnectOutcome::Refused(back),
+        Some(true) => return ConnectOutcome::Silence,
         Some(false) => {}
     }
     let (local, port, path) = match &ask.port {
@@ -449,7 +448,7 @@ pub fn knock(w: &mut World, ask: &Ask) -> Knock {
     let half = |machine, process| Half { machine: Some(machine), process, ..Half::default() };
     let mut halves = [half(source, Some(ask.process)), half(target, None)];
     let is_service = w.net.listeners.get(&key).is_some_and(|it| it.service.is_some());
-    // Nobody holds the end of a service: it goes with the other.
+    // No stream owns a service's end, so it closes with the client's.
     halves[1].dropped = is_service;
     let credential = ask.credential;
     let request = is_service.then(Vec::new);
@@ -457,23 +456,23 @@ pub fn knock(w: &mut World, ask: &Ask) -> Knock {
     let id = w.net.conns.add(Conn { halves, local, dead, addrs, path, credential, port, request });
     note(w, End { conn: id, side: 0 }, Kind::Connection, 1, "connects to");
     if is_service {
-        return Knock::Open(id, back);
+        return ConnectOutcome::Open(id, back);
     }
     let listening = w.net.listeners.get_mut(&key).expect("it was looked up just now");
     listening.backlog.push_back(id);
     let waker = listening.waker.take();
     w.wakes.extend(waker);
-    Knock::Open(id, back)
+    ConnectOutcome::Open(id, back)
 }
 
-/// Marks who holds the accepted end.
+/// Records the process that owns the accepted end.
 pub fn adopt(w: &mut World, end: End, process: ProcKey) {
     if let Some(half) = w.net.half(end) {
         half.process = Some(process);
     }
 }
 
-/// Sends bytes; how many were taken, or `None` to wait for room.
+/// Sends data. Returns the number of bytes written, or `None` if the buffer is full.
 pub fn write(w: &mut World, end: End, bytes: &[u8], waker: &Waker) -> io::Result<Option<usize>> {
     let now = w.now;
     let Some(conn) = w.net.conns.get_mut(&end.conn) else {
@@ -517,7 +516,7 @@ pub fn write(w: &mut World, end: End, bytes: &[u8], waker: &Waker) -> io::Result
     Ok(Some(taken))
 }
 
-/// Puts what is sent into the scene. `arrives` is `None` when it was lost, `HELD` when it waits.
+/// Records a message for the timeline. `arrives` is `None` if it is lost, `HELD` if it is blocked.
 fn draw_send(w: &mut World, end: End, bytes: &[u8], arrives: Option<Nanos>) {
     let now = w.now;
     let Some(scene) = &mut w.scene else { return };
@@ -551,7 +550,7 @@ fn note_send(w: &mut World, end: End, bytes: &[u8]) {
     }
 }
 
-/// Lets the tap see what is sent; true when it swallowed the bytes.
+/// Shows a write to the tap. Returns true if the tap drops it.
 fn tapped(w: &mut World, end: End) -> bool {
     let Some(conn) = w.net.conns.get(&end.conn) else { return false };
     let Some(source) = conn.halves[end.side].machine else { return false };
@@ -559,7 +558,7 @@ fn tapped(w: &mut World, end: End) -> bool {
     answers && tap_answer(w, source, port)
 }
 
-/// Lets the tap see that a machine answers on a port of its own; true when it swallowed the bytes.
+/// Shows the tap a reply from a listening port. Returns true if the tap drops it.
 pub(crate) fn tap_answer(w: &mut World, source: MachineId, port: u16) -> bool {
     let (swallow, actions) = w.net.tap.answered(source, port);
     let now = w.now;
@@ -569,20 +568,25 @@ pub(crate) fn tap_answer(w: &mut World, source: MachineId, port: u16) -> bool {
     swallow
 }
 
-/// What a reader finds.
-pub enum Found {
-    /// Bytes, this many.
+/// Result of a read.
+pub enum ReadOutcome {
+    /// This many bytes were read.
     Bytes(usize),
-    /// The end.
+    /// End of stream.
     End,
-    /// Nothing yet.
+    /// The read would block.
     Nothing,
 }
 
-/// Takes arrived bytes, up to the room there is for them.
-pub fn read(w: &mut World, end: End, buffer: &mut ReadBuf<'_>, waker: &Waker) -> io::Result<Found> {
+/// Reads delivered data into `buffer`.
+pub fn read(
+    w: &mut World,
+    end: End,
+    buffer: &mut ReadBuf<'_>,
+    waker: &Waker,
+) -> io::Result<ReadOutcome> {
     let now = w.now;
-    let Some(conn) = w.net.conns.get_mut(&end.conn) else { return Ok(Found::End) };
+    let Some(conn) = w.net.conns.get_mut(&end.conn) else { return Ok(ReadOutcome::End) };
     let half = &mut conn.halves[end.side];
     let before = buffer.remaining();
     while buffer.remaining() > 0 {
@@ -603,10 +607,10 @@ pub fn read(w: &mut World, end: End, buffer: &mut ReadBuf<'_>, waker: &Waker) ->
         }
         let ended = half.end_arrives.is_some_and(|at| at <= now);
         if ended && half.inbox.is_empty() {
-            return Ok(Found::End);
+            return Ok(ReadOutcome::End);
         }
         half.read_waker = Some(waker.clone());
-        return Ok(Found::Nothing);
+        return Ok(ReadOutcome::Nothing);
     }
     half.inbox_len -= taken;
     let writer = conn.halves[1 - end.side].write_waker.take();
@@ -616,7 +620,7 @@ pub fn read(w: &mut World, end: End, buffer: &mut ReadBuf<'_>, waker: &Waker) ->
     } else {
         note(w, end, Kind::Read, taken as u64, "");
     }
-    Ok(Found::Bytes(taken))
+    Ok(ReadOutcome::Bytes(taken))
 }
 
 /// Whether the peer is done sending and nothing is left to read.
@@ -629,18 +633,18 @@ pub fn hung_up(w: &World, end: End) -> bool {
     reset || (ended && half.inbox.is_empty())
 }
 
-/// Ends the sending direction.
+/// Shuts down the sending direction.
 pub fn shut(w: &mut World, end: End) {
     let Some(half) = w.net.half(end) else { return };
     if half.shut {
         return;
     }
     half.shut = true;
-    say_end(w, end, false);
+    send_close(w, end, false);
 }
 
-/// Tells the peer of `end` that nothing more comes; with `reset`, that all is lost.
-fn say_end(w: &mut World, end: End, reset: bool) {
+/// Sends EOF, or a reset, to the peer of `end`.
+fn send_close(w: &mut World, end: End, reset: bool) {
     let at = arrival(w, end.other());
     let Some(peer) = w.net.half(end.other()) else { return };
     let slot = if reset { &mut peer.reset_arrives } else { &mut peer.end_arrives };
@@ -650,7 +654,7 @@ fn say_end(w: &mut World, end: End, reset: bool) {
     }
 }
 
-/// An end is closed: its stream was dropped.
+/// Closes an end whose stream was dropped.
 pub fn close(w: &mut World, end: End, reset: bool) {
     let now = w.now;
     let Some(conn) = w.net.conns.get(&end.conn) else { return };
@@ -665,9 +669,9 @@ pub fn close(w: &mut World, end: End, reset: bool) {
         let fact = u64::from(reset || unread) | 2;
         note(w, end, Kind::Connection, fact, "closes the connection to");
         if reset || unread {
-            say_end(w, end, true);
+            send_close(w, end, true);
         } else if !shut {
-            say_end(w, end, false);
+            send_close(w, end, false);
         }
     }
     if let Some(half) = w.net.half(end) {
@@ -692,7 +696,7 @@ fn forget_if_over(w: &mut World, id: ConnId) {
     }
 }
 
-/// A machine without power answers nothing, ever, on its old connections.
+/// Stops a powered-off machine from ever sending on its existing connections.
 pub fn silence(w: &mut World, machine: MachineId) {
     for conn in w.net.conns.values_mut() {
         for half in conn.halves.iter_mut().filter(|half| half.machine == Some(machine)) {
@@ -708,7 +712,7 @@ fn far_conns_of(w: &World, machine: MachineId) -> Vec<ConnId> {
     conns.map(|(id, _)| id).collect()
 }
 
-/// Both ends of every connection of a machine with others are told that it is reset.
+/// Resets a machine's remote connections at both ends.
 pub fn reset_all(w: &mut World, machine: MachineId) {
     let now = w.now;
     for conn in far_conns_of(w, machine) {
@@ -723,7 +727,7 @@ pub fn reset_all(w: &mut World, machine: MachineId) {
     }
 }
 
-/// Every connection of a machine with others goes dead: neither end hears anything of it again.
+/// Silently stops all delivery on a machine's remote connections.
 pub fn deaden_all(w: &mut World, machine: MachineId) {
     for id in far_conns_of(w, machine) {
         let Some(conn) = w.net.conns.get_mut(&id) else { continue };
@@ -745,7 +749,7 @@ pub fn deaden_all(w: &mut World, machine: MachineId) {
     }
 }
 
-/// Something arrives at one end.
+/// Handles a delivery at one end.
 pub fn arrive(w: &mut World, end: End) {
     let Some(conn) = w.net.conns.get(&end.conn) else { return };
     let half = &conn.halves[end.side];
@@ -754,10 +758,11 @@ pub fn arrive(w: &mut World, end: End) {
     let machine = half.machine.expect("both ends have a machine");
     let peer_open = !conn.halves[1 - end.side].dropped;
     if gone && had_bytes && peer_open {
-        // Nobody is there any more: a running machine answers with a reset, a dark one not at all.
+        // The socket is closed: a running machine replies with a reset, a powered-off one not at
+        // all.
         let only_the_end = conn.halves[end.side].end_arrives == Some(w.now);
         if w.machine(machine).up && !only_the_end {
-            say_end(w, end, true);
+            send_close(w, end, true);
         }
         return;
     }
@@ -765,3 +770,7 @@ pub fn arrive(w: &mut World, end: End) {
     let wakers = [half.read_waker.take(), half.write_waker.take()];
     w.wakes.extend(wakers.into_iter().flatten());
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::{ConnectOutcome as Knock, ConnectRequest as Ask, ReadOutcome as Found};

@@ -12,19 +12,18 @@ use flurm_rt::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::env::Place;
+use super::env::ProcessRef;
 use super::process::{self, ProcKey, Start};
 use super::script::{self, Plan};
 use super::{MICRO, MachineId, World, trouble, wait};
 
-/// Largest script that is looked into.
-/// `EAGAIN`, as fork says it.
+/// The errno of a failed fork.
 const EAGAIN: i32 = 11;
 const SHELLS: [&str; 4] = ["sh", "bash", "dash", "env"];
 
 /// The process table as one process sees it.
 #[derive(Clone, Debug)]
-pub struct SimProc(pub(crate) Place);
+pub struct SimProc(pub(crate) ProcessRef);
 
 /// A child process.
 #[derive(Debug)]
@@ -44,7 +43,7 @@ fn failed(stage: SpawnStage, source: io::Error) -> SpawnError {
     SpawnError { stage, source }
 }
 
-/// The file that says what a program does: the program itself, or what a shell is given.
+/// Returns the script that defines the behaviour: the program itself, or a shell's argument.
 fn script_path(spawn: &Spawn) -> PathBuf {
     let name = spawn.program.file_name().and_then(|name| name.to_str()).unwrap_or("");
     let shell = SHELLS.contains(&name);
@@ -77,7 +76,7 @@ impl SimProc {
             let disk = &mut w.machine_mut(machine).disk;
             disk.create_folder(&spawn.work_dir).map_err(|e| failed(SpawnStage::WorkDir, e))?;
             let said = if spawn.program.ends_with("sleep") {
-                // What keeps a step open that has no task of its own.
+                // The placeholder process of a step without tasks.
                 Ok(Plan { run: u64::MAX / 4, cpus: 0, ..Plan::default() })
             } else if script::is_task(spawn) {
                 Plan::of_argv(&spawn.argv)
@@ -203,8 +202,8 @@ impl Proc for SimProc {
     }
 }
 
-/// The daemon's end of a scripted process's stream: what its plan says that it writes, at once, and
-/// the end when the process has ended.
+/// The daemon's end of a scripted process's pipe: yields all planned output at once, and EOF when
+/// the process exits.
 #[derive(Debug)]
 pub struct SimPipe {
     key: ProcKey,
@@ -270,7 +269,7 @@ impl Child for SimChild {
         None
     }
 
-    /// Simulated processes are silent on their channels.
+    /// Simulated processes have no control channel.
     fn take_channel(&mut self) -> Option<SimPipe> {
         None
     }
@@ -321,7 +320,7 @@ impl Container for SimContainer {
         Ok(!inside.is_empty())
     }
 
-    /// Nobody stands still here before SIGSTOP, and no debugger runs.
+    /// Plain SIGCONT suffices: simulated processes stop only on a signal, and there is no debugger.
     async fn wake(&self) -> io::Result<bool> {
         self.signal(18).await
     }
@@ -342,7 +341,7 @@ impl Container for SimContainer {
         self.signal(9).await
     }
 
-    /// Nobody starts anything beside a daemon here.
+    /// Unsupported: only daemons start processes in a simulation.
     async fn adopt(&self, _pid: u32) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -354,7 +353,7 @@ impl Container for SimContainer {
         })
     }
 
-    /// Simulated processes take no more than they were given.
+    /// Simulated processes never exceed their limits.
     async fn hold(&self, _bounds: &flurm_base::Bounds) -> io::Result<()> {
         Ok(())
     }

@@ -11,7 +11,7 @@ use super::script::{Plan, Progress, Reaction, Step, is_task};
 use super::trace::Kind;
 use super::{Event, MachineId, Nanos, TaskFuture, World};
 
-/// A process, unique over the world and for ever.
+/// A process key: unique in the world and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProcKey(pub u32);
 
@@ -32,9 +32,9 @@ pub struct Process {
     pub machine: MachineId,
     /// Its process id.
     pub pid: u32,
-    /// Who made it.
+    /// The parent process.
     pub parent: ProcKey,
-    /// Program or component, for people.
+    /// Program or component name, for display.
     pub name: String,
     /// User it runs as.
     pub uid: u32,
@@ -46,26 +46,26 @@ pub struct Process {
     pub started: Nanos,
     /// Its script, when it is a scripted one.
     pub script: Option<Progress>,
-    /// The job facts of its environment and script.
+    /// Job details from its environment and script.
     pub job: Option<JobProcess>,
-    /// Set when it is over and still waited for.
+    /// Exit status, once it has exited and until it is reaped.
     pub ended: Option<ExitStatus>,
     /// True while some `Child` can wait for it.
     pub awaited: bool,
-    /// Who waits.
+    /// Tasks that wait for its exit.
     pub waiters: Vec<Waker>,
     /// The exit code of a component that ends by itself.
     pub leaves: u8,
 }
 
-/// What a program is started with.
+/// The parameters of a starting program.
 #[derive(Clone, Debug)]
 pub struct Start {
     /// The new process.
     pub key: ProcKey,
     /// Its machine.
     pub machine: MachineId,
-    /// As the parent asked for it.
+    /// The parent's spawn request.
     pub spawn: Spawn,
 }
 
@@ -80,12 +80,12 @@ pub struct ProcessTable {
 }
 
 impl ProcessTable {
-    /// One process.
+    /// Returns a process.
     pub fn get(&self, key: ProcKey) -> Option<&Process> {
         self.processes.get(&key)
     }
 
-    /// One process, to change.
+    /// Returns a process mutably.
     pub fn get_mut(&mut self, key: ProcKey) -> Option<&mut Process> {
         self.processes.get_mut(&key)
     }
@@ -137,7 +137,7 @@ impl ProcessTable {
         self.containers.contains(&(machine, name.to_owned()))
     }
 
-    /// Removes a container; false while something lives in it.
+    /// Removes a container. Returns false if it still has processes.
     pub fn remove_container(&mut self, machine: MachineId, name: &str) -> bool {
         let empty = self.inside(machine, name).is_empty();
         if empty {
@@ -195,7 +195,7 @@ fn fresh(w: &mut World, machine: MachineId, parent: ProcKey, name: &str) -> Proc
     }
 }
 
-/// Makes a process for a component; its tasks are started with [`super::launch`].
+/// Creates a process for a component, without starting its tasks.
 pub fn insert_component(
     w: &mut World,
     machine: MachineId,
@@ -224,8 +224,7 @@ pub fn start_component(
     key
 }
 
-/// Makes the process of a job's script, as a child of `parent`, and lets it run. What the machine
-/// saw start is returned, for the history.
+/// Starts a background child of a job's script, and returns its record for the history.
 pub fn insert_script(w: &mut World, parent: &Process, plan: Plan) -> JobProcess {
     let mut process = fresh(w, parent.machine, parent.key, &parent.name);
     (process.uid, process.gid) = (parent.uid, parent.gid);
@@ -248,7 +247,7 @@ pub fn insert_script(w: &mut World, parent: &Process, plan: Plan) -> JobProcess 
     run_script(w, process, plan)
 }
 
-/// Lets a made process run its script.
+/// Schedules the end of a scripted process and adds it to the table.
 fn run_script(w: &mut World, mut process: Process, plan: Plan) -> JobProcess {
     let key = process.key;
     let at = w.now.saturating_add(plan.run);
@@ -260,13 +259,13 @@ fn run_script(w: &mut World, mut process: Process, plan: Plan) -> JobProcess {
     job
 }
 
-/// The folder a script is in: node daemons keep each attempt's script in a folder of its own.
-fn folder_of(program: &Path) -> Option<String> {
+/// Returns the name of a script's directory, which is unique per attempt.
+fn parent_name(program: &Path) -> Option<String> {
     let folder = program.parent()?.file_name()?;
     Some(folder.to_string_lossy().into_owned())
 }
 
-/// Starts the script of a job for a component; its key and process id.
+/// Starts a job's script as a child of a component, and returns its key and pid.
 pub fn start_script(
     w: &mut World,
     parent: ProcKey,
@@ -292,7 +291,7 @@ pub fn start_script(
         machine,
         pid: process.pid,
         job: variable("SLURM_JOB_ID").and_then(|value| value.parse().ok()),
-        attempt: variable("SLURM_JOB_SLUID").or_else(|| folder_of(&spawn.program)),
+        attempt: variable("SLURM_JOB_SLUID").or_else(|| parent_name(&spawn.program)),
         key: plan.key.clone(),
         cpus: plan.cpus,
         memory_mib: plan.memory_mib,
@@ -310,7 +309,7 @@ pub fn start_script(
     (key, pid)
 }
 
-/// A process is over. A component's tasks are dropped.
+/// Ends a process, dropping its tasks if it is a component.
 pub fn end(key: ProcKey, gone: Gone) {
     let component = super::with(|w| {
         let process = w.processes.get(key)?;
@@ -320,10 +319,10 @@ pub fn end(key: ProcKey, gone: Gone) {
     if component {
         super::drop_tasks(key);
     }
-    super::with(|w| bury(w, key, gone));
+    super::with(|w| record_exit(w, key, gone));
 }
 
-fn bury(w: &mut World, key: ProcKey, gone: Gone) {
+fn record_exit(w: &mut World, key: ProcKey, gone: Gone) {
     let Some(process) = w.processes.get_mut(key) else { return };
     let gone = match gone {
         Gone::Ended(0) => Gone::Ended(ExitStatus::exited(process.leaves).0),
@@ -357,7 +356,7 @@ fn bury(w: &mut World, key: ProcKey, gone: Gone) {
     }
 }
 
-/// Nobody waits for this process any more.
+/// Marks a process as no longer awaited, and reaps it if it has exited.
 pub fn forget(w: &mut World, key: ProcKey) {
     if let Some(process) = w.processes.get_mut(key) {
         process.awaited = false;
@@ -387,7 +386,7 @@ pub fn signal(key: ProcKey, signal: i32) {
     match script.plan.reaction(signal) {
         Reaction::None => {}
         Reaction::Stop => super::with(|w| stop(w, key)),
-        Reaction::Continue => super::with(|w| go_on(w, key)),
+        Reaction::Continue => super::with(|w| resume(w, key)),
         Reaction::Die(0) => end(key, Gone::Ended((signal & 0x7f) as u32)),
         Reaction::Die(delay) => super::with(|w| {
             let at = w.now.saturating_add(delay);
@@ -407,7 +406,7 @@ fn stop(w: &mut World, key: ProcKey) {
     }
 }
 
-fn go_on(w: &mut World, key: ProcKey) {
+fn resume(w: &mut World, key: ProcKey) {
     let now = w.now;
     let Some(script) = w.processes.get_mut(key).and_then(|p| p.script.as_mut()) else { return };
     let Some(left) = script.stopped_with.take() else { return };
@@ -427,8 +426,8 @@ fn draw_power(w: &mut World, machine: MachineId, on: bool) {
     }
 }
 
-/// The machine loses power: every process is gone at once, no socket says goodbye, the disk keeps
-/// what it happens to keep.
+/// Cuts a machine's power: all processes end at once, no connection is closed, and unsynced data
+/// may be lost.
 pub fn power_off(machine: MachineId) {
     let keys = super::with(|w| {
         if !w.machine(machine).up {
@@ -456,7 +455,7 @@ pub fn power_off(machine: MachineId) {
     });
 }
 
-/// The machine has power again. Its services are started by whoever runs the world.
+/// Boots a machine. The caller starts its services.
 pub fn power_on(machine: MachineId) {
     super::with(|w| {
         assert!(!w.machine(machine).up, "a machine boots once");

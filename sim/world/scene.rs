@@ -1,20 +1,19 @@
-//! The scene: what happened between machines, as facts to draw a timeline from. It is kept only for
-//! a reader, counts for no digest, and nothing in the world looks at it.
+//! The scene: data for drawing a timeline. It is not part of the digest and never affects the run.
 
 use std::collections::BTreeMap;
 
 use super::net::{End, Link};
 use super::{MachineId, Nanos};
 
-/// Most messages a scene keeps; the first ones.
+/// Maximum number of messages; later ones are not recorded.
 const SENDS_MAX: usize = 400_000;
 
-/// Bytes that went from one machine to another in one piece.
+/// One write from one machine to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Send {
-    /// When they were sent.
+    /// Send time.
     pub at: Nanos,
-    /// When they arrive; never, when they were lost or their link stayed cut.
+    /// Arrival time; `None` if the data was lost or the link stayed cut.
     pub arrives: Option<Nanos>,
     /// Sender.
     pub source: MachineId,
@@ -24,34 +23,34 @@ pub struct Send {
     pub port: u16,
     /// Whether the sender made the connection.
     pub asks: bool,
-    /// How many bytes.
+    /// Size in bytes.
     pub bytes: usize,
     /// The connection.
     pub conn: u64,
-    /// What they say, as far as they can be read.
+    /// Description of the message; empty if it is not recognized.
     pub what: String,
 }
 
-/// A process that began or ended.
+/// The start or exit of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Life {
-    /// When.
+    /// Virtual time.
     pub at: Nanos,
-    /// Where.
+    /// The machine.
     pub machine: MachineId,
-    /// Unique number in the world.
+    /// Process key.
     pub key: u32,
     /// Its process id.
     pub pid: u32,
     /// Program or component.
     pub name: String,
-    /// The job it belongs to, and what the client calls it.
+    /// Job ID and submission key.
     pub job: Option<(Option<u32>, String)>,
-    /// How it ended; `None` when it began.
+    /// Exit description; `None` for a start.
     pub ended: Option<String>,
 }
 
-/// Everything there is to draw.
+/// All timeline data of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Scene {
     /// Messages, in the order they were sent.
@@ -66,7 +65,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// A message was sent towards `end`.
+    /// Records a message sent to `end`.
     pub(super) fn send(&mut self, end: End, send: Send, held: bool) {
         if self.sends.len() >= SENDS_MAX {
             return;
@@ -77,7 +76,7 @@ impl Scene {
         self.sends.push(send);
     }
 
-    /// What was held on its way to `end` arrives after all.
+    /// Sets the arrival time of the held messages to `end`.
     pub(super) fn release(&mut self, end: End, at: Nanos) {
         for index in self.held.remove(&end).unwrap_or_default() {
             self.sends[index].arrives = Some(at);

@@ -1,4 +1,4 @@
-//! Scripted processes: what a simulated job does, told by `#SIM` lines of its script.
+//! Scripted processes: `#SIM` lines in a job's script define its behaviour.
 //!
 //! `#SIM run=5s exit=0 ignore_term output=1024 leave=30s unkillable=2s key=c1-7 cpus=2 mem=100`
 
@@ -12,10 +12,10 @@ use super::history::{Effect, Gone};
 use super::process::{self, ProcKey};
 use super::{EventKey, MILLI, Nanos, SECOND, World};
 
-/// What a job does.
+/// The behaviour of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// How long it runs.
+    /// Run time.
     pub run: Nanos,
     /// Its exit code.
     pub exit: u8,
@@ -23,11 +23,11 @@ pub struct Plan {
     pub ignore_term: bool,
     /// After SIGTERM it takes this long to end.
     pub term_after: Nanos,
-    /// Signals take this long to work, even SIGKILL (a process stuck in the kernel).
+    /// Delay of fatal signals, including SIGKILL, as in uninterruptible sleep.
     pub unkillable: Nanos,
     /// Bytes it writes to its standard output.
     pub output: u64,
-    /// A background process it leaves behind runs this long after it.
+    /// Run time of a background process that outlives the script; 0 for none.
     pub leave: Nanos,
     /// The submission it belongs to.
     pub key: Option<String>,
@@ -54,14 +54,14 @@ impl Default for Plan {
     }
 }
 
-/// Most digits of a span's fraction.
+/// Maximum number of fractional digits in a duration.
 const FRACTION_DIGITS_MAX: usize = 9;
 
-/// Reads a span: `250ms`, `5s`, `3m`, `1.5h`. Exact to the nanosecond.
+/// Parses a duration such as `250ms`, `5s`, `3m` or `1.5h`, exact to the nanosecond.
 pub fn parse_span(text: &str) -> Result<Nanos, String> {
     let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
-    let wrong = || format!("`{text}` is not a span of time");
+    let wrong = || format!("invalid duration `{text}`");
     let unit: u128 = match unit {
         "us" => 1_000,
         "ms" => u128::from(MILLI),
@@ -79,7 +79,7 @@ pub fn parse_span(text: &str) -> Result<Nanos, String> {
     Nanos::try_from(nanos).map_err(|_| wrong())
 }
 
-/// Writes a span so that [`parse_span`] reads the same: `12.5s`.
+/// Formats a duration losslessly for [`parse_span`], such as `12.5s`.
 pub fn span_text(span: Nanos) -> String {
     let text = format!("{}.{:0width$}", span / SECOND, span % SECOND, width = FRACTION_DIGITS_MAX);
     format!("{}s", text.trim_end_matches('0').trim_end_matches('.'))
@@ -110,12 +110,12 @@ impl Plan {
             "key" => self.key = Some(value.to_owned()),
             "cpus" => self.cpus = number()? as u32,
             "mem" => self.memory_mib = number()?,
-            _ => return Err(format!("`{name}` is not something a simulated job can do")),
+            _ => return Err(format!("`{name}` is not a #SIM directive")),
         }
         Ok(())
     }
 
-    /// The script that makes a simulated job do this.
+    /// Encodes the plan as a batch script.
     pub fn script(&self) -> String {
         let ms = |span: Nanos| Duration::from_nanos(span).as_millis();
         let mut words = format!("run={}ms exit={} cpus={}", ms(self.run), self.exit, self.cpus);
@@ -143,7 +143,7 @@ impl Plan {
         format!("#!/bin/sh\n#SIM {words}\n")
     }
 
-    /// The command line that makes a task of a step do this.
+    /// Encodes the plan as a task's command line.
     pub fn argv(&self) -> Vec<String> {
         let script = self.script();
         let words = script.lines().filter_map(|line| line.strip_prefix("#SIM "));
@@ -151,7 +151,7 @@ impl Plan {
         std::iter::once(TASK_PROGRAM.to_owned()).chain(words).collect()
     }
 
-    /// Reads such a command line.
+    /// Parses the output of [`Self::argv`].
     pub fn of_argv(argv: &[String]) -> Result<Self, String> {
         let mut plan = Self::default();
         for word in argv.iter().skip(1) {
@@ -161,7 +161,7 @@ impl Plan {
     }
 }
 
-/// The program that srun is asked to run: its arguments say what it does.
+/// The program of simulated tasks; its arguments are the plan.
 const TASK_PROGRAM: &str = "/usr/bin/simulated-task";
 
 /// Whether a process is a task of a step.
@@ -172,22 +172,22 @@ pub fn is_task(spawn: &Spawn) -> bool {
 /// A step of a scripted process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It reaches its end.
+    /// Normal exit.
     Finish,
     /// A signal takes effect.
     Die(u8),
 }
 
-/// Where a scripted process stands.
+/// State of a scripted process.
 #[derive(Clone, Debug)]
 pub struct Progress {
-    /// What it does.
+    /// Its behaviour.
     pub plan: Plan,
     /// The event that will end it.
     pub next: Option<EventKey>,
     /// Time left while it is stopped.
     pub stopped_with: Option<Nanos>,
-    /// Where its standard output goes.
+    /// Path of its standard output.
     pub output: Option<PathBuf>,
 }
 
@@ -200,21 +200,21 @@ const SIGTSTP: i32 = 20;
 const SIGURG: i32 = 23;
 const SIGWINCH: i32 = 28;
 
-/// What a signal does to a scripted process.
+/// The effect of a signal on a scripted process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reaction {
-    /// Nothing.
+    /// The signal is ignored.
     None,
-    /// It stops.
+    /// The process stops.
     Stop,
-    /// It goes on.
+    /// The process continues.
     Continue,
-    /// It dies after a while.
+    /// The process dies after this delay.
     Die(Nanos),
 }
 
 impl Plan {
-    /// What a signal does.
+    /// Returns the effect of `signal`.
     pub fn reaction(&self, signal: i32) -> Reaction {
         match signal {
             0 | SIGCHLD | SIGURG | SIGWINCH => Reaction::None,
@@ -228,13 +228,13 @@ impl Plan {
     }
 }
 
-/// Makes a step of a scripted process. Called when its event is due.
+/// Handles a due event of a scripted process.
 pub fn step(key: ProcKey, step: Step) {
     let status = match step {
         Step::Finish => {
             leave_child(key);
             super::with(|w| {
-                write(w, key, LAST_WORDS);
+                write(w, key, TRAILER_BYTES);
                 let process = w.processes.get(key)?;
                 Some(ExitStatus::exited(process.script.as_ref()?.plan.exit))
             })
@@ -246,17 +246,17 @@ pub fn step(key: ProcKey, step: Step) {
     }
 }
 
-/// Bytes that a process which writes at all writes at its end.
-const LAST_WORDS: u64 = 40;
+/// Bytes that a process with output writes just before it exits.
+const TRAILER_BYTES: u64 = 40;
 
-/// Says where a process's standard output goes.
+/// Sets the path of a process's standard output.
 pub fn tie_output(w: &mut World, key: ProcKey, output: Option<PathBuf>) {
     if let Some(script) = w.processes.get_mut(key).and_then(|p| p.script.as_mut()) {
         script.output = output;
     }
 }
 
-/// Lets a process write to its standard output; one that was planned to be silent stays so.
+/// Appends to a process's standard output, unless its plan has no output.
 pub fn write(w: &mut World, key: ProcKey, bytes: u64) {
     let Some(process) = w.processes.get(key) else { return };
     let Some(script) = &process.script else { return };
@@ -265,8 +265,7 @@ pub fn write(w: &mut World, key: ProcKey, bytes: u64) {
     let machine = process.machine;
     let count = usize::try_from(bytes).expect("a job writes what fits into memory");
     let bytes: Vec<u8> = word.bytes().cycle().take(count).collect();
-    // A job does not check whether its output fits on the disk either; what was not taken was not
-    // written.
+    // Jobs ignore write errors; a failed write is left out of the expected content.
     let fits = super::trouble::writing(w, machine, true).is_ok();
     let disk = &mut w.machine_mut(machine).disk;
     let written = disk.open(&path, OpenMode::Create).and_then(|inode| {
@@ -298,16 +297,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_tells_what_the_job_does() {
+    fn plan_round_trips_through_script_and_argv() {
         let text = "#!/bin/sh\n#SBATCH -n1\n#SIM run=2.5s exit=3 ignore_term\n#SIM key=c1-7\n";
         let plan = Plan::parse(text).unwrap();
         assert_eq!((plan.run, plan.exit, plan.ignore_term), (2_500 * MILLI, 3, true));
         assert_eq!(Plan::parse(&plan.script()).unwrap(), plan);
         assert_eq!(Plan::of_argv(&plan.argv()).unwrap(), plan);
-        assert_eq!(
-            Plan::parse("#SIM dance").unwrap_err(),
-            "`dance` is not something a simulated job can do"
-        );
+        assert_eq!(Plan::parse("#SIM dance").unwrap_err(), "`dance` is not a #SIM directive");
         assert!(Plan::parse("#SIM run=5").unwrap_err().contains("needs a unit"));
     }
 

@@ -11,19 +11,19 @@ use std::task::{Context, Poll};
 use flurm_rt::{Addr, Listener, Net, Peer, PeerCredential};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::env::Place;
-use super::net::{self, Ask, ConnId, End, Found, Knock, Port};
+use super::env::ProcessRef;
+use super::net::{self, ConnId, ConnectOutcome, ConnectRequest, End, Port, ReadOutcome};
 use super::process::ProcKey;
 use super::{MachineId, Nanos, SECOND, wait};
 
-/// Connection requests are repeated after 1, 2, 4… seconds, this often.
+/// Number of connection attempts, with a backoff of 1, 2, 4… seconds.
 const CONNECT_TRIES: u32 = 7;
-/// A resolver without an answering server gives up after this long.
+/// Resolver timeout when no name server responds.
 const NAMES_WAIT: Nanos = 5 * SECOND;
 
 /// The network as one process sees it.
 #[derive(Clone, Debug)]
-pub struct SimNet(Place);
+pub struct SimNet(ProcessRef);
 
 /// A connected byte stream.
 #[derive(Debug)]
@@ -47,12 +47,12 @@ fn path_of(name: &str) -> PathBuf {
 }
 
 impl SimNet {
-    pub(crate) fn new(place: Place) -> Self {
+    pub(crate) fn new(place: ProcessRef) -> Self {
         Self(place)
     }
 
-    fn ask(&self, target: MachineId, port: Port) -> Ask {
-        let Place { machine, process } = self.0;
+    fn ask(&self, target: MachineId, port: Port) -> ConnectRequest {
+        let ProcessRef { machine, process } = self.0;
         let credential = super::with(|w| {
             let own = w.processes.get(process);
             own.map_or(PeerCredential { pid: 1, uid: 0, gid: 0 }, |own| PeerCredential {
@@ -61,7 +61,7 @@ impl SimNet {
                 gid: own.gid,
             })
         });
-        Ask { source: machine, process, target, port, credential }
+        ConnectRequest { source: machine, process, target, port, credential }
     }
 
     fn target(&self, ip: IpAddr) -> Option<MachineId> {
@@ -71,13 +71,13 @@ impl SimNet {
         super::with(|w| w.machine_at(ip))
     }
 
-    async fn connect_to(&self, ask: Ask) -> io::Result<SimStream> {
+    async fn connect_to(&self, ask: ConnectRequest) -> io::Result<SimStream> {
         if let Port::Local(_) = ask.port {
-            // Within a machine the kernel makes the connection before it returns.
+            // Unix sockets connect synchronously.
             return match super::with(|w| net::knock(w, &ask)) {
-                Knock::Open(conn, _) => Ok(SimStream(End { conn, side: 0 })),
-                Knock::Refused(_) => Err(io::ErrorKind::ConnectionRefused.into()),
-                Knock::Silence => Err(io::ErrorKind::WouldBlock.into()),
+                ConnectOutcome::Open(conn, _) => Ok(SimStream(End { conn, side: 0 })),
+                ConnectOutcome::Refused(_) => Err(io::ErrorKind::ConnectionRefused.into()),
+                ConnectOutcome::Silence => Err(io::ErrorKind::WouldBlock.into()),
             };
         }
         for attempt in 0..CONNECT_TRIES {
@@ -87,16 +87,16 @@ impl SimNet {
             });
             wait(there).await;
             match super::with(|w| net::knock(w, &ask)) {
-                Knock::Open(conn, back) => {
+                ConnectOutcome::Open(conn, back) => {
                     let stream = SimStream(End { conn, side: 0 });
                     wait(back).await;
                     return Ok(stream);
                 }
-                Knock::Refused(back) => {
+                ConnectOutcome::Refused(back) => {
                     wait(back).await;
                     return Err(io::ErrorKind::ConnectionRefused.into());
                 }
-                Knock::Silence => wait(SECOND << attempt).await,
+                ConnectOutcome::Silence => wait(SECOND << attempt).await,
             }
         }
         Err(io::ErrorKind::TimedOut.into())
@@ -108,7 +108,7 @@ impl Net for SimNet {
     type Listener = SimListener;
 
     async fn listen(&self, addr: &Addr) -> io::Result<SimListener> {
-        let Place { machine, process } = self.0;
+        let ProcessRef { machine, process } = self.0;
         let port = match addr {
             Addr::Ip(addr) => Port::Tcp(addr.port()),
             Addr::Local(path) => Port::Local(local_name(path)),
@@ -207,9 +207,9 @@ impl AsyncRead for SimStream {
             return Poll::Ready(Ok(()));
         }
         match super::with(|w| net::read(w, self.0, buffer, cx.waker())) {
-            Ok(Found::Bytes(_)) => Poll::Ready(Ok(())),
-            Ok(Found::End) => Poll::Ready(Ok(())),
-            Ok(Found::Nothing) => Poll::Pending,
+            Ok(ReadOutcome::Bytes(_)) => Poll::Ready(Ok(())),
+            Ok(ReadOutcome::End) => Poll::Ready(Ok(())),
+            Ok(ReadOutcome::Nothing) => Poll::Pending,
             Err(error) => Poll::Ready(Err(error)),
         }
     }

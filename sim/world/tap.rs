@@ -1,18 +1,18 @@
-//! What watches the traffic: triggers for faults that must hit a certain moment.
+//! The network tap: triggers faults on specific traffic.
 //!
-//! The tap sees sizes and ports as a switch would; it never looks into a component.
+//! Triggers see only machines and ports, never a component's state.
 
 use super::{Action, MachineId};
 
-/// A fault waiting for its moment.
+/// A fault that fires when a machine sends a reply.
 pub struct Trap {
-    /// The machine that has to send.
+    /// The replying machine.
     pub machine: MachineId,
-    /// On a connection to this port of it that it accepted.
+    /// The port on which it accepted the connection.
     pub port: u16,
-    /// Whether what was sent is lost.
+    /// Whether to drop the reply.
     pub swallow: bool,
-    /// What happens then.
+    /// The action to run.
     pub action: Action,
 }
 
@@ -39,7 +39,7 @@ impl Tap {
         self.traps.clear();
     }
 
-    /// A machine answers. Whether the bytes are lost, and what happens because of them.
+    /// Fires the traps that match a reply. Returns whether to drop it, and the actions to run.
     pub(super) fn answered(&mut self, source: MachineId, port: u16) -> (bool, Vec<Action>) {
         let hit = |trap: &Trap| trap.machine == source && trap.port == port;
         let (hits, rest) = std::mem::take(&mut self.traps).into_iter().partition::<Vec<_>, _>(hit);
@@ -49,14 +49,13 @@ impl Tap {
     }
 }
 
-/// What bytes look like, for the readable trace, in brackets; nothing when they begin no frame.
+/// Returns [`words`] in parentheses for the trace, or an empty string.
 pub fn describe(bytes: &[u8]) -> String {
     let words = words(bytes);
     if words.is_empty() { words } else { format!(" ({words})") }
 }
 
-/// What bytes say: the name of Slurm's message, or what a controller tells another, when they begin
-/// a frame.
+/// Describes the Slurm or Raft message that `bytes` starts with; empty if there is none.
 pub fn words(bytes: &[u8]) -> String {
     slurm_message(bytes).or_else(|| flurm_raft::describe(bytes)).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Stories that hold the world's models to their promises, told on the own engine.
+//! Tests of the network, disk, process and clock models, on our own engine.
 
 use std::cell::RefCell;
 use std::io;
@@ -13,7 +13,7 @@ use flurm_rt::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::env::{Place, SimEnv};
+use super::env::{ProcessRef, SimEnv};
 use super::history::Effect;
 use super::net::{Link, LinkFault, break_links, mend_links};
 use super::process::{self, ProcKey};
@@ -23,8 +23,8 @@ use crate::engine::{Engine, EngineNet, SimRt};
 
 type TestEnv = SimEnv;
 
-/// What simulated components tell the test.
-type Told = Arc<Mutex<Vec<String>>>;
+/// Observations recorded by the simulated components.
+type Log = Arc<Mutex<Vec<String>>>;
 
 fn world(seed: u64, machines: u8) -> World {
     let mut world = World::new(seed, true);
@@ -34,17 +34,17 @@ fn world(seed: u64, machines: u8) -> World {
     world
 }
 
-/// Runs a story; what was told, in order, and the trace's digest.
-fn tell<F>(seed: u64, story: impl FnOnce(Told) -> F + 'static) -> (Vec<String>, String)
+/// Runs `body` in a new world, and returns its observations and the trace digest.
+fn simulate<F>(seed: u64, body: impl FnOnce(Log) -> F + 'static) -> (Vec<String>, String)
 where
     F: Future<Output = ()> + 'static,
 {
-    let told = Told::default();
-    let ours = Arc::clone(&told);
-    let (world, result) = Engine::Own.run(world(seed, 3), move || Box::pin(story(ours)));
+    let log = Log::default();
+    let ours = Arc::clone(&log);
+    let (world, result) = Engine::Own.run(world(seed, 3), move || Box::pin(body(ours)));
     result.unwrap();
-    let told = told.lock().unwrap().clone();
-    (told, world.trace.digest())
+    let log = log.lock().unwrap().clone();
+    (log, world.trace.digest())
 }
 
 fn start<F>(machine: u32, name: &str, body: impl FnOnce(TestEnv) -> F) -> ProcKey
@@ -53,19 +53,19 @@ where
 {
     let machine = MachineId(machine);
     process::start_component(machine, name, (1001, 1001), |process| -> TaskFuture {
-        Box::pin(body(TestEnv::new(Place { machine, process })))
+        Box::pin(body(TestEnv::new(ProcessRef { machine, process })))
     })
 }
 
-fn say(told: &Told, text: impl Into<String>) {
-    told.lock().unwrap().push(text.into());
+fn record(log: &Log, text: impl Into<String>) {
+    log.lock().unwrap().push(text.into());
 }
 
 fn addr(machine: u8) -> Addr {
     Addr::Ip(SocketAddr::new(IpAddr::from([10, 0, 0, machine]), 7000))
 }
 
-/// Accepts and sends back whatever comes, in capitals.
+/// An echo server that replies in upper case.
 async fn echo(env: TestEnv) {
     let mut listener = env.net().listen(&Addr::Ip(([0, 0, 0, 0], 7000).into())).await.unwrap();
     loop {
@@ -97,24 +97,24 @@ fn outcome(result: io::Result<String>) -> String {
 
 #[test]
 fn bytes_come_back_and_nobody_listening_is_refused() {
-    let (told, _) = tell(1, |told| async move {
+    let (log, _) = simulate(1, |log| async move {
         start(0, "echo", echo);
-        let theirs = Arc::clone(&told);
+        let theirs = Arc::clone(&log);
         start(1, "client", |env| async move {
             wait(MILLI).await;
-            say(&theirs, outcome(ask(&env, 1, "hello").await));
-            say(&theirs, outcome(ask(&env, 2, "hello").await));
+            record(&theirs, outcome(ask(&env, 1, "hello").await));
+            record(&theirs, outcome(ask(&env, 2, "hello").await));
         });
         wait(10 * SECOND).await;
     });
-    assert_eq!(told, ["HELLO", "ConnectionRefused"]);
+    assert_eq!(log, ["HELLO", "ConnectionRefused"]);
 }
 
 #[test]
 fn a_cut_link_holds_bytes_back_until_it_heals() {
-    let (told, _) = tell(2, |told| async move {
+    let (log, _) = simulate(2, |log| async move {
         start(0, "echo", echo);
-        let theirs = Arc::clone(&told);
+        let theirs = Arc::clone(&log);
         start(1, "client", |env| async move {
             wait(MILLI).await;
             let mut stream = env.net().connect(&addr(1)).await.unwrap();
@@ -124,51 +124,51 @@ fn a_cut_link_holds_bytes_back_until_it_heals() {
             let mut answer = [0; 3];
             let waited =
                 SimRt::timeout(std::time::Duration::from_secs(60), stream.read_exact(&mut answer));
-            say(&theirs, format!("in the cut: {}", waited.await.is_err()));
+            record(&theirs, format!("in the cut: {}", waited.await.is_err()));
             mend_links(1);
             stream.read_exact(&mut answer).await.unwrap();
-            say(&theirs, String::from_utf8_lossy(&answer));
+            record(&theirs, String::from_utf8_lossy(&answer));
         });
         wait(100 * SECOND).await;
     });
-    assert_eq!(told, ["in the cut: true", "ABC"]);
+    assert_eq!(log, ["in the cut: true", "ABC"]);
 }
 
 #[test]
 fn a_killed_process_closes_its_sockets_and_keeps_what_it_wrote() {
-    let (told, _) = tell(3, |told| async move {
+    let (log, _) = simulate(3, |log| async move {
         let writer = start(0, "writer", |env| async move {
             env.fs().create_folder(Path::new("/var"), 0o755).await.unwrap();
             let file = env.fs().open(Path::new("/var/f"), OpenMode::Create).await.unwrap();
             file.write_at(0, b"kept".to_vec()).await.unwrap();
             echo(env).await;
         });
-        let theirs = Arc::clone(&told);
+        let theirs = Arc::clone(&log);
         start(1, "client", |env| async move {
             wait(MILLI).await;
             let mut stream = env.net().connect(&addr(1)).await.unwrap();
             let mut buffer = [0; 1];
             let end = stream.read(&mut buffer).await;
-            say(&theirs, format!("{end:?} {}", TestEnvNet::hung_up(&stream)));
+            record(&theirs, format!("{end:?} {}", TestEnvNet::hung_up(&stream)));
         });
         wait(SECOND).await;
         process::kill(writer);
         wait(SECOND).await;
         let bytes = with(|w| w.machine_mut(MachineId(0)).disk.peek(Path::new("/var/f")));
-        say(&told, String::from_utf8(bytes.unwrap()).unwrap());
+        record(&log, String::from_utf8(bytes.unwrap()).unwrap());
         start(0, "writer", echo);
         wait(SECOND).await;
     });
-    assert_eq!(told, ["Ok(0) true", "kept"]);
+    assert_eq!(log, ["Ok(0) true", "kept"]);
 }
 
 type TestEnvNet = EngineNet;
 
 #[test]
 fn a_machine_without_power_is_silent_and_resets_old_connections_later() {
-    let (told, _) = tell(4, |told| async move {
+    let (log, _) = simulate(4, |log| async move {
         start(0, "echo", echo);
-        let theirs = Arc::clone(&told);
+        let theirs = Arc::clone(&log);
         start(1, "client", |env| async move {
             wait(MILLI).await;
             let mut stream = env.net().connect(&addr(1)).await.unwrap();
@@ -177,15 +177,15 @@ fn a_machine_without_power_is_silent_and_resets_old_connections_later() {
             let mut buffer = [0; 1];
             let silence =
                 SimRt::timeout(std::time::Duration::from_secs(30), stream.read(&mut buffer));
-            say(&theirs, format!("silence: {}", silence.await.is_err()));
+            record(&theirs, format!("silence: {}", silence.await.is_err()));
             process::power_on(MachineId(0));
             stream.write_all(b"y").await.unwrap();
             let end = stream.read(&mut buffer).await;
-            say(&theirs, format!("{:?}", end.map_err(|error| error.kind())));
+            record(&theirs, format!("{:?}", end.map_err(|error| error.kind())));
         });
         wait(100 * SECOND).await;
     });
-    assert_eq!(told, ["silence: true", "Err(ConnectionReset)"]);
+    assert_eq!(log, ["silence: true", "Err(ConnectionReset)"]);
 }
 
 fn job(plan: &Plan, container: &str) -> Spawn {
@@ -216,28 +216,28 @@ fn job(plan: &Plan, container: &str) -> Spawn {
 
 #[test]
 fn a_job_runs_its_script_and_outlives_its_parent_but_not_the_power() {
-    let (told, _) = tell(5, |told| async move {
-        let theirs = Arc::clone(&told);
+    let (log, _) = simulate(5, |log| async move {
+        let theirs = Arc::clone(&log);
         start(0, "parent", |env| async move {
             let container = env.proc().container("job7").await.unwrap();
             let plan = Plan { run: 2 * SECOND, exit: 3, output: 5, ..Plan::default() };
             let mut child = env.proc().spawn(job(&plan, "job7")).await.unwrap();
             let status = child.wait().await.unwrap();
-            say(&theirs, format!("{status:?}"));
+            record(&theirs, format!("{status:?}"));
             let stubborn = Plan { run: 900 * SECOND, ignore_term: true, ..Plan::default() };
             let mut child = env.proc().spawn(job(&stubborn, "job7")).await.unwrap();
-            say(&theirs, format!("term: {}", container.signal(15).await.unwrap()));
+            record(&theirs, format!("term: {}", container.signal(15).await.unwrap()));
             wait(SECOND).await;
-            say(&theirs, format!("left: {}", container.pids().await.unwrap().len()));
+            record(&theirs, format!("left: {}", container.pids().await.unwrap().len()));
             container.kill().await.unwrap();
-            say(&theirs, format!("{:?}", child.wait().await.unwrap()));
+            record(&theirs, format!("{:?}", child.wait().await.unwrap()));
             env.proc().spawn(job(&stubborn, "job7")).await.unwrap();
         });
         wait(10 * SECOND).await;
         let alive = || with(|w| w.processes.alive().count());
-        say(&told, format!("alive: {}", alive()));
+        record(&log, format!("alive: {}", alive()));
         process::power_off(MachineId(0));
-        say(&told, format!("alive: {}", alive()));
+        record(&log, format!("alive: {}", alive()));
     });
     let [exited, killed] = [ExitStatus::exited(3), ExitStatus::signaled(9)];
     let expected = [
@@ -248,11 +248,11 @@ fn a_job_runs_its_script_and_outlives_its_parent_but_not_the_power() {
         "alive: 1".into(),
         "alive: 0".into(),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(log, expected);
 }
 
 #[test]
-fn the_history_tells_which_job_ran_where() {
+fn history_records_job_processes() {
     let effects = Rc::new(RefCell::new(Vec::new()));
     let (world, result) = Engine::Own.run(world(6, 1), || {
         Box::pin(async {
@@ -276,16 +276,16 @@ fn the_history_tells_which_job_ran_where() {
 }
 
 #[test]
-fn the_same_seed_tells_the_same_story_and_another_one_differs() {
+fn run_depends_only_on_the_seed() {
     let busy = |seed| {
-        tell(seed, |told| async move {
+        simulate(seed, |log| async move {
             start(0, "echo", echo);
             for name in ["a", "b", "c"] {
-                let theirs = Arc::clone(&told);
+                let theirs = Arc::clone(&log);
                 start(1, name, move |env| async move {
                     wait(MILLI).await;
                     for _ in 0..5 {
-                        say(&theirs, outcome(ask(&env, 1, name).await));
+                        record(&theirs, outcome(ask(&env, 1, name).await));
                     }
                 });
             }
@@ -298,7 +298,7 @@ fn the_same_seed_tells_the_same_story_and_another_one_differs() {
 
 #[test]
 fn a_fast_machine_wakes_early_and_its_wall_clock_is_wrong() {
-    let (told, _) = tell(11, |told| async move {
+    let (log, _) = simulate(11, |log| async move {
         with(|w| {
             let now = w.now();
             let clock = &mut w.machine_mut(MachineId(0)).clock;
@@ -310,9 +310,9 @@ fn a_fast_machine_wakes_early_and_its_wall_clock_is_wrong() {
             SimRt::sleep(std::time::Duration::from_secs(105)).await;
             let passed = with(|w| w.now()) - before;
             let wrong = env.clock().wall().0 - with(|w| w.true_wall()).0;
-            say(&told, format!("{} s, {} s", passed / SECOND, wrong / 1_000_000));
+            record(&log, format!("{} s, {} s", passed / SECOND, wrong / 1_000_000));
         });
         wait(200 * SECOND).await;
     });
-    assert_eq!(told, ["100 s, 0 s"]);
+    assert_eq!(log, ["100 s, 0 s"]);
 }

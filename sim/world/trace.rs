@@ -1,10 +1,10 @@
-//! The trace: a running hash over everything that happens, and a readable story when asked for.
+//! The trace: a running hash of all events and, optionally, a readable log of them.
 
 use std::fmt::Write as _;
 
 use super::Nanos;
 
-/// What kind of thing happened; part of the hash.
+/// The kind of an event; part of the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -16,17 +16,17 @@ pub enum Kind {
     Send,
     /// Bytes were read.
     Read,
-    /// A file or folder changed, or was synced.
+    /// A file or directory changed, or was synced.
     Disk,
     /// A process started or ended.
     Process,
     /// A fault began or ended.
     Fault,
-    /// A client asked or was answered.
+    /// A client sent a request or got a reply.
     Client,
     /// A component logged something.
     Log,
-    /// A credential was made or opened.
+    /// A credential was encoded or decoded.
     Credential,
 }
 
@@ -59,22 +59,22 @@ impl Kind {
 /// One line of the readable trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// When.
+    /// Virtual time.
     pub at: Nanos,
-    /// The number of the event, or of the one before what a component logged.
+    /// Event number; for a log message, that of the preceding event.
     pub event: u64,
-    /// Where: a host name, or `world`.
+    /// A host name, or `world`.
     pub lane: String,
-    /// What kind.
+    /// Event kind.
     pub kind: Kind,
-    /// What.
+    /// Description.
     pub text: String,
 }
 
-/// Most lines a readable trace keeps; the newest ones.
+/// Maximum number of lines; the oldest are dropped.
 const LINES_MAX: usize = 2_000_000;
 
-/// Where a story stops.
+/// A breakpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Break {
     /// At the first event at or after a moment.
@@ -95,12 +95,12 @@ impl Break {
     }
 }
 
-/// One event among the kept ones.
+/// A recorded event hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// When.
+    /// Virtual time.
     pub at: Nanos,
-    /// What kind.
+    /// Event kind.
     pub kind: Kind,
     /// The hash over all events up to this one.
     pub hash: u64,
@@ -116,13 +116,13 @@ pub struct Trace {
     hashes: Vec<Stamp>,
     keep_hashes: bool,
     breaks: Option<Break>,
-    /// The event at which the story stopped.
+    /// The event that hit the breakpoint.
     broke: Option<u64>,
     broke_now: bool,
 }
 
 impl Trace {
-    /// An empty trace. `readable` keeps a line for each event that has words.
+    /// Creates an empty trace. With `readable`, keeps a line for each event that has a description.
     pub fn new(readable: bool) -> Self {
         Self {
             hash: [0x9e37_79b9_7f4a_7c15, 0xd1b5_4a32_d192_ed03],
@@ -143,7 +143,8 @@ impl Trace {
         self.keep_hashes = true;
     }
 
-    /// Notes an event. `lane` and `text` are asked for only when someone reads.
+    /// Records an event. `words` returns its lane and text, and is called only for a readable
+    /// trace.
     pub fn note(
         &mut self,
         at: Nanos,
@@ -169,8 +170,7 @@ impl Trace {
         }
     }
 
-    /// Adds a line that is no event: what a component logged. It never counts for the digest, so
-    /// that a run with a reader and one without have the same.
+    /// Adds a component's log message. It is not hashed, so tracing does not change the digest.
     pub fn say(&mut self, at: Nanos, lane: String, text: String) {
         if self.readable {
             self.look_for_break(at, &text);
@@ -179,8 +179,7 @@ impl Trace {
         }
     }
 
-    /// Stops the story somewhere: from then on [`Trace::take_break`] says so once. For readable
-    /// traces only.
+    /// Sets a breakpoint, which [`Trace::take_break`] reports once. Only for readable traces.
     pub fn break_at(&mut self, place: Break) {
         self.breaks = Some(place);
     }
@@ -193,12 +192,12 @@ impl Trace {
         }
     }
 
-    /// Whether the story stopped since this was last asked.
+    /// Whether the breakpoint was hit since the last call.
     pub fn take_break(&mut self) -> bool {
         std::mem::take(&mut self.broke_now)
     }
 
-    /// The event at which the story stopped.
+    /// The event that hit the breakpoint.
     pub fn broke(&self) -> Option<u64> {
         self.broke
     }
@@ -226,12 +225,12 @@ impl Trace {
         format!("{:016x}{:016x}", self.hash[0], self.hash[1])
     }
 
-    /// How many events were noted.
+    /// Number of events.
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// How many events of each kind were noted.
+    /// Event counts by kind.
     pub fn kinds(&self) -> Vec<(&'static str, u64)> {
         Kind::NAMES.into_iter().zip(self.kinds[1..].iter().copied()).collect()
     }
@@ -261,7 +260,7 @@ pub fn digest_bytes(bytes: &[u8]) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// A point in virtual time as people read it: seconds and microseconds.
+/// Formats a virtual time as seconds with six decimals.
 pub fn clock_text(at: Nanos) -> String {
     let mut text = String::new();
     let micros = at / 1_000;
@@ -292,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_story_stops_once_where_it_should() {
+    fn breakpoint_fires_once() {
         let stops = |place: Break| {
             let mut trace = Trace::new(true);
             trace.break_at(place);

@@ -1,5 +1,5 @@
-//! What is wrong with a machine beside its links, its clocks and its power: its disk, its room for
-//! processes, its resolver. Several troubles add up.
+//! Machine-local faults of the disk, `fork`, the resolver and socket buffers. Overlapping faults
+//! combine to the worst value of each setting.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use super::{MachineId, Nanos, World};
 /// `EIO`.
 const EIO: i32 = 5;
 
-/// One trouble of a machine, or all of them together.
+/// One machine-local fault, or a combination of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Trouble {
@@ -20,17 +20,17 @@ pub struct Trouble {
     pub read_percent: u8,
     /// Percent of writes that fail.
     pub write_percent: u8,
-    /// No file grows and none is made.
+    /// The disk is full: files cannot grow or be created.
     pub full: bool,
     /// Added to every sync, nanoseconds.
     pub slower: Nanos,
-    /// Percent of processes that cannot be made.
+    /// Percent of forks that fail.
     pub fork_percent: u8,
-    /// Making a process takes up to so much longer, and so does its own start; nanoseconds.
+    /// Maximum extra delay of a fork, and again of the child's startup, in nanoseconds.
     pub fork_slower: Nanos,
     /// No name resolves.
     pub names_fail: bool,
-    /// Bytes that a connection to it holds, where that is less than usual.
+    /// Reduced receive buffer size.
     pub buffer_bytes: Option<usize>,
 }
 
@@ -49,7 +49,7 @@ impl Trouble {
         }
     }
 
-    /// As people read it.
+    /// Describes the fault.
     pub fn words(&self) -> String {
         let mut words = Vec::new();
         let parts = [
@@ -81,7 +81,7 @@ impl Trouble {
     }
 }
 
-/// The troubles of one machine, by their numbers.
+/// The active faults of one machine, by ID.
 #[derive(Clone, Debug, Default)]
 pub struct Troubles {
     list: Vec<(u64, Trouble)>,
@@ -89,18 +89,18 @@ pub struct Troubles {
 }
 
 impl Troubles {
-    /// All together.
+    /// The combined fault.
     pub fn sum(&self) -> Trouble {
         self.sum
     }
 
-    /// One more.
+    /// Adds a fault.
     pub fn begin(&mut self, number: u64, trouble: Trouble) {
         self.list.push((number, trouble));
         self.add_up();
     }
 
-    /// One less.
+    /// Removes a fault.
     pub fn end(&mut self, number: u64) {
         self.list.retain(|(own, _)| *own != number);
         self.add_up();
@@ -112,12 +112,12 @@ impl Troubles {
     }
 }
 
-/// Whether something that fails so often fails this time.
+/// Draws whether an operation with this failure rate fails.
 pub(super) fn strikes(w: &mut World, percent: u8) -> bool {
     percent > 0 && w.rng.trouble.below(100) < u64::from(percent)
 }
 
-/// How much longer a process takes to be made, or to begin.
+/// Draws the extra delay of a fork or a startup.
 pub(super) fn fork_delay(w: &mut World, machine: MachineId) -> Nanos {
     match w.machine(machine).troubles.sum().fork_slower {
         0 => 0,
@@ -125,7 +125,7 @@ pub(super) fn fork_delay(w: &mut World, machine: MachineId) -> Nanos {
     }
 }
 
-/// Lets a read fail.
+/// Injects read errors.
 pub(super) fn reading(w: &mut World, machine: MachineId) -> io::Result<()> {
     let percent = w.machine(machine).troubles.sum().read_percent;
     if strikes(w, percent) {
@@ -135,7 +135,7 @@ pub(super) fn reading(w: &mut World, machine: MachineId) -> io::Result<()> {
     Ok(())
 }
 
-/// Lets a write fail; `grows` when it needs room.
+/// Injects write errors. `grows` is set if the write needs free space.
 pub(super) fn writing(w: &mut World, machine: MachineId, grows: bool) -> io::Result<()> {
     let trouble = w.machine(machine).troubles.sum();
     if strikes(w, trouble.write_percent) {

@@ -1,14 +1,14 @@
-//! Work that a component gives to a thread of its own, as the planner does. Here nothing runs beside anything,
-//! but the work takes virtual time: what it began with may be out of date when its result comes.
+//! `spawn_blocking` work, such as a scheduling pass. It runs on the simulation thread but takes
+//! virtual time, so its input may be stale when the result arrives.
 
-use super::{MICRO, Nanos, even_over_logarithm, wait, with};
+use super::{MICRO, Nanos, log_uniform, wait, with};
 
-/// How long such work takes.
+/// Duration of blocking work.
 #[derive(Clone, Copy, Debug)]
 pub struct Knobs {
-    /// At least.
+    /// Lower bound.
     pub min: Nanos,
-    /// At most; the draw is even over the logarithm.
+    /// Upper bound; durations are log-uniform.
     pub max: Nanos,
 }
 
@@ -18,11 +18,11 @@ impl Default for Knobs {
     }
 }
 
-/// Does the work when its time is over.
+/// Runs `work` after a random delay.
 pub(crate) async fn beside<T>(work: impl FnOnce() -> T) -> T {
     let takes = with(|w| {
         let Knobs { min, max } = w.work_knobs;
-        even_over_logarithm(min, max, &mut w.rng.work)
+        log_uniform(min, max, &mut w.rng.work)
     });
     wait(takes).await;
     work()

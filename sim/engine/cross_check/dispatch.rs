@@ -1,4 +1,4 @@
-//! Both judges as one kernel: whichever runs the world of this thread.
+//! Dispatches to madsim or turmoil, whichever runs this thread's world.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::engine::madsim::Madsim;
 use crate::engine::turmoil::Turmoil;
 use crate::world::{MachineId, Nanos, TaskFuture};
 
-/// Other people's simulators.
+/// A cross-check engine.
 enum Which {
     Madsim,
     Turmoil,
@@ -23,19 +23,19 @@ fn chosen() -> Which {
     match Engine::running() {
         Engine::Madsim => Which::Madsim,
         Engine::Turmoil => Which::Turmoil,
-        Engine::Own => unreachable!("our own engine asks no judge"),
+        Engine::Own => unreachable!("our own engine has no external kernel"),
     }
 }
 
-/// The judge that was chosen.
+/// The [`Kernel`] of the running cross-check engine.
 #[derive(Debug)]
-pub struct Judge;
+pub struct ExternalKernel;
 
-/// A stream of either.
+/// A byte stream of either engine.
 pub trait Bytes: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Bytes for S {}
 
-impl Kernel for Judge {
+impl Kernel for ExternalKernel {
     type Sleep = Either<<Madsim as Kernel>::Sleep, <Turmoil as Kernel>::Sleep>;
     type Stream = Box<dyn Bytes>;
     type Socket = Either<<Madsim as Kernel>::Socket, <Turmoil as Kernel>::Socket>;

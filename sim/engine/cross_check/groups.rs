@@ -1,5 +1,5 @@
-//! Tasks grouped by simulated process, so that a process can be killed under any executor: the
-//! future sits in a slot that the kill empties, whatever the executor thinks of the task.
+//! Groups tasks by simulated process, so that a process can be killed on any executor: each future
+//! lives in a slot that the kill empties.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use super::Kernel;
-use crate::world::env::Place;
+use crate::world::env::ProcessRef;
 use crate::world::history::Gone;
 use crate::world::process::{self, ProcKey};
 use crate::world::{self, Launcher, MachineId, TaskFuture};
@@ -34,12 +34,12 @@ thread_local! {
     static GROUPS: RefCell<Groups> = RefCell::new(Groups::default());
 }
 
-/// Starts and ends processes under a judge.
+/// Starts and kills processes on a cross-check engine.
 #[derive(Debug)]
 pub struct GroupLauncher<K>(pub std::marker::PhantomData<fn() -> K>);
 
 impl<K: Kernel> Launcher for GroupLauncher<K> {
-    fn start(&self, place: Place, main: TaskFuture) {
+    fn start(&self, place: ProcessRef, main: TaskFuture) {
         GROUPS.with_borrow_mut(|groups| {
             let main = groups.next;
             let machine = place.machine;
@@ -68,7 +68,7 @@ fn empty(slot: &Slot) {
 }
 
 /// Adds a task to a process; a task of a dead process is dropped.
-pub(in crate::engine) fn spawn<K: Kernel>(place: Place, future: TaskFuture) {
+pub(in crate::engine) fn spawn<K: Kernel>(place: ProcessRef, future: TaskFuture) {
     let slot: Slot = Arc::new(Mutex::new(Some(future)));
     let number = GROUPS.with_borrow_mut(|groups| {
         let number = groups.next;
@@ -102,7 +102,7 @@ pub(in crate::engine) fn clear() {
 }
 
 struct Body {
-    place: Place,
+    place: ProcessRef,
     number: u64,
     slot: Slot,
 }

@@ -1,7 +1,7 @@
-//! What the judges have in common: other people's executors, timers and networks under the same
-//! machines. A kernel says how its runtime spawns, sleeps and connects; everything else is here.
+//! Code shared by the cross-check engines, madsim and turmoil, which run the same simulated
+//! machines on independent executors, timers and networks. Each implements [`Kernel`].
 //!
-//! Built with `--cfg madsim` only.
+//! Built only with `--cfg madsim`.
 
 mod dispatch;
 mod groups;
@@ -16,14 +16,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::world::{MachineId, Nanos, TaskFuture};
 
-pub use dispatch::Judge;
+pub use dispatch::ExternalKernel;
 pub use groups::GroupLauncher;
 pub(super) use groups::{clear, first_panic, spawn};
-pub use net::{JudgeListener, JudgeNet, JudgeStream};
+pub use net::{ExternalListener, ExternalNet, ExternalStream};
 
-/// Another runtime.
+/// Task, timer and TCP primitives of an external runtime.
 pub trait Kernel: std::fmt::Debug + Send + Sync + 'static {
-    /// A sleep.
+    /// A timer future.
     type Sleep: Future<Output = ()> + Send + 'static;
     /// A connected stream.
     type Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static;
@@ -55,3 +55,10 @@ pub trait Kernel: std::fmt::Debug + Send + Sync + 'static {
         addr: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    ExternalKernel as Judge, ExternalListener as JudgeListener, ExternalNet as JudgeNet,
+    ExternalStream as JudgeStream,
+};

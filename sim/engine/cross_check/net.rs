@@ -1,4 +1,4 @@
-//! `rt::Net` under a judge: TCP is the judge's own, local sockets are the world's.
+//! `rt::Net` on a cross-check engine: TCP uses the engine's network, Unix sockets use the world's.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -11,43 +11,43 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Kernel;
 use crate::engine::Engine;
-use crate::world::env::Place;
+use crate::world::env::ProcessRef;
 use crate::world::net::tap_answer;
 use crate::world::stream::{SimListener, SimNet, SimStream};
 use crate::world::{self, MachineId};
 
-/// Bytes looked at ahead of the reader to learn whether the peer is gone.
+/// Bytes to read ahead when checking whether the peer has closed.
 const AHEAD: usize = 4096;
 
 /// The network as one process sees it.
 #[derive(Debug)]
-pub struct JudgeNet<K> {
-    place: Place,
+pub struct ExternalNet<K> {
+    place: ProcessRef,
     local: SimNet,
     kernel: std::marker::PhantomData<fn() -> K>,
 }
 
-impl<K> Clone for JudgeNet<K> {
+impl<K> Clone for ExternalNet<K> {
     fn clone(&self) -> Self {
         Self::new(self.place)
     }
 }
 
-impl<K> JudgeNet<K> {
-    pub(crate) fn new(place: Place) -> Self {
+impl<K> ExternalNet<K> {
+    pub(crate) fn new(place: ProcessRef) -> Self {
         Self { place, local: SimNet::new(place), kernel: std::marker::PhantomData }
     }
 }
 
 /// A connected stream.
-pub enum JudgeStream<K: Kernel> {
-    /// The world's own: within a machine, or where no judge runs.
+pub enum ExternalStream<K: Kernel> {
+    /// A Unix socket, or any stream on our own engine.
     Local(SimStream),
-    /// Between machines.
+    /// A TCP stream of the cross-check engine.
     Tcp(Box<Mutex<Tcp<K::Stream>>>),
 }
 
-/// A TCP stream with what was read ahead.
+/// A TCP stream with a read-ahead buffer.
 pub struct Tcp<S> {
     stream: S,
     ahead: Vec<u8>,
@@ -66,36 +66,38 @@ fn inner<S>(tcp: &mut Mutex<Tcp<S>>) -> &mut Tcp<S> {
 }
 
 /// A listening socket.
-pub enum JudgeListener<K: Kernel> {
-    /// The world's own: within a machine, or where no judge runs.
+pub enum ExternalListener<K: Kernel> {
+    /// A Unix socket, or any listener on our own engine.
     Local(SimListener),
-    /// For other machines.
+    /// A TCP listener of the cross-check engine.
     Tcp(K::Socket, SocketAddr, MachineId),
 }
 
-impl<K: Kernel> Net for JudgeNet<K> {
-    type Stream = JudgeStream<K>;
-    type Listener = JudgeListener<K>;
+impl<K: Kernel> Net for ExternalNet<K> {
+    type Stream = ExternalStream<K>;
+    type Listener = ExternalListener<K>;
 
-    async fn listen(&self, addr: &Addr) -> io::Result<JudgeListener<K>> {
+    async fn listen(&self, addr: &Addr) -> io::Result<ExternalListener<K>> {
         match addr {
             Addr::Ip(addr) if Engine::running() != Engine::Own => {
                 let machine = self.place.machine;
                 let (socket, addr) = K::listen(machine, addr.port()).await?;
-                Ok(JudgeListener::Tcp(socket, addr, machine))
+                Ok(ExternalListener::Tcp(socket, addr, machine))
             }
-            Addr::Ip(_) | Addr::Local(_) => self.local.listen(addr).await.map(JudgeListener::Local),
+            Addr::Ip(_) | Addr::Local(_) => {
+                self.local.listen(addr).await.map(ExternalListener::Local)
+            }
         }
     }
 
-    async fn connect(&self, addr: &Addr) -> io::Result<JudgeStream<K>> {
+    async fn connect(&self, addr: &Addr) -> io::Result<ExternalStream<K>> {
         match addr {
             Addr::Ip(addr) if Engine::running() != Engine::Own => {
                 let machine = self.place.machine;
                 machine_at(addr.ip(), machine)?;
                 let stream = Box::pin(K::connect(machine, *addr)).await?;
                 let port = addr.port();
-                Ok(JudgeStream::Tcp(Box::new(Mutex::new(Tcp {
+                Ok(ExternalStream::Tcp(Box::new(Mutex::new(Tcp {
                     stream,
                     ahead: Vec::new(),
                     ended: false,
@@ -104,7 +106,9 @@ impl<K: Kernel> Net for JudgeNet<K> {
                     connected: true,
                 }))))
             }
-            Addr::Ip(_) | Addr::Local(_) => self.local.connect(addr).await.map(JudgeStream::Local),
+            Addr::Ip(_) | Addr::Local(_) => {
+                self.local.connect(addr).await.map(ExternalStream::Local)
+            }
         }
     }
 
@@ -112,10 +116,10 @@ impl<K: Kernel> Net for JudgeNet<K> {
         self.local.resolve(host, port).await
     }
 
-    fn hung_up(stream: &JudgeStream<K>) -> bool {
+    fn hung_up(stream: &ExternalStream<K>) -> bool {
         match stream {
-            JudgeStream::Local(stream) => SimNet::hung_up(stream),
-            JudgeStream::Tcp(tcp) => {
+            ExternalStream::Local(stream) => SimNet::hung_up(stream),
+            ExternalStream::Tcp(tcp) => {
                 let mut tcp = lock(tcp);
                 if tcp.ahead.is_empty() && !tcp.ended {
                     look_ahead(&mut tcp);
@@ -145,14 +149,14 @@ fn look_ahead<S: AsyncRead + Unpin>(tcp: &mut Tcp<S>) {
     }
 }
 
-impl<K: Kernel> Listener for JudgeListener<K> {
-    type Stream = JudgeStream<K>;
+impl<K: Kernel> Listener for ExternalListener<K> {
+    type Stream = ExternalStream<K>;
 
-    async fn accept(&mut self) -> io::Result<(JudgeStream<K>, Peer)> {
+    async fn accept(&mut self) -> io::Result<(ExternalStream<K>, Peer)> {
         match self {
             Self::Local(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                Ok((JudgeStream::Local(stream), peer))
+                Ok((ExternalStream::Local(stream), peer))
             }
             Self::Tcp(socket, own, machine) => {
                 let (stream, addr) = K::accept(socket).await?;
@@ -165,7 +169,7 @@ impl<K: Kernel> Listener for JudgeListener<K> {
                     connected: false,
                 };
                 let peer = Peer { addr: Addr::Ip(addr), credential: None };
-                Ok((JudgeStream::Tcp(Box::new(Mutex::new(tcp))), peer))
+                Ok((ExternalStream::Tcp(Box::new(Mutex::new(tcp))), peer))
             }
         }
     }
@@ -178,7 +182,7 @@ impl<K: Kernel> Listener for JudgeListener<K> {
     }
 }
 
-impl<K: Kernel> AsyncRead for JudgeStream<K> {
+impl<K: Kernel> AsyncRead for ExternalStream<K> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -203,7 +207,7 @@ impl<K: Kernel> AsyncRead for JudgeStream<K> {
     }
 }
 
-impl<K: Kernel> AsyncWrite for JudgeStream<K> {
+impl<K: Kernel> AsyncWrite for ExternalStream<K> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

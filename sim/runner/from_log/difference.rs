@@ -1,8 +1,8 @@
-//! Where two values part.
+//! Locates the first difference between two JSON values.
 
 use serde_json::Value;
 
-/// Longest part of a value that is shown.
+/// Maximum number of characters shown of a value.
 const SHOWN_MAX: usize = 120;
 
 fn short(value: &Value) -> String {
@@ -13,7 +13,7 @@ fn short(value: &Value) -> String {
     }
 }
 
-/// The first place where two values differ, in words; `None` when they are equal.
+/// Describes the first difference, or returns `None` if the values are equal.
 pub(super) fn first_difference(ours: &Value, theirs: &Value) -> Option<String> {
     differ(ours, theirs, "")
 }
@@ -57,12 +57,15 @@ mod tests {
         let ours = json!({ "jobs": { "1": { "base": "Running", "shares": [1, 2] } } });
         assert_eq!(first_difference(&ours, &ours.clone()), None);
         let theirs = json!({ "jobs": { "1": { "base": "Failed", "shares": [1, 2] } } });
-        let told = first_difference(&ours, &theirs).unwrap();
-        assert_eq!(told, "/jobs/1/base is \"Running\" by the log, \"Failed\" in the snapshot");
+        let difference = first_difference(&ours, &theirs).unwrap();
+        assert_eq!(
+            difference,
+            "/jobs/1/base is \"Running\" by the log, \"Failed\" in the snapshot"
+        );
         let longer = json!({ "jobs": { "1": { "base": "Running", "shares": [1, 2, 3] } } });
-        let told = first_difference(&ours, &longer).unwrap();
-        assert_eq!(told, "/jobs/1/shares has 2 items here, 3 there");
-        let told = first_difference(&ours, &json!({ "jobs": {}, "x": 1 })).unwrap();
-        assert_eq!(told, "/jobs/1 is in the log's state only");
+        let difference = first_difference(&ours, &longer).unwrap();
+        assert_eq!(difference, "/jobs/1/shares has 2 items here, 3 there");
+        let difference = first_difference(&ours, &json!({ "jobs": {}, "x": 1 })).unwrap();
+        assert_eq!(difference, "/jobs/1 is in the log's state only");
     }
 }

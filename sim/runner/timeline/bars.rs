@@ -1,4 +1,4 @@
-//! Spans of a timeline: from what began and ended, when.
+//! Converts start and end events into timeline intervals.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,28 @@ use crate::world::net::Link;
 use crate::world::scene::{Life, Send};
 use crate::world::{MachineId, Nanos};
 
-/// A process that lived for a while.
+/// The lifetime of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Bar {
     /// Machine.
     m: u32,
-    /// From.
+    /// Start time.
     f: Micros,
-    /// To.
+    /// End time.
     t: Micros,
     /// Program.
     n: String,
     /// Process id.
     p: u32,
-    /// Job number.
+    /// Job ID.
     j: Option<u32>,
-    /// What the client calls the job; empty for a daemon.
+    /// Submission key; empty for a daemon.
     k: String,
-    /// How it ended.
+    /// Exit description.
     e: String,
 }
 
-/// Processes as spans.
+/// Returns the lifetime of each process.
 pub(super) fn bars(lives: &[Life], end: Micros) -> Vec<Bar> {
     let mut open: BTreeMap<u32, Bar> = BTreeMap::new();
     let mut bars = Vec::new();
@@ -62,7 +62,7 @@ pub(super) fn bars(lives: &[Life], end: Micros) -> Vec<Bar> {
     bars
 }
 
-/// Machines without power.
+/// Returns the intervals in which machines had no power.
 pub(super) fn dark(power: &[(Nanos, MachineId, bool)], end: Micros) -> Vec<(u32, Micros, Micros)> {
     let mut since: BTreeMap<u32, Micros> = BTreeMap::new();
     let mut spans = Vec::new();
@@ -77,7 +77,7 @@ pub(super) fn dark(power: &[(Nanos, MachineId, bool)], end: Micros) -> Vec<(u32,
     spans
 }
 
-/// A broken link: cut (0), loses (1), slow (2).
+/// Classifies a link fault: cut (0), lossy (1), slow (2).
 fn kind(link: Link) -> u8 {
     match link {
         Link { cut: true, .. } => 0,
@@ -86,7 +86,7 @@ fn kind(link: Link) -> u8 {
     }
 }
 
-/// Links that were broken: from, to, source, target, kind.
+/// Returns link fault intervals as (from, to, source, target, kind).
 pub(super) fn links(
     changes: &[(Nanos, MachineId, MachineId, Link)],
     end: Micros,
@@ -108,10 +108,10 @@ pub(super) fn links(
     spans
 }
 
-/// Window in which the controller that asks its peers most seems to lead.
+/// Within each window, the controller that sends the most appends counts as leader.
 const WINDOW: Micros = 500_000;
 
-/// Who seemed to lead, from outside: who sent appends and heartbeats.
+/// Infers leadership intervals from the senders of appends and heartbeats.
 pub(super) fn leaders(
     machines: &[String],
     sends: &[Send],
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_end_lasts_to_the_end() {
+    fn open_intervals_end_with_the_run() {
         let on = MachineId(1);
         let power = [(1_000_000, on, false), (2_000_000, on, true), (5_000_000, on, false)];
         assert_eq!(dark(&power, 9_000), [(1, 1_000, 2_000), (1, 5_000, 9_000)]);

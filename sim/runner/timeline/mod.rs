@@ -1,5 +1,5 @@
-//! The timeline: a page that shows one run, a lane for each machine, messages as arrows, faults as
-//! shading, processes as bars. It is one file without outside parts.
+//! A self-contained HTML timeline of one run: a lane per machine, with messages as arrows, faults
+//! as shading and processes as bars.
 
 mod bars;
 
@@ -14,22 +14,22 @@ use crate::world::{MICRO, MachineId, Nanos};
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");
-/// Most lines of the story that a page holds, so that a browser can open it.
+/// Maximum number of trace lines, so that a browser can open the page.
 const LINES_MAX: usize = 60_000;
-/// Most messages that a page holds.
+/// Maximum number of messages.
 const SENDS_MAX: usize = 150_000;
 
-/// Microseconds of virtual time, for a page.
+/// Virtual time in microseconds.
 type Micros = u64;
 
 /// A message: sent, arrives (0: never), source, target, class, label, bytes, connection.
 type Arrow = (Micros, Micros, u32, u32, u8, usize, usize, u64);
 
-/// What a page is made of. Short names and arrays keep it small.
+/// The data embedded in the page. Short names and tuples keep it small.
 #[derive(Serialize)]
 struct Data {
     title: String,
-    story: String,
+    description: String,
     seed: u64,
     digest: String,
     failure: Option<String>,
@@ -39,7 +39,7 @@ struct Data {
     healed_at: Option<Micros>,
     end: Micros,
     machines: Vec<String>,
-    /// What was planned: from, to, words.
+    /// Planned faults: from, to, description.
     faults: Vec<(Micros, Micros, String)>,
     labels: Vec<String>,
     sends: Vec<Arrow>,
@@ -48,11 +48,11 @@ struct Data {
     dark: Vec<(u32, Micros, Micros)>,
     /// Broken links: from, to, source, target, kind.
     links: Vec<(Micros, Micros, u32, u32, u8)>,
-    /// Who seemed to lead: from, to, machine.
+    /// Inferred leaders: from, to, machine.
     leaders: Vec<(Micros, Micros, u32)>,
-    /// Time, machine (-1: the world), kind, words.
+    /// Trace lines: time, machine (-1 for the world), kind, text.
     lines: Vec<(Micros, i64, &'static str, String)>,
-    /// What was left out for the page's size.
+    /// Notice about data omitted to limit the page size.
     left_out: Option<String>,
 }
 
@@ -60,7 +60,7 @@ fn micros(at: Nanos) -> Micros {
     at / MICRO
 }
 
-/// Who talks to whom: clients (0), controllers and nodes (1), controllers among themselves (2).
+/// Classifies traffic: with a client (0), with a node (1), between controllers (2).
 fn class(machines: &[String], send: &Send) -> u8 {
     let is = |id: MachineId, role: &str| {
         machines.get(id.0 as usize).is_some_and(|name| name.starts_with(role))
@@ -97,8 +97,8 @@ fn sends(machines: &[String], scene: &Scene, data: &mut Data) {
 }
 
 fn lines(machines: &[String], outcome: &Outcome, data: &mut Data) {
-    let told = outcome.lines.iter().filter(|line| !is_detail(line.kind));
-    for line in told.take(LINES_MAX) {
+    let shown = outcome.lines.iter().filter(|line| !is_detail(line.kind));
+    for line in shown.take(LINES_MAX) {
         let lane = machines.iter().position(|name| *name == line.lane);
         let lane = lane.map_or(-1, |lane| lane as i64);
         data.lines.push((micros(line.at), lane, line.kind.name(), line.text.clone()));
@@ -112,7 +112,7 @@ fn left_out(outcome: &Outcome, scene: &Scene, data: &Data) -> Option<String> {
         .then(|| format!("{sends} messages and {lines} lines at the end are left out"))
 }
 
-/// The page of a run that kept its scene and its lines.
+/// Renders the page. The run must have recorded its scene and trace lines.
 pub(super) fn page(name: &str, scenario: &Scenario, outcome: &Outcome) -> String {
     let machines = outcome.machines.clone();
     let scene = outcome.scene.clone().unwrap_or_default();
@@ -131,7 +131,7 @@ pub(super) fn page(name: &str, scenario: &Scenario, outcome: &Outcome) -> String
     };
     let mut data = Data {
         title: name.to_owned(),
-        story: scenario.story.trim().replace('\n', " "),
+        description: scenario.story.trim().replace('\n', " "),
         seed: outcome.seed,
         digest: outcome.digest.clone(),
         failure: outcome.failure.as_ref().map(ToString::to_string),
@@ -153,8 +153,8 @@ pub(super) fn page(name: &str, scenario: &Scenario, outcome: &Outcome) -> String
     sends(&machines, &scene, &mut data);
     lines(&machines, outcome, &mut data);
     data.left_out = left_out(outcome, &scene, &data);
-    let json = serde_json::to_string(&data).expect("a page has texts as keys only");
-    // Nothing in the data may end the script element it stands in.
+    let json = serde_json::to_string(&data).expect("a page has only string keys");
+    // The data must not close the enclosing script element.
     let json = json.replace("</", "<\\/").replace("<!--", "<\\u0021--");
     PAGE.replace("/*STYLE*/", STYLE).replace("/*SCRIPT*/", SCRIPT).replace("/*DATA*/", &json)
 }

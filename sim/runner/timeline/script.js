@@ -25,7 +25,7 @@ const isWarning = (text) => /^(warn|error) /.test(text);
 
 // ---------------------------------------------------------------- lanes
 
-/** Gives each machine its place, and each job's process a row of its own while it lives. */
+/** Assigns a lane to each machine and a row to each live job process. */
 function layOut() {
   const lanes = D.machines.map((name, id) => ({ id, name, daemons: [], jobs: [], rows: 0, dark: [], links: [] }));
   for (const bar of D.bars) {
@@ -220,7 +220,7 @@ function sendShown(send) {
 
 let drawn = [];
 function drawSends(g) {
-  const before = 10e6; // a message is under way for less than this, as a rule
+  const before = 10e6; // typical upper bound on message latency
   const start = lowerBound(D.sends, (s) => s[0], state.from - before);
   const shown = [];
   for (let i = start; i < D.sends.length && D.sends[i][0] <= state.to; i++) {
@@ -311,7 +311,7 @@ function draw() {
     `${span < 0.01 ? (span * 1000).toFixed(3) + " ms" : span.toFixed(2) + " s"} in view · wheel: zoom · drag: move · hover: details`;
 }
 
-// ---------------------------------------------------------------- the story below
+// ---------------------------------------------------------------- trace lines
 
 const ROWS_MAX = 400;
 function tell(marked = -1) {
@@ -336,7 +336,7 @@ function tell(marked = -1) {
     for (const cell of [seconds(at), lane, text]) row.insertCell().textContent = cell;
     if (i === marked) row.scrollIntoView({ block: "center" });
   }
-  $("story-count").textContent = count > ROWS_MAX ? `${ROWS_MAX} of ${count} lines; zoom in or filter for the others` : `${count} lines`;
+  $("trace-count").textContent = count > ROWS_MAX ? `${ROWS_MAX} of ${count} lines; zoom in or filter for the others` : `${count} lines`;
 }
 
 let telling = 0;
@@ -345,7 +345,7 @@ function refresh() {
   clearTimeout(telling); telling = setTimeout(tell, 120);
 }
 
-// ---------------------------------------------------------------- moving about
+// ---------------------------------------------------------------- navigation
 
 function show(from, to) {
   const least = 200, span = Math.min(D.end, Math.max(least, to - from));
@@ -422,7 +422,7 @@ function whatIsAt(px, py) {
   if (lane && py > lane.top + LANE - 2) {
     const row = Math.floor((py - lane.top - LANE) / ROW);
     const bar = lane.jobs.find((b) => b.row === row && at >= b.f - slack && at <= b.t + slack);
-    if (bar) return { text: `job ${bar.j ?? "?"} (${bar.k}) on ${lane.name}\nprocess ${bar.p} ${bar.n}\n${seconds(bar.f)} to ${seconds(bar.t)} s, ${((bar.t - bar.f) / 1e6).toFixed(3)} s\n${bar.e === "" ? "still lives at the end" : "ended: " + bar.e}` };
+    if (bar) return { text: `job ${bar.j ?? "?"} (${bar.k}) on ${lane.name}\nprocess ${bar.p} ${bar.n}\n${seconds(bar.f)} to ${seconds(bar.t)} s, ${((bar.t - bar.f) / 1e6).toFixed(3)} s\n${bar.e === "" ? "still running at the end" : "ended: " + bar.e}` };
   }
   const send = nearestSend(px, py);
   if (send) {
@@ -464,7 +464,7 @@ function hover(event) {
   if (before !== (found && found.send)) requestAnimationFrame(draw);
 }
 
-/** A click marks the line of the story that is nearest in time, of the lane that was clicked. */
+/** A click marks the trace line that is nearest in time, of the lane that was clicked. */
 function pick(event) {
   const box = canvas.getBoundingClientRect(), at = timeAt(event.clientX - box.left), py = event.clientY - box.top;
   const lane = L.order.find((l) => py >= l.top && py <= l.top + l.height);
@@ -498,7 +498,7 @@ addEventListener("keydown", (event) => {
 });
 addEventListener("resize", refresh);
 
-// ---------------------------------------------------------------- the head of the page
+// ---------------------------------------------------------------- page header
 
 for (const choice of [...CLASSES, HEARTBEATS, LOGS]) {
   const label = document.createElement("label"), box = document.createElement("input"), swatch = document.createElement("span");
@@ -511,7 +511,7 @@ $("title").textContent = `${D.title}, seed ${D.seed}`;
 document.title = `${D.title}, seed ${D.seed}`;
 $("verdict").textContent = D.failure ?? "passed";
 $("verdict").classList.toggle("bad", D.failure !== null);
-$("story").textContent = D.story + (D.left_out ? ` (${D.left_out})` : "");
+$("description").textContent = D.description + (D.left_out ? ` (${D.left_out})` : "");
 for (const reason of D.reasons) { const row = document.createElement("div"); row.textContent = "waiting: " + reason; $("reasons").append(row); }
 // "#12.5-14" opens at these seconds.
 const place = /^#([\d.]+)-([\d.]+)$/.exec(location.hash);

@@ -1,7 +1,6 @@
-//! Attaching to a running step: what a node daemon asks of the step daemon for sattach.
+//! Messages between the node daemon and a step daemon for `sattach`.
 //!
-//! Both belong to the same installation but perhaps not to the same release of it, so that what they
-//! say to each other carries a format.
+//! The two may run different FLURM versions, so each message carries a format number.
 
 use std::net::IpAddr;
 
@@ -13,74 +12,74 @@ const ORDER_KIND: [u8; 6] = *b"FLMATO";
 const ANSWER_KIND: [u8; 6] = *b"FLMATA";
 const FORMAT: u16 = 1;
 
-/// Largest order or answer, bytes: a key that is a token of a user in thousands of groups.
+/// Maximum message size in bytes. The I/O key may be the token of a user in thousands of groups.
 pub const BYTES_MAX: usize = 2 << 20;
 
-/// Another program that wants the step's output, gives it input, and hears of its tasks.
+/// Request to connect another client to the step's standard streams and task exit messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachOrder {
-    /// Where it is.
+    /// The client's address.
     pub client: IpAddr,
-    /// Where it takes input and output.
+    /// The client's ports for standard I/O.
     pub io_ports: Vec<u16>,
-    /// Where it hears of tasks.
+    /// The client's ports for task exit messages.
     pub response_ports: Vec<u16>,
-    /// What proves this node to it.
+    /// Key that authenticates this node's I/O connection.
     pub io_key: Option<String>,
-    /// The protocol number of its release.
+    /// The client's protocol version.
     pub release: u16,
 }
 
 impl AttachOrder {
-    /// The client's port for a node among those it listens on.
+    /// Selects the client port that node `node_id` uses.
     pub fn port_among(ports: &[u16], node_id: u32) -> Option<u16> {
         ports.get((node_id as usize).checked_rem(ports.len())?).copied()
     }
 
-    /// The bytes for the step daemon.
+    /// Encodes the request.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(ORDER_KIND, FORMAT, self)
     }
 
-    /// Reads them.
+    /// Decodes a request.
     ///
     /// # Errors
-    /// When they are no order of this format.
+    /// The record is corrupt or has another kind or format.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(ORDER_KIND, FORMAT, bytes)
     }
 }
 
-/// A task that runs.
+/// A running task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunningTask {
-    /// Its number within the step.
+    /// Global task ID.
     pub task: u32,
-    /// Its process.
+    /// Process ID.
     pub pid: u32,
-    /// Its program, as it was named.
+    /// Program name as given to srun.
     pub program: String,
 }
 
-/// What a step daemon answers.
+/// A step daemon's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attached {
-    /// 0, or why the client was not attached.
+    /// Slurm errno; 0 on success.
     pub errno: u32,
-    /// The tasks that still run, of whose ends the client will hear.
+    /// Tasks still running. The client is notified when they exit.
     pub tasks: Vec<RunningTask>,
 }
 
 impl Attached {
-    /// The bytes for the node daemon.
+    /// Encodes the reply.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(ANSWER_KIND, FORMAT, self)
     }
 
-    /// Reads them.
+    /// Decodes a reply.
     ///
     /// # Errors
-    /// When they are no answer of this format.
+    /// The record is corrupt or has another kind or format.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(ANSWER_KIND, FORMAT, bytes)
     }

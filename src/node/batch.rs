@@ -1,7 +1,7 @@
-//! A batch job as the node sees it: the order to run it, and what exactly to start.
+//! Launch order of a batch job, and the process specification derived from it.
 //!
-//! The environment is that of slurmd 22.05 and later for a batch step (srun(1) and sbatch(1), "output
-//! environment variables"), on top of what the controller passed on from the submitter.
+//! The submitter's environment is extended as slurmd 22.05 and later do for a batch step (srun(1)
+//! and sbatch(1), "output environment variables").
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::pattern::{self, Names};
 use crate::record;
 
-/// `open_mode` asking for appending (slurm.h, `OPEN_MODE_APPEND`).
+/// `--open-mode=append` (slurm.h, `OPEN_MODE_APPEND`).
 pub const OPEN_MODE_APPEND: u8 = 1;
 /// Marks a memory amount as per CPU (slurm.h, `MEM_PER_CPU`).
 pub const MEM_PER_CPU: u64 = 0x8000_0000_0000_0000;
-/// How long a job without time limit says that it lasts (`job_end_time_reset`).
+/// Duration reported for a job without a time limit (`job_end_time_reset`).
 const UNLIMITED: Span = Span::secs(365 * 24 * 60 * 60);
 /// Longest environment entry passed to a job, in bytes: the kernel's own limit for one string.
 const ENTRY_MAX: usize = 128 * 1024;
@@ -25,7 +25,7 @@ const LAUNCH_FORMAT: u16 = 6;
 const EXIT_KIND: [u8; 6] = *b"FLMEXT";
 const EXIT_FORMAT: u16 = 1;
 
-/// When a job ends, as its tasks are told (`SLURM_JOB_END_TIME`); `end` is `None` without time limit.
+/// Returns `SLURM_JOB_END_TIME`. `end` is `None` for a job without a time limit.
 pub fn end_told(start: Time, end: Option<Time>) -> Time {
     end.unwrap_or(start + UNLIMITED)
 }
@@ -53,11 +53,11 @@ pub struct BatchOrder {
     pub node_name: String,
     /// CPUs allocated on each node, run-length encoded in node order: (CPUs, nodes).
     pub cpus_per_node: Vec<(u16, u32)>,
-    /// Number of tasks asked for (0 when not).
+    /// `--ntasks`; 0 if not given.
     pub ntasks: u32,
-    /// CPUs per task (0 when not asked for).
+    /// `--cpus-per-task`; 0 if not given.
     pub cpus_per_task: u16,
-    /// Memory asked for, in MB, with [`MEM_PER_CPU`].
+    /// Requested memory in MB, possibly flagged with [`MEM_PER_CPU`].
     pub pn_min_memory: u64,
     /// Partition.
     pub partition: String,
@@ -75,7 +75,7 @@ pub struct BatchOrder {
     pub script: String,
     /// Arguments, the script's submitted name first.
     pub argv: Vec<String>,
-    /// The submitter's environment and what the controller added.
+    /// The submitter's environment plus the controller's variables.
     pub environment: Vec<String>,
     /// Working directory.
     pub work_dir: String,
@@ -91,32 +91,32 @@ pub struct BatchOrder {
     pub tres_per_task: Option<String>,
     /// When the attempt started.
     pub start_time: Time,
-    /// When its time limit ends it; `None` without limit.
+    /// When the time limit expires; `None` if unlimited.
     pub end_time: Option<Time>,
-    /// CPUs that it may run on; none where it is not bound.
+    /// CPU affinity; empty if unbound.
     pub cpus: BitSet,
-    /// Memory that it has here, MB; 0 where that is not handed out.
+    /// Memory allocated on this node in MB; 0 if memory is not a consumable resource.
     pub memory_mb: u64,
-    /// What it and its job are held to by the kernel.
+    /// Cgroup limits of the script and its job.
     pub holds: CgroupLimits,
-    /// Where this node is among the switches.
+    /// This node's topology address.
     pub address: NodeAddress,
-    /// `--container`: the folder of an OCI bundle.
+    /// `--container`: the OCI bundle directory.
     pub container: Option<String>,
-    /// `--oom-kill-step`: all of it ends when a process of it lacks memory.
+    /// `--oom-kill-step`: kill the whole step if one process is OOM-killed.
     pub ends_together: bool,
 }
 
-/// Where a node is among the switches, and what the parts of that are.
+/// A node's position in the network topology (`SLURM_TOPOLOGY_ADDR`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddress {
-    /// Names with dots between, the node's own last.
+    /// Dot-separated switch names, then the node name.
     pub names: String,
-    /// `switch` or `node` for each of them.
+    /// `switch` or `node` for each component.
     pub pattern: String,
 }
 
-/// What the node knows besides the order.
+/// Node-local inputs of [`BatchOrder::start`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts<'a> {
     /// The machine's host name.
@@ -125,11 +125,11 @@ pub struct Facts<'a> {
     pub cluster_name: &'a str,
     /// Path of slurm.conf as the job should see it.
     pub slurm_conf: &'a str,
-    /// Where the script was written.
+    /// Path of the spooled script.
     pub script_path: &'a str,
 }
 
-/// What to start.
+/// Specification of the batch script's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     /// Arguments; the first is the script's path, which is also the program.
@@ -161,7 +161,7 @@ impl BatchOrder {
         self.variable("SLURM_JOB_NAME").unwrap_or("sbatch")
     }
 
-    /// Decides everything about the process to start.
+    /// Builds the process specification.
     pub fn start(&self, facts: &Facts<'_>) -> Start {
         let names = self.names(facts.hostname);
         let expand = |name: &String| pattern::expand(name, &names);
@@ -203,7 +203,7 @@ impl BatchOrder {
         let mut limits = Vec::new();
         for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
             let Some(name) = key.strip_prefix("SLURM_RLIMIT_") else { continue };
-            // `--propagate` marks the values of the limits that the user asked for.
+            // `--propagate` prefixes the limits that the user named with `U`.
             let value = value.strip_prefix('U').unwrap_or(value);
             if let Ok(value) = value.parse::<u64>() {
                 limits.push((name.to_owned(), value));
@@ -332,23 +332,23 @@ impl BatchOrder {
         }
     }
 
-    /// The bytes of the launch record in the node's spool.
+    /// Encodes the launch record.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(LAUNCH_KIND, LAUNCH_FORMAT, self)
     }
 
-    /// Reads a launch record; a damaged one is an error.
+    /// Decodes a launch record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(LAUNCH_KIND, LAUNCH_FORMAT, bytes)
     }
 }
 
-/// How an attempt's batch script ended, as the step daemon records it.
+/// Exit record of a batch script, written by the step daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchEnd {
     /// Wait status of the script (0 when it never started).
     pub status: u32,
-    /// Slurm's error number when the node could not run it, else 0.
+    /// Slurm errno if the node could not run the script, else 0.
     pub slurm_rc: u32,
     /// When it ended.
     pub ended_at: Time,
@@ -361,12 +361,12 @@ pub struct BatchEnd {
 }
 
 impl BatchEnd {
-    /// The bytes of the exit record.
+    /// Encodes the exit record.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(EXIT_KIND, EXIT_FORMAT, self)
     }
 
-    /// Reads an exit record; a damaged one is an error.
+    /// Decodes an exit record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(EXIT_KIND, EXIT_FORMAT, bytes)
     }

@@ -1,9 +1,8 @@
-//! Which CPUs of its machine a task may run on, as task/affinity decides it (srun(1), `--cpu-bind`).
+//! CPU binding as task/affinity does it (srun(1), `--cpu-bind`).
 //!
-//! Input: the cores that a credential grants, what srun asks for, and how the machine is built.
-//! Output: a CPU mask for each task, also as the text that tasks find in `SLURM_CPU_BIND`. Nodes may
-//! be configured with more CPUs than their machine has: those are counted anew from the first, as
-//! slurmd does it, so that a mask is never empty.
+//! Computes a CPU mask for each task, and `SLURM_CPU_BIND`, from the allocated cores, srun's
+//! options and the CPU topology. If a node is configured with more CPUs than the machine has, CPU
+//! IDs wrap around as in slurmd, so a mask is never empty.
 
 use flurm_base::BitSet;
 use flurm_wire::Bits;
@@ -13,45 +12,45 @@ use crate::cpu_layout::{Layout, lay_out};
 
 /// Slurm's encoding of `--cpu-bind` (slurm.h, `CPU_BIND_*`).
 pub mod bind {
-    /// Each task says how it was bound.
+    /// Report each task's binding.
     pub const VERBOSE: u32 = 1 << 0;
-    /// To threads.
+    /// Bind to threads.
     pub const THREADS: u32 = 1 << 1;
-    /// To cores.
+    /// Bind to cores.
     pub const CORES: u32 = 1 << 2;
-    /// To sockets.
+    /// Bind to sockets.
     pub const SOCKETS: u32 = 1 << 3;
-    /// To NUMA domains.
+    /// Bind to NUMA domains.
     pub const DOMAINS: u32 = 1 << 4;
-    /// Not at all.
+    /// Do not bind.
     pub const NONE: u32 = 1 << 5;
-    /// To the CPU with the task's number.
+    /// `rank`: bind to the CPU with the task's local ID.
     pub const RANK: u32 = 1 << 6;
-    /// To the CPUs of a list.
+    /// `map_cpu`: bind to listed CPUs.
     pub const MAP: u32 = 1 << 7;
-    /// To the masks of a list.
+    /// `mask_cpu`: bind to listed CPU masks.
     pub const MASK: u32 = 1 << 8;
-    /// To the NUMA domain with the task's number.
+    /// `rank_ldom`: bind to the NUMA domain with the task's local ID.
     pub const DOMAIN_RANK: u32 = 1 << 9;
-    /// To the NUMA domains of a list.
+    /// `map_ldom`: bind to listed NUMA domains.
     pub const DOMAIN_MAP: u32 = 1 << 10;
-    /// To the masks of NUMA domains of a list.
+    /// `mask_ldom`: bind to listed masks of NUMA domains.
     pub const DOMAIN_MASK: u32 = 1 << 11;
-    /// One thread of each core.
+    /// Use one thread per core.
     pub const ONE_THREAD: u32 = 1 << 13;
-    /// What a task is bound to.
+    /// Bits that select the granularity of automatic binding.
     pub const TO: u32 = THREADS | CORES | SOCKETS | DOMAINS;
-    /// What says itself which CPUs.
+    /// Bits that select an explicit binding.
     pub const BY_HAND: u32 = NONE | RANK | MAP | MASK | DOMAIN_RANK | DOMAIN_MAP | DOMAIN_MASK;
 }
 
-const TO_WORDS: [(u32, &str); 4] = [
+const GRANULARITY_KEYWORDS: [(u32, &str); 4] = [
     (bind::THREADS, "threads"),
     (bind::CORES, "cores"),
     (bind::SOCKETS, "sockets"),
     (bind::DOMAINS, "ldoms"),
 ];
-const BY_HAND_WORDS: [(u32, &str); 7] = [
+const EXPLICIT_KEYWORDS: [(u32, &str); 7] = [
     (bind::NONE, "none"),
     (bind::RANK, "rank"),
     (bind::MAP, "map_cpu:"),
@@ -60,10 +59,10 @@ const BY_HAND_WORDS: [(u32, &str); 7] = [
     (bind::DOMAIN_MAP, "map_ldom:"),
     (bind::DOMAIN_MASK, "mask_ldom:"),
 ];
-/// CPUs that the kernel tells apart (`CPU_SETSIZE`).
+/// Size of an affinity mask (`CPU_SETSIZE`).
 const CPUS_MAX: u32 = 1024;
 
-/// How a node's machine is built.
+/// CPU topology of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     /// Sockets, as configured.
@@ -74,22 +73,22 @@ pub struct Topology {
     pub threads_per_core: u32,
     /// Whether each core counts as one CPU, though it has several threads.
     pub one_thread: bool,
-    /// The machine's own CPUs: socket after socket, core after core. Never empty.
+    /// Kernel CPU IDs, sorted by socket and core. Never empty.
     pub order: Vec<u32>,
-    /// The CPUs of each NUMA domain; none where the machine does not say.
+    /// CPUs of each NUMA domain; empty if unknown.
     pub domains: Vec<BitSet>,
 }
 
-/// What a step asks for on a node, and what it was granted.
+/// A step's binding options and allocated cores on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wish {
+pub struct BindRequest {
     /// See [`bind`].
     pub kind: u32,
     /// CPUs, masks or domains, separated by commas.
     pub list: Option<String>,
-    /// Tasks here.
+    /// Number of tasks on this node.
     pub tasks: u32,
-    /// CPUs of each.
+    /// `--cpus-per-task`.
     pub cpus_per_task: u32,
     /// `--ntasks-per-core`; 0 for any.
     pub tasks_per_core: u32,
@@ -101,16 +100,16 @@ pub struct Wish {
     pub distribution: u32,
     /// Tasks may share CPUs.
     pub overcommit: bool,
-    /// Cores granted here, numbered socket after socket.
+    /// Allocated cores, numbered in socket order.
     pub cores: BitSet,
-    /// How many cores the node is said to have.
+    /// The node's core count according to the credential.
     pub cores_said: u32,
-    /// What to bind to where nobody says (`TaskPluginParam`), and whether blocks are usual
+    /// Site defaults: binding granularity (`TaskPluginParam`) and block distribution
     /// (`CR_CORE_DEFAULT_DIST_BLOCK`).
     pub usual: (u32, bool),
 }
 
-/// How tasks are bound, in the words that they find in their environment.
+/// A resolved binding, in the form exported as `SLURM_CPU_BIND`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
     /// See [`bind`]; 0 binds nothing.
@@ -120,15 +119,15 @@ pub struct Binding {
 }
 
 impl Topology {
-    /// How many CPUs the machine has.
+    /// Number of CPUs of the machine.
     fn size(&self) -> u32 {
         u32::try_from(self.order.len()).unwrap_or(CPUS_MAX).clamp(1, CPUS_MAX)
     }
 
-    /// The CPUs of cores, numbered in the order of the machine's.
-    fn cpus_of(&self, cores: &BitSet, said: u32) -> BitSet {
+    /// Returns the abstract CPU IDs (indices into `order`) of `cores`.
+    fn cpus_of(&self, cores: &BitSet, core_count: u32) -> BitSet {
         let (size, threads) = (self.size(), self.threads_per_core.max(1));
-        let real = (self.sockets * self.cores_per_socket).min(said).max(1);
+        let real = (self.sockets * self.cores_per_socket).min(core_count).max(1);
         let mut cpus = BitSet::new();
         for core in cores.iter().filter_map(|core| u32::try_from(core).ok()) {
             let core = core % real;
@@ -139,27 +138,27 @@ impl Topology {
         cpus
     }
 
-    /// From the order of the machine's CPUs to their own numbers.
-    fn named(&self, cpus: &BitSet) -> BitSet {
-        let mut named = BitSet::new();
+    /// Maps abstract CPU IDs to kernel CPU IDs.
+    fn kernel_ids(&self, cpus: &BitSet) -> BitSet {
+        let mut kernel_ids = BitSet::new();
         let all = cpus.iter().filter_map(|at| self.order.get(at));
-        all.for_each(|cpu| _ = named.insert(*cpu as usize));
-        named
+        all.for_each(|cpu| _ = kernel_ids.insert(*cpu as usize));
+        kernel_ids
     }
 
-    /// The CPUs of a domain, counted anew from the first where there are fewer.
+    /// Returns the CPUs of a NUMA domain. The index wraps around.
     fn domain(&self, number: u32) -> BitSet {
         if self.domains.is_empty() {
             let cores = self.cores_per_socket as usize;
             let socket = (number % self.sockets.max(1)) as usize;
             let mut all = BitSet::new();
             (socket * cores..(socket + 1) * cores).for_each(|core| _ = all.insert(core));
-            return self.named(&self.cpus_of(&all, u32::MAX));
+            return self.kernel_ids(&self.cpus_of(&all, u32::MAX));
         }
         self.domains[number as usize % self.domains.len()].clone()
     }
 
-    /// With all CPUs of the domains that a mask touches.
+    /// Widens `mask` to all NUMA domains that it intersects.
     fn whole_domains(&self, mask: &BitSet) -> BitSet {
         let mut whole = mask.clone();
         self.domains.iter().filter(|cpus| cpus.intersects(mask)).for_each(|cpus| {
@@ -175,7 +174,7 @@ impl Topology {
     }
 }
 
-/// What is granted here, counted.
+/// Allocated CPUs, with counts of whole and partial sockets and cores.
 struct Granted {
     cpus: BitSet,
     whole_node: bool,
@@ -223,64 +222,64 @@ impl Granted {
 }
 
 impl Binding {
-    /// A batch script may use all that its job has on the node.
+    /// Binds a batch script to all of its job's cores on the node.
     pub fn of_batch(topology: &Topology, cores: &BitSet, cores_said: u32) -> Self {
-        let cpus = topology.named(&topology.cpus_of(cores, cores_said));
+        let cpus = topology.kernel_ids(&topology.cpus_of(cores, cores_said));
         match cpus.is_empty() {
             true => Self::default(),
             false => Self { kind: bind::MASK, list: Some(topology.mask(&cpus)) },
         }
     }
 
-    /// How a step's tasks are bound.
+    /// Resolves the binding of a step's tasks.
     ///
     /// # Errors
-    /// What is wrong with the wish, in slurmd's words.
-    pub fn of_step(topology: &Topology, wish: &Wish) -> Result<Self, String> {
-        let mut kind = wish.kind;
+    /// A message for the user if the request cannot be satisfied.
+    pub fn of_step(topology: &Topology, request: &BindRequest) -> Result<Self, String> {
+        let mut kind = request.kind;
         if topology.one_thread {
             kind |= bind::ONE_THREAD;
         }
-        let granted = Granted::of(topology.cpus_of(&wish.cores, wish.cores_said), topology);
+        let granted = Granted::of(topology.cpus_of(&request.cores, request.cores_said), topology);
         if kind & bind::BY_HAND != 0 {
-            return by_hand(topology, wish, kind, &granted);
+            return explicit_binding(topology, request, kind, &granted);
         }
         if kind & bind::TO == 0 {
-            let cpus = wish.tasks.saturating_mul(wish.cpus_per_task);
+            let cpus = request.tasks.saturating_mul(request.cpus_per_task);
             kind |= match cpus {
                 _ if cpus == granted.sockets && granted.parts_of_sockets == 0 => bind::SOCKETS,
                 _ if cpus == granted.cores && granted.parts_of_cores == 0 => bind::CORES,
                 _ if cpus as usize == granted.cpus.len() => bind::THREADS,
-                _ => wish.usual.0 & bind::TO,
+                _ => request.usual.0 & bind::TO,
             };
         }
         if kind & bind::TO == 0 {
-            let list = topology.mask(&topology.named(&granted.cpus));
+            let list = topology.mask(&topology.kernel_ids(&granted.cpus));
             return Ok(Self { kind: kind | bind::MASK, list: Some(list) });
         }
         let layout = Layout {
             kind,
-            tasks: wish.tasks,
-            cpus_per_task: wish.cpus_per_task,
-            tasks_per_core: wish.tasks_per_core,
-            tasks_per_socket: wish.tasks_per_socket,
-            threads_per_core: match (wish.threads_per_core, kind & bind::ONE_THREAD) {
+            tasks: request.tasks,
+            cpus_per_task: request.cpus_per_task,
+            tasks_per_core: request.tasks_per_core,
+            tasks_per_socket: request.tasks_per_socket,
+            threads_per_core: match (request.threads_per_core, kind & bind::ONE_THREAD) {
                 (0, 0) => 0,
                 (0, _) => 1,
                 (given, _) => given,
             },
-            distribution: wish.distribution,
-            in_blocks: wish.usual.1,
+            distribution: request.distribution,
+            in_blocks: request.usual.1,
         };
         let Some(masks) = lay_out(topology, &layout, &granted.cpus) else {
-            if wish.overcommit {
-                let list = topology.mask(&topology.named(&granted.cpus));
+            if request.overcommit {
+                let list = topology.mask(&topology.kernel_ids(&granted.cpus));
                 return Ok(Self { kind: kind & bind::VERBOSE | bind::MASK, list: Some(list) });
             }
-            return Err("the CPUs of the step do not suffice for its tasks".into());
+            return Err("the step has too few CPUs for its tasks".into());
         };
         let mask = |cpus: &BitSet| {
-            let cpus = topology.named(cpus);
+            let cpus = topology.kernel_ids(cpus);
             let cpus = if kind & bind::DOMAINS == 0 { cpus } else { topology.whole_domains(&cpus) };
             topology.mask(&cpus)
         };
@@ -288,7 +287,7 @@ impl Binding {
         Ok(Self { kind: kind & !bind::TO | bind::MASK, list: Some(list.join(",")) })
     }
 
-    /// The CPUs of a task, by its number on the node; `None` where it is not bound.
+    /// Returns the CPUs of the task with this local ID; `None` if unbound.
     pub fn cpus(&self, topology: &Topology, task: u32) -> Option<BitSet> {
         if self.kind & bind::NONE != 0 {
             return None;
@@ -316,7 +315,7 @@ impl Binding {
         }
     }
 
-    /// What a task says of its CPUs where it is asked to (`--cpu-bind=verbose`).
+    /// Returns the task's `--cpu-bind=verbose` line, if requested.
     pub fn said(
         &self,
         node: &str,
@@ -334,8 +333,8 @@ impl Binding {
             (bind::DOMAIN_MAP, "LDMAP "),
             (bind::DOMAIN_MASK, "LDMASK"),
         ];
-        let named = kinds.iter().find(|(bit, _)| self.kind & bit != 0);
-        let (name, action) = match named {
+        let found = kinds.iter().find(|(bit, _)| self.kind & bit != 0);
+        let (name, action) = match found {
             _ if self.kind & bind::NONE != 0 => ("NONE", ""),
             Some((_, name)) => (*name, " set"),
             None => ("NULL", ""),
@@ -346,7 +345,7 @@ impl Binding {
         ))
     }
 
-    /// `SLURM_CPU_BIND` and its kin; nothing where nobody said anything of binding.
+    /// Returns the `SLURM_CPU_BIND*` variables; empty without a binding.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         if self.kind == 0 {
             return Vec::new();
@@ -355,8 +354,10 @@ impl Binding {
         let first = |words: &[(u32, &'static str)]| {
             words.iter().find(|(bit, _)| self.kind & bit != 0).map(|(_, word)| *word)
         };
-        let words: Vec<&str> =
-            [first(&TO_WORDS), first(&BY_HAND_WORDS)].into_iter().flatten().collect();
+        let words: Vec<&str> = [first(&GRANULARITY_KEYWORDS), first(&EXPLICIT_KEYWORDS)]
+            .into_iter()
+            .flatten()
+            .collect();
         let (kind, list) = (words.join(","), self.list.clone().unwrap_or_default());
         let whole = match kind.is_empty() {
             true => verbose.to_owned(),
@@ -371,29 +372,29 @@ impl Binding {
     }
 }
 
-/// Binds as somebody says CPU by CPU, as far as those are granted.
-fn by_hand(
+/// Resolves an explicit binding, which must stay within the allocation.
+fn explicit_binding(
     topology: &Topology,
-    wish: &Wish,
+    request: &BindRequest,
     kind: u32,
     granted: &Granted,
 ) -> Result<Binding, String> {
-    let own = topology.named(&granted.cpus);
+    let own = topology.kernel_ids(&granted.cpus);
     let mask = topology.mask(&own);
     let outside =
         || format!("CPU binding outside of job step allocation, allocated CPUs are: {mask}.");
     if kind & (bind::MAP | bind::MASK) == 0 {
         if granted.whole_node {
-            return Ok(Binding { kind, list: wish.list.clone() });
+            return Ok(Binding { kind, list: request.list.clone() });
         }
         if kind & bind::NONE == 0 {
             return Err(format!("Entire node must be allocated for {}", words(kind)));
         }
-        // What others have is kept from it all the same.
+        // `none` still confines tasks to the allocation.
         let kind = kind & !bind::BY_HAND | bind::MASK;
         return Ok(Binding { kind, list: Some(mask) });
     }
-    let list = wish.list.as_deref().filter(|list| !list.is_empty());
+    let list = request.list.as_deref().filter(|list| !list.is_empty());
     let list = list.ok_or("No list of CPUs was given to --cpu-bind")?;
     let inside = |item: &str| match kind & bind::MAP != 0 {
         true => number_of(item).filter(|cpu| own.contains(*cpu as usize)).map(|_| item.to_owned()),
@@ -404,9 +405,12 @@ fn by_hand(
     Ok(Binding { kind, list: Some(items.join(",")) })
 }
 
-/// A kind in srun's words.
+/// Formats binding bits as `--cpu-bind` keywords.
 fn words(kind: u32) -> String {
-    let all = TO_WORDS.iter().chain(&BY_HAND_WORDS).chain(&[(bind::ONE_THREAD, "one_thread")]);
+    let all = GRANULARITY_KEYWORDS
+        .iter()
+        .chain(&EXPLICIT_KEYWORDS)
+        .chain(&[(bind::ONE_THREAD, "one_thread")]);
     let words = all.filter(|(bit, _)| kind & bit != 0).map(|(_, word)| word.trim_end_matches(':'));
     words.collect::<Vec<_>>().join(",")
 }
@@ -425,7 +429,7 @@ fn number_of(text: &str) -> Option<u32> {
     number.filter(|number| *number < CPUS_MAX)
 }
 
-/// Reads a mask in hexadecimal, with a prefix or without.
+/// Parses a hexadecimal mask with an optional `0x` prefix.
 pub fn mask_of(text: &str) -> Option<BitSet> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     if digits.is_empty() || digits.len() > (CPUS_MAX / 4) as usize {
@@ -447,6 +451,10 @@ fn short_mask(cpus: &BitSet) -> String {
     bits.to_hex().trim_start_matches("0x").to_owned()
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::BindRequest as Wish;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -463,55 +471,66 @@ mod tests {
         }
     }
 
-    fn wish(cores: &[usize], tasks: u32, cpus_per_task: u32) -> Wish {
+    fn request(cores: &[usize], tasks: u32, cpus_per_task: u32) -> BindRequest {
         let mut set = BitSet::new();
         cores.iter().for_each(|core| _ = set.insert(*core));
-        Wish { tasks, cpus_per_task, cores: set, cores_said: 4, ..Wish::default() }
+        BindRequest { tasks, cpus_per_task, cores: set, cores_said: 4, ..BindRequest::default() }
     }
 
-    fn list(wish: &Wish) -> Result<String, String> {
-        Binding::of_step(&topology(), wish).map(|binding| binding.list.unwrap_or_default())
+    fn list(request: &BindRequest) -> Result<String, String> {
+        Binding::of_step(&topology(), request).map(|binding| binding.list.unwrap_or_default())
     }
 
     #[test]
     fn tasks_that_fill_cores_or_sockets_are_bound_to_them() {
-        assert_eq!(list(&wish(&[0, 2], 2, 1)), Ok("0x11,0x44".into()), "a core for each");
-        assert_eq!(list(&wish(&[0, 1, 2, 3], 2, 1)), Ok("0x33,0xCC".into()), "a socket for each");
-        assert_eq!(list(&wish(&[0], 2, 1)), Ok("0x01,0x10".into()), "a thread for each");
-        assert_eq!(list(&wish(&[0, 1, 2], 1, 1)), Ok("0x77".into()), "all for one");
+        assert_eq!(list(&request(&[0, 2], 2, 1)), Ok("0x11,0x44".into()), "a core for each");
+        assert_eq!(
+            list(&request(&[0, 1, 2, 3], 2, 1)),
+            Ok("0x33,0xCC".into()),
+            "a socket for each"
+        );
+        assert_eq!(list(&request(&[0], 2, 1)), Ok("0x01,0x10".into()), "a thread for each");
+        assert_eq!(list(&request(&[0, 1, 2], 1, 1)), Ok("0x77".into()), "all for one");
     }
 
     #[test]
-    fn what_to_bind_to_is_chosen_by_hand() {
-        let with = |kind, distribution| Wish { kind, distribution, ..wish(&[0, 1, 2, 3], 2, 1) };
+    fn granularity_can_be_requested() {
+        let with =
+            |kind, distribution| BindRequest { kind, distribution, ..request(&[0, 1, 2, 3], 2, 1) };
         assert_eq!(list(&with(bind::CORES, 0)), Ok("0x11,0x44".into()));
         assert_eq!(list(&with(bind::CORES, 0x22)), Ok("0x11,0x22".into()), "in blocks");
         assert_eq!(list(&with(bind::THREADS, 0x22)), Ok("0x01,0x10".into()));
         assert_eq!(list(&with(bind::SOCKETS, 0x22)), Ok("0x33,0x33".into()));
-        let two =
-            Wish { distribution: 0x32, ..Wish { kind: bind::CORES, ..wish(&[0, 1, 2, 3], 1, 2) } };
-        assert_eq!(list(&two), Ok("0x55".into()), "the CPUs of a task go round too");
+        let two = BindRequest {
+            distribution: 0x32,
+            ..BindRequest { kind: bind::CORES, ..request(&[0, 1, 2, 3], 1, 2) }
+        };
+        assert_eq!(list(&two), Ok("0x55".into()), "fcyclic spreads one task over sockets");
     }
 
     #[test]
     fn lists_stay_within_what_is_granted() {
-        let with = |kind, list: &str| Wish { kind, list: Some(list.into()), ..wish(&[0, 1], 2, 1) };
+        let with = |kind, list: &str| BindRequest {
+            kind,
+            list: Some(list.into()),
+            ..request(&[0, 1], 2, 1)
+        };
         assert_eq!(list(&with(bind::MAP, "0,5")), Ok("0,5".into()));
         assert!(list(&with(bind::MAP, "0,2")).unwrap_err().contains("allocated CPUs are: 0x33."));
         assert_eq!(list(&with(bind::MASK, "0x3,11")), Ok("3,11".into()));
         assert!(list(&with(bind::MASK, "0x7")).is_err());
         let rank = list(&with(bind::RANK, "")).unwrap_err();
         assert_eq!(rank, "Entire node must be allocated for rank");
-        assert_eq!(list(&with(bind::NONE, "")), Ok("0x33".into()), "what is granted all the same");
-        let whole = Wish { kind: bind::NONE, ..wish(&[0, 1, 2, 3], 1, 1) };
+        assert_eq!(list(&with(bind::NONE, "")), Ok("0x33".into()), "confined to the allocation");
+        let whole = BindRequest { kind: bind::NONE, ..request(&[0, 1, 2, 3], 1, 1) };
         let binding = Binding::of_step(&topology(), &whole).unwrap();
         assert_eq!((binding.kind, binding.cpus(&topology(), 0)), (bind::NONE, None));
     }
 
     #[test]
-    fn a_machine_with_fewer_cpus_counts_them_anew() {
+    fn cpu_ids_wrap_on_a_smaller_machine() {
         let small = Topology { order: vec![0, 1], ..topology() };
-        let binding = Binding::of_step(&small, &wish(&[3], 1, 1)).unwrap();
+        let binding = Binding::of_step(&small, &request(&[3], 1, 1)).unwrap();
         let cpus: Vec<usize> = binding.cpus(&small, 0).unwrap().iter().collect();
         assert_eq!(cpus, [0, 1]);
     }
@@ -535,9 +554,9 @@ mod tests {
     }
 
     #[test]
-    fn tasks_are_told_how_they_are_bound() {
+    fn binding_is_exported_and_reported() {
         let binding = Binding { kind: bind::VERBOSE | bind::MASK, list: Some("0x01,0x10".into()) };
-        let told: Vec<String> =
+        let variables: Vec<String> =
             binding.variables().into_iter().map(|(key, value)| format!("{key}={value}")).collect();
         let expected = [
             "SLURM_CPU_BIND=verbose,mask_cpu:0x01,0x10",
@@ -545,7 +564,7 @@ mod tests {
             "SLURM_CPU_BIND_TYPE=mask_cpu:",
             "SLURM_CPU_BIND_VERBOSE=verbose",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(variables, expected);
         let cpus = binding.cpus(&topology(), 1).unwrap();
         let said = binding.said("n1", (3, 1, 77), &cpus).unwrap();
         assert_eq!(said, "cpu-bind=MASK - n1, task  3  1 [77]: mask 0x10 set");

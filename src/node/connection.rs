@@ -2,10 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// The number that the kernel gives the socket of a connection from `own` to `peer`, by which processes
-/// hold it.
+/// Returns the socket inode of the connection from `own` to `peer`.
 pub fn inode(table: &str, own: SocketAddr, peer: SocketAddr) -> Option<u64> {
-    let (own, peer) = (written(own), written(peer));
+    let (own, peer) = (table_address(own), table_address(peer));
     let row = table.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let is = |at: usize, wanted: &str| fields.get(at).is_some_and(|text| *text == wanted);
@@ -14,13 +13,13 @@ pub fn inode(table: &str, own: SocketAddr, peer: SocketAddr) -> Option<u64> {
     row?.get(9)?.parse().ok()
 }
 
-/// What a descriptor leads to that is the socket of this number.
+/// Returns the target of a `/proc/<pid>/fd` link to this socket.
 pub fn link(inode: u64) -> String {
     format!("socket:[{inode}]")
 }
 
-/// An address as the tables have it: words of four bytes in the machine's own order.
-fn written(addr: SocketAddr) -> String {
+/// Formats an address as the tables do: 32-bit words in native byte order.
+fn table_address(addr: SocketAddr) -> String {
     let bytes = match addr.ip() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),

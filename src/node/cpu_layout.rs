@@ -1,19 +1,18 @@
-//! How tasks spread over the CPUs that their step was granted on a node: in blocks or in turns over
-//! the sockets (source: `_task_layout_lllp_block`, `_task_layout_lllp_cyclic`).
+//! Block and cyclic distribution of tasks over a step's CPUs on one node (source:
+//! `_task_layout_lllp_block`, `_task_layout_lllp_cyclic`).
 
 use flurm_base::BitSet;
 
 use crate::binding::{Topology, bind};
 
-/// Parts of a distribution that say how tasks spread over nodes and sockets (slurm.h,
-/// `SLURM_DIST_NODESOCKMASK`).
+/// Node and socket fields of a distribution (slurm.h, `SLURM_DIST_NODESOCKMASK`).
 const DIST_PARTS: u32 = 0xf0ff;
 const DIST_SOCKETS: u32 = 0x00f0;
 const DIST_SOCKETS_BLOCK: u32 = 0x0020;
 const DIST_SOCKETS_FULL: u32 = 0x0030;
 const DIST_PLANE: u32 = 4;
 
-/// What tasks need; 0 stands for any number.
+/// Layout constraints; 0 means unlimited.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
     pub(crate) kind: u32,
@@ -23,11 +22,11 @@ pub(crate) struct Layout {
     pub(crate) tasks_per_socket: u32,
     pub(crate) threads_per_core: u32,
     pub(crate) distribution: u32,
-    /// Blocks are taken where the distribution does not say.
+    /// Use block distribution by default.
     pub(crate) in_blocks: bool,
 }
 
-/// The CPUs of each task, in the machine's order; `None` where they do not suffice.
+/// Returns the abstract CPU IDs of each task; `None` if there are too few CPUs.
 pub(crate) fn lay_out(
     topology: &Topology,
     layout: &Layout,
@@ -52,11 +51,11 @@ pub(crate) fn lay_out(
         sockets => sockets == DIST_SOCKETS_BLOCK,
     };
     let mut table = Table::new(topology, layout, granted);
-    let done = if blocks { table.in_blocks() } else { table.in_turns(full) };
+    let done = if blocks { table.in_blocks() } else { table.cyclic(full) };
     done.then(|| table.masks.iter().map(|mask| widened(topology, &layout, mask, granted)).collect())
 }
 
-/// A task's CPUs with all others of what it is bound to, as far as they were granted.
+/// Widens a task's mask to whole cores or sockets, within the allocation.
 fn widened(topology: &Topology, layout: &Layout, mask: &BitSet, granted: &BitSet) -> BitSet {
     let size = topology.order.len().max(1);
     let width = match layout.kind {
@@ -74,7 +73,7 @@ fn widened(topology: &Topology, layout: &Layout, mask: &BitSet, granted: &BitSet
     wide
 }
 
-/// Tasks as they are placed.
+/// State of a layout in progress.
 struct Table<'a> {
     layout: Layout,
     granted: &'a BitSet,
@@ -84,7 +83,7 @@ struct Table<'a> {
     threads: usize,
     socket_cpus: usize,
     masks: Vec<BitSet>,
-    /// CPUs that the last task has already.
+    /// CPUs already assigned to the current task.
     begun: u32,
     core_tasks: Vec<u32>,
     core_threads: Vec<u32>,
@@ -113,14 +112,14 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Lets tasks have CPUs again that others have.
-    fn forget(&mut self) {
+    /// Resets the usage counts so that CPUs can be assigned again.
+    fn reset_counts(&mut self) {
         self.core_tasks.fill(0);
         self.core_threads.fill(0);
         self.socket_tasks.fill(0);
     }
 
-    /// Tasks that have all their CPUs.
+    /// Number of fully placed tasks.
     fn placed(&self) -> usize {
         self.masks.len() - usize::from(self.begun > 0)
     }
@@ -137,9 +136,9 @@ impl<'a> Table<'a> {
             && below(self.layout.threads_per_core, self.core_threads[core])
     }
 
-    /// Gives the task that is being placed one more CPU. Returns how many CPUs to pass over where that
-    /// was its last one.
-    fn give(&mut self, cpu: usize) -> Option<usize> {
+    /// Assigns `cpu` to the current task. If that completes the task, returns the number of CPUs to
+    /// skip.
+    fn assign(&mut self, cpu: usize) -> Option<usize> {
         if self.begun == 0 {
             self.masks.push(BitSet::new());
         }
@@ -166,14 +165,14 @@ impl<'a> Table<'a> {
         while !self.is_done() {
             let before = self.placed();
             if before > 0 {
-                self.forget();
+                self.reset_counts();
             }
             let mut cpu = 0;
             while cpu < self.size && !self.is_done() {
                 let most = self.layout.tasks_per_socket;
                 let room = most == 0 || self.socket_tasks[cpu / self.socket_cpus] < most;
                 if room && self.may_have(cpu) {
-                    cpu += self.give(cpu).unwrap_or(0);
+                    cpu += self.assign(cpu).unwrap_or(0);
                 }
                 cpu += 1;
             }
@@ -184,8 +183,8 @@ impl<'a> Table<'a> {
         true
     }
 
-    /// `full`: the CPUs of one task come from the sockets in turns too.
-    fn in_turns(&mut self, full: bool) -> bool {
+    /// With `full` (`fcyclic`), the CPUs of a single task also cycle over the sockets.
+    fn cyclic(&mut self, full: bool) -> bool {
         let mut next = vec![0; self.sockets];
         let mut socket = 0;
         while !self.is_done() {
@@ -196,7 +195,7 @@ impl<'a> Table<'a> {
                     Some(at) => socket = at,
                     None => {
                         next.fill(0);
-                        self.forget();
+                        self.reset_counts();
                     }
                 }
                 let cpu = (next[socket] + socket * self.socket_cpus) % self.size;
@@ -204,7 +203,7 @@ impl<'a> Table<'a> {
                 if !self.may_have(cpu) {
                     continue;
                 }
-                let last = self.give(cpu);
+                let last = self.assign(cpu);
                 next[socket] += last.unwrap_or(0);
                 if full || last.is_some() {
                     socket = (socket + 1) % self.sockets;

@@ -1,46 +1,46 @@
-//! Which of a step's GPUs each of its tasks sees (srun(1), `--gpu-bind`; source: `gres.c`,
-//! `_get_usable_gres`).
+//! GPU binding of tasks (srun(1), `--gpu-bind`; source: `gres.c`, `_get_usable_gres`).
 
 use serde::{Deserialize, Serialize};
 
 /// `ACCEL_BIND_CLOSEST_GPU` (slurm.h): `--accel-bind=g`.
 const CLOSEST_GPU: u16 = 0x02;
 
-/// What a task is told of its GPUs.
+/// GPU binding of one task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskDevices {
-    /// Variables, in place of those of its step.
+    /// Environment entries that override the step's.
     pub variables: Vec<String>,
-    /// What it says of them, where srun asks for it.
+    /// The `--gpu-bind=verbose` line, if requested.
     pub said: Option<String>,
 }
 
-/// How tasks are bound to GPUs.
+/// A parsed `--gpu-bind` option.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceBinding {
     kind: Kind,
-    /// Each task says what it got.
+    /// Report each task's binding.
     pub is_verbose: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Each sees all.
+    /// Every task sees all GPUs.
     All,
-    /// Those near to its CPUs; where a number is given, one of them for so many tasks.
-    Near(usize),
-    /// By number, task after task.
+    /// GPUs with affinity to the task's CPUs: all if 0 (`closest`), else one per N tasks
+    /// (`single:N`).
+    Closest(usize),
+    /// `map_gpu`: a device index per task.
     Map(Vec<u32>),
-    /// By bits.
+    /// `mask_gpu`: a device mask per task.
     Mask(Vec<u64>),
-    /// So many for each.
-    Each(usize),
+    /// `per_task`: this many GPUs per task.
+    PerTask(usize),
 }
 
-/// Tasks that a list may speak of.
+/// Maximum length of an expanded list.
 const LIST_MAX: usize = 4_096;
 
-/// The items of a list, each as often as it says behind `*`.
+/// Parses a list, expanding `item*count`.
 fn repeated<T: Copy>(text: &str, read: impl Fn(&str) -> Option<T>) -> Vec<T> {
     let mut items = Vec::new();
     for word in text.split(',') {
@@ -62,7 +62,7 @@ fn number(text: &str) -> Option<u64> {
 }
 
 impl DeviceBinding {
-    /// What srun asks for: `accel` is the older way to say it.
+    /// Parses `--tres-bind` (`text`) and the older `--accel-bind` (`accel`).
     pub fn of(accel: u16, text: Option<&str>) -> Self {
         let text = text.and_then(|text| text.split_once("gpu:")).map(|(_, rest)| rest);
         let text = text.unwrap_or("").split('+').next().unwrap_or("");
@@ -73,19 +73,19 @@ impl DeviceBinding {
         let (word, value) = text.split_once(':').unwrap_or((text, ""));
         let count = || value.parse::<usize>().unwrap_or(1).max(1);
         let kind = match word {
-            _ if accel & CLOSEST_GPU != 0 => Kind::Near(0),
-            "single" => Kind::Near(count()),
-            "closest" => Kind::Near(0),
+            _ if accel & CLOSEST_GPU != 0 => Kind::Closest(0),
+            "single" => Kind::Closest(count()),
+            "closest" => Kind::Closest(0),
             "map_gpu" => Kind::Map(repeated(value, |item| u32::try_from(number(item)?).ok())),
             "mask_gpu" => Kind::Mask(repeated(value, number)),
-            "per_task" => Kind::Each(count()),
+            "per_task" => Kind::PerTask(count()),
             _ => Kind::All,
         };
         Self { kind, is_verbose }
     }
 
-    /// The places, among the step's devices, of those that a task sees; `None` for all. `alone` says that
-    /// other devices are closed to the step, so that its own count from 0.
+    /// Returns the indices into `devices` that a task sees; `None` for all. `alone` means that
+    /// devices are constrained, so the step's own are renumbered from 0.
     pub fn pick(
         &self,
         devices: &[u32],
@@ -98,7 +98,7 @@ impl DeviceBinding {
         let all = 0..devices.len();
         let mut picked: Vec<usize> = match &self.kind {
             Kind::All => return None,
-            Kind::Near(tasks_each) => {
+            Kind::Closest(tasks_each) => {
                 let near: Vec<usize> = all.filter(|at| is_near(devices[*at])).collect();
                 match (local_id.checked_div(*tasks_each), near.len()) {
                     (Some(nth), count) if count > 1 => vec![near[nth % count]],
@@ -115,17 +115,17 @@ impl DeviceBinding {
                 let wanted = list[local_id % list.len()];
                 all.filter(|at| wanted.checked_shr(number(*at)).unwrap_or(0) & 1 == 1).collect()
             }
-            Kind::Each(each) => all.skip(local_id.saturating_mul(*each)).take(*each).collect(),
+            Kind::PerTask(each) => all.skip(local_id.saturating_mul(*each)).take(*each).collect(),
         };
         if picked.is_empty() && !devices.is_empty() {
-            // A wish that leads nowhere gives the first one, as in Slurm.
+            // As in Slurm, a binding that matches nothing falls back to the first device.
             picked.push(0);
         }
         Some(picked)
     }
 }
 
-/// What a task says of its GPUs, in slurmstepd's words.
+/// Formats slurmstepd's `--gpu-bind=verbose` line.
 pub fn said(usable: &[u32], all: &[u32], seen: &str) -> String {
     let mask = |devices: &[u32]| {
         let bits = devices.iter().filter_map(|device| 1_u128.checked_shl(*device));
@@ -165,11 +165,11 @@ mod tests {
         assert_eq!(picked("gpu:map_gpu:9", &all, false), each([&[0], &[0], &[0]]));
         assert_eq!(picked("gpu:none", &all, false), [None, None, None]);
         assert!(DeviceBinding::of(0, Some("gpu:verbose,single:1")).is_verbose);
-        assert_eq!(DeviceBinding::of(2, None).kind, Kind::Near(0));
+        assert_eq!(DeviceBinding::of(2, None).kind, Kind::Closest(0));
     }
 
     #[test]
-    fn a_task_can_tell_what_it_sees() {
+    fn verbose_line_shows_usable_gpus() {
         let text = said(&[1], &[0, 1], "1");
         assert!(text.starts_with("gpu-bind: usable_gres=0x2; bit_alloc=0x3;"), "{text}");
     }

@@ -1,5 +1,5 @@
-//! The energy that a node uses, out of counters that the kernel keeps of each processor and its memory
-//! (powercap, `Documentation/power/powercap`; RAPL of Intel and AMD).
+//! Node energy accounting from the kernel's RAPL counters for processors and memory (Intel and AMD;
+//! `Documentation/power/powercap`).
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::record;
 
-/// Microjoules of a joule.
+/// Microjoules per joule.
 const MICRO: u64 = 1_000_000;
-/// By so much the time of the last boot may seem to move when the clock is set.
+/// Tolerated shift of the apparent boot time when the clock is set.
 const CLOCK_STEP: Span = Span::secs(60);
 const KIND: [u8; 6] = *b"FLMENG";
 const FORMAT: u16 = 1;
 
-/// What one counter says.
+/// One reading of a counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counter {
-    /// Its place among the kernel's counters.
+    /// Name of the powercap zone.
     pub zone: String,
     /// Microjoules.
     pub used: u64,
-    /// The highest that it reaches before it begins again at 0.
+    /// Value at which the counter wraps.
     pub range: u64,
 }
 
-/// Whether a zone's energy is part of a node's: processors and memory, whose parts are counted once.
+/// Returns whether a zone counts towards the node total. Only packages and DRAM do, so nothing is
+/// counted twice.
 pub fn counts(zone: &str, name: &str) -> bool {
     let Some(place) = zone.strip_prefix("intel-rapl:") else { return false };
     match place.contains(':') {
@@ -37,23 +38,23 @@ pub fn counts(zone: &str, name: &str) -> bool {
     }
 }
 
-/// Adds up counters that begin again now and then, also over restarts of the node daemon.
+/// Accumulates wrapping counters, across restarts of the node daemon.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meter {
-    /// When the machine booted, more or less: counters begin at 0 then.
+    /// Approximate boot time. Counters reset at boot.
     boot: Time,
     last: BTreeMap<String, u64>,
-    /// Microjoules, since this began to count.
+    /// Accumulated microjoules.
     total: u64,
-    /// The same when it was read last, and when that was.
+    /// Time and total of the previous sample.
     before: Option<(Time, u64)>,
     watts: u32,
-    /// The average of all readings, and their number.
+    /// Average watts and number of samples.
     average: (u32, u32),
 }
 
 impl Meter {
-    /// Takes what the counters say. A machine that has booted since begins anew.
+    /// Records a sample. The meter resets after a reboot.
     pub fn take(&mut self, now: Time, boot: Time, counters: &[Counter]) {
         if self.boot + CLOCK_STEP < boot {
             *self = Self { boot, ..Self::default() };
@@ -68,7 +69,7 @@ impl Meter {
         }
         if let Some((at, total)) = self.before {
             let seconds = now.since(at).as_secs();
-            // Asked again within the same second, nothing can be said of the power.
+            // Two samples within one second give no power figure.
             if seconds == 0 {
                 return;
             }
@@ -82,18 +83,18 @@ impl Meter {
         self.before = Some((now, self.total));
     }
 
-    /// Microjoules since this began to count.
+    /// Accumulated microjoules.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// As controllers and clients are told.
+    /// Returns the wire record for controllers and clients.
     pub fn energy(&self, daemon_start: Time) -> Energy {
         let joules = self.total / MICRO;
         Energy {
             base_consumed_energy: 0,
             ave_watts: self.average.0,
-            // 0 would say that nothing is measured.
+            // 0 would mean that energy is not measured.
             consumed_energy: joules.max(1),
             current_watts: self.watts,
             previous_consumed_energy: joules,
@@ -102,12 +103,12 @@ impl Meter {
         }
     }
 
-    /// The bytes of its file.
+    /// Encodes the meter's state.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(KIND, FORMAT, self)
     }
 
-    /// Reads its file; a damaged one is an error.
+    /// Decodes the meter's state; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(KIND, FORMAT, bytes)
     }
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_begins_again_goes_on() {
+    fn counter_wraparound_is_handled() {
         let (mut meter, boot) = (Meter::default(), Time::from_secs(5));
         let at = Time::from_secs;
         meter.take(at(100), boot, &package(900));
@@ -150,7 +151,7 @@ mod tests {
             (100, 10)
         );
         assert_eq!(meter.energy(boot).ave_watts, 7);
-        // After a boot nothing of before counts.
+        // A reboot resets the total.
         meter.take(at(330), at(325), &package(20));
         assert_eq!(meter.total(), 0);
     }

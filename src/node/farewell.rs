@@ -1,18 +1,18 @@
-//! What a step daemon says when somebody ends its tasks (source: `slurmd/slurmstepd/req.c`,
-//! `_handle_signal_container`).
+//! The `*** ... CANCELLED AT ... ***` message written when tasks are terminated (source:
+//! `slurmd/slurmstepd/req.c`, `_handle_signal_container`).
 
 use flurm_base::{Time, calendar};
 
-/// Slurm's own signals (slurm_protocol_defs.h, `SIG_*`), all of which but [`signals::DEBUG_WAKE`] end tasks
-/// gently, and the one that is not its own.
+/// SIGTERM and Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All except
+/// [`signals::DEBUG_WAKE`] terminate tasks gracefully.
 pub mod signals {
     /// SIGTERM.
     pub const TERM: u16 = 15;
-    /// The job goes back into the queue.
+    /// The job is requeued.
     pub const REQUEUED: u16 = 993;
-    /// The job makes room for another.
+    /// The job is preempted.
     pub const PREEMPTED: u16 = 994;
-    /// Tasks go on that stand still for a debugger.
+    /// Resumes tasks that are stopped for a debugger.
     pub const DEBUG_WAKE: u16 = 995;
     /// The time limit is reached.
     pub const TIME_LIMIT: u16 = 996;
@@ -24,13 +24,13 @@ const SIGKILL: u16 = 9;
 /// The highest signal number of Linux.
 const SIGNAL_MAX: u16 = 64;
 
-/// Whether a signal means the end of whom it is for.
+/// Returns whether `signal` terminates the job or step.
 pub const fn ends(signal: u16) -> bool {
     matches!(signal, SIGKILL | signals::TERM)
         || signal > SIGNAL_MAX && signal != signals::DEBUG_WAKE
 }
 
-/// The line about the end of `entity` (`JOB 5`, `STEP 5.0`), which was told at `local` time.
+/// Formats the message for `entity` (`JOB 5`, `STEP 5.0`), signalled at local time `local`.
 pub fn line(entity: &str, node: &str, local: Time, signal: u16) -> String {
     let why = match signal {
         signals::REQUEUED => " DUE TO JOB REQUEUE",
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_who_and_why() {
+    fn message_names_step_and_reason() {
         let line = |signal| line("STEP 7.0", "n1", Time::from_secs(86_400), signal);
         let start = "slurmstepd: error: *** STEP 7.0 ON n1 CANCELLED AT 1970-01-02T00:00:00";
         assert_eq!(line(signals::TERM), format!("{start} ***\n"));

@@ -1,7 +1,5 @@
-//! GPUs that a machine tells of itself, and how they fill what slurm.conf and gres.conf leave open
+//! Parses GPU driver output and merges the detected GPUs with slurm.conf and gres.conf
 //! (`AutoDetect` in gres.conf(5); source: `gres_gpu.c`, `_merge_system_gres_conf`).
-//!
-//! Input: texts of drivers. Output: GPUs with their files, cores and links. Nothing is read here.
 
 use flurm_base::BitSet;
 use flurm_conf::GresLine;
@@ -9,19 +7,19 @@ use flurm_conf::GresLine;
 use crate::binding::Topology;
 use crate::machine::cpu_list;
 
-/// GPUs that are believed to be in one machine.
+/// Maximum number of GPUs detected on one node.
 pub const GPUS_MAX: usize = 256;
 
 /// A GPU as its driver describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gpu {
-    /// Its model, as Slurm writes types: small letters, no spaces.
+    /// Model name as a GRES type: lowercase, no spaces.
     pub model: String,
     /// Its device file.
     pub file: String,
-    /// CPUs of the machine that are near to it; none where it does not say.
+    /// CPU affinity; empty if unknown.
     pub cpus: BitSet,
-    /// How well it is connected with each GPU, as `Links` has it.
+    /// Links to each other GPU, in the format of `Links`.
     pub links: Option<String>,
 }
 
@@ -31,7 +29,7 @@ fn type_of(model: &str) -> String {
     model.trim().to_ascii_lowercase().chars().map(plain).collect()
 }
 
-/// Reads what `flurmgpu` prints: a line for each GPU, `model|file|cpus|links`.
+/// Parses the output of `flurmgpu`: one `model|file|cpus|links` line per GPU.
 pub fn of_lines(text: &str) -> Vec<Gpu> {
     let gpu = |line: &str| {
         let mut words = line.split('|');
@@ -47,7 +45,7 @@ pub fn of_lines(text: &str) -> Vec<Gpu> {
     text.lines().filter_map(gpu).filter(|gpu| !gpu.file.is_empty()).take(GPUS_MAX).collect()
 }
 
-/// A GPU of NVIDIA: what `/proc/driver/nvidia/gpus/*/information` says, and the CPUs near its bus.
+/// Parses `/proc/driver/nvidia/gpus/*/information` and the PCI device's `local_cpulist`.
 pub fn of_nvidia(information: &str, cpus: &str) -> Option<Gpu> {
     let value = |key: &str| {
         let line = information.lines().find_map(|line| line.strip_prefix(key));
@@ -63,7 +61,7 @@ pub fn of_nvidia(information: &str, cpus: &str) -> Option<Gpu> {
     })
 }
 
-/// What `/sys/class/drm/renderD*/device` says of a GPU of AMD; `None` for those of others.
+/// Parses the files in `/sys/class/drm/renderD*/device`; `None` unless the vendor is AMD.
 pub fn of_amd(render: &str, vendor: &str, product: &str, cpus: &str) -> Option<Gpu> {
     let is_amd = vendor.trim() == "0x1002";
     let model = if product.trim().is_empty() { "amd_gpu" } else { product };
@@ -71,11 +69,11 @@ pub fn of_amd(render: &str, vendor: &str, product: &str, cpus: &str) -> Option<G
     is_amd.then(|| Gpu { model: type_of(model), file, cpus: cpu_list(cpus.trim()), links: None })
 }
 
-/// The lines of gres.conf that GPUs of the machine stand for, beside those that are written there.
-/// `promised` are types and numbers of slurm.conf; a type is part of a model's name.
+/// Completes the gres.conf `lines` with detected GPUs. `configured` holds slurm.conf's types and
+/// counts; a type matches any model name that contains it.
 pub fn merge(
     lines: &mut Vec<GresLine>,
-    promised: &[(Option<String>, u64)],
+    configured: &[(Option<String>, u64)],
     gpus: &[Gpu],
     topology: &Topology,
 ) {
@@ -94,11 +92,11 @@ pub fn merge(
         let like = lines.iter().filter(|line| line.name == "gpu" && line.kind == *kind);
         like.map(|line| line.count).sum()
     };
-    let mut open: Vec<(Option<String>, u64)> = promised
+    let mut open: Vec<(Option<String>, u64)> = configured
         .iter()
         .map(|(kind, count)| (kind.clone(), count - written(kind).min(*count)))
         .collect();
-    // Of two types that are part of each other the longer one is looked for first.
+    // Match longer types first: one type may be a substring of another.
     open.sort_by_key(|(kind, _)| std::cmp::Reverse(kind.as_ref().map_or(0, String::len)));
     let mut found = Vec::new();
     for (kind, count) in open {
@@ -123,7 +121,7 @@ pub fn merge(
     }));
 }
 
-/// Cores of CPUs, numbered as Slurm numbers them; `None` where those are unknown or all.
+/// Maps kernel CPU IDs to Slurm's core IDs; `None` if that gives no core or all of them.
 fn cores_of(topology: &Topology, cpus: &BitSet) -> Option<String> {
     let threads = topology.threads_per_core.max(1) as usize;
     let places = topology.order.iter().enumerate();
@@ -172,11 +170,11 @@ mod tests {
     }
 
     #[test]
-    fn found_gpus_fill_what_is_promised_and_not_written() {
+    fn detected_gpus_complete_the_configuration() {
         let gpus = of_lines("k20m1|/dev/g0|0,2|\nk20m|/dev/g1|1|\nk20m|/dev/g2||\n");
         let mut lines = Vec::new();
-        let promised = [(Some("k20m".into()), 1), (Some("k20m1".into()), 1)];
-        merge(&mut lines, &promised, &gpus, &topology());
+        let configured = [(Some("k20m".into()), 1), (Some("k20m1".into()), 1)];
+        merge(&mut lines, &configured, &gpus, &topology());
         let short =
             |line: &GresLine| (line.kind.clone().unwrap_or_default(), line.files[0].clone());
         let found: Vec<_> = lines.iter().map(short).collect();

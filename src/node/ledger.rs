@@ -1,9 +1,9 @@
-//! What a node remembers of the attempts it was asked to run, so that no attempt starts twice, no
-//! stale order is obeyed, and an ended attempt stays ended.
+//! The node ledger: a durable record of attempts. It ensures that no attempt starts twice, stale
+//! orders are rejected, and an ended attempt stays ended.
 //!
-//! Input: orders of controllers, each with the term of the leader that gave it. Output: verdicts.
-//! The ledger is made durable by `host` before a verdict that starts or ends anything is acted on.
-//! It knows nothing of processes; whether an attempt still has any is told to it.
+//! Each order carries the Raft term of the leader that issued it and yields a verdict. `host`
+//! persists the ledger before acting on a verdict that starts or ends anything, and reports when an
+//! attempt's processes are gone.
 
 use std::collections::BTreeMap;
 
@@ -12,31 +12,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::record;
 
-/// Orders to stop or go on remembered at most; beyond it those about the oldest attempts are
-/// forgotten. An order is kept until its attempt ends, so there are as many as attempts that live.
+/// Maximum number of stored suspend and resume orders; those of the oldest attempts are evicted.
+/// Each is kept until its attempt ends, so there is one per live attempt.
 pub const PAUSES_MAX: usize = 10_000;
 
-/// Ended attempts remembered at most; beyond it the longest ended are forgotten. A launch order older
-/// than this many later ends cannot still be on its way.
+/// Maximum number of ended attempts kept; the earliest ended are evicted. A launch order is assumed
+/// not to stay in flight while this many attempts end.
 pub const ENDED_MAX: usize = 2_000;
 
-/// The format before nodes knew of suspended attempts.
+/// Format without `pauses`.
 const FORMAT_OLDEST: u16 = 1;
-/// The format before nodes were made ready for jobs.
+/// Format without `ready`.
 const FORMAT_BEFORE_READY: u16 = 2;
-/// The format before scripts were in it.
+/// Format without `scripts`.
 const FORMAT_BEFORE_SCRIPTS: u16 = 3;
 const FORMAT: u16 = 4;
 const KIND: [u8; 6] = *b"FLMLDG";
 
-/// Where an attempt stands on this node.
+/// State of an attempt on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// Accepted: its processes were started, or are about to be.
     Launched,
-    /// Told to end; processes may remain.
+    /// Termination was ordered; processes may remain.
     Ending,
-    /// Nothing of it is left, and it must never start again.
+    /// No process remains, and the attempt must never start again.
     Ended,
 }
 
@@ -44,85 +44,86 @@ pub enum Phase {
 struct Entry {
     attempt: AttemptId,
     phase: Phase,
-    /// When it ended, for forgetting the longest ended first.
+    /// End time, which decides the eviction order.
     ended_at: Time,
 }
 
 /// The verdict on a launch order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchVerdict {
-    /// Record it durably, then start it.
+    /// Persist the ledger, then start the attempt.
     Start,
-    /// It was started before: agree, and do nothing.
+    /// Duplicate order: reply with success and do nothing.
     AlreadyLaunched,
     /// A newer attempt of the job, or a newer leader, has been seen.
     Stale,
-    /// The attempt has ended here, or was told to end before it came.
+    /// The attempt has ended here, or its termination arrived first.
     Ended,
     /// An older attempt of the job still has processes here.
     OlderAttemptEnding,
-    /// The order is for another run of this daemon: it may have been on its way since before the
-    /// machine was lost, and what was decided of its attempt since then did not reach this run.
+    /// The order addresses another run of this daemon. It may predate a node failure, and this run
+    /// may have missed later decisions about the attempt.
     OtherRun,
 }
 
-/// The verdict on an order to end an attempt.
+/// The verdict on a termination order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TerminateVerdict {
-    /// End its processes, then confirm.
+    /// Terminate the processes, then confirm.
     End,
-    /// It is being ended already.
+    /// Termination is already in progress.
     AlreadyEnding,
-    /// Nothing of it is here, and (as recorded now) nothing ever will be.
+    /// The attempt has no processes here, and the ledger bars it from starting.
     NothingHere,
     /// A newer leader has been seen.
     Stale,
 }
 
-/// The latest order to stop an attempt or to let it go on.
+/// A suspend or resume order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pause {
     /// The attempt.
     pub attempt: AttemptId,
-    /// Grows with every such order.
+    /// Increases with each order for the attempt.
     pub sequence: u32,
-    /// It is to be stopped.
+    /// `true` to suspend, `false` to resume.
     pub stops: bool,
 }
 
-/// The verdict on an order to stop an attempt or to let it go on.
+/// The verdict on a suspend or resume order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PauseVerdict {
-    /// Record it durably, then obey.
+    /// Persist the ledger, then apply the order.
     Obey,
-    /// It came before: see that it is obeyed.
+    /// Duplicate order: make sure it has taken effect.
     Repeated,
-    /// A later order, or another attempt, was seen: there is nothing to do.
+    /// Superseded by a later order or attempt: do nothing.
     Stale,
 }
 
-/// The durable memory of one node daemon.
+/// Durable state of a node daemon.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     term_max: u64,
     start_stamp_last: i64,
     jobs: BTreeMap<JobId, Entry>,
     pauses: BTreeMap<JobId, Pause>,
-    /// Attempts for which this node was made ready, before their scripts came.
+    /// Attempts that had a prolog launch (`PrologFlags=Alloc`) but no batch launch yet.
     ready: BTreeMap<JobId, AttemptId>,
-    /// Attempts that are not over and whose scripts came.
+    /// Live attempts whose batch launch was accepted.
     scripts: BTreeMap<JobId, AttemptId>,
 }
 
-/// What format 1 kept. Each later one kept something more behind it.
+/// Contents of format 1. Each later format appends a field.
 type Oldest = (u64, i64, BTreeMap<JobId, Entry>);
-/// What format 2 kept.
+/// Contents of format 2.
 type BeforeReady = (Oldest, BTreeMap<JobId, Pause>);
-/// What format 3 kept.
+/// Contents of format 3.
 type BeforeScripts = (BeforeReady, BTreeMap<JobId, AttemptId>);
 
 impl Ledger {
-    /// Judges the launch of a batch script as [`Ledger::on_begin`] does, and remembers that it came.
+    /// Validates a batch launch and records it if it may start. `run` is the daemon start stamp
+    /// that the order addresses, if any.
     pub fn on_launch(
         &mut self,
         term: u64,
@@ -137,8 +138,7 @@ impl Ledger {
         verdict
     }
 
-    /// Judges a launch order and, when it is to start, enters it. `run` is the start stamp of the
-    /// run that the controllers knew when they gave the order; `None` where they do not say.
+    /// Validates a batch or prolog launch and records the attempt if it may start.
     fn on_begin(
         &mut self,
         term: u64,
@@ -160,7 +160,7 @@ impl Ledger {
             }
             if attempt == entry.attempt {
                 return match entry.phase {
-                    // Whoever was made ready for takes its script once.
+                    // A prepared attempt accepts exactly one batch launch.
                     Phase::Launched if self.ready.remove(&job).is_some() => LaunchVerdict::Start,
                     Phase::Launched => LaunchVerdict::AlreadyLaunched,
                     Phase::Ended if flurm_base::planted::is("node_obeys_a_deposed_leader") => {
@@ -178,8 +178,8 @@ impl Ledger {
         LaunchVerdict::Start
     }
 
-    /// Judges an order to make the node ready for an attempt, as [`Ledger::on_launch`] does one to start
-    /// its script, which may come before or after.
+    /// Validates a prolog launch like [`Ledger::on_launch`]. The batch launch may arrive before or
+    /// after it.
     pub fn on_prepare(
         &mut self,
         term: u64,
@@ -197,18 +197,18 @@ impl Ledger {
         verdict
     }
 
-    /// Whether the node was made ready for an attempt whose script has not come.
+    /// Returns whether the attempt had a prolog launch but no batch launch yet.
     pub fn awaits_script(&self, job: JobId, attempt: AttemptId) -> bool {
         self.ready.get(&job) == Some(&attempt)
     }
 
-    /// Whether the script of an attempt came that is not over.
+    /// Returns whether the attempt is live and its batch launch was accepted.
     pub fn has_script(&self, job: JobId, attempt: AttemptId) -> bool {
         self.scripts.get(&job) == Some(&attempt)
     }
 
-    /// Judges the launch of a step and, when the attempt has nothing here yet, enters it. The step's
-    /// credential was made after the step was committed, so no term has to be asked for.
+    /// Validates a step launch and records the attempt if it is new. No term is needed: the
+    /// credential was issued after the step was committed.
     pub fn on_step(&mut self, job: JobId, attempt: AttemptId) -> LaunchVerdict {
         if let Some(entry) = self.jobs.get(&job) {
             if attempt < entry.attempt {
@@ -229,8 +229,8 @@ impl Ledger {
         LaunchVerdict::Start
     }
 
-    /// Judges an order to end an attempt and enters it. An attempt that was never seen is entered as
-    /// ended, so that a launch still on its way finds the door closed.
+    /// Validates and records a termination order. An unknown attempt is recorded as ended, so that
+    /// a launch still in flight is rejected.
     pub fn on_terminate(
         &mut self,
         now: Time,
@@ -241,13 +241,13 @@ impl Ledger {
         if !self.accept_term(term) {
             return TerminateVerdict::Stale;
         }
-        self.forget_pause(job, attempt);
+        self.clear_pending(job, attempt);
         let Some(entry) = self.jobs.get_mut(&job) else {
             if flurm_base::planted::is("node_forgets_what_never_came") {
                 return TerminateVerdict::NothingHere;
             }
             self.jobs.insert(job, Entry { attempt, phase: Phase::Ended, ended_at: now });
-            self.forget_longest_ended();
+            self.evict_oldest_ended();
             return TerminateVerdict::NothingHere;
         };
         if attempt < entry.attempt {
@@ -255,7 +255,7 @@ impl Ledger {
         }
         if attempt > entry.attempt {
             if entry.phase != Phase::Ended {
-                // The order names a newer attempt, so the older one has no right to live either.
+                // The order names a newer attempt, so the older one must end too.
                 entry.phase = Phase::Ending;
                 return TerminateVerdict::End;
             }
@@ -272,8 +272,7 @@ impl Ledger {
         }
     }
 
-    /// That an attempt is to end could not be made durable, so its end was not begun: the order will
-    /// be repeated, and must find it as it was.
+    /// Rolls back a termination that could not be persisted, so that the retried order starts it.
     pub fn on_end_refused(&mut self, job: JobId, attempt: AttemptId) {
         let entry = self.jobs.get_mut(&job).filter(|entry| entry.attempt == attempt);
         if let Some(entry) = entry.filter(|entry| entry.phase == Phase::Ending) {
@@ -281,8 +280,8 @@ impl Ledger {
         }
     }
 
-    /// Judges an order to stop an attempt, or to let it go on. It also counts for what comes later of
-    /// an attempt that has nothing here yet.
+    /// Validates and records a suspend or resume order. It also applies to processes of the attempt
+    /// that start later.
     pub fn on_pause(&mut self, job: JobId, wanted: Pause) -> PauseVerdict {
         let entry = self.jobs.get(&job);
         let over = entry.is_some_and(|entry| {
@@ -310,13 +309,13 @@ impl Ledger {
         PauseVerdict::Obey
     }
 
-    /// The latest order to stop an attempt or to let it go on.
+    /// Returns the attempt's latest suspend or resume order.
     pub fn pause(&self, job: JobId, attempt: AttemptId) -> Option<Pause> {
         self.pauses.get(&job).copied().filter(|pause| pause.attempt == attempt)
     }
 
-    /// What is told to end is not to be stopped, and has no script to come.
-    fn forget_pause(&mut self, job: JobId, attempt: AttemptId) {
+    /// A terminating attempt is no longer suspended and awaits no batch launch.
+    fn clear_pending(&mut self, job: JobId, attempt: AttemptId) {
         if self.ready.get(&job).is_some_and(|ready| *ready <= attempt) {
             self.ready.remove(&job);
         }
@@ -325,7 +324,7 @@ impl Ledger {
         }
     }
 
-    /// Nothing of this attempt is left.
+    /// Records that no process of the attempt remains.
     pub fn on_ended(&mut self, now: Time, job: JobId, attempt: AttemptId) {
         if let Some(entry) = self.jobs.get_mut(&job)
             && entry.attempt == attempt
@@ -333,9 +332,9 @@ impl Ledger {
             entry.phase = Phase::Ended;
             entry.ended_at = now;
             self.scripts.remove(&job);
-            self.forget_pause(job, attempt);
+            self.clear_pending(job, attempt);
         }
-        self.forget_longest_ended();
+        self.evict_oldest_ended();
     }
 
     /// The attempts that are launched or ending, for registration.
@@ -344,27 +343,27 @@ impl Ledger {
         live.map(|(job, entry)| (*job, entry.attempt, entry.phase))
     }
 
-    /// Where an attempt stands, when it is the newest known of its job.
+    /// Returns the attempt's phase, if it is the job's newest known attempt.
     pub fn phase(&self, job: JobId, attempt: AttemptId) -> Option<Phase> {
         let entry = self.jobs.get(&job).filter(|entry| entry.attempt == attempt)?;
         Some(entry.phase)
     }
 
-    /// A start stamp for this run of the daemon: the wall clock's whole seconds, yet always larger
-    /// than that of any earlier run, whatever the wall clock does.
+    /// Returns the start stamp for this run of the daemon: wall-clock seconds, but strictly
+    /// increasing even if the clock goes back.
     pub fn next_start_stamp(&mut self, wall: Time) -> Time {
         let stamp = wall.secs().max(self.start_stamp_last + 1);
         self.start_stamp_last = stamp;
         Time::from_secs(stamp)
     }
 
-    /// The bytes to keep on disk.
+    /// Encodes the ledger.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(KIND, FORMAT, self)
     }
 
-    /// Reads what [`Ledger::encode`] wrote. Anything else is an error: a node that has forgotten what
-    /// it ran must not guess.
+    /// Decodes a ledger of any known format. Corruption is an error: a node must not guess what it
+    /// has run.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let older: BeforeScripts = match record::format_of(bytes) {
             Some(FORMAT_OLDEST) => {
@@ -391,7 +390,7 @@ impl Ledger {
         true
     }
 
-    fn forget_longest_ended(&mut self) {
+    fn evict_oldest_ended(&mut self) {
         let ended = self.jobs.values().filter(|entry| entry.phase == Phase::Ended).count();
         if ended <= ENDED_MAX {
             return;
@@ -411,11 +410,11 @@ mod tests {
     const JOB: JobId = JobId(7);
     const FIRST: AttemptId = AttemptId(100);
     const SECOND: AttemptId = AttemptId(200);
-    /// A launch of `FIRST` in term 3, as format 1 kept it.
+    /// A launch of `FIRST` in term 3, in format 1.
     const LEDGER_1: &str = "464c4d4c444700019ad5178403000107640000";
-    /// The same as format 2 kept it.
+    /// The same in format 2.
     const LEDGER_2: &str = "464c4d4c44470002178b2a210300010764000000";
-    /// The same as format 3 kept it.
+    /// The same in format 3.
     const LEDGER_3: &str = "464c4d4c4447000380bcd5a6030001076400000000";
 
     fn at(secs: i64) -> Time {
@@ -474,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deposed_leader_is_not_obeyed() {
+    fn orders_of_a_deposed_leader_are_rejected() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.on_launch(5, None, JOB, FIRST), LaunchVerdict::Start);
         assert_eq!(ledger.on_launch(4, None, JobId(8), SECOND), LaunchVerdict::Stale);
@@ -483,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_for_an_earlier_run_is_not_obeyed() {
+    fn an_order_for_an_earlier_run_is_rejected() {
         let mut ledger = Ledger::default();
         let first = Some(ledger.next_start_stamp(at(1_000)));
         let second = Some(ledger.next_start_stamp(at(2_000)));
@@ -519,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_reads_back_and_damage_is_noticed() {
+    fn round_trips_and_detects_corruption() {
         let mut ledger = Ledger::default();
         ledger.on_launch(3, None, JOB, FIRST);
         let bytes = ledger.encode();
@@ -533,10 +532,10 @@ mod tests {
     }
 
     #[test]
-    fn what_older_formats_wrote_is_read() {
+    fn older_formats_decode() {
         let mut ledger = Ledger::default();
         ledger.on_launch(3, None, JOB, FIRST);
-        // They did not say what was a script.
+        // Older formats have no `scripts`.
         ledger.scripts.clear();
         for older in [LEDGER_1, LEDGER_2, LEDGER_3] {
             let bytes = flurm_base::hex::decode(older).expect("hexadecimal");
@@ -549,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_order_to_stop_or_go_on_counts() {
+    fn the_latest_suspend_or_resume_order_wins() {
         let mut ledger = Ledger::default();
         ledger.on_launch(1, None, JOB, FIRST);
         assert_eq!(ledger.on_pause(JOB, pause(1, true)), PauseVerdict::Obey);
@@ -578,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_ended_are_forgotten_first() {
+    fn the_earliest_ended_attempt_is_evicted() {
         let mut ledger = Ledger::default();
         for number in 0..=ENDED_MAX {
             let job = JobId(u32::try_from(number).unwrap() + 1);

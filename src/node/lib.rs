@@ -1,4 +1,4 @@
-//! What a node daemon and a step daemon do, as decisions: no process, file or socket is touched here.
+//! Pure core of the node daemon and the step daemon. It touches no process, file or socket.
 
 pub mod attach;
 pub mod batch;

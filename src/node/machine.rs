@@ -1,10 +1,10 @@
-//! What a machine has, read from the texts that Linux gives about itself.
+//! Parsers for the CPU, memory and load information in `/proc`.
 
 use std::collections::BTreeSet;
 
 use flurm_base::BitSet;
 
-/// The largest number of a CPU that is believed.
+/// Upper bound on accepted CPU IDs.
 const CPUS_MAX: usize = 1 << 13;
 
 /// Processors, as `/proc/cpuinfo` lists them.
@@ -20,12 +20,12 @@ pub struct Processors {
     pub threads_per_core: u16,
 }
 
-/// Memory, as `/proc/meminfo` tells it.
+/// Memory according to `/proc/meminfo`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryState {
-    /// All of it, MiB.
+    /// `MemTotal` in MiB.
     pub total_mib: u64,
-    /// Not in use at all, MiB (slurmd reports `MemFree`).
+    /// `MemFree` in MiB, the figure that slurmd reports.
     pub free_mib: u64,
 }
 
@@ -68,14 +68,14 @@ pub fn processors(cpuinfo: &str) -> Option<Processors> {
     })
 }
 
-/// The machine's CPUs, as `/proc/cpuinfo` lists them: socket after socket, core after core.
+/// Returns the CPU IDs in `/proc/cpuinfo`, sorted by socket and core.
 pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
     let mut cpus: Vec<(u32, u32, u32)> = Vec::new();
     for line in cpuinfo.lines() {
         let Some((key, value)) = line.split_once(':') else { continue };
         let Ok(number) = value.trim().parse::<u32>() else { continue };
         match (key.trim(), cpus.last_mut()) {
-            // One that does not say is a core of its own.
+            // A processor without a core ID is its own core.
             ("processor", _) => cpus.push((0, number, number)),
             ("physical id", Some(last)) => last.0 = number,
             ("core id", Some(last)) => last.1 = number,
@@ -86,7 +86,7 @@ pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
     cpus.into_iter().map(|(_, _, cpu)| cpu).collect()
 }
 
-/// CPUs as Linux lists them, such as `0-3,8`; what cannot be read is left out.
+/// Parses a Linux CPU list such as `0-3,8`, skipping invalid items.
 pub fn cpu_list(text: &str) -> BitSet {
     BitSet::parse_known(text, CPUS_MAX)
 }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hyperthreads_are_told_from_cores() {
+    fn hyperthreads_are_distinguished_from_cores() {
         let mut text = String::new();
         for cpu in 0..8 {
             let (socket, core) = (cpu / 4, cpu % 2);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn cpus_are_ordered_by_their_place() {
+    fn cpus_are_ordered_by_socket_and_core() {
         let text = |cpu, socket, core| {
             format!("processor\t: {cpu}\nphysical id\t: {socket}\ncore id\t\t: {core}\n\n")
         };
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_tells_no_topology_has_single_threaded_cores_on_one_socket() {
+    fn missing_topology_means_single_threaded_cores_on_one_socket() {
         let found = processors("processor : 0\n\nprocessor : 1\n").unwrap();
         let expected = Processors { cpus: 2, sockets: 1, cores_per_socket: 2, threads_per_core: 1 };
         assert_eq!(found, expected);

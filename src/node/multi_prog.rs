@@ -1,12 +1,12 @@
 //! The configuration of `srun --multi-prog`: which task runs what (srun(1), "MULTIPLE PROGRAM
 //! CONFIGURATION").
 
-/// Program and arguments of a task.
+/// Returns the program and arguments of a task.
 ///
 /// # Errors
-/// What is wrong with the configuration, in words.
+/// The configuration is invalid or has no line for the task.
 pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
-    // A line that ends in a backslash goes on in the next one.
+    // A trailing backslash continues the line.
     let joined = config.replace("\\\n", "");
     for (line, number) in joined.lines().zip(1..) {
         let line = line.trim_start();
@@ -27,7 +27,7 @@ pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
     Err(format!("Program for task rank {task} not specified."))
 }
 
-/// The task's place among the listed ones: `0`, `1-3`, `5,7`, `*`.
+/// Returns the task's offset in a rank list such as `0`, `1-3`, `5,7` or `*`.
 fn offset_in(tasks: &str, task: u32) -> Option<u32> {
     let mut passed = 0;
     for range in tasks.split(',') {
@@ -44,8 +44,8 @@ fn offset_in(tasks: &str, task: u32) -> Option<u32> {
     None
 }
 
-/// Splits at blanks; single quotes keep everything, a backslash the next character, `%t` is the task
-/// and `%o` its place.
+/// Splits at whitespace, honouring single quotes and backslash escapes. Expands `%t` (task ID) and
+/// `%o` (offset).
 fn words(command: &str, task: u32, offset: u32) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_configurations_are_rejected() {
         assert!(argv("0 a\n", 1).unwrap_err().contains("task rank 1 not specified"));
         assert!(argv("0\n", 0).unwrap_err().contains("line 1"));
         assert!(argv("0 echo 'a\n", 0).is_err());

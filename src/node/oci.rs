@@ -1,5 +1,5 @@
-//! A task within an OCI container (`--container`): the bundle that its runtime gets, and the commands
-//! that run, end and forget the container. Source: oci.conf(5), `slurmd/slurmstepd/container.c`.
+//! Tasks in OCI containers (`--container`): the generated bundle, and the commands that run, kill
+//! and delete the container. Source: oci.conf(5), `slurmd/slurmstepd/container.c`.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use flurm_conf::{EnvFile, OciConf};
 use flurm_wire::{BATCH_STEP, INTERACTIVE_STEP};
 use serde_json::{Value, json};
 
-/// Where a container finds the batch script, which Slurm's users know.
+/// Mount point of the batch script, the same as in Slurm.
 const STARTUP: &str = "/tmp/slurm/startup";
-/// The file of variables in a task's folder.
+/// Name of the environment file in a task's directory.
 const ENVIRONMENT: &str = "environment";
-/// What the file of a bundle is called (OCI runtime specification).
+/// Name of a bundle's configuration file (OCI runtime specification).
 pub const CONFIG: &str = "config.json";
-/// The task's process in commands that end its container; whoever runs them sets it.
+/// Variable that `%p` expands to. The caller sets it to the task's PID.
 pub const PID_VARIABLE: &str = "SLURM_TASK_PID";
 
-/// The task of a container.
+/// A task that runs in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task<'a> {
     /// `--container`: the bundle.
@@ -25,39 +25,39 @@ pub struct Task<'a> {
     pub job: u32,
     /// The step.
     pub step: u32,
-    /// The task's number in its step.
+    /// Global task ID.
     pub task: u32,
     /// This node.
     pub node: &'a str,
     /// The user's name.
     pub user: &'a str,
-    /// The user's number.
+    /// User ID.
     pub uid: u32,
     /// Its working directory outside of the container.
     pub work_dir: &'a str,
-    /// The folder of its step where `ContainerPath` names none.
+    /// The step's directory if `ContainerPath` is not set.
     pub own_folder: &'a str,
     /// Program and arguments.
     pub argv: &'a [String],
-    /// Whether it is a batch script, whose file is brought into the container.
+    /// Whether this is a batch script, which is bind-mounted into the container.
     pub is_script: bool,
     /// Whether it has a terminal.
     pub terminal: bool,
 }
 
-/// What is started in place of a task.
+/// Command and files that start a task's container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// For a shell.
+    /// Shell command.
     pub command: String,
-    /// The variables that the container has.
+    /// The container's environment.
     pub environment: Vec<String>,
-    /// Files of the task's folder: name and content.
+    /// Name and content of the files to write to the task's directory.
     pub files: Vec<(&'static str, Vec<u8>)>,
 }
 
 impl Task<'_> {
-    /// The folder of its step, which lives as long as that.
+    /// Returns the step's directory, which is removed with the step.
     pub fn step_folder(&self, conf: &OciConf) -> String {
         let Some(parent) = &conf.folder else { return self.own_folder.to_owned() };
         let pattern = match self.step {
@@ -68,16 +68,16 @@ impl Task<'_> {
         self.expand(conf, &format!("{parent}/{pattern}"), "")
     }
 
-    /// Its own folder.
+    /// Returns the task's directory.
     pub fn folder(&self, conf: &OciConf) -> String {
         format!("{}/task-{}", self.step_folder(conf), self.task)
     }
 
-    /// What runs it. `config` is the bundle's file, and `environment` what the task would have without a
-    /// container; `keeps` says of a variable whether the site lets it in.
+    /// Builds the start command. `config` is the bundle's `config.json`, `environment` is the
+    /// task's, and `keeps` selects the entries allowed in the container.
     ///
     /// # Errors
-    /// What is wrong with the bundle.
+    /// The bundle's configuration is invalid.
     pub fn start(
         &self,
         conf: &OciConf,
@@ -91,7 +91,7 @@ impl Task<'_> {
         let mut variables = BTreeMap::new();
         let own = config.as_ref().and_then(|config| config.pointer("/process/env")?.as_array());
         let own = own.into_iter().flatten().filter_map(Value::as_str);
-        // What the bundle says holds within it: its PATH leads to its programs.
+        // The bundle's variables take precedence: its PATH locates its programs.
         for entry in environment.iter().map(String::as_str).chain(own) {
             let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
             variables.insert(name, value);
@@ -104,10 +104,10 @@ impl Task<'_> {
             None => self.bundle.to_owned(),
         };
         if let Some(config) = config {
-            let config = self.changed(conf, config, &root, &environment)?;
+            let config = self.rewrite_config(conf, config, &root, &environment)?;
             files.push((CONFIG, config.to_string().into_bytes()));
         }
-        if let Some(bytes) = listed(conf.env_file, &environment) {
+        if let Some(bytes) = env_file_bytes(conf.env_file, &environment) {
             files.push((ENVIRONMENT, bytes));
         }
         let expand = |pattern: &Option<String>| {
@@ -115,12 +115,15 @@ impl Task<'_> {
         };
         let command = match &conf.run {
             Some(_) => expand(&conf.run),
-            None => created(&expand(&conf.create), &expand(&conf.start), &expand(&conf.query)),
+            None => {
+                create_and_wait(&expand(&conf.create), &expand(&conf.start), &expand(&conf.query))
+            }
         };
         Ok(Start { command, environment, files })
     }
 
-    /// What ends and forgets its container, if it is still known, and removes its files, for a shell.
+    /// Returns a shell script that kills and deletes the container if it still exists, then removes
+    /// its files.
     pub fn end(&self, conf: &OciConf) -> String {
         let expand = |pattern: &Option<String>| {
             self.expand(conf, pattern.as_deref().unwrap_or(":"), self.bundle)
@@ -141,13 +144,12 @@ impl Task<'_> {
 
     fn root(&self, config: &Value) -> Result<String, String> {
         let root = config["root"]["path"].as_str();
-        let root =
-            root.ok_or_else(|| format!("{}/{CONFIG} names no path of its root", self.bundle))?;
+        let root = root.ok_or_else(|| format!("{}/{CONFIG} has no root.path", self.bundle))?;
         Ok(if root.starts_with('/') { root.to_owned() } else { format!("{}/{root}", self.bundle) })
     }
 
-    /// The bundle's file with this task in it.
-    fn changed(
+    /// Rewrites the bundle's configuration to run this task.
+    fn rewrite_config(
         &self,
         conf: &OciConf,
         mut config: Value,
@@ -170,7 +172,7 @@ impl Task<'_> {
                 "destination": STARTUP, "type": "none", "source": script, "options": ["bind", "ro"]
             }));
         }
-        let wrong = || format!("{}/{CONFIG} is no configuration of a container", self.bundle);
+        let wrong = || format!("{}/{CONFIG} is not a valid OCI configuration", self.bundle);
         let whole = config.as_object_mut().ok_or_else(wrong)?;
         for (part, name, value) in [
             ("process", "terminal", json!(self.terminal)),
@@ -189,7 +191,7 @@ impl Task<'_> {
         Ok(config)
     }
 
-    /// Replaces what oci.conf(5) calls an OCI pattern.
+    /// Expands an OCI pattern (oci.conf(5)).
     fn expand(&self, conf: &OciConf, pattern: &str, root: &str) -> String {
         let mut text = String::new();
         let mut rest = pattern.chars();
@@ -200,7 +202,7 @@ impl Task<'_> {
             }
             match rest.next() {
                 Some('@') => text.push_str(&quoted(self.argv)),
-                // The runtime finds the changed configuration in the task's folder.
+                // The rewritten configuration is in the task's directory.
                 Some('b') if conf.ignores_config => text.push_str(self.bundle),
                 Some('b') => text.push_str(&self.folder(conf)),
                 Some('e') => text.push_str(&format!("{}/{ENVIRONMENT}", self.folder(conf))),
@@ -222,15 +224,15 @@ impl Task<'_> {
     }
 }
 
-/// Arguments for a shell.
+/// Quotes arguments for a shell.
 fn quoted(argv: &[String]) -> String {
     let quoted: Vec<String> =
         argv.iter().map(|argument| format!("'{}'", argument.replace('\'', r#"'"'"'"#))).collect();
     quoted.join(" ")
 }
 
-/// The bytes of the file of variables.
-fn listed(kind: EnvFile, environment: &[String]) -> Option<Vec<u8>> {
+/// Returns the content of the environment file.
+fn env_file_bytes(kind: EnvFile, environment: &[String]) -> Option<Vec<u8>> {
     let (end, lines) = match kind {
         EnvFile::None => return None,
         EnvFile::Zeros => (0, false),
@@ -240,8 +242,9 @@ fn listed(kind: EnvFile, environment: &[String]) -> Option<Vec<u8>> {
     Some(kept.flat_map(|entry| entry.bytes().chain([end])).collect())
 }
 
-/// Creates a container, starts it, and waits for its end: runtimes tell that only when asked.
-fn created(create: &str, start: &str, query: &str) -> String {
+/// Returns a script that creates and starts a container, then polls until it exits: runtimes send
+/// no notification.
+fn create_and_wait(create: &str, start: &str, query: &str) -> String {
     format!(
         "({create}) || exit\n\
          is() {{ ({query}) 2> /dev/null | grep -Eq \"\\\"status\\\": *\\\"($1)\\\"\"; }}\n\
@@ -308,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_that_is_none_is_refused() {
+    fn an_invalid_bundle_is_refused() {
         let argv = ["true".to_owned()];
         let conf = OciConf { run: Some("run".into()), ..OciConf::default() };
         for text in ["", "[]", "{}", r#"{"root":{"path":"r"},"process":[]}"#] {

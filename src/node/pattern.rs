@@ -1,9 +1,9 @@
 //! File name patterns of `--output`, `--error` and `--input` (sbatch(1), "filename pattern").
 
-/// What the patterns stand for.
+/// Values of the replacement symbols.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names<'a> {
-    /// `%j`, and `%J` without step, and `%A` of a job that is no array task.
+    /// `%j`; also `%J` without a step and `%A` outside arrays.
     pub job_id: u32,
     /// `%A`: the array's job id, when the job is an array task.
     pub array_job_id: Option<u32>,
@@ -13,7 +13,7 @@ pub struct Names<'a> {
     pub job_name: &'a str,
     /// `%u`.
     pub user_name: &'a str,
-    /// `%N`: host name of the node, of which the part before the first dot is taken.
+    /// `%N`: the host name, shortened at the first dot.
     pub hostname: &'a str,
     /// `%n`: node number relative to the job.
     pub node_rank: u32,
@@ -22,7 +22,7 @@ pub struct Names<'a> {
 /// Largest zero-padding width honoured in a pattern such as `%10j` (sbatch(1)).
 const WIDTH_MAX: usize = 10;
 
-/// The file that a batch job's stream goes to when none was asked for.
+/// Returns a batch job's default output file.
 pub fn default_output(names: &Names<'_>) -> String {
     match (names.array_job_id, names.array_task_id) {
         (Some(_), Some(_)) => expand("slurm-%A_%a.out", names),
@@ -36,7 +36,7 @@ pub fn expand(name: &str, names: &Names<'_>) -> String {
     expand_with(name, |letter, width| replacement(letter, width, names))
 }
 
-/// The same with replacements of another kind: given a letter and a width, 0 where none was asked for.
+/// Like [`expand`] with custom replacements, given the symbol and its width (0 if none).
 pub(crate) fn expand_with(
     name: &str,
     replacement: impl Fn(char, usize) -> Option<String>,

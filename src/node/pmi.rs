@@ -1,10 +1,9 @@
-//! What a node answers to the tasks of a step that speak PMI (`--mpi=pmi2`): who they are, and what
-//! the others have put into the key-value space of the step.
+//! PMI 1.1 and 2.0 server for a step's tasks on one node (`--mpi=pmi2`).
 //!
-//! Input: bytes of tasks, answers of srun. Output: [`Act`]s. What a task puts is known to all after the
-//! next fence, for which srun collects from every node. Each node speaks to srun itself, however many there
-//! are; slurmstepd does so up to `TreeWidth` nodes. Source of commands, values and error numbers:
-//! `mpi/pmi2/pmi1.c`, `pmi2.c`, and what MPICH and libpmi2 read.
+//! Consumes bytes from tasks and srun and produces [`Action`]s. A put becomes visible to all tasks
+//! after the next fence, which srun gathers from every node. Each node contacts srun directly;
+//! slurmstepd does so only up to `TreeWidth` nodes. Source of commands, values and error numbers:
+//! `mpi/pmi2/pmi1.c`, `pmi2.c`, and the MPICH and libpmi2 clients.
 
 use std::collections::BTreeMap;
 
@@ -13,54 +12,54 @@ use flurm_wire::pmi_launcher::{FenceResponse, Pair, ToSrun, found_port, was_done
 
 use crate::step::StepOrder;
 
-/// Bytes that the tasks of a node may put between two fences. srun sends what all nodes have put to
-/// each of them in one message.
+/// Maximum bytes put on one node between two fences. srun broadcasts all nodes' puts in one
+/// message.
 const PUT_BYTES_MAX: usize = 16 << 20;
-/// Bytes of the whole space, and of the attributes of a node.
+/// Maximum bytes of the key-value space and the node attributes together.
 const KNOWN_BYTES_MAX: usize = 256 << 20;
-/// Limits that version 1.1 announces to tasks: names of spaces, keys, values (`pmi.h`).
+/// Length limits that PMI 1.1 announces (`pmi.h`).
 const MAXES: [(&str, i64); 3] = [("kvsname_max", 256), ("keylen_max", 64), ("vallen_max", 1024)];
-/// Error numbers of version 2.0 (pmi2.h): no memory, a missing argument, anything else.
+/// PMI 2.0 error numbers (pmi2.h).
 const NO_MEMORY: i64 = 2;
 const INVALID_ARG: i64 = 3;
 const OTHER: i64 = 14;
-/// How tasks of a node lie in a step, as MPICH reads it.
+/// Key of the task-to-node mapping that MPICH reads.
 const MAPPING_KEY: &str = "PMI_process_mapping";
 
-/// What is to be done.
+/// I/O that the caller must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
-    /// Send bytes to a task, by its number on the node.
+pub enum Action {
+    /// Send a reply to a task.
     Answer {
-        /// The task.
+        /// Local task ID.
         task: usize,
-        /// The bytes.
+        /// The encoded reply.
         bytes: Vec<u8>,
     },
-    /// Send srun a message. [`Space::on_srun_lost`] when it cannot be had.
+    /// Send a message to srun; call [`KeyValueSpace::on_srun_lost`] on failure.
     Tell(Vec<u8>),
-    /// Send srun a question, and hand its answer to [`Space::on_answer`].
+    /// Send a request to srun and pass the reply to [`KeyValueSpace::on_answer`].
     Ask {
-        /// What is asked.
-        question: Question,
-        /// The bytes.
+        /// Identifies the request.
+        question: NameQuery,
+        /// The encoded request.
         bytes: Vec<u8>,
     },
-    /// End the whole step.
+    /// Terminate the step on all nodes, for this reason.
     EndStep(String),
 }
 
-/// A question to srun for a task.
+/// A name service request forwarded to srun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Question {
-    /// The task.
+pub struct NameQuery {
+    /// Local ID of the requesting task.
     pub task: usize,
     version: Version,
-    about: About,
+    operation: NameOperation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum About {
+enum NameOperation {
     Publish,
     Unpublish,
     Lookup,
@@ -68,7 +67,7 @@ enum About {
 
 /// One node's part of a step's key-value space.
 #[derive(Clone, Debug)]
-pub struct Space {
+pub struct KeyValueSpace {
     id: String,
     node_id: u32,
     node_name: String,
@@ -80,9 +79,9 @@ pub struct Space {
     /// Put since the last fence.
     put: Vec<Pair>,
     put_bytes: usize,
-    /// The fence that comes next, or that srun has been told of.
+    /// Sequence number of the current or next fence.
     round: u32,
-    srun_was_told: bool,
+    fence_sent: bool,
     /// Attributes of this node, and tasks that wait for one.
     attributes: BTreeMap<Vec<u8>, Vec<u8>>,
     waiting: BTreeMap<usize, Vec<u8>>,
@@ -90,15 +89,15 @@ pub struct Space {
 
 #[derive(Clone, Debug)]
 struct Task {
-    /// Its number in the step.
+    /// Global task ID.
     rank: u32,
     inbox: Inbox,
     at_fence: bool,
     is_over: bool,
 }
 
-impl Space {
-    /// The space of a step whose tasks are about to start.
+impl KeyValueSpace {
+    /// Creates the space before the step's tasks start.
     pub fn new(order: &StepOrder) -> Self {
         let mapping = order.variable("SLURM_PMI2_PROC_MAPPING").unwrap_or_default();
         let task = |rank: &u32| Task {
@@ -119,22 +118,22 @@ impl Space {
             put: Vec::new(),
             put_bytes: 0,
             round: 1,
-            srun_was_told: false,
+            fence_sent: false,
             attributes: BTreeMap::new(),
             waiting: BTreeMap::new(),
         }
     }
 
-    /// Whether a task has said all it had to say.
+    /// Returns whether the task has finalized or violated the protocol.
     pub fn is_over(&self, task: usize) -> bool {
         self.tasks.get(task).is_none_or(|task| task.is_over)
     }
 
-    /// A task has written.
-    pub fn on_bytes(&mut self, task: usize, bytes: &[u8]) -> Vec<Act> {
-        let mut acts = Vec::new();
+    /// Handles bytes received from a task.
+    pub fn on_bytes(&mut self, task: usize, bytes: &[u8]) -> Vec<Action> {
+        let mut actions = Vec::new();
         if self.is_over(task) {
-            return acts;
+            return actions;
         }
         self.tasks[task].inbox.add(bytes);
         while !self.is_over(task) {
@@ -142,19 +141,19 @@ impl Space {
             match (inbox.read(), inbox.version()) {
                 (Ok(None), _) => break,
                 (Ok(Some(Said::Opening(version))), _) => {
-                    acts.push(Act::Answer { task, bytes: welcome(version) });
+                    actions.push(Action::Answer { task, bytes: welcome(version) });
                 }
                 (Ok(Some(Said::Request(request))), Some(version)) => {
-                    self.on_request(task, version, &request, &mut acts);
+                    self.on_request(task, version, &request, &mut actions);
                 }
                 (Ok(Some(Said::Request(_))), None) => {
-                    unreachable!("a request is understood only in the version that was agreed on")
+                    unreachable!("requests are parsed only after version negotiation")
                 }
-                // Its end of the stream says so to the task.
+                // The task sees the error as end of file.
                 (Err(_), _) => self.tasks[task].is_over = true,
             }
         }
-        acts
+        actions
     }
 
     fn on_request(
@@ -162,36 +161,36 @@ impl Space {
         task: usize,
         version: Version,
         request: &Request,
-        acts: &mut Vec<Act>,
+        actions: &mut Vec<Action>,
     ) {
         use Version::{V1_1, V2_0};
         let answer = match (version, request.command.as_str()) {
-            (V1_1, "barrier_in") | (V2_0, "kvs-fence") => return self.on_fence(task, acts),
-            // One answer to all the commands that are to be started at once.
+            (V1_1, "barrier_in") | (V2_0, "kvs-fence") => return self.on_fence(task, actions),
+            // A multi-command spawn gets one reply, after the last command.
             (V1_1, "spawn") if request.number("spawnssofar") < request.number("totspawns") => {
                 return;
             }
-            (_, "abort") => return self.on_abort(task, version, request, acts),
+            (_, "abort") => return self.on_abort(task, version, request, actions),
             (V1_1, "publish_name" | "unpublish_name" | "lookup_name")
             | (V2_0, "name-publish" | "name-unpublish" | "name-lookup") => {
-                return self.on_name(task, version, request, acts);
+                return self.on_name(task, version, request, actions);
             }
-            (V2_0, "info-getnodeattr") => return self.on_node_attribute(task, request, acts),
-            (V2_0, "info-putnodeattr") => self.put_node_attribute(request, acts),
+            (V2_0, "info-getnodeattr") => return self.on_node_attribute(task, request, actions),
+            (V2_0, "info-putnodeattr") => self.put_node_attribute(request, actions),
             (V1_1, "put") | (V2_0, "kvs-put") => self.put(version, request),
             (_, "finalize") => {
                 self.tasks[task].is_over = true;
                 let name = if version == V1_1 { "finalize_ack" } else { "finalize-response" };
                 Reply::new(version, name).number("rc", 0)
             }
-            (V1_1, command) => self.answer_line(command, request),
-            (V2_0, command) => self.answer_text(task, command, request),
+            (V1_1, command) => self.reply_v1(command, request),
+            (V2_0, command) => self.reply_v2(task, command, request),
         };
-        acts.push(Act::Answer { task, bytes: answer.into_bytes() });
+        actions.push(Action::Answer { task, bytes: answer.into_bytes() });
     }
 
-    /// What version 1.1 asks besides.
-    fn answer_line(&self, command: &str, request: &Request) -> Reply {
+    /// Handles the remaining PMI 1.1 commands.
+    fn reply_v1(&self, command: &str, request: &Request) -> Reply {
         let reply = |name: &str| Reply::new(Version::V1_1, name).number("rc", 0);
         match command {
             "get_maxes" => {
@@ -208,13 +207,13 @@ impl Space {
             other => {
                 let name = if other == "spawn" { "spawn_result" } else { other };
                 let refusal = Reply::new(Version::V1_1, name).number("rc", -1);
-                refusal.with("msg", "not served by this scheduler")
+                refusal.with("msg", "not supported by this scheduler")
             }
         }
     }
 
-    /// What version 2.0 asks besides.
-    fn answer_text(&self, task: usize, command: &str, request: &Request) -> Reply {
+    /// Handles the remaining PMI 2.0 commands.
+    fn reply_v2(&self, task: usize, command: &str, request: &Request) -> Reply {
         let reply = Reply::new(Version::V2_0, &format!("{command}-response"));
         let found = |value: Option<&[u8]>| match value {
             Some(value) => reply.clone().number("rc", 0).with("found", "TRUE").with("value", value),
@@ -239,7 +238,7 @@ impl Space {
                 found(Some(self.ntasks.to_string().as_bytes()))
             }
             "info-getjobattr" => found(None),
-            _ => reply.number("rc", OTHER).with("errmsg", "not served by this scheduler"),
+            _ => reply.number("rc", OTHER).with("errmsg", "not supported by this scheduler"),
         }
     }
 
@@ -260,13 +259,13 @@ impl Space {
         Reply::new(version, name).number("rc", rc)
     }
 
-    /// A task waits for all others. srun hears of it when all tasks of the node do.
-    fn on_fence(&mut self, task: usize, acts: &mut Vec<Act>) {
+    /// Enters a task into the fence. Notifies srun once all local tasks have entered.
+    fn on_fence(&mut self, task: usize, actions: &mut Vec<Action>) {
         self.tasks[task].at_fence = true;
-        if self.srun_was_told || !self.tasks.iter().all(|task| task.at_fence) {
+        if self.fence_sent || !self.tasks.iter().all(|task| task.at_fence) {
             return;
         }
-        self.srun_was_told = true;
+        self.fence_sent = true;
         self.put_bytes = 0;
         let fence = ToSrun::Fence {
             node_id: self.node_id,
@@ -274,20 +273,20 @@ impl Space {
             round: self.round,
             pairs: std::mem::take(&mut self.put),
         };
-        acts.push(Act::Tell(fence.to_bytes()));
+        actions.push(Action::Tell(fence.to_bytes()));
     }
 
-    /// srun has sent something through the node daemon. It repeats itself when it was not sure.
-    pub fn on_srun(&mut self, bytes: &[u8]) -> Vec<Act> {
+    /// Handles srun's fence response, forwarded by the node daemon. Ignores duplicates.
+    pub fn on_srun(&mut self, bytes: &[u8]) -> Vec<Action> {
         let response = match FenceResponse::from_bytes(bytes) {
             Ok(response) => response,
             Err(text) => return self.fail_fence(&text),
         };
-        if !self.srun_was_told || response.round != self.round {
+        if !self.fence_sent || response.round != self.round {
             return Vec::new();
         }
         for (key, value) in response.pairs {
-            keep(&mut self.known, &mut self.known_bytes, key, value);
+            insert_counted(&mut self.known, &mut self.known_bytes, key, value);
         }
         if self.known_bytes > KNOWN_BYTES_MAX {
             return self.fail_fence("the key-value space of the step is full");
@@ -295,21 +294,21 @@ impl Space {
         self.leave_fence(0, None)
     }
 
-    /// srun cannot be reached: the tasks would wait for ever.
-    pub fn on_srun_lost(&mut self, text: &str) -> Vec<Act> {
+    /// Fails the fence because srun is unreachable; tasks would otherwise block forever.
+    pub fn on_srun_lost(&mut self, text: &str) -> Vec<Action> {
         self.fail_fence(text)
     }
 
-    fn fail_fence(&mut self, text: &str) -> Vec<Act> {
-        let mut acts = self.leave_fence(OTHER, Some(text));
-        acts.push(Act::EndStep(format!("a fence of its tasks failed: {text}")));
-        acts
+    fn fail_fence(&mut self, text: &str) -> Vec<Action> {
+        let mut actions = self.leave_fence(OTHER, Some(text));
+        actions.push(Action::EndStep(format!("PMI fence failed: {text}")));
+        actions
     }
 
-    fn leave_fence(&mut self, rc: i64, text: Option<&str>) -> Vec<Act> {
+    fn leave_fence(&mut self, rc: i64, text: Option<&str>) -> Vec<Action> {
         self.round += 1;
-        self.srun_was_told = false;
-        let mut acts = Vec::new();
+        self.fence_sent = false;
+        let mut actions = Vec::new();
         for (at, task) in self.tasks.iter_mut().enumerate().filter(|(_, task)| task.at_fence) {
             task.at_fence = false;
             let Some(version) = task.inbox.version() else { continue };
@@ -319,76 +318,90 @@ impl Space {
             };
             let reply = Reply::new(version, name).number("rc", rc);
             let reply = text.iter().fold(reply, |reply, text| reply.with(key, text));
-            acts.push(Act::Answer { task: at, bytes: reply.into_bytes() });
+            actions.push(Action::Answer { task: at, bytes: reply.into_bytes() });
         }
-        acts
+        actions
     }
 
-    /// MPI_Abort: version 2.0 says whether all are meant.
-    fn on_abort(&mut self, task: usize, version: Version, request: &Request, acts: &mut Vec<Act>) {
+    /// Handles `MPI_Abort`. In PMI 2.0 only `isworld` terminates the step.
+    fn on_abort(
+        &mut self,
+        task: usize,
+        version: Version,
+        request: &Request,
+        actions: &mut Vec<Action>,
+    ) {
         if version == Version::V1_1 || request.is_true("isworld") {
             let rank = self.tasks[task].rank;
-            acts.push(Act::EndStep(format!("task {rank} has aborted it")));
+            actions.push(Action::EndStep(format!("task {rank} aborted")));
         }
     }
 
-    fn on_name(&mut self, task: usize, version: Version, request: &Request, acts: &mut Vec<Act>) {
+    fn on_name(
+        &mut self,
+        task: usize,
+        version: Version,
+        request: &Request,
+        actions: &mut Vec<Action>,
+    ) {
         let key = if version == Version::V1_1 { "service" } else { "name" };
         let value = |key| request.value(key).unwrap_or_default().to_vec();
         let name = value(key);
-        let (about, message) = match request.command.as_str() {
+        let (operation, message) = match request.command.as_str() {
             "publish_name" | "name-publish" => {
-                (About::Publish, ToSrun::Publish { name, port: value("port") })
+                (NameOperation::Publish, ToSrun::Publish { name, port: value("port") })
             }
-            "unpublish_name" | "name-unpublish" => (About::Unpublish, ToSrun::Unpublish { name }),
-            _ => (About::Lookup, ToSrun::Lookup { name }),
+            "unpublish_name" | "name-unpublish" => {
+                (NameOperation::Unpublish, ToSrun::Unpublish { name })
+            }
+            _ => (NameOperation::Lookup, ToSrun::Lookup { name }),
         };
-        let question = Question { task, version, about };
-        acts.push(Act::Ask { question, bytes: message.to_bytes() });
+        let question = NameQuery { task, version, operation };
+        actions.push(Action::Ask { question, bytes: message.to_bytes() });
     }
 
-    /// srun has answered a question; `None` when it could not be had.
-    pub fn on_answer(&self, question: Question, answer: Option<&[u8]>) -> Act {
-        let Question { task, version, about } = question;
+    /// Handles srun's name service reply; `None` if the request failed.
+    pub fn on_answer(&self, question: NameQuery, answer: Option<&[u8]>) -> Action {
+        let NameQuery { task, version, operation } = question;
         let answer = answer.unwrap_or_default();
-        let port = if about == About::Lookup { found_port(answer) } else { None };
-        let good = port.is_some() || (about != About::Lookup && was_done(answer));
+        let port = if operation == NameOperation::Lookup { found_port(answer) } else { None };
+        let good = port.is_some() || (operation != NameOperation::Lookup && was_done(answer));
         let reply = match version {
             Version::V1_1 => {
-                let name = match about {
-                    About::Publish => "publish_result",
-                    About::Unpublish => "unpublish_result",
-                    About::Lookup => "lookup_result",
+                let name = match operation {
+                    NameOperation::Publish => "publish_result",
+                    NameOperation::Unpublish => "unpublish_result",
+                    NameOperation::Lookup => "lookup_result",
                 };
                 let reply =
                     Reply::new(version, name).with("info", if good { "ok" } else { "fail" });
                 port.iter().fold(reply, |reply, port| reply.with("port", port))
             }
             Version::V2_0 => {
-                let name = match about {
-                    About::Publish => "name-publish-response",
-                    About::Unpublish => "name-unpublish-response",
-                    About::Lookup => "name-lookup-response",
+                let name = match operation {
+                    NameOperation::Publish => "name-publish-response",
+                    NameOperation::Unpublish => "name-unpublish-response",
+                    NameOperation::Lookup => "name-lookup-response",
                 };
                 let reply = Reply::new(version, name).number("rc", i64::from(!good));
                 port.iter().fold(reply, |reply, port| reply.with("value", port))
             }
         };
-        Act::Answer { task, bytes: reply.into_bytes() }
+        Action::Answer { task, bytes: reply.into_bytes() }
     }
 
-    /// A task asks for an attribute of its node, and may wait until another has put it.
-    fn on_node_attribute(&mut self, task: usize, request: &Request, acts: &mut Vec<Act>) {
+    /// Looks up a node attribute, optionally blocking until another task puts it.
+    fn on_node_attribute(&mut self, task: usize, request: &Request, actions: &mut Vec<Action>) {
         let key = request.value("key").unwrap_or_default();
         let value = self.attributes.get(key);
         if value.is_none() && request.is_true("wait") {
             self.waiting.insert(task, key.to_vec());
             return;
         }
-        acts.push(attribute(task, value.map(Vec::as_slice)));
+        actions.push(attribute(task, value.map(Vec::as_slice)));
     }
 
-    fn put_node_attribute(&mut self, request: &Request, acts: &mut Vec<Act>) -> Reply {
+    fn put_node_attribute(&mut self, request: &Request, actions: &mut Vec<Action>) -> Reply {
         let reply = Reply::new(Version::V2_0, "info-putnodeattr-response");
         let Some((key, value)) = request.value("key").zip(request.value("value")) else {
             return reply.number("rc", INVALID_ARG);
@@ -396,18 +409,23 @@ impl Space {
         if self.known_bytes + key.len() + value.len() > KNOWN_BYTES_MAX {
             return reply.number("rc", NO_MEMORY);
         }
-        keep(&mut self.attributes, &mut self.known_bytes, key.to_vec(), value.to_vec());
+        insert_counted(&mut self.attributes, &mut self.known_bytes, key.to_vec(), value.to_vec());
         self.waiting.retain(|task, wanted| {
             let is_served = wanted == key;
-            acts.extend(is_served.then(|| attribute(*task, Some(value))));
+            actions.extend(is_served.then(|| attribute(*task, Some(value))));
             !is_served
         });
         reply.number("rc", 0)
     }
 }
 
-/// Puts a pair into a map and counts its bytes.
-fn keep(map: &mut BTreeMap<Vec<u8>, Vec<u8>>, bytes: &mut usize, key: Vec<u8>, value: Vec<u8>) {
+/// Inserts a pair and updates the byte count.
+fn insert_counted(
+    map: &mut BTreeMap<Vec<u8>, Vec<u8>>,
+    bytes: &mut usize,
+    key: Vec<u8>,
+    value: Vec<u8>,
+) {
     let key_bytes = key.len();
     *bytes += key_bytes + value.len();
     if let Some(old) = map.insert(key, value) {
@@ -415,11 +433,15 @@ fn keep(map: &mut BTreeMap<Vec<u8>, Vec<u8>>, bytes: &mut usize, key: Vec<u8>, v
     }
 }
 
-fn attribute(task: usize, value: Option<&[u8]>) -> Act {
+fn attribute(task: usize, value: Option<&[u8]>) -> Action {
     let reply = Reply::new(Version::V2_0, "info-getnodeattr-response").number("rc", 0);
     let reply = match value {
         Some(value) => reply.with("found", "TRUE").with("value", value),
         None => reply.with("found", "FALSE"),
     };
-    Act::Answer { task, bytes: reply.into_bytes() }
+    Action::Answer { task, bytes: reply.into_bytes() }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::{Action as Act, KeyValueSpace as Space, NameQuery as Question};

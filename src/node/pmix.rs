@@ -1,8 +1,7 @@
-//! What the nodes of a step whose tasks speak PMIx tell each other: contributions to fences, and what
-//! single tasks have put.
+//! PMIx data exchange between the nodes of a step: fences and direct modex requests.
 //!
-//! Input: what this node's PMIx server wants, and words of other nodes. Output: [`Act`]s. A fence
-//! meets at the first node that takes part in it, which joins what all have put and sends it back.
+//! Consumes events of the local PMIx server and messages of other nodes, and produces [`Action`]s. The
+//! first participating node gathers a fence's contributions and broadcasts the result.
 
 use std::collections::BTreeMap;
 
@@ -10,147 +9,147 @@ use serde::{Deserialize, Serialize};
 
 use crate::record;
 
-/// Name of a step's address for such words, before the numbers of the job and the step.
+/// Prefix of a step's forwarding address; the job and step IDs follow.
 const ADDRESS: &str = "flurm.pmix.";
-const WORD_KIND: [u8; 6] = *b"FLMPMX";
-const WORD_FORMAT: u16 = 1;
-/// Bytes that a fence may carry: one message to a node daemon takes them.
+const MESSAGE_KIND: [u8; 6] = *b"FLMPMX";
+const MESSAGE_FORMAT: u16 = 1;
+/// Maximum data of a fence, which must fit in one message to a node daemon.
 const FENCE_BYTES_MAX: usize = 48 << 20;
 
-/// A fence: who takes part, sorted (empty means all tasks), and how many there were of the same.
+/// Identifies a fence by its sorted ranks (empty for all) and a sequence number for that set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fence {
     ranks: Vec<u32>,
     round: u32,
 }
 
-/// What one node tells another.
+/// A message between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Word {
-    /// The tasks of a node have come to a fence.
+pub enum PeerMessage {
+    /// A node's tasks have entered a fence.
     Reached {
-        /// Which.
+        /// The fence.
         fence: Fence,
-        /// The node's place in the step.
+        /// The sender's index in the step.
         node: u32,
-        /// What they have put.
+        /// The sender's contribution.
         #[serde(with = "flurm_base::codec::bytes")]
         data: Vec<u8>,
     },
-    /// All have.
+    /// The fence is complete.
     Passed {
-        /// Which.
+        /// The fence.
         fence: Fence,
-        /// What all have put; `None` when that is too much.
+        /// All contributions; `None` if they are too large.
         data: Option<Vec<u8>>,
     },
-    /// A node wants what a task has put.
+    /// Direct modex request for one task's data.
     Wanted {
-        /// The node that wants it.
+        /// The requester's index in the step.
         node: u32,
-        /// Its own number for that.
+        /// The requester's request ID.
         ticket: u64,
-        /// The task.
+        /// The task's rank.
         rank: u32,
     },
-    /// The answer to that.
+    /// Direct modex response.
     Given {
-        /// The number of whoever wants it.
+        /// The requester's request ID.
         ticket: u64,
-        /// What was put; `None` when there is nothing.
+        /// The task's data, if any.
         data: Option<Vec<u8>>,
     },
 }
 
-impl Word {
-    /// The bytes for the other node.
+impl PeerMessage {
+    /// Encodes the message.
     pub fn encode(&self) -> Vec<u8> {
-        record::encode(WORD_KIND, WORD_FORMAT, self)
+        record::encode(MESSAGE_KIND, MESSAGE_FORMAT, self)
     }
 
-    /// Reads them.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// When they are no word of this format.
+    /// The record is corrupt or has another kind or format.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        record::decode(WORD_KIND, WORD_FORMAT, bytes)
+        record::decode(MESSAGE_KIND, MESSAGE_FORMAT, bytes)
     }
 }
 
-/// The address of a step for words.
+/// Returns a step's address for `REQUEST_FORWARD_DATA`.
 pub fn address(job: u32, step: u32) -> String {
     format!("{ADDRESS}{job}.{step}")
 }
 
-/// The job and the step of an address; `None` for an address of anything else.
+/// Parses an [`address`] into job and step IDs; `None` for any other address.
 pub fn addressee(address: &str) -> Option<(u32, u32)> {
     let (job, step) = address.strip_prefix(ADDRESS)?.split_once('.')?;
     Some((job.parse().ok()?, step.parse().ok()?))
 }
 
-/// What is to be done.
+/// I/O that the caller must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
-    /// Give the server what it waits for; `None` is a failure.
+pub enum Action {
+    /// Complete a request of the local PMIx server.
     Answer {
-        /// The server's number for that.
+        /// The server's request ID.
         ticket: u64,
-        /// What it wants.
+        /// The result; `None` on failure.
         data: Option<Vec<u8>>,
     },
-    /// Ask the server what a task of this node has put; [`Exchange::on_found`] hears of it.
+    /// Request a local task's data from the server and pass it to [`Exchange::on_found`].
     Find {
-        /// Our number for that.
+        /// Our request ID.
         ticket: u64,
-        /// The task.
+        /// The task's rank.
         rank: u32,
     },
-    /// Tell another node.
+    /// Send a message to another node.
     Tell {
-        /// Its place in the step.
+        /// The node's index in the step.
         node: u32,
-        /// What.
-        word: Word,
+        /// The message.
+        word: PeerMessage,
     },
 }
 
-/// One node's part in the exchange.
+/// Exchange state of one node.
 #[derive(Clone, Debug)]
 pub struct Exchange {
     node: u32,
     /// The tasks of each node.
     ranks: Vec<Vec<u32>>,
-    /// How many fences of the same tasks there were.
+    /// Number of fences so far for each set of ranks.
     rounds: BTreeMap<Vec<u32>, u32>,
-    /// Fences that not all have reached.
-    open: BTreeMap<Fence, Meeting>,
-    /// Who wants what the server looks for, by our number.
-    sought: BTreeMap<u64, (u32, u64)>,
+    /// Incomplete fences.
+    open: BTreeMap<Fence, PendingFence>,
+    /// Requesting node and its request ID for each pending lookup, by our request ID.
+    lookups: BTreeMap<u64, (u32, u64)>,
     last: u64,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Meeting {
-    /// The number under which our server waits.
+struct PendingFence {
+    /// The local server's request ID.
     ticket: Option<u64>,
-    /// What nodes have put, at the node where they meet.
+    /// Contributions by node; filled only on the gathering node.
     parts: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Exchange {
-    /// The exchange of a step whose nodes have these tasks.
+    /// Creates the state of `node`. `ranks` lists the tasks of each node.
     pub fn new(node: u32, ranks: Vec<Vec<u32>>) -> Self {
         Self {
             node,
             ranks,
             rounds: BTreeMap::new(),
             open: BTreeMap::new(),
-            sought: BTreeMap::new(),
+            lookups: BTreeMap::new(),
             last: 0,
         }
     }
 
-    /// The nodes that take part in a fence, in their order.
+    /// Returns the participating nodes in index order.
     fn nodes(&self, fence: &Fence) -> Vec<u32> {
         let takes_part = |ranks: &Vec<u32>| {
             fence.ranks.is_empty() || ranks.iter().any(|rank| fence.ranks.contains(rank))
@@ -159,8 +158,8 @@ impl Exchange {
         nodes.map(|(node, _)| node).collect()
     }
 
-    /// All tasks of this node that take part have come to a fence.
-    pub fn on_fence(&mut self, ticket: u64, mut ranks: Vec<u32>, data: Vec<u8>) -> Vec<Act> {
+    /// Handles a fence that all participating local tasks have entered.
+    pub fn on_fence(&mut self, ticket: u64, mut ranks: Vec<u32>, data: Vec<u8>) -> Vec<Action> {
         ranks.sort_unstable();
         ranks.dedup();
         let round = self.rounds.entry(ranks.clone()).or_default();
@@ -169,67 +168,71 @@ impl Exchange {
         self.open.entry(fence.clone()).or_default().ticket = Some(ticket);
         match self.nodes(&fence).first() {
             Some(first) if *first != self.node => {
-                let word = Word::Reached { fence, node: self.node, data };
-                vec![Act::Tell { node: *first, word }]
+                let word = PeerMessage::Reached { fence, node: self.node, data };
+                vec![Action::Tell { node: *first, word }]
             }
             Some(_) | None => self.reached(fence, self.node, data),
         }
     }
 
-    fn reached(&mut self, fence: Fence, node: u32, data: Vec<u8>) -> Vec<Act> {
+    fn reached(&mut self, fence: Fence, node: u32, data: Vec<u8>) -> Vec<Action> {
         let nodes = self.nodes(&fence);
-        let meeting = self.open.entry(fence.clone()).or_default();
-        meeting.parts.insert(node, data);
-        if nodes.iter().any(|node| !meeting.parts.contains_key(node)) {
+        let pending = self.open.entry(fence.clone()).or_default();
+        pending.parts.insert(node, data);
+        if nodes.iter().any(|node| !pending.parts.contains_key(node)) {
             return Vec::new();
         }
-        let bytes: usize = meeting.parts.values().map(Vec::len).sum();
-        let parts = std::mem::take(&mut meeting.parts).into_values();
+        let bytes: usize = pending.parts.values().map(Vec::len).sum();
+        let parts = std::mem::take(&mut pending.parts).into_values();
         let data = (bytes <= FENCE_BYTES_MAX).then(|| parts.flatten().collect::<Vec<u8>>());
         let others = nodes.into_iter().filter(|node| *node != self.node);
-        let word = Word::Passed { fence: fence.clone(), data: data.clone() };
-        let mut acts: Vec<Act> =
-            others.map(|node| Act::Tell { node, word: word.clone() }).collect();
-        acts.extend(self.passed(&fence, data));
-        acts
+        let word = PeerMessage::Passed { fence: fence.clone(), data: data.clone() };
+        let mut actions: Vec<Action> =
+            others.map(|node| Action::Tell { node, word: word.clone() }).collect();
+        actions.extend(self.passed(&fence, data));
+        actions
     }
 
-    fn passed(&mut self, fence: &Fence, data: Option<Vec<u8>>) -> Option<Act> {
+    fn passed(&mut self, fence: &Fence, data: Option<Vec<u8>>) -> Option<Action> {
         let ticket = self.open.remove(fence)?.ticket?;
-        Some(Act::Answer { ticket, data })
+        Some(Action::Answer { ticket, data })
     }
 
-    /// The server wants what a task of another node has put.
-    pub fn on_fetch(&mut self, ticket: u64, rank: u32) -> Act {
+    /// Handles the server's request for a remote task's data.
+    pub fn on_fetch(&mut self, ticket: u64, rank: u32) -> Action {
         let node = (0..).zip(&self.ranks).find(|(_, ranks)| ranks.contains(&rank));
         match node {
             Some((node, _)) if node != self.node => {
-                Act::Tell { node, word: Word::Wanted { node: self.node, ticket, rank } }
+                Action::Tell { node, word: PeerMessage::Wanted { node: self.node, ticket, rank } }
             }
-            Some(_) | None => Act::Answer { ticket, data: None },
+            Some(_) | None => Action::Answer { ticket, data: None },
         }
     }
 
-    /// The server has found what [`Act::Find`] asked for, or nothing.
-    pub fn on_found(&mut self, ticket: u64, data: Option<Vec<u8>>) -> Option<Act> {
-        let (node, ticket) = self.sought.remove(&ticket)?;
-        Some(Act::Tell { node, word: Word::Given { ticket, data } })
+    /// Handles the server's response to [`Action::Find`].
+    pub fn on_found(&mut self, ticket: u64, data: Option<Vec<u8>>) -> Option<Action> {
+        let (node, ticket) = self.lookups.remove(&ticket)?;
+        Some(Action::Tell { node, word: PeerMessage::Given { ticket, data } })
     }
 
-    /// Another node has said something.
-    pub fn on_word(&mut self, word: Word) -> Vec<Act> {
+    /// Handles a message from another node.
+    pub fn on_word(&mut self, word: PeerMessage) -> Vec<Action> {
         match word {
-            Word::Reached { fence, node, data } => self.reached(fence, node, data),
-            Word::Passed { fence, data } => self.passed(&fence, data).into_iter().collect(),
-            Word::Wanted { node, ticket, rank } => {
+            PeerMessage::Reached { fence, node, data } => self.reached(fence, node, data),
+            PeerMessage::Passed { fence, data } => self.passed(&fence, data).into_iter().collect(),
+            PeerMessage::Wanted { node, ticket, rank } => {
                 self.last += 1;
-                self.sought.insert(self.last, (node, ticket));
-                vec![Act::Find { ticket: self.last, rank }]
+                self.lookups.insert(self.last, (node, ticket));
+                vec![Action::Find { ticket: self.last, rank }]
             }
-            Word::Given { ticket, data } => vec![Act::Answer { ticket, data }],
+            PeerMessage::Given { ticket, data } => vec![Action::Answer { ticket, data }],
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::{Action as Act, PeerMessage as Word};
 
 #[cfg(test)]
 mod tests {
@@ -239,25 +242,26 @@ mod tests {
         [0, 1, 2].map(|node| Exchange::new(node, vec![vec![0, 1], vec![2], vec![3]]))
     }
 
-    /// Carries words until nobody has any; gives what servers were answered, by node.
-    fn settle(nodes: &mut [Exchange], from: u32, acts: Vec<Act>) -> Vec<(u32, Act)> {
-        let mut due: Vec<(u32, Act)> = acts.into_iter().map(|act| (from, act)).collect();
+    /// Delivers messages until none remain; returns the other actions by node.
+    fn deliver_all(nodes: &mut [Exchange], from: u32, actions: Vec<Action>) -> Vec<(u32, Action)> {
+        let mut due: Vec<(u32, Action)> =
+            actions.into_iter().map(|action| (from, action)).collect();
         let mut rest = Vec::new();
-        while let Some((at, act)) = due.pop() {
-            let Act::Tell { node, word } = act else {
-                rest.push((at, act));
+        while let Some((at, action)) = due.pop() {
+            let Action::Tell { node, word } = action else {
+                rest.push((at, action));
                 continue;
             };
-            let word = Word::decode(&word.encode()).unwrap();
-            let acts = nodes[node as usize].on_word(word);
-            due.extend(acts.into_iter().map(|act| (node, act)));
+            let word = PeerMessage::decode(&word.encode()).unwrap();
+            let actions = nodes[node as usize].on_word(word);
+            due.extend(actions.into_iter().map(|action| (node, action)));
         }
         rest.sort_by_key(|(node, _)| *node);
         rest
     }
 
-    fn answer(ticket: u64, data: &[u8]) -> Act {
-        Act::Answer { ticket, data: Some(data.to_vec()) }
+    fn answer(ticket: u64, data: &[u8]) -> Action {
+        Action::Answer { ticket, data: Some(data.to_vec()) }
     }
 
     #[test]
@@ -265,36 +269,39 @@ mod tests {
         let mut nodes = nodes();
         for round in 1..3 {
             for (node, data) in [(2, b"c"), (0, b"a")] {
-                let acts = nodes[node as usize].on_fence(round, vec![], data.to_vec());
-                assert_eq!(settle(&mut nodes, node, acts), []);
+                let actions = nodes[node as usize].on_fence(round, vec![], data.to_vec());
+                assert_eq!(deliver_all(&mut nodes, node, actions), []);
             }
-            let acts = nodes[1].on_fence(round, vec![], b"b".to_vec());
+            let actions = nodes[1].on_fence(round, vec![], b"b".to_vec());
             let expected = [0, 1, 2].map(|node| (node, answer(round, b"abc")));
-            assert_eq!(settle(&mut nodes, 1, acts), expected);
+            assert_eq!(deliver_all(&mut nodes, 1, actions), expected);
         }
     }
 
     #[test]
     fn a_fence_of_some_tasks_concerns_their_nodes_only() {
         let mut nodes = nodes();
-        let acts = nodes[2].on_fence(5, vec![3, 2], b"c".to_vec());
-        assert_eq!(settle(&mut nodes, 2, acts), []);
-        let acts = nodes[1].on_fence(6, vec![2, 3], b"b".to_vec());
-        assert_eq!(settle(&mut nodes, 1, acts), [(1, answer(6, b"bc")), (2, answer(5, b"bc"))]);
-        let acts = nodes[0].on_fence(7, vec![1, 0], b"a".to_vec());
-        assert_eq!(acts, [answer(7, b"a")], "alone");
+        let actions = nodes[2].on_fence(5, vec![3, 2], b"c".to_vec());
+        assert_eq!(deliver_all(&mut nodes, 2, actions), []);
+        let actions = nodes[1].on_fence(6, vec![2, 3], b"b".to_vec());
+        assert_eq!(
+            deliver_all(&mut nodes, 1, actions),
+            [(1, answer(6, b"bc")), (2, answer(5, b"bc"))]
+        );
+        let actions = nodes[0].on_fence(7, vec![1, 0], b"a".to_vec());
+        assert_eq!(actions, [answer(7, b"a")], "alone");
     }
 
     #[test]
     fn what_one_task_has_put_is_fetched_from_its_node() {
         let mut nodes = nodes();
         let asked = nodes[0].on_fetch(9, 2);
-        let found = settle(&mut nodes, 0, vec![asked]);
-        let [(1, Act::Find { ticket, rank: 2 })] = found.as_slice() else { panic!("{found:?}") };
-        let told = nodes[1].on_found(*ticket, Some(b"x".to_vec())).unwrap();
-        assert_eq!(settle(&mut nodes, 1, vec![told]), [(0, answer(9, b"x"))]);
+        let found = deliver_all(&mut nodes, 0, vec![asked]);
+        let [(1, Action::Find { ticket, rank: 2 })] = found.as_slice() else { panic!("{found:?}") };
+        let response = nodes[1].on_found(*ticket, Some(b"x".to_vec())).unwrap();
+        assert_eq!(deliver_all(&mut nodes, 1, vec![response]), [(0, answer(9, b"x"))]);
         assert_eq!(nodes[1].on_found(*ticket, None), None, "answered once");
-        assert_eq!(nodes[0].on_fetch(9, 77), Act::Answer { ticket: 9, data: None });
+        assert_eq!(nodes[0].on_fetch(9, 77), Action::Answer { ticket: 9, data: None });
     }
 
     #[test]

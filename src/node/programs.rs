@@ -1,8 +1,7 @@
-//! What a site's programs around jobs and tasks are told, and what they tell back.
+//! Environment of `Prolog` and `Epilog`, and parsing of `TaskProlog` output.
 //!
-//! Pure: environments out of facts, changes of environments out of what a program has written.
-//! Source of names and values: `plugins/prep/script`, `slurmd/slurmstepd/task.c`, and what programs
-//! of slurmd 22.05 find.
+//! Source of names and values: `plugins/prep/script`, `slurmd/slurmstepd/task.c`, and the observed
+//! behaviour of slurmd 22.05.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +15,11 @@ use crate::record;
 
 const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
-/// The bit of `--core-spec` that says threads are meant (`CORE_SPEC_THREAD`).
+/// Marks a `--core-spec` count as threads (`CORE_SPEC_THREAD`).
 const CORE_SPEC_THREADS: u16 = 0x8000;
 
-/// What programs of the node are told of a job, kept from its first launch there to its epilog.
+/// Job attributes for `Prolog` and `Epilog`, stored from the first launch on the node until the
+/// epilog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobFacts {
     /// The job.
@@ -32,33 +32,33 @@ pub struct JobFacts {
     pub gid: u32,
     /// Login name.
     pub user_name: String,
-    /// Its nodes.
+    /// Host list of the allocation.
     pub nodes: String,
     /// Working directory.
     pub work_dir: String,
-    /// What is said only where it is known, by variable.
+    /// Optional environment variables, by name.
     pub named: BTreeMap<String, String>,
 }
 
-/// When a program runs.
+/// The kind of script being run (`SLURM_SCRIPT_CONTEXT`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum ScriptContext {
     /// Before the job's first process on a node.
     Prolog,
-    /// After its last, with how the job ended where that is known.
-    Epilog(Option<Ended>),
+    /// After the job's last process, with its exit status if known.
+    Epilog(Option<JobExit>),
 }
 
-/// How a job ended.
+/// Exit status of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub struct JobExit {
     /// Wait status of the job.
     pub status: u32,
-    /// The highest of its steps.
+    /// Highest wait status of its steps.
     pub derived: u32,
 }
 
-/// What the node knows besides.
+/// Node-local inputs of [`JobFacts::environment`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site<'a> {
     /// `ClusterName`.
@@ -70,7 +70,7 @@ pub struct Site<'a> {
 }
 
 impl JobFacts {
-    /// What a credential says of its job.
+    /// Extracts the attributes from a job credential.
     pub fn of(body: &CredentialBody, attempt: AttemptId, work_dir: &str) -> Self {
         let mut named = BTreeMap::new();
         let mut set = |key: &str, value: Option<String>| {
@@ -115,8 +115,8 @@ impl JobFacts {
         }
     }
 
-    /// The environment of a program.
-    pub fn environment(&self, site: &Site<'_>, occasion: Occasion) -> Vec<String> {
+    /// Returns the script's environment.
+    pub fn environment(&self, site: &Site<'_>, context: ScriptContext) -> Vec<String> {
         let mut env = self.named.clone();
         let mut set = |key: &str, value: String| env.insert(key.to_owned(), value);
         set("SLURM_JOB_ID", self.job.to_string());
@@ -132,13 +132,13 @@ impl JobFacts {
         set("SLURM_NODELIST", self.nodes.clone());
         set("SLURM_JOB_NODELIST", self.nodes.clone());
         set("PATH", "/usr/sbin:/usr/bin:/sbin:/bin".to_owned());
-        match occasion {
-            Occasion::Prolog => {
+        match context {
+            ScriptContext::Prolog => {
                 set("SLURM_SCRIPT_CONTEXT", "prolog_slurmd".to_owned());
             }
-            Occasion::Epilog(ended) => {
+            ScriptContext::Epilog(ended) => {
                 set("SLURM_SCRIPT_CONTEXT", "epilog_slurmd".to_owned());
-                if let Some(Ended { status, derived }) = ended {
+                if let Some(JobExit { status, derived }) = ended {
                     let (code, signal) = match status & 0x7f {
                         0 => (status >> 8 & 0xff, 0),
                         signal => (0, signal),
@@ -152,22 +152,22 @@ impl JobFacts {
         env.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
     }
 
-    /// The bytes of the record in the attempt's folder.
+    /// Encodes the record stored in the attempt's directory.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(FACTS_KIND, FACTS_FORMAT, self)
     }
 
-    /// Reads the record; a damaged one is an error.
+    /// Decodes the record.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The record is corrupt or has another kind or format.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(FACTS_KIND, FACTS_FORMAT, bytes)
     }
 }
 
-/// Whether a name matches a pattern of `*` and `?`, as in `Prolog=/etc/slurm/prolog.d/*`. Hidden
-/// files match only what begins with a dot itself.
+/// Matches `name` against a glob of `*` and `?`, as in `Prolog=/etc/slurm/prolog.d/*`. A leading
+/// dot must be matched literally.
 pub fn matches(pattern: &str, name: &str) -> bool {
     if name.starts_with('.') && !pattern.starts_with('.') {
         return false;
@@ -197,23 +197,23 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     pattern[at..].iter().all(|c| *c == '*')
 }
 
-/// Whether a path names several programs.
+/// Returns whether the last component of `path` is a glob.
 pub fn is_pattern(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.contains(['*', '?']))
 }
 
-/// What `TaskProlog` has said: what the task is to print first, and its environment from there on.
+/// Parsed output of `TaskProlog`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskPrologSaid {
-    /// Lines for the task's output, line ends included.
+pub struct TaskPrologOutput {
+    /// Text to prepend to the task's stdout, including newlines.
     pub print: String,
     /// The task's environment.
     pub environment: Vec<String>,
 }
 
-/// Reads the output of `TaskProlog`: `export NAME=value`, `unset NAME`, `print text`; other lines say
-/// nothing.
-pub fn task_prolog_said(output: &str, environment: &[String]) -> TaskPrologSaid {
+/// Applies the `export NAME=value`, `unset NAME` and `print text` lines of `TaskProlog` output.
+/// Ignores other lines.
+pub fn task_prolog_said(output: &str, environment: &[String]) -> TaskPrologOutput {
     let mut env: BTreeMap<String, String> = environment
         .iter()
         .filter_map(|entry| entry.split_once('='))
@@ -222,20 +222,24 @@ pub fn task_prolog_said(output: &str, environment: &[String]) -> TaskPrologSaid 
     let mut print = String::new();
     for line in output.split_inclusive('\n') {
         let text = line.strip_suffix('\n').unwrap_or(line);
-        if let Some(said) = text.strip_prefix("print ") {
-            print.push_str(said.trim_start());
+        if let Some(parsed) = text.strip_prefix("print ") {
+            print.push_str(parsed.trim_start());
             print.push('\n');
-        } else if let Some(said) = text.strip_prefix("export ") {
-            if let Some((name, value)) = said.split_once('=') {
+        } else if let Some(parsed) = text.strip_prefix("export ") {
+            if let Some((name, value)) = parsed.split_once('=') {
                 env.insert(name.trim().to_owned(), value.to_owned());
             }
-        } else if let Some(said) = text.strip_prefix("unset ") {
-            env.remove(said.trim());
+        } else if let Some(parsed) = text.strip_prefix("unset ") {
+            env.remove(parsed.trim());
         }
     }
     let environment = env.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
-    TaskPrologSaid { print, environment }
+    TaskPrologOutput { print, environment }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::{JobExit as Ended, ScriptContext as Occasion, TaskPrologOutput as TaskPrologSaid};
 
 #[cfg(test)]
 mod tests {
@@ -253,20 +257,20 @@ mod tests {
     }
 
     #[test]
-    fn an_epilog_is_told_how_the_job_ended() {
+    fn epilog_gets_the_exit_status() {
         let facts = JobFacts::of(&body(), AttemptId(5), "/home/a");
         let site = Site { cluster_name: "c", slurm_conf: "/etc/slurm.conf", node_name: "n1" };
         let has = |env: &[String], entry: &str| env.iter().any(|one| one == entry);
-        let env = facts.environment(&site, Occasion::Prolog);
+        let env = facts.environment(&site, ScriptContext::Prolog);
         for entry in ["SLURM_JOB_ID=7", "SLURM_JOB_ACCOUNT=acct", "SLURM_JOB_NUM_NODES=2"] {
             assert!(has(&env, entry), "{entry}: {env:?}");
         }
         assert!(!env.iter().any(|one| one.starts_with("SLURM_JOB_EXIT")));
-        let ended = Ended { status: 3 << 8, derived: 0 };
-        let env = facts.environment(&site, Occasion::Epilog(Some(ended)));
+        let ended = JobExit { status: 3 << 8, derived: 0 };
+        let env = facts.environment(&site, ScriptContext::Epilog(Some(ended)));
         assert!(has(&env, "SLURM_JOB_EXIT_CODE2=3:0") && has(&env, "SLURM_JOB_EXIT_CODE=768"));
-        let ended = Ended { status: 9, derived: 0 };
-        let env = facts.environment(&site, Occasion::Epilog(Some(ended)));
+        let ended = JobExit { status: 9, derived: 0 };
+        let env = facts.environment(&site, ScriptContext::Epilog(Some(ended)));
         assert!(has(&env, "SLURM_JOB_EXIT_CODE2=0:9"));
         assert_eq!(JobFacts::decode(&facts.encode()), Ok(facts));
     }
@@ -293,8 +297,8 @@ mod tests {
     fn a_task_prolog_prints_and_changes_the_environment() {
         let env = ["A=1", "B=2"].map(str::to_owned);
         let output = "print hello  you\nexport C=x=y\nunset A\nnonsense\nexport broken\nprint end";
-        let said = task_prolog_said(output, &env);
-        assert_eq!(said.print, "hello  you\nend\n");
-        assert_eq!(said.environment, ["B=2", "C=x=y"]);
+        let parsed = task_prolog_said(output, &env);
+        assert_eq!(parsed.print, "hello  you\nend\n");
+        assert_eq!(parsed.environment, ["B=2", "C=x=y"]);
     }
 }

@@ -1,11 +1,11 @@
-//! How a node keeps small things on disk: a kind, a format number, a checksum, then the value.
+//! Format of a node's small on-disk records: kind, format number, checksum, value.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const HEAD: usize = 12;
 
-/// Puts a value into the bytes of a file.
+/// Encodes a value as a record.
 pub fn encode<T: Serialize>(kind: [u8; 6], format: u16, value: &T) -> Vec<u8> {
     let body = flurm_base::codec::encode(value);
     let mut out = kind.to_vec();
@@ -15,14 +15,14 @@ pub fn encode<T: Serialize>(kind: [u8; 6], format: u16, value: &T) -> Vec<u8> {
     out
 }
 
-/// The format of a record that [`encode`] wrote, whatever its kind.
+/// Returns the format number of a record of any kind.
 pub fn format_of(bytes: &[u8]) -> Option<u16> {
     let format = bytes.get(6..8)?;
     Some(u16::from_be_bytes([format[0], format[1]]))
 }
 
-/// Reads what [`encode`] wrote. Another kind, another format or any damage is an error: a node that
-/// cannot read what it did must not guess.
+/// Decodes a record. A wrong kind, a wrong format or corruption is an error: a node must not guess
+/// its state.
 pub fn decode<T: DeserializeOwned>(kind: [u8; 6], format: u16, bytes: &[u8]) -> Result<T, String> {
     let head = bytes.get(..HEAD).ok_or("record is too short")?;
     if head[..6] != kind {
@@ -34,7 +34,7 @@ pub fn decode<T: DeserializeOwned>(kind: [u8; 6], format: u16, bytes: &[u8]) -> 
     }
     let body = &bytes[HEAD..];
     if crc32c::crc32c(body).to_be_bytes() != head[8..HEAD] {
-        return Err("record is damaged (checksum)".into());
+        return Err("record is corrupt (checksum)".into());
     }
-    flurm_base::codec::decode(body).map_err(|error| format!("record is damaged: {error}"))
+    flurm_base::codec::decode(body).map_err(|error| format!("record is corrupt: {error}"))
 }

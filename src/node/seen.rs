@@ -1,31 +1,30 @@
-//! Which requests a node daemon has taken already: a credential that comes twice is refused.
+//! Replay detection for requests to a node daemon.
 //!
-//! Several daemons of a machine share a munged, which marks a forwarded message as a repetition when
-//! the second of them opens it. So each daemon remembers for itself what it has taken, for as long as
-//! munge would take it again.
+//! Daemons on one machine share a munged, which reports a forwarded message as replayed when the
+//! second daemon decodes it. Each daemon therefore keeps its own cache, for as long as munge would
+//! accept the credential.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{RequestKey, Span, Time};
 
-/// How long a credential is good, and as long before that by a clock that is behind: munge's own
-/// bound on both.
-const KEPT: Span = Span::secs(2 * 300);
-/// Requests remembered; beyond that the oldest goes, so that memory is bounded.
+/// munge's credential lifetime plus the clock skew that it tolerates.
+const RETENTION: Span = Span::secs(2 * 300);
+/// Cache capacity; the oldest entry is evicted.
 const KEYS_MAX: usize = 65_536;
 
-/// The requests of late.
+/// Recently accepted requests.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct ReplayCache {
     at: BTreeMap<RequestKey, Time>,
     order: std::collections::VecDeque<(Time, RequestKey)>,
 }
 
-impl Seen {
-    /// Notes a request; false where it was noted before.
+impl ReplayCache {
+    /// Records a request; returns `false` if it is a replay.
     pub fn note(&mut self, now: Time, key: RequestKey) -> bool {
         while let Some((at, oldest)) = self.order.front().copied() {
-            if now.since(at) <= KEPT && self.order.len() < KEYS_MAX {
+            if now.since(at) <= RETENTION && self.order.len() < KEYS_MAX {
                 break;
             }
             self.order.pop_front();
@@ -36,10 +35,14 @@ impl Seen {
         }
         self.at.insert(key, now);
         self.order.push_back((now, key));
-        assert!(self.order.len() <= KEYS_MAX, "what is remembered has a bound");
+        assert!(self.order.len() <= KEYS_MAX, "replay cache exceeds its capacity");
         true
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ReplayCache as Seen;
 
 #[cfg(test)]
 mod tests {
@@ -53,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_request_is_taken_once_until_munge_itself_would_refuse_it() {
-        let mut seen = Seen::default();
+        let mut seen = ReplayCache::default();
         let at = Time::from_secs;
         assert!(seen.note(at(1_000), key(1)));
         assert!(!seen.note(at(1_001), key(1)));
@@ -63,13 +66,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_has_a_bound() {
-        let mut seen = Seen::default();
+    fn the_cache_is_bounded() {
+        let mut seen = ReplayCache::default();
         let now = Time::from_secs(5);
         for number in 0..70_000 {
             assert!(seen.note(now, key(number)));
         }
-        assert!(seen.note(now, key(0)), "the oldest went");
+        assert!(seen.note(now, key(0)), "the oldest was evicted");
         assert!(!seen.note(now, key(69_999)));
     }
 }

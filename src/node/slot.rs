@@ -1,28 +1,28 @@
-//! A record with its number, as one of two files that take turns holds it: the one with the larger number is
-//! the newer. Whether it is whole shows, however little of it reached the disk.
+//! Format of a record that is written alternately to two files. The higher sequence number is
+//! newer, and a checksum detects torn writes.
 
 use std::cmp::Ordering;
 
 const KIND: [u8; 4] = *b"FLMS";
-/// Kind, length, checksum, number.
+/// Kind, length, checksum, sequence number.
 const HEAD: usize = 4 + 4 + 4 + 8;
-/// Files grow by so many bytes at once, so that most records change no length.
+/// Files are padded to a multiple of this size, so most writes keep the file length.
 const BLOCK: usize = 4096;
 
-const BOTH_DAMAGED: &str = "both of its files are damaged";
+const BOTH_DAMAGED: &str = "both copies are corrupt";
 
-/// What is in a file.
+/// Content of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Slot {
     /// Nothing was ever written.
     Empty,
-    /// A record, after its number.
+    /// A sequence number and an intact record.
     Whole(u64, Vec<u8>),
-    /// Something that is no whole record.
+    /// Torn or corrupt data.
     Damaged,
 }
 
-/// The bytes of a file. Records of more than 4 GiB are none.
+/// Encodes a file; `None` if the record exceeds 4 GiB.
 pub fn encode(number: u64, record: &[u8]) -> Option<Vec<u8>> {
     let length = u32::try_from(record.len()).ok()?;
     let mut bytes = Vec::with_capacity((HEAD + record.len()).next_multiple_of(BLOCK));
@@ -39,7 +39,7 @@ fn checksum(number: u64, record: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&number.to_be_bytes()), record)
 }
 
-/// Reads a file that [`encode`] made. What an earlier, longer record has left behind this one is passed over.
+/// Decodes a file, ignoring trailing bytes of an earlier, longer record.
 pub fn decode(bytes: &[u8]) -> Slot {
     if bytes.is_empty() {
         return Slot::Empty;
@@ -57,11 +57,11 @@ fn whole(bytes: &[u8]) -> Option<(u64, &[u8])> {
     (checksum(number, record) == u32::from_be_bytes(*sum)).then_some((number, record))
 }
 
-/// Which of two files has the newest whole record, by place; `None` where none has one. One that is damaged
-/// beside one that is empty was the very first, and nobody has relied on it.
+/// Returns the index of the file with the newest intact record, if any. A corrupt file beside an
+/// empty one is a torn first write, which was never acknowledged.
 ///
 /// # Errors
-/// Both are damaged: something was lost.
+/// Both files are corrupt, so data was lost.
 pub fn newest(files: &[Slot; 2]) -> Result<Option<usize>, &'static str> {
     match files {
         [Slot::Whole(one, _), Slot::Whole(other, _)] => {

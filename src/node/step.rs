@@ -1,8 +1,7 @@
-//! A step as one node sees it: the order to run its tasks there, and what exactly to start.
+//! Launch order of a step on one node, and each task's command, environment and files.
 //!
-//! Input: what srun sent, as far as the credential allows it. Output: programs, environments and
-//! files of tasks. Source of names and values: `slurmd/slurmstepd/task.c` and `fname.c`, and what
-//! tasks of slurmd 22.05 find.
+//! Source of names and values: `slurmd/slurmstepd/task.c`, `fname.c`, and the observed behaviour of
+//! slurmd 22.05.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -25,11 +24,11 @@ pub mod launch_flags {
     pub const PTY: u32 = 1 << 2;
     /// Output is sent line by line.
     pub const BUFFERED_IO: u32 = 1 << 3;
-    /// Lines of files carry their task's number.
+    /// Output lines are prefixed with the task ID.
     pub const LABEL_IO: u32 = 1 << 4;
     /// A debugger attaches before the program starts.
     pub const PARALLEL_DEBUG: u32 = 1 << 0;
-    /// Without an allocation.
+    /// `--no-allocate`.
     pub const NO_ALLOC: u32 = 1 << 6;
     /// Tasks may share CPUs.
     pub const OVERCOMMIT: u32 = 1 << 7;
@@ -40,11 +39,11 @@ const ORDER_FORMAT: u16 = 11;
 const END_KIND: [u8; 6] = *b"FLMSTE";
 const END_FORMAT: u16 = 1;
 
-/// Where a component's part of a step lies in the whole, if the step has tasks in a heterogeneous
-/// job. srun counts the tasks of each component from 0, and adds this itself.
+/// Offsets of one component in a heterogeneous step. srun numbers each component's tasks from 0 and
+/// adds the offset itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HetPlace {
-    /// The first component's job, whose number is that of the whole.
+pub struct HetOffsets {
+    /// Job ID of the hetjob leader.
     pub job: JobId,
     /// Nodes of the step in components before this one.
     pub nodes_before: u32,
@@ -73,19 +72,19 @@ pub struct StepOrder {
     pub node_name: String,
     /// Its host name.
     pub hostname: String,
-    /// This node's place in the step.
+    /// This node's index in the step.
     pub node_id: u32,
-    /// Tasks of the whole step.
+    /// Number of tasks in the whole step.
     pub ntasks: u32,
-    /// Tasks of this node, numbered within the step.
+    /// Global IDs of this node's tasks.
     pub tasks: Vec<u32>,
-    /// CPUs the job has on this node.
+    /// `SLURM_CPUS_ON_NODE`.
     pub cpus_on_node: u32,
     /// Partition.
     pub partition: String,
     /// Program and arguments; with `MULTI_PROG` the second is the configuration.
     pub argv: Vec<String>,
-    /// srun's environment and what srun added.
+    /// srun's environment plus the node's step-wide variables.
     pub environment: Vec<String>,
     /// Working directory.
     pub work_dir: String,
@@ -95,52 +94,52 @@ pub struct StepOrder {
     pub files: [Option<String>; 3],
     /// `--open-mode`.
     pub append: bool,
-    /// Where srun is.
+    /// srun's address.
     pub srun: IpAddr,
-    /// Where srun takes input and output.
+    /// srun's ports for standard I/O.
     pub io_ports: Vec<u16>,
-    /// Where srun hears of tasks.
+    /// srun's ports for launch responses and task exit messages.
     pub response_ports: Vec<u16>,
-    /// What proves this node to srun.
+    /// Key that authenticates this node's I/O connection.
     pub io_key: Option<String>,
-    /// The protocol number of srun's release.
+    /// srun's protocol version.
     pub release: u16,
-    /// How its tasks are bound.
+    /// CPU binding.
     pub binding: Binding,
-    /// The CPUs of each task here; none where they are not bound.
+    /// CPU affinity of each local task; empty if unbound.
     pub cpus: Vec<BitSet>,
-    /// Memory that it has here, MB; 0 where that is not handed out.
+    /// Memory allocated on this node in MB; 0 if memory is not a consumable resource.
     pub memory_mb: u64,
-    /// What it and its job are held to by the kernel.
+    /// Cgroup limits of the step and its job.
     pub holds: CgroupLimits,
     /// `--task-prolog`.
     pub task_prolog: Option<String>,
     /// `--task-epilog`.
     pub task_epilog: Option<String>,
-    /// Its place in a heterogeneous job's step.
-    pub het: Option<HetPlace>,
+    /// Offsets within a heterogeneous step.
+    pub het: Option<HetOffsets>,
     /// `--mpi`.
     pub mpi: Mpi,
-    /// Where windows are shown, told to the step that holds what is started outside of steps.
+    /// X11 forwarding target; set only for the extern step.
     pub windows: Option<X11Forwarding>,
-    /// Where this node is among the switches.
+    /// This node's topology address.
     pub address: NodeAddress,
-    /// The GPUs of each task here; none where all see the same.
+    /// GPU binding of each local task; empty if all see the same GPUs.
     pub devices: Vec<TaskDevices>,
-    /// `--container`: the folder of an OCI bundle.
+    /// `--container`: the OCI bundle directory.
     pub container: Option<String>,
-    /// `--oom-kill-step`: all its tasks here end when one lacks memory.
+    /// `--oom-kill-step`: kill all local tasks if one is OOM-killed.
     pub ends_together: bool,
-    /// Up to which of Slurm's levels srun wants to hear of the step daemon's work.
+    /// `--slurmd-debug`, as a Slurm log level.
     pub log_level: u16,
 }
 
-/// The X11 display of a job's client, to which connections are passed on.
+/// The client and display that X11 connections are forwarded to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct X11Forwarding {
     /// The client's host.
     pub host: String,
-    /// Where the client listens.
+    /// The client's port.
     pub port: u16,
     /// `MIT-MAGIC-COOKIE-1`, in hexadecimal.
     pub cookie: String,
@@ -150,38 +149,38 @@ pub struct X11Forwarding {
     pub target_port: u16,
 }
 
-/// What tasks find that were built for MPI.
+/// Process management interface offered to the tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mpi {
-    /// Nothing: they bring what they need (`mpirun`), or are alone.
+    /// None: the tasks use their own launcher (`mpirun`) or no MPI.
     None,
-    /// PMI 1.1 and 2.0, spoken over a descriptor that they inherit.
+    /// PMI 1.1 and 2.0 over an inherited descriptor.
     Pmi2,
-    /// PMIx. The nodes of the step by name, each with its tasks.
+    /// PMIx, with the name and task IDs of each node in the step.
     Pmix(Vec<(String, Vec<u32>)>),
 }
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Lines.
+    /// Height.
     pub rows: u16,
-    /// Characters of a line.
+    /// Width.
     pub columns: u16,
 }
 
 impl Window {
-    /// Bytes of a change of size that srun sends (`pty_winsz_t`).
+    /// Size of srun's resize message (`pty_winsz_t`).
     pub const BYTES: usize = 4;
 
-    /// Reads a change of size.
+    /// Decodes a resize message.
     pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
         let [a, b, c, d] = bytes;
         Self { columns: u16::from_be_bytes([a, b]), rows: u16::from_be_bytes([c, d]) }
     }
 }
 
-/// What the node knows besides the order.
+/// Node-local inputs of [`StepOrder::environment_of`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepFacts<'a> {
     /// `ClusterName`.
@@ -191,7 +190,7 @@ pub struct StepFacts<'a> {
 }
 
 impl StepOrder {
-    /// srun's port for this node among those it listens on.
+    /// Selects the srun port that this node uses.
     pub fn port_among(&self, ports: &[u16]) -> Option<u16> {
         let at = (self.node_id as usize).checked_rem(ports.len())?;
         ports.get(at).copied()
@@ -203,7 +202,7 @@ impl StepOrder {
         entries.find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 
-    /// The terminal that a task has in place of its three streams (`--pty`): the first task alone.
+    /// Returns the size of the task's pseudo-terminal. With `--pty`, only task 0 has one.
     pub fn terminal(&self, local_id: usize) -> Option<Window> {
         let first = self.tasks.get(local_id) == Some(&0);
         let size = |name| self.variable(name).and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -211,12 +210,12 @@ impl StepOrder {
             .then(|| Window { rows: size("SLURM_PTY_WIN_ROW"), columns: size("SLURM_PTY_WIN_COL") })
     }
 
-    /// Where srun tells of changes of its terminal's size.
+    /// Returns the port on which srun sends terminal resizes.
     pub fn window_port(&self) -> Option<u16> {
         self.variable("SLURM_PTY_PORT")?.parse().ok().filter(|port| *port != 0)
     }
 
-    /// What texts call it.
+    /// Returns the step's name in termination messages.
     pub fn entity(&self) -> String {
         match self.step {
             INTERACTIVE_STEP => format!("STEP {}.interactive", self.job.0),
@@ -224,23 +223,23 @@ impl StepOrder {
         }
     }
 
-    /// The name of the step for tasks that speak PMI.
+    /// Returns `PMI_JOBID`.
     pub fn pmi_job_id(&self) -> String {
         format!("{}.{}", self.job.0, self.step)
     }
 
-    /// Where srun's plugin mpi/pmi2 listens.
+    /// Returns the port of srun's mpi/pmi2 plugin.
     pub fn pmi_port(&self) -> Option<u16> {
         self.variable("SLURM_PMI2_SRUN_PORT")?.parse().ok()
     }
 
-    /// The number of a task in the whole step, as programs and file names have it.
-    fn number_of(&self, task: u32) -> u32 {
+    /// Returns the task ID including the hetjob offset.
+    fn global_task_id(&self, task: u32) -> u32 {
         task.saturating_add(self.het.map_or(0, |het| het.tasks_before))
     }
 
-    /// This node's place in the whole step.
-    fn place(&self) -> u32 {
+    /// Returns the node index including the hetjob offset.
+    fn global_node_id(&self) -> u32 {
         self.node_id.saturating_add(self.het.map_or(0, |het| het.nodes_before))
     }
 
@@ -248,13 +247,13 @@ impl StepOrder {
         self.flags & launch_flags::PTY != 0
     }
 
-    /// Whether a task's output goes through srun.
+    /// Returns whether the task's stdout goes to srun.
     pub fn carries_output(&self, local_id: usize) -> bool {
         self.file(1, local_id).is_none()
     }
 
-    /// Whether a task's errors go through srun: they go where the output goes when only the output
-    /// has a file, and a terminal has but one stream.
+    /// Returns whether the task's stderr goes to srun. It follows stdout if only stdout has a file,
+    /// and a terminal has a single stream.
     pub fn carries_errors(&self, local_id: usize) -> bool {
         self.terminal(local_id).is_none()
             && self.file(2, local_id).is_none()
@@ -281,7 +280,7 @@ impl StepOrder {
     pub fn environment_of(&self, facts: &StepFacts<'_>, local_id: usize) -> Vec<String> {
         let mut env: BTreeMap<String, String> = BTreeMap::new();
         for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
-            // What mpi/none, mpi/pmi2 and slurmstepd take out; the mask stays where tasks see it.
+            // mpi/none, mpi/pmi2 and slurmstepd remove these; `SLURM_UMASK` stays visible.
             let taken = key.starts_with("SLURM_RLIMIT_")
                 || match self.mpi {
                     Mpi::None => key == "SLURM_MPI_TYPE",
@@ -296,13 +295,13 @@ impl StepOrder {
         if self.step != INTERACTIVE_STEP {
             self.binding.variables().into_iter().for_each(|(key, value)| _ = set(key, value));
         }
-        let gtids = self.tasks.iter().map(|task| self.number_of(*task).to_string());
+        let gtids = self.tasks.iter().map(|task| self.global_task_id(*task).to_string());
         let gtids: Vec<String> = gtids.collect();
         let task = self.tasks.get(local_id).copied().unwrap_or(0);
         set("SLURM_GTIDS", gtids.join(","));
         set("SLURM_LOCALID", local_id.to_string());
-        set("SLURM_PROCID", self.number_of(task).to_string());
-        set("SLURM_NODEID", self.place().to_string());
+        set("SLURM_PROCID", self.global_task_id(task).to_string());
+        set("SLURM_NODEID", self.global_node_id().to_string());
         set("SLURM_CPUS_ON_NODE", self.cpus_on_node.to_string());
         set("SLURMD_NODENAME", self.node_name.clone());
         set("SLURM_TOPOLOGY_ADDR", self.address.names.clone());
@@ -325,7 +324,7 @@ impl StepOrder {
             set("SLURM_JOBID", het.job.to_string());
         }
         if local_id == 0 {
-            // slurmstepd makes sure of the folder once, with its first task.
+            // slurmstepd sets up the directory only for its first task.
             env.entry("TMPDIR".to_owned()).or_insert_with(|| "/tmp".to_owned());
         }
         env.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
@@ -338,7 +337,7 @@ impl StepOrder {
         }
         let name = self.files.get(stream)?.as_deref()?;
         let task = self.tasks.get(local_id).copied().unwrap_or(0);
-        // A task's number in place of a name: srun carries the stream of that task alone.
+        // A task ID instead of a file name connects only that task to srun.
         if let Some(only) = name.parse::<u32>().ok().filter(|only| *only < self.ntasks) {
             return (only != task).then(|| "/dev/null".to_owned());
         }
@@ -357,8 +356,8 @@ impl StepOrder {
             'j' | 'A' => number(self.job.0),
             'J' => Some(format!("{}.{}", self.job.0, self.step)),
             's' => number(self.step),
-            't' => number(self.number_of(task)),
-            'n' => number(self.place()),
+            't' => number(self.global_task_id(task)),
+            'n' => number(self.global_node_id()),
             'N' => Some(short(&self.hostname).to_owned()),
             'u' => Some(self.user_name.clone()),
             'x' => Some(self.variable("SLURM_JOB_NAME").unwrap_or_default().to_owned()),
@@ -366,38 +365,38 @@ impl StepOrder {
         }
     }
 
-    /// Program and arguments of a task.
+    /// Returns the program and arguments of a task.
     ///
     /// # Errors
-    /// What is wrong with the configuration of `--multi-prog`, in words.
+    /// The `--multi-prog` configuration is invalid.
     pub fn argv_of(&self, local_id: usize) -> Result<Vec<String>, String> {
         if self.flags & launch_flags::MULTI_PROG == 0 {
             return Ok(self.argv.clone());
         }
-        let config = self.argv.get(1).ok_or("no configuration of programs")?;
+        let config = self.argv.get(1).ok_or("missing --multi-prog configuration")?;
         let task = self.tasks.get(local_id).copied().unwrap_or(0);
         let mut argv = crate::multi_prog::argv(config, task)?;
         argv.extend(self.argv.iter().skip(2).cloned());
         Ok(argv)
     }
 
-    /// Where a program may be, in the order to look: itself where it has a path, else in `PATH`.
+    /// Returns the paths to try for a program: `name` if it has a slash, else one per `PATH` entry.
     pub fn program_candidates(environment: &[String], name: &str) -> Vec<String> {
         if name.contains('/') {
             return vec![name.to_owned()];
         }
-        // Without a path slurmstepd finds nothing either (`--export=NONE`).
+        // slurmstepd has no default PATH either (`--export=NONE`).
         let path = environment.iter().find_map(|entry| entry.strip_prefix("PATH="));
         let Some(path) = path else { return vec![name.to_owned()] };
-        path.split(':').map(|folder| format!("{folder}/{name}")).collect()
+        path.split(':').map(|dir| format!("{dir}/{name}")).collect()
     }
 
-    /// The bytes of the launch record in the node's spool.
+    /// Encodes the launch record.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(ORDER_KIND, ORDER_FORMAT, self)
     }
 
-    /// Reads a launch record; a damaged one is an error.
+    /// Decodes a launch record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(ORDER_KIND, ORDER_FORMAT, bytes)
     }
@@ -408,7 +407,7 @@ impl StepOrder {
     }
 }
 
-/// How a step ended on this node, as its step daemon records it.
+/// Exit record of a step on this node, written by the step daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepEnd {
     /// The highest wait status of its tasks.
@@ -420,19 +419,19 @@ pub struct StepEnd {
 }
 
 impl StepEnd {
-    /// The bytes of the exit record.
+    /// Encodes the exit record.
     pub fn encode(&self) -> Vec<u8> {
         record::encode(END_KIND, END_FORMAT, self)
     }
 
-    /// Reads an exit record; a damaged one is an error.
+    /// Decodes an exit record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         record::decode(END_KIND, END_FORMAT, bytes)
     }
 }
 
-/// Cuts what a task has written into what is sent now and what is kept for more to come: everything, or
-/// whole lines where output is buffered; of a longer line whole pieces.
+/// Returns how many bytes of `pending` output can be sent: all if unbuffered, else complete lines,
+/// or multiples of `longest` of an overlong line.
 pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
     if !buffered {
         return pending.len();
@@ -443,7 +442,7 @@ pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
 
 // Released names.
 #[doc(hidden)]
-pub use self::X11Forwarding as Windows;
+pub use self::{HetOffsets as HetPlace, X11Forwarding as Windows};
 
 #[cfg(test)]
 mod tests {
@@ -533,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_knows_its_place() {
+    fn task_environment_has_its_ids() {
         let facts = StepFacts { cluster_name: "c", slurm_conf: "/etc/slurm.conf" };
         let env = order().environment_of(&facts, 1);
         for entry in ["SLURM_PROCID=3", "SLURM_LOCALID=1", "SLURM_GTIDS=2,3", "SLURM_NODEID=1"] {
@@ -561,9 +560,9 @@ mod tests {
     }
 
     #[test]
-    fn a_task_of_a_later_component_knows_its_place_in_the_whole() {
+    fn hetjob_offsets_apply_to_ids_and_file_names() {
         let facts = StepFacts { cluster_name: "c", slurm_conf: "/etc/slurm.conf" };
-        let het = Some(HetPlace { job: JobId(11), nodes_before: 2, tasks_before: 5 });
+        let het = Some(HetOffsets { job: JobId(11), nodes_before: 2, tasks_before: 5 });
         let order = StepOrder { het, ..order() };
         let env = order.environment_of(&facts, 1);
         for entry in ["SLURM_PROCID=8", "SLURM_GTIDS=7,8", "SLURM_NODEID=3", "SLURM_JOB_ID=11"] {
@@ -584,7 +583,7 @@ mod tests {
     fn buffered_output_is_sent_in_whole_lines() {
         assert_eq!(sendable(true, b"ab\ncd", 1024), 3);
         assert_eq!(sendable(true, b"abcd", 1024), 0);
-        assert_eq!(sendable(true, b"ab\ncdefg", 4), 3, "not even a part of a line that goes on");
+        assert_eq!(sendable(true, b"ab\ncdefg", 4), 3, "an incomplete line is held back");
         assert_eq!(sendable(true, b"abcdefghi", 4), 8);
         assert_eq!(sendable(false, b"abcd", 1024), 4);
     }

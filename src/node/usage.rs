@@ -1,7 +1,6 @@
-//! What a step uses at present, out of what the kernel says of its processes.
+//! Builds the usage record that sstat shows from `/proc` data.
 //!
-//! Pure: texts of `/proc` in, the record that sstat reads out. Source of fields and units:
-//! `plugins/jobacct_gather/common/common_jag.c`.
+//! Source of fields and units: `plugins/jobacct_gather/common/common_jag.c`.
 
 use flurm_wire::List;
 use flurm_wire::messages::JobAcct;
@@ -9,7 +8,7 @@ use flurm_wire::records::TresRecord;
 
 use crate::attach::RunningTask;
 
-/// Resources that are counted, by Slurm's ids from 1 (`slurmdb_tres_t`): type and name.
+/// Type and name of each TRES, in ID order from 1 (`slurmdb_tres_t`).
 const TRES: [(&str, Option<&str>); 8] = [
     ("cpu", None),
     ("mem", None),
@@ -26,27 +25,27 @@ const ENERGY: usize = 2;
 const DISK: usize = 5;
 const VMEM: usize = 6;
 const PAGES: usize = 7;
-/// Nothing is known (`INFINITE64`).
+/// Marks an unknown value (`INFINITE64`).
 const UNKNOWN: u64 = u64::MAX;
-/// How often tasks are looked at where nobody says (slurm.conf(5)).
+/// Default task sampling interval (slurm.conf(5)).
 const GATHER_INTERVAL_S: u64 = 30;
-/// Milliseconds of a clock tick, as the kernel's interface has them on every machine (`USER_HZ`).
+/// Milliseconds per clock tick (`USER_HZ`).
 const TICK_MS: u64 = 10;
 
-/// What one process uses.
+/// Resource usage of one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessUse {
-    /// Its session, which begins with its task.
+    /// Session ID. Each task leads its own session.
     pub session: u32,
-    /// CPU time of it and of its ended children, milliseconds.
+    /// CPU time including reaped children, milliseconds.
     pub cpu_ms: u64,
-    /// Memory, bytes.
+    /// Resident set size, bytes.
     pub resident: u64,
-    /// The most memory it has had, bytes.
+    /// Peak resident set size, bytes.
     pub resident_max: u64,
     /// Address space, bytes.
     pub virtual_size: u64,
-    /// Page faults that took a disk.
+    /// Major page faults.
     pub major_faults: u64,
     /// Bytes read.
     pub read: u64,
@@ -82,33 +81,32 @@ impl ProcessUse {
     }
 }
 
-/// Memory that a process has at present, bytes, out of its `/proc/<pid>/status`; 0 where it has
-/// vanished.
+/// Returns the resident set size in bytes from `/proc/<pid>/status`; 0 if the process is gone.
 pub fn resident(status: &str) -> u64 {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.split_ascii_whitespace().next()?.parse::<u64>().ok());
     kib.unwrap_or(0).saturating_mul(1024)
 }
 
-/// Seconds between two looks at what tasks use (`JobAcctGatherFrequency`); 0 for never.
+/// Parses the task sampling interval of `JobAcctGatherFrequency`; 0 disables sampling.
 pub fn gather_interval_s(text: &str) -> u64 {
     flurm_conf::task_frequency_s(text).unwrap_or(GATHER_INTERVAL_S)
 }
 
-/// What a task uses, by resource: read or used, and written.
+/// Usage of one task, indexed by TRES.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TaskUse {
     task: u32,
     used: [u64; TRES.len()],
     written: [u64; TRES.len()],
-    /// The most memory that one of its processes has had.
+    /// Largest peak resident set of its processes.
     resident_max: u64,
 }
 
-/// The account of a step on a node, whose place in the step is `node_id`. Processes that have left
-/// the sessions of the tasks count for the first of these. `container_cpu_ms`
-/// is the CPU time of all that the step has had, ended processes included. `joules` are those of its node
-/// since it began, where they are measured: they stand at the first task.
+/// Builds the accounting record of a step on the node with index `node_id`.
+///
+/// `container_cpu_ms` includes exited processes. The first task is charged with processes outside
+/// any task's session, and with `joules`, the node's energy since the step started.
 pub fn account(
     tasks: &[RunningTask],
     node_id: u32,
@@ -154,7 +152,7 @@ pub fn account(
     account
 }
 
-/// The largest and the smallest value with the task of each; nothing where there are no tasks.
+/// Returns the maximum and minimum, each with its task ID; `None` without tasks.
 fn extremes(
     uses: &[TaskUse],
     large: impl Fn(&TaskUse) -> u64,
@@ -237,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_and_pauses_are_read() {
+    fn parses_rss_and_sampling_interval() {
         assert_eq!(resident("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n"), 12_288);
         assert_eq!(resident(""), 0);
         let texts = ["30", "task=7", "energy=5, task=0", "energy=5", ""];
@@ -245,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_read_from_what_the_kernel_says() {
+    fn parses_process_usage() {
         let stat = "12 (a ) b) S 1 12 9 0 -1 4194304 100 0 3 0 5 6 7 8 20 0 1 0 100 1 2";
         let status = "Name:\tx\nVmSize:\t 200 kB\nVmHWM:\t 30 kB\nVmRSS:\t 20 kB\n";
         let used = ProcessUse::parse(stat, status, "rchar: 11\nwchar: 12\n").unwrap();

@@ -7,7 +7,6 @@ pub mod connection;
 mod cpu_layout;
 pub mod devices;
 pub mod energy;
-pub mod farewell;
 pub mod gpus;
 pub mod ledger;
 pub mod login;
@@ -16,12 +15,15 @@ pub mod multi_prog;
 pub mod oci;
 pub mod pattern;
 pub mod pmi;
-#[cfg(test)]
-mod pmi_tests;
 pub mod pmix;
 pub mod programs;
 pub mod record;
-pub mod seen;
+pub mod replay;
 pub mod slot;
 pub mod step;
+pub mod termination;
 pub mod usage;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{replay as seen, termination as farewell};

@@ -445,3 +445,6 @@ fn attribute(task: usize, value: Option<&[u8]>) -> Action {
 // Released names.
 #[doc(hidden)]
 pub use self::{Action as Act, KeyValueSpace as Space, NameQuery as Question};
+
+#[cfg(test)]
+mod tests;

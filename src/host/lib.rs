@@ -1,7 +1,9 @@
-//! Drives the cores over the abstract runtime: sessions, retries, timers, fan-out, back-pressure.
+//! Drives the pure cores over the abstract runtime: sessions, retries, timers, fan-out,
+//! back-pressure.
 //!
-//! The three components that daemons and simulated worlds run alike are `controller::run`,
-//! `node::run` and `stepd::run`.
+//! Real daemons and the simulator share three entry points: [`controller::run`], [`node::run`] and
+//! [`stepd::run`]. Those three modules do not import each other, and the other modules import none
+//! of them.
 
 mod auth;
 mod conf_files;

@@ -1,5 +1,5 @@
-//! Tells which job a connection comes from, for pam_slurm_adopt of another node, which brings a login
-//! from within a job into the part of that job on its own node (source: `_rpc_network_callerid`).
+//! `REQUEST_NETWORK_CALLERID`: finds the job that owns a TCP connection, so that pam_slurm_adopt on
+//! another node can adopt the login into that job (source: `_rpc_network_callerid`).
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -15,21 +15,21 @@ use crate::node::job::attempts;
 use crate::node::job::steps;
 use crate::node::stat;
 
-/// Linux's number of IPv4 (socket.h).
+/// IPv4 address family on Linux (socket.h).
 const AF_INET: u32 = 2;
 /// The kernel's tables of connections.
 const TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
-/// Largest table that is read, bytes.
+/// Maximum table size in bytes.
 const TABLE_MAX: usize = 64 << 20;
 
-/// Answers with the job whose process has the connection. Nobody but its user and SlurmUser is told.
+/// Returns the job that owns the connection, only to the job's owner and SlurmUser.
 pub(crate) async fn answer<E: Env>(
     daemon: &NodeDaemon<E>,
-    asked: &NetworkCallerId,
-    asker: Identity,
+    request: &NetworkCallerId,
+    caller: Identity,
 ) -> Message {
-    let job = match wanted(daemon, asked).await {
-        Some(link) => holder(daemon, Path::new(&link), asker).await,
+    let job = match socket_link(daemon, request).await {
+        Some(link) => holder(daemon, Path::new(&link), caller).await,
         None => None,
     };
     Message::ResponseNetworkCallerid(NetworkCallerIdAnswer {
@@ -39,21 +39,21 @@ pub(crate) async fn answer<E: Env>(
     })
 }
 
-/// What the descriptor of the connection leads to.
-async fn wanted<E: Env>(daemon: &NodeDaemon<E>, asked: &NetworkCallerId) -> Option<String> {
+/// Returns the `/proc/<pid>/fd` link target of the connection's socket.
+async fn socket_link<E: Env>(daemon: &NodeDaemon<E>, request: &NetworkCallerId) -> Option<String> {
     let addr = |ip: &[u8], port: u32| {
-        let ip = match asked.af {
+        let ip = match request.af {
             AF_INET => IpAddr::from(<[u8; 4]>::try_from(ip.get(..4)?).ok()?),
             _ => IpAddr::from(<[u8; 16]>::try_from(ip.get(..16)?).ok()?),
         };
         Some(SocketAddr::new(ip, u16::try_from(port).ok()?))
     };
-    let own = addr(&asked.ip_src.0, asked.port_src)?;
-    let peer = addr(&asked.ip_dst.0, asked.port_dst)?;
+    let own = addr(&request.ip_src.0, request.port_src)?;
+    let peer = addr(&request.ip_dst.0, request.port_dst)?;
     for table in TABLES {
         let Ok(bytes) = daemon.env().fs().read(Path::new(table), TABLE_MAX).await else { continue };
         let text = String::from_utf8_lossy(&bytes);
-        let found = inode(&text, own, peer).or_else(|| inode(&text, wide(own), wide(peer)));
+        let found = inode(&text, own, peer).or_else(|| inode(&text, to_ipv6(own), to_ipv6(peer)));
         if let Some(found) = found {
             return Some(link(found));
         }
@@ -61,8 +61,8 @@ async fn wanted<E: Env>(daemon: &NodeDaemon<E>, asked: &NetworkCallerId) -> Opti
     None
 }
 
-/// An address as sockets of IPv6 have it.
-fn wide(addr: SocketAddr) -> SocketAddr {
+/// Converts to an IPv6 address, IPv4-mapped if necessary.
+fn to_ipv6(addr: SocketAddr) -> SocketAddr {
     let ip = match addr.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
@@ -70,15 +70,15 @@ fn wide(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(IpAddr::V6(ip), addr.port())
 }
 
-/// The asker's job of which a process holds what `link` says.
-async fn holder<E: Env>(daemon: &NodeDaemon<E>, link: &Path, asker: Identity) -> Option<u32> {
+/// Returns the job that has the socket open, if the caller owns it.
+async fn holder<E: Env>(daemon: &NodeDaemon<E>, link: &Path, caller: Identity) -> Option<u32> {
     let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
     for (job, attempt) in live {
         for part in attempts::parts(daemon, job, attempt).await {
             let pids = stat::processes(daemon, &part).await.map_or_else(Vec::new, |it| it.0);
             for pid in pids {
-                if holds(daemon.env().fs(), pid, link).await {
-                    let own = steps::owns(daemon, &part.folder, asker).await;
+                if has_open(daemon.env().fs(), pid, link).await {
+                    let own = steps::owns(daemon, &part.dir, caller).await;
                     return own.then_some(job.0);
                 }
             }
@@ -87,11 +87,11 @@ async fn holder<E: Env>(daemon: &NodeDaemon<E>, link: &Path, asker: Identity) ->
     None
 }
 
-/// Whether a process has such a descriptor. One that has ended has none.
-async fn holds<F: Fs>(fs: &F, pid: u32, link: &Path) -> bool {
-    let folder = PathBuf::from(format!("/proc/{pid}/fd"));
-    for entry in fs.list(&folder).await.unwrap_or_default() {
-        if fs.read_link(&folder.join(&entry.name)).await.is_ok_and(|target| target == link) {
+/// Returns whether the process has the socket open; `false` if it has exited.
+async fn has_open<F: Fs>(fs: &F, pid: u32, link: &Path) -> bool {
+    let dir = PathBuf::from(format!("/proc/{pid}/fd"));
+    for entry in fs.list(&dir).await.unwrap_or_default() {
+        if fs.read_link(&dir.join(&entry.name)).await.is_ok_and(|target| target == link) {
             return true;
         }
     }

@@ -1,4 +1,5 @@
-//! What controllers ask of a node, one request a connection.
+//! RPC server of the node daemon: authenticates, forwards and dispatches one request per
+//! connection.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,10 +11,10 @@ use flurm_base::{AttemptId, JobId};
 use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
 use flurm_node::batch::{BatchOrder, OPEN_MODE_APPEND};
-use flurm_node::farewell::{self, signals};
 use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
-use flurm_node::programs::Ended;
+use flurm_node::programs::JobExit;
+use flurm_node::termination::{self, signals};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Listener, Net, Peer, Proc};
 use flurm_wire::header::Returned;
 use flurm_wire::launch_fields::{run_of, term_of};
@@ -44,20 +45,19 @@ use crate::spool::{batch_container, container_name};
 use crate::stepd::socket;
 use crate::task::detach;
 
-/// Connections served at once.
+/// Maximum concurrent connections.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.node_serve.sessions_max", 256, 4, 256);
-/// A request must have come whole, and its reply be taken, within this time.
+/// Timeout for reading a request, and for writing its reply.
 static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     "host.node_serve.exchange_max",
     Duration::from_secs(20),
     Duration::from_secs(5),
     Duration::from_secs(60),
 );
-/// Ends a process at once.
 const SIGKILL: u16 = 9;
-/// The part of a job's state that is no flag (slurm.h).
+/// Mask of the base job state (slurm.h).
 const JOB_STATE_BASE: u32 = 0xff;
-/// Pause after a failure to accept.
+/// Delay before accepting again after an error or at the connection limit.
 static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
     "host.node_serve.accept_pause",
     Duration::from_millis(50),
@@ -65,7 +65,7 @@ static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(500),
 );
 
-/// Accepts connections for ever.
+/// Accepts connections forever.
 pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net as Net>::Listener) {
     let sessions = Arc::new(AtomicUsize::new(0));
     loop {
@@ -94,7 +94,7 @@ async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::St
     let bytes = match read_frame::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(error) => {
-            tracing::debug!(target: NODE_RPC, "no request: {error}");
+            tracing::debug!(target: NODE_RPC, "could not read a request: {error}");
             return;
         }
     };
@@ -103,11 +103,11 @@ async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::St
         Err(error) => {
             tracing::info!(target: NODE_RPC, "refused a message: {error}");
             let message = code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET);
-            (Release::NEWEST, Answer::of(message, crate::auth::munge::UID_ANY))
+            (Release::NEWEST, Reply::of(message, crate::auth::munge::UID_ANY))
         }
     };
-    let Answer { message, reader, returned } = answer;
-    let ends = is_told_to_end(&bytes, &message);
+    let Reply { message, reader, returned } = answer;
+    let ends = is_accepted_shutdown(&bytes, &message);
     let body = message.to_bytes(release);
     let auth = match reader {
         Some(uid) => {
@@ -128,30 +128,30 @@ async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::St
     }
 }
 
-/// Whether a request was the order to end, and was taken.
-fn is_told_to_end(request: &[u8], reply: &Message) -> bool {
+/// Returns whether the request was an accepted `REQUEST_SHUTDOWN`.
+fn is_accepted_shutdown(request: &[u8], reply: &Message) -> bool {
     let taken = matches!(reply, Message::ResponseSlurmRc(code) if code.return_code == 0);
     let is_order = |frame: Frame<'_>| frame.header.msg_type == flurm_wire::names::REQUEST_SHUTDOWN;
     taken && frame::split(request).is_ok_and(is_order)
 }
 
-/// What a request is answered with.
-struct Answer {
+/// Reply to a request.
+struct Reply {
     message: Message,
-    /// Who may read it; `None` where nobody looks at its signature: controllers take the reply on the
-    /// connection that they made for their order.
+    /// UID that may decode the reply's credential. `None` leaves it unsigned: controllers trust the
+    /// connection that they opened.
     reader: Option<u32>,
-    /// What the nodes said that the request was passed on to.
+    /// Replies of the nodes that the request was forwarded to.
     returned: Vec<Returned>,
 }
 
-impl Answer {
+impl Reply {
     fn of(message: Message, reader: u32) -> Self {
         Self { message, reader: Some(reader), returned: Vec::new() }
     }
 }
 
-async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer) -> Answer {
+async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer) -> Reply {
     let any = crate::auth::munge::UID_ANY;
     let auth = daemon.setup().auth();
     let msg_type = frame.header.msg_type;
@@ -159,41 +159,41 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
         Ok(verified) => verified,
         Err(unverified) => {
             tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
-            return Answer::of(code(unverified.errno), any);
+            return Reply::of(code(unverified.errno), any);
         }
     };
     let uid = verified.identity.uid;
-    let of_users = is_of_users(msg_type);
-    let again = of_users && verified.key.is_some_and(|key| !daemon.is_new(key));
-    if verified.replayed && (again || !of_users) {
+    let from_user = is_user_rpc(msg_type);
+    let again = from_user && verified.key.is_some_and(|key| !daemon.is_new(key));
+    if verified.replayed && (again || !from_user) {
         tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a replayed credential");
-        return Answer::of(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR), uid);
+        return Reply::of(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR), uid);
     }
-    if !of_users && !auth.is_slurm_user(uid) {
-        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a message: only SlurmUser and root give orders");
-        return Answer::of(code(Errno::ESLURM_USER_ID_MISSING), uid);
+    if !from_user && !auth.is_slurm_user(uid) {
+        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a message: the sender is not SlurmUser or root");
+        return Reply::of(code(Errno::ESLURM_USER_ID_MISSING), uid);
     }
-    let branches = forward::pass_on(daemon, frame, peer);
-    let message = match of_users {
-        true => act_for_user(daemon, frame, verified.identity, peer).await,
+    let branches = forward::start(daemon, frame, peer);
+    let message = match from_user {
+        true => handle_user_rpc(daemon, frame, verified.identity, peer).await,
         false => match frame.message() {
-            Ok(message) => act(daemon, frame.header.release, message).await,
+            Ok(message) => handle_controller_rpc(daemon, frame.header.release, message).await,
             Err(error) => {
                 tracing::info!(target: NODE_RPC, msg_type, "refused a message: {error}");
                 code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET)
             }
         },
     };
-    let reader = of_users.then_some(uid);
-    Answer { message, reader, returned: branches.answers().await }
+    let reader = from_user.then_some(uid);
+    Reply { message, reader, returned: branches.answers().await }
 }
 
-/// Verifies a request. An order that only the keys in this node's files verify shows that the order to read
-/// those never came: it is made up for.
+/// Authenticates a request. If a controller's request verifies only with the keys on disk, this
+/// node missed a reconfigure and performs it here.
 async fn verify<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Verified, Unverified> {
     let (block, msg_type) = (frame.auth.as_ref(), frame.header.msg_type);
     let verdict = daemon.setup().auth().verify(block, msg_type, frame.body).await;
-    if verdict.is_ok() || is_of_users(msg_type) {
+    if verdict.is_ok() || is_user_rpc(msg_type) {
         return verdict;
     }
     let Some(other) = daemon.setup().other_keys().await else { return verdict };
@@ -209,9 +209,9 @@ async fn verify<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Ver
 /// Requests that users send themselves, through srun and scancel. What they may do the handlers say.
 /// A credential that munged has seen before is no fault here by itself: several daemons of a machine,
 /// which share a munged, get the same forwarded message. Each of them takes it once.
-fn is_of_users(msg_type: u16) -> bool {
+fn is_user_rpc(msg_type: u16) -> bool {
     use flurm_wire::names as n;
-    let of_users = [
+    let from_user = [
         n::REQUEST_LAUNCH_TASKS,
         n::REQUEST_SIGNAL_TASKS,
         n::REQUEST_TERMINATE_TASKS,
@@ -224,20 +224,20 @@ fn is_of_users(msg_type: u16) -> bool {
         n::REQUEST_DAEMON_STATUS,
         n::REQUEST_NETWORK_CALLERID,
     ];
-    of_users.contains(&msg_type)
+    from_user.contains(&msg_type)
 }
 
-async fn act_for_user<E: Env>(
+async fn handle_user_rpc<E: Env>(
     daemon: &NodeDaemon<E>,
     frame: &Frame<'_>,
-    asker: Identity,
+    caller: Identity,
     peer: &Peer,
 ) -> Message {
     let release = frame.header.release;
     match frame.message() {
         Ok(Message::RequestLaunchTasks(launch)) => {
             let Some(srun) = origin(frame, peer) else { return code(Errno::ESLURM_NOT_SUPPORTED) };
-            match steps::launch(daemon, release, *launch, asker, srun).await {
+            match steps::launch(daemon, release, *launch, caller, srun).await {
                 Ok(errno) => code(errno),
                 Err(text) => Message::ResponseSlurmRcMsg(RcMsg {
                     return_code: Errno::ESLURMD_CPU_BIND_ERROR.0,
@@ -249,25 +249,29 @@ async fn act_for_user<E: Env>(
             let Some(client) = origin(frame, peer) else {
                 return code(Errno::ESLURM_NOT_SUPPORTED);
             };
-            let attached = steps::attach(daemon, release, asked, asker, client).await;
+            let attached = steps::attach(daemon, release, asked, caller, client).await;
             Message::ResponseReattachTasks(attached)
         }
         Ok(Message::RequestFileBcast(block)) => {
-            code(bcast::take(daemon, release, &block, asker).await)
+            code(bcast::receive_block(daemon, release, &block, caller).await)
         }
-        Ok(Message::RequestForwardData(data)) => code(pmi::forward(daemon, &data, asker).await),
-        Ok(Message::RequestJobStepStat(step)) => stat::stat(daemon, step, asker).await,
-        Ok(Message::RequestJobStepPids(step)) => stat::pids(daemon, step, asker).await,
+        Ok(Message::RequestForwardData(data)) => code(pmi::forward(daemon, &data, caller).await),
+        Ok(Message::RequestJobStepStat(step)) => stat::stat(daemon, step, caller).await,
+        Ok(Message::RequestJobStepPids(step)) => stat::pids(daemon, step, caller).await,
         Ok(Message::RequestDaemonStatus) => register::status(daemon).await,
         Ok(Message::RequestJobId(process)) => stat::job_of(daemon, process.job_pid).await,
-        Ok(Message::RequestNetworkCallerid(asked)) => callerid::answer(daemon, &asked, asker).await,
-        Ok(Message::RequestSignalTasks(signal)) => code(signal_tasks(daemon, &signal, asker).await),
+        Ok(Message::RequestNetworkCallerid(asked)) => {
+            callerid::answer(daemon, &asked, caller).await
+        }
+        Ok(Message::RequestSignalTasks(signal)) => {
+            code(signal_tasks(daemon, &signal, caller).await)
+        }
         Ok(Message::RequestTerminateTasks(signal)) => {
             let kill = SignalTasks { signal: SIGKILL, ..signal };
-            code(signal_tasks(daemon, &kill, asker).await)
+            code(signal_tasks(daemon, &kill, caller).await)
         }
         Ok(other) => {
-            tracing::info!(target: NODE_RPC, "{} is not served by this node daemon", other.name());
+            tracing::info!(target: NODE_RPC, "{} is not supported by this node daemon", other.name());
             code(Errno::ESLURM_NOT_SUPPORTED)
         }
         Err(error) => {
@@ -277,7 +281,7 @@ async fn act_for_user<E: Env>(
     }
 }
 
-/// Where the program is that a request began with.
+/// Returns the address of the client that sent the request, before any forwarding.
 fn origin(frame: &Frame<'_>, peer: &Peer) -> Option<IpAddr> {
     match (frame.header.orig_addr, &peer.addr) {
         (WireAddr::V4(ip, _), _) => Some(IpAddr::from(ip)),
@@ -287,36 +291,42 @@ fn origin(frame: &Frame<'_>, peer: &Peer) -> Option<IpAddr> {
     }
 }
 
-/// Signals of controllers, of srun and of scancel: for a job's script, for its steps, or for both.
+/// Signals a job's batch script, its steps, or both, for a controller, srun or scancel.
 async fn signal_tasks<E: Env>(
     daemon: &NodeDaemon<E>,
-    wanted: &SignalTasks,
-    asker: Identity,
+    request: &SignalTasks,
+    caller: Identity,
 ) -> Errno {
-    let of_job = wanted.step_id.step_id == flurm_wire::BATCH_STEP;
-    let rules = daemon.setup().auth().is_slurm_user(asker.uid);
-    // The steps first: a script that ends with the signal ends its steps too.
-    let steps = match steps::concerns_steps(wanted) {
-        true => steps::signal(daemon, wanted, asker).await,
-        false if rules => Errno::SLURM_SUCCESS,
+    let of_job = request.step_id.step_id == flurm_wire::BATCH_STEP;
+    let is_privileged = daemon.setup().auth().is_slurm_user(caller.uid);
+    // Steps first: if the signal ends the script, its steps are terminated too.
+    let steps = match steps::concerns_steps(request) {
+        true => steps::signal(daemon, request, caller).await,
+        false if is_privileged => Errno::SLURM_SUCCESS,
         false => Errno::ESLURM_USER_ID_MISSING,
     };
-    if of_job && rules { signal_job(daemon, wanted).await } else { steps }
+    if of_job && is_privileged { signal_job(daemon, request).await } else { steps }
 }
 
-async fn act<E: Env>(daemon: &NodeDaemon<E>, release: Release, message: Message) -> Message {
-    register::hear(daemon);
+async fn handle_controller_rpc<E: Env>(
+    daemon: &NodeDaemon<E>,
+    release: Release,
+    message: Message,
+) -> Message {
+    register::record_contact(daemon);
     match message {
         Message::RequestPing => ping(daemon).await,
         Message::RequestNodeRegistrationStatus => {
             detach::<E>(register::register_now(daemon.clone()));
             code(Errno::SLURM_SUCCESS)
         }
-        Message::RequestJobNotify(wanted) => code(steps::show_text(daemon, &wanted).await),
+        Message::RequestJobNotify(request) => code(steps::notify_job(daemon, &request).await),
         Message::RequestBatchJobLaunch(launch) => {
             code(launch_batch(daemon, release, *launch).await)
         }
-        Message::RequestLaunchProlog(launch) => code(prepare::take(daemon, release, *launch).await),
+        Message::RequestLaunchProlog(launch) => {
+            code(prepare::launch_prolog(daemon, release, *launch).await)
+        }
         Message::RequestKillTimelimit(kill) => {
             code(terminate(daemon, &kill, signals::TIME_LIMIT).await)
         }
@@ -327,17 +337,20 @@ async fn act<E: Env>(daemon: &NodeDaemon<E>, release: Release, message: Message)
             code(terminate(daemon, &kill, reason_of(&kill)).await)
         }
         Message::RequestSuspendInt(suspend) => match SuspendOrder::of(&suspend) {
-            Some(order) => code(suspend::obey(daemon, order).await),
+            Some(order) => code(suspend::handle(daemon, order).await),
             None => code(Errno::ESLURM_NOT_SUPPORTED),
         },
         Message::RequestReconfigure => {
-            // Answered with the keys that the request was signed with.
+            // Reload in the background, so that the reply uses the same keys as the request.
             daemon.bell().ring();
             code(Errno::SLURM_SUCCESS)
         }
         Message::RequestShutdown(_) => code(Errno::SLURM_SUCCESS),
         Message::RequestSetDebugLevel(_) | Message::RequestSetDebugFlags(_) => {
-            daemon.tune(flurm_ctld::tune_of(&message, release).expect("these set something"));
+            daemon.tune(
+                flurm_ctld::tune_of(&message, release)
+                    .expect("both message types carry a log setting"),
+            );
             code(Errno::SLURM_SUCCESS)
         }
         Message::RequestAcctGatherUpdate => Message::ResponseAcctGatherUpdate(energy(daemon).await),
@@ -350,7 +363,7 @@ async fn act<E: Env>(daemon: &NodeDaemon<E>, release: Release, message: Message)
         }
         Message::RequestRebootNodes(order) => code(power::reboot(daemon, &order)),
         other => {
-            tracing::info!(target: NODE_RPC, "{} is not served by this node daemon", other.name());
+            tracing::info!(target: NODE_RPC, "{} is not supported by this node daemon", other.name());
             code(Errno::ESLURM_NOT_SUPPORTED)
         }
     }
@@ -377,7 +390,7 @@ async fn launch_batch<E: Env>(
     release: Release,
     launch: BatchJobLaunch,
 ) -> Errno {
-    if !daemon.registrar().is_introduced() {
+    if !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
     let credential = match open_credential(daemon, release, &launch) {
@@ -389,8 +402,8 @@ async fn launch_batch<E: Env>(
     };
     let order = batch_order(daemon, &launch, &credential);
     let (job, attempt, term) = (order.job, order.attempt, term_of(&launch.spank_job_env));
-    let obeys = flurm_base::planted::is("node_obeys_a_deposed_leader");
-    let prepared = daemon.ledger().phase(job, attempt).is_some() && !obeys;
+    let planted = flurm_base::planted::is("node_obeys_a_deposed_leader");
+    let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;
     let known = prepared && !daemon.ledger().awaits_script(job, attempt);
     if !known && let Err(text) = attempts::write_order(daemon, &order).await {
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
@@ -425,13 +438,13 @@ async fn launch_batch<E: Env>(
     let Err((errno, text)) = record_and_start(daemon, &order).await else {
         return Errno::SLURM_SUCCESS;
     };
-    // Said now, so that the node gets no more jobs to lose; and reported, since the answer may not arrive.
+    // The error reply keeps further jobs off this node. The completion report covers a lost reply.
     tracing::error!(target: NODE_RPC, job = job.0, "{text}");
-    detach::<E>(prolog::give_up(daemon.clone(), order, errno));
+    detach::<E>(prolog::fail_launch(daemon.clone(), order, errno));
     errno
 }
 
-/// Starts a script that the ledger has let in. What is not durable is not started.
+/// Persists the ledger, then starts the script. Nothing starts unless it is durable.
 async fn record_and_start<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
@@ -518,7 +531,7 @@ fn batch_order<E: Env>(
     }
 }
 
-/// Why a job ends, by the state that it is in.
+/// Maps the job's state to the pseudo-signal that gives the termination reason.
 fn reason_of(kill: &KillJob) -> u16 {
     let base = kill.job_state & JOB_STATE_BASE;
     if base == JobBase::Pending.number() {
@@ -538,7 +551,7 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
     if verdict == TerminateVerdict::Stale {
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
-    // Also an attempt that never came must be refused after a restart, before anybody relies on it.
+    // Persist before replying: even an attempt that never arrived must be rejected after a restart.
     if verdict != TerminateVerdict::AlreadyEnding
         && let Err(text) = daemon.save_ledger().await
     {
@@ -554,8 +567,8 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
         TerminateVerdict::NothingHere => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
         TerminateVerdict::AlreadyEnding => Errno::SLURM_SUCCESS,
         TerminateVerdict::End => {
-            tracing::info!(target: NODE_RPC, job = job.0, "ending attempt {attempt}");
-            let ended = Ended { status: kill.exit_code, derived: kill.derived_ec };
+            tracing::info!(target: NODE_RPC, job = job.0, "terminating attempt {attempt}");
+            let ended = JobExit { status: kill.exit_code, derived: kill.derived_ec };
             match attempts::end_soon(daemon, job, Some(ended), signal).await {
                 true => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
                 false => Errno::SLURM_SUCCESS,
@@ -565,13 +578,13 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
     }
 }
 
-/// Signals of `scancel --signal` for the batch script, and for what it has started.
-async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, wanted: &SignalTasks) -> Errno {
-    let (job, attempt) = (JobId(wanted.step_id.job_id), AttemptId(wanted.step_id.sluid));
+/// Delivers `scancel --signal` to the batch script and, with `--full`, its descendants.
+async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, request: &SignalTasks) -> Errno {
+    let (job, attempt) = (JobId(request.step_id.job_id), AttemptId(request.step_id.sluid));
     if daemon.ledger().phase(job, attempt).is_none() {
         return Errno::ESLURM_INVALID_JOB_ID;
     }
-    if wanted.flags & (kill_flags::BATCH | kill_flags::FULL_JOB) == 0 {
+    if request.flags & (kill_flags::BATCH | kill_flags::FULL_JOB) == 0 {
         return Errno::SLURM_SUCCESS;
     }
     let scope = container_name(&daemon.setup().cluster_realm(), &daemon.conf().name, job, attempt);
@@ -583,13 +596,13 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, wanted: &SignalTasks) -> Err
             return Errno::ESLURMD_KILL_TASK_FAILED;
         }
     };
-    if farewell::ends(wanted.signal) {
+    if termination::ends(request.signal) {
         let socket = daemon.spool().attempt(job, attempt).socket();
-        socket::foretell(daemon.env(), &socket, wanted.signal).await;
+        socket::announce_termination(daemon.env(), &socket, request.signal).await;
     }
-    // With the batch flag alone the signal is for the script, not for what the script has started.
-    let signal = i32::from(wanted.signal);
-    let sent = match wanted.flags & kill_flags::FULL_JOB {
+    // `--batch` alone signals only the script's own process.
+    let signal = i32::from(request.signal);
+    let sent = match request.flags & kill_flags::FULL_JOB {
         0 => container.signal_first(signal).await,
         _ => container.signal(signal).await,
     };
@@ -597,7 +610,7 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, wanted: &SignalTasks) -> Err
         Ok(true) => Errno::SLURM_SUCCESS,
         Ok(false) => Errno::ESLURM_ALREADY_DONE,
         Err(error) => {
-            tracing::warn!(target: NODE_RPC, job = job.0, "could not signal: {error}");
+            tracing::warn!(target: NODE_RPC, job = job.0, "could not signal the batch script: {error}");
             Errno::ESLURMD_KILL_TASK_FAILED
         }
     }

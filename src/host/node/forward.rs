@@ -1,9 +1,8 @@
-//! Requests that a node passes on to others: srun, scancel, sbcast and their kin talk to `TreeWidth`
-//! nodes themselves, each of which has the rest of its branch to tell.
+//! Tree forwarding. srun, scancel and sbcast contact `TreeWidth` nodes, each of which forwards the
+//! request to the rest of its subtree.
 //!
-//! A request goes on with the asker's own credential and body, byte for byte, and its answer carries
-//! those of the whole branch: one for each node, also where a node could not be reached. Source:
-//! `common/forward.c`.
+//! The caller's credential and body are forwarded unchanged. The reply has an entry for every node
+//! of the subtree, including unreachable ones. Source: `common/forward.c`.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,18 +18,18 @@ use flurm_wire::{Errno, Frame, Header, Message, WireAddr, frame};
 use crate::net::rpc::{RpcError, exchange_frame};
 use crate::node::NodeDaemon;
 
-/// Nodes that one request may be passed on to.
+/// Maximum number of nodes that one request is forwarded to.
 const NODES_MAX: usize = 1 << 16;
-/// A branch has answered within this time.
-const ANSWER_MAX: Duration = Duration::from_secs(600);
+/// Upper bound on a subtree's timeout.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 
 type Task<E> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<Vec<Returned>>;
 
-/// Branches that are being asked.
+/// Forwarded requests in flight, one per subtree.
 pub(crate) struct Branches<E: Env>(Vec<Task<E>>);
 
 impl<E: Env> Branches<E> {
-    /// The answers of all nodes.
+    /// Waits for the replies of all nodes.
     pub(crate) async fn answers(self) -> Vec<Returned> {
         let mut answers = Vec::new();
         for task in self.0 {
@@ -40,7 +39,7 @@ impl<E: Env> Branches<E> {
     }
 }
 
-/// A request on its way.
+/// A request being forwarded.
 struct Request<E: Env> {
     daemon: NodeDaemon<E>,
     header: Header,
@@ -49,18 +48,14 @@ struct Request<E: Env> {
     body: Vec<u8>,
 }
 
-/// Begins to pass a request on, if it is to be.
-pub(crate) fn pass_on<E: Env>(
-    daemon: &NodeDaemon<E>,
-    frame: &Frame<'_>,
-    peer: &Peer,
-) -> Branches<E> {
+/// Starts forwarding a request if its header asks for that.
+pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer) -> Branches<E> {
     let Some(forward) = &frame.header.forward else { return Branches(Vec::new()) };
     let names = Hostlist::parse(forward.nodelist.as_deref().unwrap_or_default());
     let names: Vec<String> = match &names {
         Ok(names) => names.iter().take(NODES_MAX).collect(),
         Err(error) => {
-            tracing::warn!("a request cannot be passed on: {error}");
+            tracing::warn!("could not forward a request: invalid node list: {error}");
             Vec::new()
         }
     };
@@ -92,26 +87,26 @@ fn wire_addr(addr: SocketAddr) -> WireAddr {
     }
 }
 
-/// As many branches as a node tells itself, of about the same size.
+/// Splits `names` into at most `width` subtrees of similar size.
 fn split(names: Vec<String>, width: usize) -> Vec<Vec<String>> {
     let size = names.len().div_ceil(width.max(1)).max(1);
     names.chunks(size).map(<[String]>::to_vec).collect()
 }
 
-/// Tells a branch by its first node. Where that cannot be reached, each of the others is told by
-/// itself, so that nobody waits for one silent node after the other.
+/// Forwards to a subtree through its first node. If that is unreachable, contacts the others in
+/// parallel so that timeouts do not add up.
 async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Returned> {
     let Some((first, rest)) = names.split_first() else { return Vec::new() };
-    match request.ask(first, rest).await {
+    match request.call(first, rest).await {
         Ok(answers) => answers,
         Err(RpcError::NotSent(text) | RpcError::NobodyListens(text)) => {
-            tracing::info!("{first} is not told what was to be passed on: {text}");
+            tracing::info!("could not forward a request to {first}: {text}");
             let others: Vec<Task<E>> = rest
                 .iter()
                 .map(|name| {
                     let (request, name) = (request.clone(), name.clone());
                     E::Rt::spawn(async move {
-                        let asked = request.ask(&name, &[]).await;
+                        let asked = request.call(&name, &[]).await;
                         asked.unwrap_or_else(|_| vec![failed(&name)])
                     })
                 })
@@ -121,18 +116,19 @@ async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Ret
             answers
         }
         Err(RpcError::NoReply(text)) => {
-            tracing::info!("{first} did not answer what was passed on: {text}");
+            tracing::info!("no reply from {first} to a forwarded request: {text}");
             names.iter().map(|name| failed(name)).collect()
         }
     }
 }
 
 impl<E: Env> Request<E> {
-    /// Asks a node, which tells the `rest`; the answers of all of them.
-    async fn ask(&self, name: &str, rest: &[String]) -> Result<Vec<Returned>, RpcError> {
+    /// Sends the request to `name`, which forwards it to `rest`. Returns all their replies.
+    async fn call(&self, name: &str, rest: &[String]) -> Result<Vec<Returned>, RpcError> {
         let setup = self.daemon.setup();
-        let place = setup.conf().node(name).map(|node| (node.addr.clone(), node.port));
-        let (host, port) = place.ok_or_else(|| RpcError::NotSent(format!("no node {name}")))?;
+        let endpoint = setup.conf().node(name).map(|node| (node.addr.clone(), node.port));
+        let (host, port) =
+            endpoint.ok_or_else(|| RpcError::NotSent(format!("unknown node {name}")))?;
         let addr = setup.resolve(&host, port).await.map_err(RpcError::NotSent)?;
         let forward = (!rest.is_empty()).then(|| Forward {
             count: u16::try_from(rest.len()).unwrap_or(u16::MAX),
@@ -143,33 +139,33 @@ impl<E: Env> Request<E> {
         let header = Header { forward, ..self.header.clone() };
         let bytes = frame::build_raw(&header, &self.auth, &self.body);
         let reply =
-            exchange_frame(self.daemon.env(), addr, &bytes, self.patience(rest.len())).await?;
+            exchange_frame(self.daemon.env(), addr, &bytes, self.timeout(rest.len())).await?;
         let lost = |error: &dyn std::fmt::Display| RpcError::NoReply(error.to_string());
         let reply = frame::split(&reply).map_err(|error| lost(&error))?;
         let message = reply.message().map_err(|error| lost(&error))?;
         let own = Returned { error: 0, node_name: Some(name.to_owned()), message };
         let mut answers = reply.header.returned;
-        let told: BTreeSet<Option<&str>> =
+        let replied: BTreeSet<Option<&str>> =
             answers.iter().map(|answer| answer.node_name.as_deref()).collect();
-        let silent = rest.iter().filter(|name| !told.contains(&Some(name.as_str())));
-        let silent: Vec<Returned> = silent.map(|name| failed(name)).collect();
+        let missing = rest.iter().filter(|name| !replied.contains(&Some(name.as_str())));
+        let missing: Vec<Returned> = missing.map(|name| failed(name)).collect();
         answers.push(own);
-        answers.extend(silent);
+        answers.extend(missing);
         Ok(answers)
     }
 
-    /// How long a branch with so many nodes below its first one may take.
-    fn patience(&self, below: usize) -> Duration {
+    /// Returns the timeout for a subtree with `below` nodes under its root.
+    fn timeout(&self, below: usize) -> Duration {
         let each = match self.forward.timeout_ms {
             0 => self.daemon.setup().conf().times.message_timeout.duration(),
             timeout => Duration::from_millis(timeout.into()),
         };
         let levels = 2 + below / usize::from(self.forward.tree_width.max(1));
-        each.saturating_mul(u32::try_from(levels).unwrap_or(u32::MAX)).min(ANSWER_MAX)
+        each.saturating_mul(u32::try_from(levels).unwrap_or(u32::MAX)).min(REPLY_TIMEOUT)
     }
 }
 
-/// What is told of a node that was not reached.
+/// Returns the entry for an unreachable node.
 fn failed(name: &str) -> Returned {
     Returned {
         error: Errno::SLURM_COMMUNICATIONS_CONNECTION_ERROR.0,
@@ -183,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn branches_are_as_many_as_the_tree_is_wide_and_hold_everybody() {
+    fn subtrees_respect_the_width_and_cover_all_nodes() {
         let names: Vec<String> = (1..=7).map(|number| format!("n{number}")).collect();
         let sizes = |width| split(names.clone(), width).iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(sizes(3), [3, 3, 1]);

@@ -1,8 +1,8 @@
-//! The node daemon: takes orders from controllers, runs each attempt under a step daemon of its own,
-//! and reports.
+//! The node daemon: serves controllers and clients, and runs each batch script and step under its
+//! own step daemon.
 //!
-//! What it must not forget is in its spool before it acts. It may die at any time: the step daemons
-//! live on, and the next node daemon finds them again.
+//! It persists its state before acting and may die at any time: step daemons keep running, and the
+//! next run recovers them.
 
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
@@ -28,7 +28,7 @@ use flurm_node::batch::NodeAddress;
 use flurm_node::binding::Topology;
 use flurm_node::ledger::Ledger;
 use flurm_node::pattern::short;
-use flurm_node::seen::Seen;
+use flurm_node::replay::ReplayCache;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Listener, Mutex as AsyncMutex, Net, Proc};
 
 use crate::auth::keyring::KeyFiles;
@@ -37,10 +37,10 @@ use crate::auth::settings::{Kind, Own, Role};
 use crate::conf_files::read_topology;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::job::attempts;
-use crate::node::job::bcast::Copies;
+use crate::node::job::bcast::Broadcasts;
 use crate::node::register::Registrar;
 use crate::node::resources::binding;
-use crate::node::resources::cgroup::{self, Rules};
+use crate::node::resources::cgroup::{self, CgroupRules};
 use crate::node::resources::energy::{self, Gauge};
 use crate::node::resources::gres::{self, NodeGres};
 use crate::notify::Notify;
@@ -49,47 +49,47 @@ use crate::spool::slots::Slots;
 use crate::spool::{RECORD_MAX, Spool};
 use crate::task::detach;
 
-/// What a node daemon is started with.
+/// Startup options of a node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// slurm.conf.
     pub conf: PathBuf,
-    /// `-N`: which node this is; `None` goes by the machine's host name.
+    /// `-N`: the node name; `None` looks it up by host name.
     pub node_name: Option<String>,
     /// The step daemon's executable.
     pub stepd: PathBuf,
-    /// Who this daemon runs as.
+    /// The daemon's own identity and keys.
     pub own: Own,
-    /// Rung when the daemon is to read its files again.
+    /// Notified to reload the configuration.
     pub bell: Notify,
-    /// Says how much to log.
+    /// Sets the log levels.
     pub dial: LogControl,
-    /// `-b`: the machine counts as booted when the daemon starts. For tests.
+    /// `-b`: report the daemon's start time as the boot time. For tests.
     pub boots: bool,
-    /// `-Z`: the line by which controllers make this node if they do not know it.
+    /// `-Z`: the node definition for dynamic registration.
     pub dynamic: Option<String>,
 }
 
-/// A daemon that starts so soon after its machine is the first one there.
+/// A daemon that starts within this time of boot counts as started at boot.
 const BOOT_RECENT: Span = Span::secs(300);
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
-type CopiesLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Copies<ChildOf<E>>>;
+type BroadcastsLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Broadcasts<ChildOf<E>>>;
 type SaveLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Saved<E>>;
-type TurnLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
-/// Held by whoever runs something that must run once at a time.
-pub(crate) type Turn<E> = Arc<TurnLock<E>>;
+type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
+/// Serializes the prolog of one attempt.
+pub(crate) type PrologLock<E> = Arc<Lock<E>>;
 
-/// A running node daemon. Clones are the same one.
+/// Shared handle to a running node daemon.
 pub struct NodeDaemon<E: Env> {
     inner: Arc<Inner<E>>,
 }
 
-/// The ledger's files.
+/// Persistence state of the ledger.
 struct Saved<E: Env> {
-    /// Up to which number of those asked for it was saved.
+    /// Sequence number of the last save request covered.
     upto: u64,
-    /// What is known to be durable.
+    /// The encoded ledger that is known to be durable.
     bytes: Option<Vec<u8>>,
     slots: Slots<E>,
 }
@@ -99,37 +99,37 @@ struct Inner<E: Env> {
     node: NodeConf,
     spool: Spool,
     stepd: PathBuf,
-    /// Keys that this daemon was given by hand.
+    /// Key files given at startup.
     keys: KeyFiles,
     started: Time,
     ledger: Mutex<Ledger>,
     /// Held while the ledger is written, so that an older state never follows a newer one.
     saving: SaveLock<E>,
     saves_asked: AtomicU64,
-    /// How often the files were read again.
+    /// Number of configuration reloads.
     edition: AtomicU64,
     registrar: Registrar,
     bell: Notify,
     dial: LogControl,
-    /// What administrators have set by hand since the configuration was read.
+    /// Log settings changed with scontrol since the last reload.
     tuning: Mutex<Tuning>,
-    /// Rung when the daemon is to end.
+    /// Notified to shut the daemon down.
     ending: Notify,
     boots: bool,
     dynamic: Option<String>,
-    /// One prolog of an attempt at a time.
-    prologs: Mutex<BTreeMap<(JobId, AttemptId), Turn<E>>>,
-    /// Attempts for which this node is being made ready.
+    /// Prolog lock of each attempt.
+    prologs: Mutex<BTreeMap<(JobId, AttemptId), PrologLock<E>>>,
+    /// Attempts with a prolog launch in progress.
     preparing: Mutex<BTreeSet<(JobId, AttemptId)>>,
-    /// Held while a program of the site runs, where they run one at a time.
-    one_program: TurnLock<E>,
-    /// Requests of users that were taken.
-    seen: Mutex<Seen>,
-    /// Files that are being copied here.
-    copies: CopiesLock<E>,
+    /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
+    serial_lock: Lock<E>,
+    /// Replay cache for user requests.
+    seen: Mutex<ReplayCache>,
+    /// sbcast state.
+    broadcasts: BroadcastsLock<E>,
     gres: Mutex<Arc<NodeGres>>,
-    rules: Mutex<Arc<Rules>>,
-    /// Where this node is among the switches.
+    rules: Mutex<Arc<CgroupRules>>,
+    /// This node's topology address.
     address: Mutex<NodeAddress>,
     topology: Topology,
     gauge: Gauge<E>,
@@ -141,7 +141,7 @@ impl<E: Env> Clone for NodeDaemon<E> {
     }
 }
 
-/// Runs a node daemon until `stop` is done. Step daemons stay.
+/// Runs a node daemon until `stop` completes. Step daemons keep running.
 pub async fn run<E: Env>(
     env: E,
     options: Options,
@@ -156,7 +156,7 @@ pub async fn run<E: Env>(
     let address = address_of(&env, &options.conf, &setup.conf(), &node).await?;
     let root = PathBuf::from(setup.conf().paths.slurmd_spool_dir(&node));
     create_durably(&env, &root).await?;
-    let spool = Spool::new(&root, &run_folder(&setup, &node, &root).await);
+    let spool = Spool::new(&root, &node_run_dir(&setup, &node, &root).await);
     let (mut ledger, slots) = read_ledger(&env, &spool).await?;
     let started = ledger.next_start_stamp(env.clock().wall());
     let daemon = NodeDaemon {
@@ -180,9 +180,9 @@ pub async fn run<E: Env>(
             dynamic: options.dynamic,
             prologs: Mutex::new(BTreeMap::new()),
             preparing: Mutex::new(BTreeSet::new()),
-            one_program: AsyncMutex::new(()),
-            seen: Mutex::new(Seen::default()),
-            copies: AsyncMutex::new(Copies::default()),
+            serial_lock: AsyncMutex::new(()),
+            seen: Mutex::new(ReplayCache::default()),
+            broadcasts: AsyncMutex::new(Broadcasts::default()),
             gres: Mutex::new(Arc::new(gres)),
             rules: Mutex::new(Arc::new(rules)),
             address: Mutex::new(address),
@@ -195,7 +195,7 @@ pub async fn run<E: Env>(
     attempts::recover(&daemon).await?;
     let listener = listen(&daemon).await?;
     detach::<E>(dispatch::accept(daemon.clone(), listener));
-    detach::<E>(register::introduce(daemon.clone()));
+    detach::<E>(register::register_until_accepted(daemon.clone()));
     detach::<E>(reconfigure::run(daemon.clone()));
     detach::<E>(energy::run(daemon.clone()));
     if daemon.setup().auth().serves_tokens() {
@@ -218,27 +218,27 @@ async fn address_of<E: Env>(
     Ok(NodeAddress { names, pattern })
 }
 
-/// Where the node has what is brief: in `RunDir`, or where that cannot be used, in the spool.
-async fn run_folder<E: Env>(setup: &Setup<E>, node: &NodeConf, root: &Path) -> PathBuf {
-    let folder = Spool::run_folder(&setup.run_dir(), &node.name, root);
-    match setup.env().fs().create_folder(&folder, 0o755).await {
-        Ok(()) => folder,
+/// Returns the directory for volatile state: under `RunDir`, or the spool if that is unusable.
+async fn node_run_dir<E: Env>(setup: &Setup<E>, node: &NodeConf, root: &Path) -> PathBuf {
+    let dir = Spool::node_run_dir(&setup.run_dir(), &node.name, root);
+    match setup.env().fs().create_folder(&dir, 0o755).await {
+        Ok(()) => dir,
         Err(error) => {
-            tracing::warn!("RunDir is not used: could not create {}: {error}", folder.display());
+            tracing::warn!("RunDir is not used: could not create {}: {error}", dir.display());
             root.to_path_buf()
         }
     }
 }
 
-/// Creates a folder that outlives a power loss: a spool that vanished with the power would take what
-/// must not be forgotten with it.
-async fn create_durably<E: Env>(env: &E, folder: &Path) -> Result<(), String> {
-    let failed = |error: io::Error| format!("could not create {}: {error}", folder.display());
-    env.fs().create_folder(folder, 0o755).await.map_err(failed)?;
-    for parent in folder.ancestors().skip(1) {
+/// Creates a directory and syncs its ancestors, so that a power loss cannot take the ledger with
+/// it.
+async fn create_durably<E: Env>(env: &E, dir: &Path) -> Result<(), String> {
+    let failed = |error: io::Error| format!("could not create {}: {error}", dir.display());
+    env.fs().create_folder(dir, 0o755).await.map_err(failed)?;
+    for parent in dir.ancestors().skip(1) {
         match env.fs().sync_dir(parent).await {
             Ok(()) => {}
-            // Not ours to open, so not made by us either.
+            // A directory that we cannot open was not created by us.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
             Err(error) => return Err(failed(error)),
         }
@@ -254,7 +254,7 @@ async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Liste
     let listener = daemon.env().net().listen(&Addr::Ip(addr)).await;
     let listener = listener.map_err(|error| format!("could not listen on {addr}: {error}"))?;
     let at = listener.local_addr().map(|at| format!("{at:?}")).unwrap_or_default();
-    tracing::info!("node {} serves controllers on {at}", daemon.conf().name);
+    tracing::info!("node {} is listening on {at}", daemon.conf().name);
     Ok(listener)
 }
 
@@ -269,8 +269,7 @@ fn own_node<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<NodeConf, St
     mine.cloned().ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
 }
 
-/// The ledger of earlier runs, and where it is kept. Only a spool that never had one begins with an empty
-/// one.
+/// Opens the ledger. It starts empty only if the spool never had one.
 async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>), String> {
     let path = spool.ledger();
     let (slots, newest) = Slots::open(env, &path).await?;
@@ -279,7 +278,7 @@ async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>
     }
     let bytes = match newest {
         Some(bytes) => bytes,
-        // Earlier versions kept one file.
+        // Fall back to the single-file format.
         None => match env.fs().read(&path, RECORD_MAX).await {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -298,7 +297,7 @@ impl<E: Env> NodeDaemon<E> {
         &self.inner.setup
     }
 
-    /// The world.
+    /// The runtime environment.
     pub(crate) fn env(&self) -> &E {
         self.inner.setup.env()
     }
@@ -308,12 +307,12 @@ impl<E: Env> NodeDaemon<E> {
         &self.inner.node
     }
 
-    /// What must not be forgotten.
+    /// The spool directories.
     pub(crate) fn spool(&self) -> &Spool {
         &self.inner.spool
     }
 
-    /// What measures this node's energy.
+    /// The energy meter.
     pub(crate) fn gauge(&self) -> &Gauge<E> {
         &self.inner.gauge
     }
@@ -323,18 +322,18 @@ impl<E: Env> NodeDaemon<E> {
         &self.inner.stepd
     }
 
-    /// Counts what step daemons find: files and keys that were read again are another edition.
+    /// Generation of the configuration and keys. A change restarts the fork server.
     pub(crate) fn edition(&self) -> u64 {
         self.inner.edition.load(Ordering::Relaxed)
     }
 
-    /// From now on step daemons are to find what stands in the files now.
+    /// Makes future step daemons load the current files.
     pub(crate) fn begin_edition(&self) {
         self.inner.edition.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Keys for step daemons: copies of those in force, so that a wrong file keeps none from
-    /// starting.
+    /// Key files for step daemons. They are copies of the active keys, so that a broken key file
+    /// cannot block launches.
     pub(crate) fn keys(&self) -> KeyFiles {
         match self.keys_in_force() {
             Some(files) => files.copied_to(self.spool().root()),
@@ -342,7 +341,7 @@ impl<E: Env> NodeDaemon<E> {
         }
     }
 
-    /// Copies the keys in force for step daemons.
+    /// Copies the active keys into the spool for step daemons.
     pub(crate) async fn copy_keys(&self) -> Result<(), String> {
         match self.keys_in_force() {
             Some(files) => files.copy(self.env(), self.spool().root()).await,
@@ -356,32 +355,32 @@ impl<E: Env> NodeDaemon<E> {
         (settings.primary == Kind::Slurm).then(|| settings.slurm_keys.clone()).flatten()
     }
 
-    /// The stamp of this run; larger than that of any earlier one.
+    /// Start stamp of this run, greater than that of any earlier run.
     pub(crate) fn started(&self) -> Time {
         self.inner.started
     }
 
-    /// The line by which controllers make this node.
+    /// The node definition for dynamic registration.
     pub(crate) fn dynamic(&self) -> Option<&str> {
         self.inner.dynamic.as_deref()
     }
 
-    /// When the machine booted, as far as the controllers are told.
+    /// The boot time reported to the controllers.
     pub(crate) fn booted(&self) -> Time {
         if self.inner.boots { self.started() } else { self.env().clock().boot() }
     }
 
-    /// Whether the machine has booted not long before this run.
+    /// Returns whether this run started shortly after boot.
     pub(crate) fn has_booted(&self) -> bool {
         self.started().since(self.booted()) < BOOT_RECENT
     }
 
-    /// Asks this daemon to read its files again.
+    /// Triggers a configuration reload when notified.
     pub(crate) fn bell(&self) -> &Notify {
         &self.inner.bell
     }
 
-    /// Sets by hand what the log is to hold.
+    /// Applies `scontrol setdebug` or `setdebugflags`.
     pub(crate) fn tune(&self, tune: Tune) {
         let tuning = {
             let mut tuning = self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner);
@@ -391,39 +390,39 @@ impl<E: Env> NodeDaemon<E> {
         self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
-    /// Has the log hold what the configuration says, which was read again.
-    pub(crate) fn untune(&self) {
+    /// Resets the log settings to the configured ones.
+    pub(crate) fn reset_log_levels(&self) {
         let tuning = Tuning::default();
         *self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner) = tuning;
         self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
-    /// Ends this daemon. Steps live on.
+    /// Shuts this daemon down. Steps keep running.
     pub(crate) fn end(&self) {
         self.inner.ending.ring();
     }
 
-    /// How this node's machine is built.
+    /// This node's CPU topology.
     pub(crate) fn topology(&self) -> &Topology {
         &self.inner.topology
     }
 
-    /// Generic resources that this node has.
+    /// This node's GRES.
     pub(crate) fn gres(&self) -> Arc<NodeGres> {
         self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What jobs are held to here.
-    pub(crate) fn rules(&self) -> Arc<Rules> {
+    /// This node's cgroup constraints.
+    pub(crate) fn rules(&self) -> Arc<CgroupRules> {
         self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Where this node is among the switches.
+    /// This node's topology address.
     pub(crate) fn address(&self) -> NodeAddress {
         self.inner.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Reads gres.conf, cgroup.conf and topology.conf again; what is wrong leaves everything as it was.
+    /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.
     pub(crate) async fn reload_gres(&self) -> Result<(), String> {
         let (path, conf) = (self.setup().conf_path(), self.setup().conf());
         let programs = self.stepd().parent().unwrap_or(Path::new("/"));
@@ -442,25 +441,25 @@ impl<E: Env> NodeDaemon<E> {
         &self.inner.registrar
     }
 
-    /// Held while the prolog of an attempt runs.
-    pub(crate) fn prolog_turn(&self, job: JobId, attempt: AttemptId) -> Turn<E> {
+    /// Returns the lock that is held while the attempt's prolog runs.
+    pub(crate) fn prolog_lock(&self, job: JobId, attempt: AttemptId) -> PrologLock<E> {
         let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
         prologs.entry((job, attempt)).or_insert_with(|| Arc::new(AsyncMutex::new(()))).clone()
     }
 
-    /// Nobody waits for the prolog of an attempt any more.
-    pub(crate) fn forget_prolog(&self, job: JobId, attempt: AttemptId) {
+    /// Drops the attempt's prolog lock.
+    pub(crate) fn drop_prolog_lock(&self, job: JobId, attempt: AttemptId) {
         let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
         prologs.remove(&(job, attempt));
     }
 
-    /// Notes that this node is being made ready for an attempt; false where it is already.
-    pub(crate) fn begins_to_prepare(&self, job: JobId, attempt: AttemptId) -> bool {
+    /// Marks a prolog launch as in progress; `false` if it already is.
+    pub(crate) fn begin_prepare(&self, job: JobId, attempt: AttemptId) -> bool {
         self.preparing().insert((job, attempt))
     }
 
-    /// Nobody makes this node ready for an attempt any more.
-    pub(crate) fn ends_to_prepare(&self, job: JobId, attempt: AttemptId) {
+    /// Marks a prolog launch as finished.
+    pub(crate) fn end_prepare(&self, job: JobId, attempt: AttemptId) {
         self.preparing().remove(&(job, attempt));
     }
 
@@ -468,20 +467,20 @@ impl<E: Env> NodeDaemon<E> {
         self.inner.preparing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Held while a program of the site runs, where they run one at a time.
-    pub(crate) fn one_program(&self) -> &TurnLock<E> {
-        &self.inner.one_program
+    /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
+    pub(crate) fn serial_lock(&self) -> &Lock<E> {
+        &self.inner.serial_lock
     }
 
-    /// Notes a request of a user; false where this daemon has taken it before.
+    /// Records a user request; `false` if it is a replay.
     pub(crate) fn is_new(&self, key: RequestKey) -> bool {
         let now = self.env().clock().wall();
         self.inner.seen.lock().unwrap_or_else(PoisonError::into_inner).note(now, key)
     }
 
-    /// Files that are, and were, copied here.
-    pub(crate) fn copies(&self) -> &CopiesLock<E> {
-        &self.inner.copies
+    /// sbcast state.
+    pub(crate) fn broadcasts(&self) -> &BroadcastsLock<E> {
+        &self.inner.broadcasts
     }
 
     /// The ledger. Must not be held across an await.
@@ -489,8 +488,8 @@ impl<E: Env> NodeDaemon<E> {
         self.inner.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the ledger durable as it is now, or later. Whoever waits while another save goes on shares
-    /// the next one. One that has not changed is not written.
+    /// Persists the current ledger or a later state. Concurrent callers share one write, and an
+    /// unchanged ledger is not written.
     pub(crate) async fn save_ledger(&self) -> Result<(), String> {
         let own = self.inner.saves_asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut saved = self.inner.saving.lock().await;
@@ -508,7 +507,7 @@ impl<E: Env> NodeDaemon<E> {
         Ok(())
     }
 
-    /// Notes durably that nothing of an attempt is left.
+    /// Durably records that no process of the attempt remains.
     pub(crate) async fn note_ended(&self, job: JobId, attempt: AttemptId) {
         let now = self.env().clock().wall();
         self.ledger().on_ended(now, job, attempt);

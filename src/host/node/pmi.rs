@@ -1,5 +1,5 @@
-//! Bytes for step daemons: of srun, whose plugin mpi/pmi2 sends them, and of the step daemons of the
-//! same step on other nodes.
+//! `REQUEST_FORWARD_DATA`: routes PMI2 data from srun, and PMIx data from other nodes, to a step
+//! daemon.
 
 use flurm_base::JobId;
 use flurm_ctld::Identity;
@@ -14,37 +14,37 @@ use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps::owns;
 use crate::stepd::socket;
 
-/// Hands the bytes to the step daemon that they are for.
+/// Delivers the data to the addressed step daemon.
 pub(crate) async fn forward<E: Env>(
     daemon: &NodeDaemon<E>,
     data: &ForwardData,
-    asker: Identity,
+    caller: Identity,
 ) -> Errno {
     let socket = data.address.as_deref().unwrap_or_default();
-    let of_daemons = pmix::addressee(socket);
-    let Some((job, step)) = of_daemons.or_else(|| addressee(socket)) else {
-        tracing::info!("bytes for {socket:?} are not served");
+    let pmix_step = pmix::addressee(socket);
+    let Some((job, step)) = pmix_step.or_else(|| addressee(socket)) else {
+        tracing::info!("cannot forward data to unsupported address {socket:?}");
         return Errno::ESLURM_NOT_SUPPORTED;
     };
     let job = JobId(job);
     let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
     let Some(attempt) = live else { return Errno::ESLURM_INVALID_JOB_ID };
     let part = Part::of_step(daemon, job, attempt, step);
-    if !attempts::has(daemon, &part.folder.launch()).await {
+    if !attempts::has(daemon, &part.dir.launch()).await {
         return Errno::ESLURMD_STEP_NOTRUNNING;
     }
-    let may_speak = match of_daemons {
-        Some(_) => daemon.setup().auth().is_slurm_user(asker.uid),
-        None => owns(daemon, &part.folder, asker).await,
+    let is_allowed = match pmix_step {
+        Some(_) => daemon.setup().auth().is_slurm_user(caller.uid),
+        None => owns(daemon, &part.dir, caller).await,
     };
-    if !may_speak {
-        tracing::warn!(job = job.0, "uid {} may not speak to a step", asker.uid);
+    if !is_allowed {
+        tracing::warn!(job = job.0, "uid {} may not send PMI data to this step", caller.uid);
         return Errno::ESLURM_USER_ID_MISSING;
     }
-    match socket::pass_on(daemon.env(), &part.folder.socket(), &data.data.0).await {
+    match socket::pass_on(daemon.env(), &part.dir.socket(), &data.data.0).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(text) => {
-            tracing::info!(job = job.0, "could not speak to a step: {text}");
+            tracing::info!(job = job.0, "could not forward PMI data to a step: {text}");
             Errno::ESLURMD_STEP_NOTRUNNING
         }
     }

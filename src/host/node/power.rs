@@ -1,4 +1,4 @@
-//! Programs that a node runs about itself: `RebootProgram` and `HealthCheckProgram`.
+//! Runs `RebootProgram` and `HealthCheckProgram`.
 
 use std::time::Duration;
 
@@ -12,24 +12,24 @@ use crate::node::NodeDaemon;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
-/// How long a node may need to go down.
+/// Timeout of `RebootProgram`.
 const REBOOT_MAX: Duration = Duration::from_secs(600);
 
-/// Restarts this machine. An order for an earlier run of this daemon has been carried out already.
+/// Reboots this machine. An order addressed to an earlier run has already been carried out.
 pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Errno {
-    if !daemon.registrar().is_introduced() {
+    if !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
     if !is_for_run(order, daemon.started()) {
         return Errno::SLURM_SUCCESS;
     }
     let command = daemon.setup().conf().text("RebootProgram").to_owned();
-    tracing::info!("this node restarts: {command}");
+    tracing::info!("rebooting this node: {command}");
     detach::<E>(run(daemon.clone(), "reboot", command, REBOOT_MAX));
     Errno::SLURM_SUCCESS
 }
 
-/// Checks this node when its daemon starts: before it registers, so that it can drain itself first.
+/// Runs the startup health check before registration, so that it can drain the node first.
 pub(crate) async fn check_at_start<E: Env>(daemon: &NodeDaemon<E>) {
     let states = daemon.setup().conf().number("HealthCheckNodeState").unwrap_or(0);
     if checks_at_start(states, daemon.has_booted()) {
@@ -37,7 +37,7 @@ pub(crate) async fn check_at_start<E: Env>(daemon: &NodeDaemon<E>) {
     }
 }
 
-/// Runs `HealthCheckProgram`, if there is one and it is wanted at all.
+/// Runs `HealthCheckProgram` if it and `HealthCheckInterval` are set.
 pub(crate) async fn check<E: Env>(daemon: NodeDaemon<E>) {
     let conf = daemon.setup().conf();
     let command = conf.paths.health_check_program.clone();

@@ -13,14 +13,14 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
         if !daemon.setup().reload_or_log().await {
             continue;
         }
-        daemon.untune();
+        daemon.reset_log_levels();
         if let Err(text) = daemon.copy_keys().await {
             tracing::error!("{text}");
         }
         if let Err(text) = daemon.reload_gres().await {
-            tracing::error!("could not read gres.conf again, the old stays in force: {text}");
+            tracing::error!("could not reload node resources, keeping the old ones: {text}");
         }
         daemon.begin_edition();
-        attempts::ring_stepds(&daemon).await;
+        attempts::reload_stepd_keys(&daemon).await;
     }
 }

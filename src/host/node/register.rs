@@ -1,4 +1,4 @@
-//! A node tells the controllers who it is and what it still has.
+//! Node registration: reports the hardware and the live attempts to the controllers.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -17,48 +17,48 @@ use crate::node::NodeDaemon;
 
 /// Asks for the list of trackable resources (slurm_protocol_defs.h, `SLURMD_REG_FLAG_RESP`).
 const FLAG_WANTS_ANSWER: u16 = 2;
-/// A node that is made by its daemon (slurm_protocol_defs.h, `DYN_NODE_NORM`).
+/// Marks a dynamic node (slurm_protocol_defs.h, `DYN_NODE_NORM`).
 const DYNAMIC_NORM: u8 = 2;
-/// First pause between two tries; doubled up to [`PAUSE_MAX`].
+/// Initial retry delay; doubles up to [`PAUSE_MAX`].
 static PAUSE_MIN: Knob<Duration> = Knob::new(
     "host.node_register.pause_min",
     Duration::from_millis(100),
     Duration::from_millis(1),
     Duration::from_secs(2),
 );
-/// Longest pause between two tries.
+/// Maximum retry delay.
 static PAUSE_MAX: Knob<Duration> = Knob::new(
     "host.node_register.pause_max",
     Duration::from_secs(5),
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
-/// Largest of the kernel's texts about the machine, bytes.
+/// Maximum size of a `/proc` file, bytes.
 const TEXT_MAX: usize = 1 << 20;
 
-/// Whether the controllers know this run of the daemon.
+/// Registration state of this run.
 #[derive(Default)]
 pub(crate) struct Registrar {
-    introduced: AtomicBool,
+    registered: AtomicBool,
     busy: AtomicBool,
-    /// When a controller last asked for something, seconds since 1970.
-    heard: AtomicI64,
+    /// Unix time of the last controller request.
+    last_contact: AtomicI64,
 }
 
 impl Registrar {
-    /// The controllers have taken the first registration of this run. Until then no launch is
-    /// accepted: what the registration lists is all there is.
-    pub(crate) fn is_introduced(&self) -> bool {
-        self.introduced.load(Ordering::Acquire)
+    /// Returns whether the controllers have accepted this run's first registration. Launches are
+    /// refused until then, so that its list of attempts is complete.
+    pub(crate) fn is_registered(&self) -> bool {
+        self.registered.load(Ordering::Acquire)
     }
 }
 
-/// A controller asks for something.
-pub(crate) fn hear<E: Env>(daemon: &NodeDaemon<E>) {
-    daemon.registrar().heard.store(daemon.env().clock().wall().secs(), Ordering::Relaxed);
+/// Records the time of a controller request.
+pub(crate) fn record_contact<E: Env>(daemon: &NodeDaemon<E>) {
+    daemon.registrar().last_contact.store(daemon.env().clock().wall().secs(), Ordering::Relaxed);
 }
 
-/// What `scontrol show slurmd` shows.
+/// Builds the reply for `scontrol show slurmd`.
 pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
     let found = registration(daemon).await;
     let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
@@ -76,7 +76,7 @@ pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
     let level = conf.number("SlurmdDebug").and_then(|level| u16::try_from(level).ok());
     Message::ResponseSlurmdStatus(Box::new(SlurmdStatus {
         booted: found.slurmd_start_time,
-        last_slurmctld_msg: UnixTime(daemon.registrar().heard.load(Ordering::Relaxed)),
+        last_slurmctld_msg: UnixTime(daemon.registrar().last_contact.load(Ordering::Relaxed)),
         slurmd_debug: level.unwrap_or(0),
         actual_cpus: found.cpus,
         actual_boards: found.boards,
@@ -93,8 +93,8 @@ pub(crate) async fn status<E: Env>(daemon: &NodeDaemon<E>) -> Message {
     }))
 }
 
-/// Registers until the controllers have taken it.
-pub(crate) async fn introduce<E: Env>(daemon: NodeDaemon<E>) {
+/// Retries registration until the controllers accept it.
+pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
     crate::node::power::check_at_start(&daemon).await;
     let mut pause = PAUSE_MIN.get();
     while !register(&daemon).await {
@@ -104,10 +104,10 @@ pub(crate) async fn introduce<E: Env>(daemon: NodeDaemon<E>) {
     tracing::info!("node {} is registered", daemon.conf().name);
 }
 
-/// Registers once more, because a controller asked for it; one at a time.
+/// Registers again at a controller's request, unless a registration is in progress.
 pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     let registrar = daemon.registrar();
-    if !registrar.is_introduced() || registrar.busy.swap(true, Ordering::AcqRel) {
+    if !registrar.is_registered() || registrar.busy.swap(true, Ordering::AcqRel) {
         return;
     }
     register(&daemon).await;
@@ -117,31 +117,31 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
 async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     let message = Message::MessageNodeRegistrationStatus(Box::new(registration(daemon).await));
     let mut first = 0;
-    let taken = match daemon.setup().controllers().ask(&message, &mut first).await {
+    let accepted = match daemon.setup().controllers().ask(&message, &mut first).await {
         Ok(Message::ResponseNodeRegistration(_)) => true,
         Ok(reply) => match return_code(&reply) {
             Ok(Errno::SLURM_SUCCESS) => true,
             Ok(errno) => {
-                tracing::warn!("the controllers refuse this node: {errno}");
+                tracing::warn!("the controllers refused this node's registration: {errno}");
                 false
             }
             Err(error) => {
-                tracing::warn!("registration: {error}");
+                tracing::warn!("registration failed: {error}");
                 false
             }
         },
         Err(error) => {
-            tracing::debug!("registration: {error}");
+            tracing::debug!("registration failed: {error}");
             false
         }
     };
-    if taken {
-        daemon.registrar().introduced.store(true, Ordering::Release);
+    if accepted {
+        daemon.registrar().registered.store(true, Ordering::Release);
     }
-    taken
+    accepted
 }
 
-/// The kernel's texts about memory and load; empty where there are none.
+/// Returns `/proc/meminfo` and `/proc/loadavg`; empty if unreadable.
 pub(crate) async fn texts<E: Env>(daemon: &NodeDaemon<E>) -> (String, String) {
     (text(daemon, "/proc/meminfo").await, text(daemon, "/proc/loadavg").await)
 }
@@ -169,7 +169,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let os = text(daemon, "/proc/sys/kernel/ostype").await;
     let live: Vec<_> = daemon.ledger().live().collect();
     let step = |&(job, attempt, _): &(JobId, AttemptId, _)| {
-        // Where the node was only made ready, nobody may take the script for launched.
+        // After only a prolog launch, the controllers must not consider the script launched.
         let step =
             if daemon.ledger().awaits_script(job, attempt) { EXTERN_STEP } else { BATCH_STEP };
         StepId::step(job.0, step).with_sluid(attempt.0)

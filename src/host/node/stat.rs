@@ -1,4 +1,4 @@
-//! What steps use on this node, for sstat, and which processes they have.
+//! Resource usage and PIDs of steps on this node, for sstat and scontrol.
 
 use std::path::PathBuf;
 
@@ -18,16 +18,16 @@ use crate::stepd::socket;
 
 /// Largest file of `/proc` that is read, bytes.
 const TEXT_MAX: usize = 64 * 1024;
-/// Processes of a step that are looked at.
+/// Maximum number of processes sampled per step.
 const PROCESSES_MAX: usize = 4_096;
 
-/// What a step uses at present.
+/// Handles `REQUEST_JOB_STEP_STAT`.
 pub(crate) async fn stat<E: Env>(
     daemon: &NodeDaemon<E>,
     wanted: StepId,
-    asker: Identity,
+    caller: Identity,
 ) -> Message {
-    let (part, pids, cpu_ms) = match looked_at(daemon, wanted, asker).await {
+    let (part, pids, cpu_ms) = match inspect(daemon, wanted, caller).await {
         Ok(found) => found,
         Err(errno) => return refused(errno),
     };
@@ -38,8 +38,8 @@ pub(crate) async fn stat<E: Env>(
         let (status, io) = (text(daemon, *pid, "status").await, text(daemon, *pid, "io").await);
         uses.extend(ProcessUse::parse(&stat, &status, &io));
     }
-    let node_id = steps::node_id(daemon, &part.folder).await;
-    let joules = energy::since(daemon, &part.folder).await;
+    let node_id = steps::node_id(daemon, &part.dir).await;
+    let joules = energy::since(daemon, &part.dir).await;
     Message::ResponseJobStepStat(Box::new(StepStat {
         return_code: 0,
         num_tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
@@ -48,13 +48,13 @@ pub(crate) async fn stat<E: Env>(
     }))
 }
 
-/// Which processes a step has.
+/// Handles `REQUEST_JOB_STEP_PIDS`.
 pub(crate) async fn pids<E: Env>(
     daemon: &NodeDaemon<E>,
     wanted: StepId,
-    asker: Identity,
+    caller: Identity,
 ) -> Message {
-    match looked_at(daemon, wanted, asker).await {
+    match inspect(daemon, wanted, caller).await {
         Ok((_, pids, _)) => Message::ResponseJobStepPids(StepPids {
             node_name: Some(daemon.conf().name.clone()),
             pids,
@@ -63,8 +63,8 @@ pub(crate) async fn pids<E: Env>(
     }
 }
 
-/// Which job of this node a process belongs to, for `scontrol pidinfo`. Anyone may ask; a process of
-/// no job is refused as an unknown job (source: `_rpc_pid2jid`).
+/// Maps a PID to its job for `scontrol pidinfo`. Open to all users; a PID outside any job gets
+/// `ESLURM_INVALID_JOB_ID` (source: `_rpc_pid2jid`).
 pub(crate) async fn job_of<E: Env>(daemon: &NodeDaemon<E>, pid: u32) -> Message {
     let live: Vec<_> = daemon.ledger().live().map(|(job, attempt, _)| (job, attempt)).collect();
     for (job, attempt) in live {
@@ -83,22 +83,22 @@ fn refused(errno: Errno) -> Message {
     Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
 }
 
-/// The asker's own step, its processes, and the CPU time of all that it has had, milliseconds.
-async fn looked_at<E: Env>(
+/// Returns the caller's step with its [`processes`].
+async fn inspect<E: Env>(
     daemon: &NodeDaemon<E>,
     wanted: StepId,
-    asker: Identity,
+    caller: Identity,
 ) -> Result<(Part, Vec<u32>, u64), Errno> {
-    let part = part(daemon, wanted, asker).await?;
+    let part = part(daemon, wanted, caller).await?;
     let found = processes(daemon, &part).await.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
     Ok((part, found.0, found.1))
 }
 
-/// The step, if it is here and the asker's own.
+/// Finds a step and checks that the caller may access it.
 async fn part<E: Env>(
     daemon: &NodeDaemon<E>,
     wanted: StepId,
-    asker: Identity,
+    caller: Identity,
 ) -> Result<Part, Errno> {
     let job = JobId(wanted.job_id);
     let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
@@ -109,14 +109,14 @@ async fn part<E: Env>(
         Some(step) => wanted.means(step),
     });
     let part = part.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
-    if !steps::owns(daemon, &part.folder, asker).await {
-        tracing::warn!(job = job.0, "uid {} may not look at a step", asker.uid);
+    if !steps::owns(daemon, &part.dir, caller).await {
+        tracing::warn!(job = job.0, "uid {} may not query this step", caller.uid);
         return Err(Errno::ESLURM_USER_ID_MISSING);
     }
     Ok(part)
 }
 
-/// The processes of a step, and the CPU time of all that it has had, milliseconds.
+/// Returns a step's PIDs and its CPU time in milliseconds, including exited processes.
 pub(crate) async fn processes<E: Env>(
     daemon: &NodeDaemon<E>,
     part: &Part,
@@ -127,13 +127,13 @@ pub(crate) async fn processes<E: Env>(
     Some((pids, used.user_us.saturating_add(used.system_us) / 1_000))
 }
 
-/// The tasks that run: as the step daemon says, or the one that a batch script is.
+/// Returns the running tasks. A batch script counts as one task.
 async fn tasks<E: Env>(daemon: &NodeDaemon<E>, part: &Part, pids: &[u32]) -> Vec<RunningTask> {
     if part.step.is_some() {
-        return match socket::tasks(daemon.env(), &part.folder.socket()).await {
+        return match socket::tasks(daemon.env(), &part.dir.socket()).await {
             Ok(answer) => answer.tasks,
             Err(text) => {
-                tracing::info!("a step daemon does not tell its tasks: {text}");
+                tracing::info!("could not list a step's tasks: {text}");
                 Vec::new()
             }
         };

@@ -1,4 +1,4 @@
-//! Tells the controllers how an attempt ended, until one of them has taken it.
+//! Completion reports to the controllers, retried until acknowledged.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 use crate::log_target::COMPLETION_REPORT;
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
-use crate::spool::AttemptFolder;
+use crate::spool::AttemptDir;
 
-/// First pause between two tries; doubled up to [`PAUSE_MAX`].
+/// Initial retry delay; doubles up to [`PAUSE_MAX`].
 static PAUSE_MIN: Knob<Duration> = Knob::new(
     "host.report.pause_min",
     Duration::from_millis(100),
     Duration::from_millis(1),
     Duration::from_secs(2),
 );
-/// Longest pause between two tries.
+/// Maximum retry delay.
 static PAUSE_MAX: Knob<Duration> = Knob::new(
     "host.report.pause_max",
     Duration::from_secs(5),
@@ -29,28 +29,27 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(20),
 );
 
-/// Reports the end of an attempt. Returns when a controller has taken it or does not want it: only
-/// then may the attempt's records go.
+/// Reports a batch script's completion. The attempt's records must be kept until this returns.
 pub(crate) async fn report_end<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &BatchOrder,
     end: &BatchEnd,
 ) {
     let message = Message::RequestCompleteBatchScript(Box::new(completion(order, end)));
-    let errno = tell_until_answered(setup, &message).await;
+    let errno = send_until_acknowledged(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
-        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers do not want the end: {errno}");
+        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers ignored the batch completion: {errno}");
     }
-    if let Err(error) = setup.env().fs().put(&folder.reported(), b"", 0o600).await {
-        tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark the end as reported: {error}");
+    if let Err(error) = setup.env().fs().put(&dir.reported(), b"", 0o600).await {
+        tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark the completion as reported: {error}");
     }
 }
 
-/// Reports the end of a step's part on this node, as [`report_end`] does an attempt's.
+/// Reports a step's completion on this node, like [`report_end`].
 pub(crate) async fn report_step<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
     end: &StepEnd,
 ) {
@@ -63,11 +62,11 @@ pub(crate) async fn report_step<E: Env>(
         jobacct: Some(usage(end.user_us, end.system_us)),
         send_to_stepmgr: false,
     }));
-    let errno = tell_until_answered(setup, &message).await;
+    let errno = send_until_acknowledged(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
-        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers do not want a step's end: {errno}");
+        tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers ignored the step completion: {errno}");
     }
-    if let Err(error) = setup.env().fs().put(&folder.reported(), b"", 0o600).await {
+    if let Err(error) = setup.env().fs().put(&dir.reported(), b"", 0o600).await {
         tracing::debug!(target: COMPLETION_REPORT, job = order.job.0, "could not mark a step as reported: {error}");
     }
 }
@@ -82,21 +81,20 @@ fn usage(user_us: u64, system_us: u64) -> JobAcct {
     }
 }
 
-/// Answers that settle a report: it was taken, or there is nothing left that it could be about. Any
-/// other comes from a controller that could not judge it, because its munged is down, say. Source:
-/// what slurmstepd takes for an end of its tries.
-const SETTLED: [Errno; 3] =
+/// Final replies, as in slurmstepd: the report was accepted or is obsolete. Any other means that
+/// the controller could not process it, for example because its munged is down.
+const FINAL_REPLIES: [Errno; 3] =
     [Errno::SLURM_SUCCESS, Errno::ESLURM_INVALID_JOB_ID, Errno::ESLURM_ALREADY_DONE];
 
-/// Sends a report to the controllers again and again until an answer of one settles it.
-pub(crate) async fn tell_until_answered<E: Env>(setup: &Setup<E>, message: &Message) -> Errno {
+/// Sends a report to the controllers until one gives a final reply.
+pub(crate) async fn send_until_acknowledged<E: Env>(setup: &Setup<E>, message: &Message) -> Errno {
     let controllers = setup.controllers();
     let mut first = 0;
     let mut pause = PAUSE_MIN.get();
     loop {
         match controllers.ask(message, &mut first).await {
             Ok(reply) => match return_code(&reply) {
-                Ok(errno) if settles(errno) => return errno,
+                Ok(errno) if is_final(errno) => return errno,
                 Ok(errno) => {
                     flurm_base::sometimes!("a controller could not judge a report");
                     tracing::warn!(target: COMPLETION_REPORT, "{}: refused: {errno}", message.name());
@@ -119,18 +117,18 @@ pub(crate) async fn tell_until_answered<E: Env>(setup: &Setup<E>, message: &Mess
     }
 }
 
-/// A daemon that is not believed may have missed that keys were changed.
+/// Reloads the keys after an authentication error: this daemon may have missed a rotation.
 async fn reread_keys<E: Env>(setup: &Setup<E>, refusal: Errno) {
     if refusal != Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR {
         return;
     }
     if let Err(text) = setup.reread_keys().await {
-        tracing::error!(target: COMPLETION_REPORT, "could not read keys again, the old stay in force: {text}");
+        tracing::error!(target: COMPLETION_REPORT, "could not reload keys, keeping the old ones: {text}");
     }
 }
 
-fn settles(errno: Errno) -> bool {
-    SETTLED.contains(&errno) || flurm_base::planted::is("host_gives_up_a_refused_report")
+fn is_final(errno: Errno) -> bool {
+    FINAL_REPLIES.contains(&errno) || flurm_base::planted::is("host_gives_up_a_refused_report")
 }
 
 fn completion(order: &BatchOrder, end: &BatchEnd) -> CompleteBatchScript {

@@ -1,8 +1,8 @@
-//! A small record that is written again and again, and must survive a loss of power each time.
+//! Durable storage for a small, frequently rewritten record.
 //!
-//! Two files take turns. Each is overwritten in place, which asks less of a disk than a new file under the
-//! old name: one wait instead of several. What a loss of power cuts off is the record being written, and the
-//! other file still has the one before.
+//! Writes alternate between two files, in place, which needs one sync where write-and-rename needs
+//! several. A power loss can tear only the record being written; the other file keeps the previous
+//! one.
 
 use std::io;
 use std::path::Path;
@@ -17,24 +17,23 @@ type FileOf<E> = <<E as Env>::Fs as Fs>::File;
 /// The two files.
 pub(crate) struct Slots<E: Env> {
     files: [FileOf<E>; 2],
-    /// Which is written next: never the one with the newest whole record.
+    /// Index of the file to write next; never the one with the newest intact record.
     next: usize,
-    /// The number of the newest record that was tried.
+    /// Sequence number of the last attempted write.
     number: u64,
 }
 
 impl<E: Env> Slots<E> {
-    /// Opens the files of this path with another ending each, and finds the newest record; `None` where none
-    /// was ever whole.
+    /// Opens `path.a` and `path.b` and returns the newest intact record, if any.
     ///
     /// # Errors
-    /// The files cannot be used, or both are damaged.
+    /// An I/O error, or both files are corrupt.
     pub(crate) async fn open(env: &E, path: &Path) -> Result<(Self, Option<Vec<u8>>), String> {
         let failed = |error: io::Error| format!("could not use {}: {error}", path.display());
         let (one, other) = (file(env, path, "a").await, file(env, path, "b").await);
         let files = [one.map_err(failed)?, other.map_err(failed)?];
-        let folder = path.parent().unwrap_or(Path::new("/"));
-        env.fs().sync_dir(folder).await.map_err(failed)?;
+        let dir = path.parent().unwrap_or(Path::new("/"));
+        env.fs().sync_dir(dir).await.map_err(failed)?;
         let (one, other) = (read::<E>(&files[0]).await, read::<E>(&files[1]).await);
         let slots = [one.map_err(failed)?, other.map_err(failed)?];
         let newest = slot::newest(&slots);
@@ -47,7 +46,7 @@ impl<E: Env> Slots<E> {
         }
     }
 
-    /// Writes a record. It survives once this returns; where it fails, this one or the one before does.
+    /// Writes a record durably. After an error, either this record or the previous one survives.
     pub(crate) async fn write(&mut self, record: &[u8]) -> io::Result<()> {
         self.number += 1;
         let bytes = slot::encode(self.number, record).ok_or(io::ErrorKind::FileTooLarge)?;
@@ -59,8 +58,8 @@ impl<E: Env> Slots<E> {
     }
 }
 
-async fn file<E: Env>(env: &E, path: &Path, ending: &str) -> io::Result<FileOf<E>> {
-    env.fs().open(&path.with_extension(ending), OpenMode::Create).await
+async fn file<E: Env>(env: &E, path: &Path, extension: &str) -> io::Result<FileOf<E>> {
+    env.fs().open(&path.with_extension(extension), OpenMode::Create).await
 }
 
 async fn read<E: Env>(file: &FileOf<E>) -> io::Result<Slot> {

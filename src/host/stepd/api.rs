@@ -1,8 +1,8 @@
-//! The socket on which a step daemon answers Slurm's own programs of its machine: `scontrol listpids`
-//! and `getent`, pam_slurm_adopt, nss_slurm.
+//! Slurm's stepd API socket, used by `scontrol listpids` and `getent`, pam_slurm_adopt and
+//! nss_slurm.
 //!
-//! It lies in `SlurmdSpoolDir` under the names of node, job and step, and everybody may ask there.
-//! Numbers are in the machine's own order of bytes. Source: `stepd_api.c`, `slurmstepd/req.c`.
+//! The socket is `SlurmdSpoolDir/<node>_<job>.<step>` and is open to all users. Integers are in
+//! native byte order. Source: `stepd_api.c`, `slurmstepd/req.c`.
 
 use std::io;
 use std::net::IpAddr;
@@ -21,26 +21,26 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Release};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::setup::Setup;
-use crate::spool::{AttemptFolder, batch_container, container_name, step_container};
+use crate::spool::{AttemptDir, batch_container, container_name, step_container};
 use crate::stepd::io::hub::Hub;
 use crate::stepd::io::x11::Forwarded;
 use crate::task::{detach, serve_each};
 
-/// Connections served at once.
+/// Maximum concurrent connections.
 const SESSIONS_MAX: usize = 64;
-/// Longest name in a question, bytes.
+/// Maximum length of a name in a request, bytes.
 const NAME_MAX: u32 = 1_024;
 const SOCKET_MODE: u32 = 0o777;
 /// The step runs (`SLURMSTEPD_STEP_RUNNING`).
 const RUNNING: i32 = 2;
-/// Slurm's own "no" (`SLURM_ERROR`).
+/// `SLURM_ERROR`.
 const FAILED: i32 = -1;
-/// Families of addresses (socket.h).
+/// Address families (socket.h).
 const AF_INET: i32 = 2;
 const AF_INET6: i32 = 10;
 
-/// Questions (stepd_api.h, `step_msg_t`).
-mod ask {
+/// Request types (stepd_api.h, `step_msg_t`).
+mod request_type {
     pub(super) const SLUID: i32 = 1;
     pub(super) const STATE: i32 = 5;
     pub(super) const PID_IN_CONTAINER: i32 = 8;
@@ -59,20 +59,20 @@ mod ask {
     pub(super) const GET_NS_FDS: i32 = 28;
 }
 
-/// Who is told of users and groups (stepd_api.h, `stepd_getpw_mode_t`).
-mod told {
+/// Match modes of user and group lookups (stepd_api.h, `stepd_getpw_mode_t`).
+mod getpw_mode {
     pub(super) const ALWAYS: i32 = 1;
     pub(super) const PROCESSES: i32 = 2;
 }
 
-/// In a question for an address: everybody is told, and which kind is asked for.
+/// Flags of a host lookup: allow callers outside the step, and the address families wanted.
 mod host_mode {
     pub(super) const EVERYBODY: i32 = 1;
     pub(super) const IPV4: i32 = 2;
     pub(super) const IPV6: i32 = 4;
 }
 
-/// What a step daemon runs, as others are told.
+/// Step attributes that the API exposes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Facts {
     job: JobId,
@@ -87,7 +87,7 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// Of a step.
+    /// Extracts the attributes of a step.
     pub(crate) fn of_step(order: &StepOrder) -> Self {
         Self {
             job: order.job,
@@ -102,7 +102,7 @@ impl Facts {
         }
     }
 
-    /// Of a batch script.
+    /// Extracts the attributes of a batch script.
     pub(crate) fn of_batch(order: &BatchOrder) -> Self {
         Self {
             job: order.job,
@@ -118,7 +118,7 @@ impl Facts {
     }
 }
 
-/// Answers for one step daemon. Clones are the same one.
+/// Shared handle to a step daemon's API server.
 pub(crate) struct StepdApi<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -134,29 +134,28 @@ struct Inner<E: Env> {
     facts: Facts,
     container: String,
     hub: Option<Hub<E>>,
-    windows: Option<Forwarded>,
+    x11: Option<Forwarded>,
     path: PathBuf,
-    /// Held while the socket is made, and when it goes.
-    making: <E::Rt as AsyncRuntime>::Mutex<()>,
+    /// Serializes creation and removal of the socket.
+    socket_lock: <E::Rt as AsyncRuntime>::Mutex<()>,
 }
 
-/// Listens until this daemon ends. The step does not wait for it, nor does anything of it depend on it:
-/// what is wrong is only said.
-pub(crate) fn hold<E: Env>(
+/// Starts the server in the background. The step does not depend on it, so errors are only logged.
+pub(crate) fn start<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     facts: Facts,
     hub: Option<Hub<E>>,
-    windows: Option<Forwarded>,
+    x11: Option<Forwarded>,
 ) -> StepdApi<E> {
-    let path = folder.slurm_socket(&facts.node_name, facts.job, facts.step);
+    let path = dir.slurm_socket(&facts.node_name, facts.job, facts.step);
     let scope = container_name(&setup.cluster_realm(), &facts.node_name, facts.job, facts.attempt);
     let container = match facts.step {
         BATCH_STEP => batch_container(&scope),
         step => step_container(&scope, step),
     };
-    let (setup, making) = (setup.clone(), AsyncMutex::new(()));
-    let inner = Inner { setup, facts, container, hub, windows, path, making };
+    let (setup, socket_lock) = (setup.clone(), AsyncMutex::new(()));
+    let inner = Inner { setup, facts, container, hub, x11, path, socket_lock };
     let api = StepdApi { inner: Arc::new(inner) };
     detach::<E>(api.clone().serve());
     api
@@ -170,21 +169,23 @@ impl<E: Env> StepdApi<E> {
     async fn serve(self) {
         match self.listen().await {
             Ok(listener) => self.accept(listener).await,
-            Err(error) => tracing::warn!("{} is not served: {error}", self.inner.path.display()),
+            Err(error) => {
+                tracing::warn!("could not listen on {}: {error}", self.inner.path.display())
+            }
         }
     }
 
     async fn listen(&self) -> io::Result<<E::Net as Net>::Listener> {
-        let _turn = self.inner.making.lock().await;
+        let _guard = self.inner.socket_lock.lock().await;
         let path = &self.inner.path;
         let listener = self.env().net().listen(&Addr::Local(path.clone())).await?;
         self.env().fs().set_mode(path, SOCKET_MODE).await?;
         Ok(listener)
     }
 
-    /// The step is over.
+    /// Removes the socket.
     pub(crate) async fn close(self) {
-        let _turn = self.inner.making.lock().await;
+        let _guard = self.inner.socket_lock.lock().await;
         if let Err(error) = self.env().fs().remove(&self.inner.path).await {
             tracing::debug!("could not remove {}: {error}", self.inner.path.display());
         }
@@ -194,9 +195,9 @@ impl<E: Env> StepdApi<E> {
         let answer = |stream, Peer { credential, .. }| {
             let api = self.clone();
             async move {
-                let Some(who) = credential else { return };
-                if let Err(error) = (Session { api, stream, who }).serve().await {
-                    tracing::debug!(uid = who.uid, "a question to a step ended: {error}");
+                let Some(caller) = credential else { return };
+                if let Err(error) = (Session { api, stream, caller }).serve().await {
+                    tracing::debug!(uid = caller.uid, "stepd API request failed: {error}");
                 }
             }
         };
@@ -210,10 +211,10 @@ impl<E: Env> StepdApi<E> {
         }
     }
 
-    /// Takes a process into the step that holds what is started outside of steps.
+    /// Moves a process into the extern step.
     async fn adopt(&self, pid: u32) -> io::Result<()> {
         if self.inner.facts.step != EXTERN_STEP {
-            return Err(io::Error::other("only the extern step takes processes in"));
+            return Err(io::Error::other("only the extern step can adopt processes"));
         }
         let container = self.env().proc().container(&self.inner.container).await?;
         container.adopt(pid).await
@@ -223,7 +224,7 @@ impl<E: Env> StepdApi<E> {
         self.env().ident().user_by_id(self.inner.facts.uid).await.ok().flatten()
     }
 
-    /// Name and number of the groups of the job's user.
+    /// Returns the names and GIDs of the job's groups.
     async fn groups(&self) -> Vec<(String, u32)> {
         let facts = &self.inner.facts;
         let mut numbers = facts.groups.clone();
@@ -248,7 +249,7 @@ impl<E: Env> StepdApi<E> {
         let facts = &self.inner.facts;
         let first = match facts.step {
             BATCH_STEP => self.pids().await.into_iter().min(),
-            // It has one task on each node, which is no process.
+            // The extern step has one pseudo-task per node, without a process.
             _ => Some(u32::MAX),
         };
         let task = |pid| RunningTask { task: facts.node_id, pid, program: String::new() };
@@ -260,7 +261,7 @@ impl<E: Env> StepdApi<E> {
 struct Session<E: Env> {
     api: StepdApi<E>,
     stream: <E::Net as Net>::Stream,
-    who: PeerCredential,
+    caller: PeerCredential,
 }
 
 impl<E: Env> Session<E> {
@@ -270,12 +271,12 @@ impl<E: Env> Session<E> {
         let spoken = known.unwrap_or(Release::NEWEST).version();
         self.put(&[i32::from(spoken)]).await?;
         loop {
-            let question = match self.int().await {
-                Ok(question) => question,
+            let request = match self.int().await {
+                Ok(request) => request,
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Err(error) => return Err(error),
             };
-            self.answer(question).await?;
+            self.answer(request).await?;
         }
     }
 
@@ -309,50 +310,50 @@ impl<E: Env> Session<E> {
         self.stream.write_all(text.as_bytes()).await
     }
 
-    async fn answer(&mut self, question: i32) -> io::Result<()> {
+    async fn answer(&mut self, request: i32) -> io::Result<()> {
         let facts = self.api.inner.facts.clone();
-        match question {
-            ask::SLUID => self.stream.write_all(&facts.attempt.0.to_ne_bytes()).await,
-            ask::STATE => self.put(&[RUNNING]).await,
-            ask::DAEMON_PID => {
+        match request {
+            request_type::SLUID => self.stream.write_all(&facts.attempt.0.to_ne_bytes()).await,
+            request_type::STATE => self.put(&[RUNNING]).await,
+            request_type::DAEMON_PID => {
                 let own = self.api.env().proc().own_pid();
                 self.put(&[own.cast_signed()]).await
             }
-            ask::PID_IN_CONTAINER => {
+            request_type::PID_IN_CONTAINER => {
                 let pid = self.unsigned().await?;
                 let has = self.api.pids().await.contains(&pid);
                 self.stream.write_all(&[u8::from(has)]).await
             }
-            ask::TASK_INFO => self.tell_tasks().await,
-            ask::LIST_PIDS => {
+            request_type::TASK_INFO => self.send_tasks().await,
+            request_type::LIST_PIDS => {
                 let pids = self.api.pids().await;
                 let pids: Vec<i32> = pids.into_iter().map(u32::cast_signed).collect();
                 self.put(&[signed(pids.len())]).await?;
                 self.put(&pids).await
             }
-            ask::MEM_LIMITS => {
+            request_type::MEM_LIMITS => {
                 let memory = facts.memory_mb.to_ne_bytes();
                 self.stream.write_all(&[memory, memory].concat()).await
             }
-            ask::UID => self.put(&[facts.uid.cast_signed()]).await,
-            ask::NODEID => self.put(&[facts.node_id.cast_signed()]).await,
-            ask::ADD_EXTERN_PID => self.adopt().await,
-            ask::X11_DISPLAY => {
-                let windows = self.api.inner.windows.clone();
-                self.put(&[windows.as_ref().map_or(0, |windows| windows.display)]).await?;
-                match windows {
+            request_type::UID => self.put(&[facts.uid.cast_signed()]).await,
+            request_type::NODEID => self.put(&[facts.node_id.cast_signed()]).await,
+            request_type::ADD_EXTERN_PID => self.adopt().await,
+            request_type::X11_DISPLAY => {
+                let x11 = self.api.inner.x11.clone();
+                self.put(&[x11.as_ref().map_or(0, |x11| x11.display)]).await?;
+                match x11 {
                     None => self.put(&[0]).await,
-                    // With the zero that ends it.
-                    Some(windows) => self.put_text(&format!("{}\0", windows.authority)).await,
+                    // NUL-terminated.
+                    Some(x11) => self.put_text(&format!("{}\0", x11.authority)).await,
                 }
             }
-            ask::GETPW => self.tell_user().await,
-            ask::GETGR => self.tell_groups().await,
+            request_type::GETPW => self.send_user().await,
+            request_type::GETGR => self.send_groups().await,
             // Jobs have no namespaces of their own.
-            ask::GET_NS_FD | ask::GET_NS_FDS => self.put(&[0]).await,
-            ask::GETHOST => self.tell_host().await,
+            request_type::GET_NS_FD | request_type::GET_NS_FDS => self.put(&[0]).await,
+            request_type::GETHOST => self.send_host().await,
             other => {
-                let text = format!("question {other} is not served");
+                let text = format!("unsupported request type {other}");
                 Err(io::Error::new(io::ErrorKind::Unsupported, text))
             }
         }
@@ -361,49 +362,53 @@ impl<E: Env> Session<E> {
     async fn adopt(&mut self) -> io::Result<()> {
         let pid = self.unsigned().await?;
         let job = self.api.inner.facts.job.0;
-        if !self.api.inner.setup.auth().is_slurm_user(self.who.uid) {
-            tracing::warn!(job, uid = self.who.uid, "process {pid} is not taken in: access denied");
+        if !self.api.inner.setup.auth().is_slurm_user(self.caller.uid) {
+            tracing::warn!(
+                job,
+                uid = self.caller.uid,
+                "could not adopt process {pid}: access denied"
+            );
             return self.put(&[FAILED]).await;
         }
         let errno = match self.api.adopt(pid).await {
             Ok(()) => 0,
             Err(error) => {
-                tracing::warn!(job, "process {pid} is not taken in: {error}");
+                tracing::warn!(job, "could not adopt process {pid}: {error}");
                 FAILED
             }
         };
         self.put(&[errno]).await
     }
 
-    async fn tell_tasks(&mut self) -> io::Result<()> {
+    async fn send_tasks(&mut self) -> io::Result<()> {
         let tasks = self.api.tasks().await;
         self.put(&[signed(tasks.len())]).await?;
         for (local, task) in tasks.iter().enumerate() {
             self.put(&[signed(local), task.task.cast_signed(), task.pid.cast_signed()]).await?;
-            // It has not ended, with no status.
+            // Not exited, status 0.
             self.stream.write_all(&[0]).await?;
             self.put(&[0]).await?;
         }
         Ok(())
     }
 
-    /// Whether the asker is told of users and groups.
-    async fn is_told(&self, mode: i32, is_named: bool) -> bool {
-        let is_inside = self.api.pids().await.contains(&self.who.pid);
+    /// Returns whether `mode` lets the caller see the user or group entry.
+    async fn may_see(&self, mode: i32, is_named: bool) -> bool {
+        let is_inside = self.api.pids().await.contains(&self.caller.pid);
         match mode {
-            told::ALWAYS => true,
-            told::PROCESSES => is_inside,
+            getpw_mode::ALWAYS => true,
+            getpw_mode::PROCESSES => is_inside,
             _ => is_inside && is_named,
         }
     }
 
-    async fn tell_user(&mut self) -> io::Result<()> {
+    async fn send_user(&mut self) -> io::Result<()> {
         let (mode, uid) = (self.int().await?, self.unsigned().await?);
         let name = self.text().await?;
         let user = self.api.user().await;
         let is_named = user.as_ref().is_some_and(|user| user.uid == uid || user.name == name);
         let Some(user) = user else { return self.put(&[0]).await };
-        if !self.is_told(mode, is_named).await {
+        if !self.may_see(mode, is_named).await {
             return self.put(&[0]).await;
         }
         self.put(&[1]).await?;
@@ -415,18 +420,18 @@ impl<E: Env> Session<E> {
         self.put_text(&user.shell.to_string_lossy()).await
     }
 
-    async fn tell_groups(&mut self) -> io::Result<()> {
+    async fn send_groups(&mut self) -> io::Result<()> {
         let (mode, gid) = (self.int().await?, self.unsigned().await?);
         let name = self.text().await?;
         let mut groups = self.api.groups().await;
         let is_asked = |group: &(String, u32)| group.1 == gid || group.0 == name;
-        if !matches!(mode, told::ALWAYS | told::PROCESSES) {
+        if !matches!(mode, getpw_mode::ALWAYS | getpw_mode::PROCESSES) {
             groups.retain(is_asked);
         }
         let Some(user) = self.api.user().await.filter(|_| !groups.is_empty()) else {
             return self.put(&[0]).await;
         };
-        if !self.is_told(mode, true).await {
+        if !self.may_see(mode, true).await {
             return self.put(&[0]).await;
         }
         self.put(&[signed(groups.len())]).await?;
@@ -439,7 +444,7 @@ impl<E: Env> Session<E> {
         Ok(())
     }
 
-    async fn tell_host(&mut self) -> io::Result<()> {
+    async fn send_host(&mut self) -> io::Result<()> {
         let mode = self.int().await?;
         let name = self.text().await?;
         let conf = self.api.inner.setup.conf();
@@ -451,7 +456,7 @@ impl<E: Env> Session<E> {
         });
         let everybody = mode & host_mode::EVERYBODY != 0;
         let Some((node, addr)) = found else { return self.put(&[0]).await };
-        if !everybody && !self.is_told(told::PROCESSES, true).await {
+        if !everybody && !self.may_see(getpw_mode::PROCESSES, true).await {
             return self.put(&[0]).await;
         }
         self.put(&[1]).await?;

@@ -1,30 +1,29 @@
-//! Why a process of a job could not be started, in the words that slurmstepd writes where the user
-//! looks.
+//! slurmstepd's messages for a process that could not be started.
 
 use std::io;
 use std::path::Path;
 
 use flurm_rt::{Env, File, Fs, OpenMode};
 
-/// Where a process runs whose working directory cannot be entered (slurmstepd's own choice).
+/// Working directory used if the requested one is inaccessible, as in slurmstepd.
 pub(crate) const FALLBACK_DIR: &str = "/tmp";
-/// How much of a script is looked at for the program that is to read it.
+/// Bytes read from a script to find its interpreter.
 const FIRST_LINE_MAX: usize = 256;
 
-/// An error of the operating system without its number.
+/// Formats an OS error like `strerror`.
 pub(crate) fn plain(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
-/// The folder could not be entered, and another is taken.
-pub(crate) fn folder_text(folder: &str, error: &io::Error) -> String {
-    format!("couldn't chdir to `{folder}': {}: going to {FALLBACK_DIR} instead", plain(error))
+/// Returns the message for a failed `chdir`.
+pub(crate) fn chdir_message(dir: &str, error: &io::Error) -> String {
+    format!("couldn't chdir to `{dir}': {}: going to {FALLBACK_DIR} instead", plain(error))
 }
 
-/// The program could not be run. Where it is a script that is there, the program that its first line
-/// names is what is missing.
-pub(crate) async fn program_text<E: Env>(env: &E, program: &str, error: &io::Error) -> String {
+/// Returns the message for a failed `execve`. `ENOENT` for an existing script means that its
+/// interpreter is missing.
+pub(crate) async fn exec_message<E: Env>(env: &E, program: &str, error: &io::Error) -> String {
     let interpreter = match error.kind() {
         io::ErrorKind::NotFound => interpreter(env, Path::new(program)).await,
         _ => None,

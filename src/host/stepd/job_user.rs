@@ -1,12 +1,12 @@
-//! As whom a job's processes run.
+//! Resolves the identity that a job's processes run as.
 
 use flurm_rt::{Env, Ident, User};
 
-/// The user of a job on this machine, with the groups that the controllers sent. Where the site says that
-/// nodes know better they send none, and the machine is asked.
+/// Looks up the job's user. Uses the `groups` that the controllers sent, or resolves them locally
+/// if the site sends none.
 ///
 /// # Errors
-/// The machine does not know the user, in words.
+/// The lookup failed or the UID is unknown.
 pub(crate) async fn find<E: Env>(
     env: &E,
     (uid, gid): (u32, u32),

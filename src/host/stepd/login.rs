@@ -10,12 +10,13 @@ use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Output, Proc, Spawn};
 use crate::setup::Setup;
 use crate::spool::container_name;
 
-/// How long a login shell may take (slurmd's own limit).
+/// Timeout of the login shell, as in slurmd.
 const LOGIN_MAX: Duration = Duration::from_secs(120);
-/// Most that is read of what it prints.
+/// Maximum size of its output, bytes.
 const PRINTED_MAX: usize = 4 << 20;
 
-/// The environment to start from. A login shell that gives none leaves what was passed with the job.
+/// Returns the job's environment, merged with the login environment if that is requested and
+/// available.
 pub(crate) async fn environment<E: Env>(
     setup: &Setup<E>,
     order: &BatchOrder,
@@ -25,12 +26,12 @@ pub(crate) async fn environment<E: Env>(
     if !login::is_wanted(passed) {
         return passed.clone();
     }
-    match ask(setup, order, printed).await {
+    match capture(setup, order, printed).await {
         Ok(found) => login::merged(found, passed),
         Err(text) => {
             tracing::error!(
                 job = order.job.0,
-                "could not get the login environment of {}: {text}: running only with what was passed",
+                "could not get the login environment of {}: {text}; using only the submitted environment",
                 order.user_name
             );
             passed.clone()
@@ -38,7 +39,7 @@ pub(crate) async fn environment<E: Env>(
     }
 }
 
-async fn ask<E: Env>(
+async fn capture<E: Env>(
     setup: &Setup<E>,
     order: &BatchOrder,
     printed: &Path,
@@ -55,17 +56,17 @@ async fn ask<E: Env>(
     };
     let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
     let waited = E::Rt::timeout(LOGIN_MAX, child.wait()).await;
-    // Whatever a login script left running ends here.
+    // Kill any process that a login script left behind.
     for done in [container.kill().await, container.remove().await.map(|()| true)] {
         if let Err(error) = done {
-            tracing::warn!(job = order.job.0, "could not tidy up after the login shell: {error}");
+            tracing::warn!(job = order.job.0, "could not clean up after the login shell: {error}");
         }
     }
     match waited {
         Ok(Ok(_status)) => {}
         Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err("it ran longer than its time limit".to_owned()),
+        Err(_) => return Err("the login shell timed out".to_owned()),
     }
     let bytes = env.fs().read(printed, PRINTED_MAX).await.map_err(|error| error.to_string())?;
-    login::parse(&bytes).ok_or_else(|| "it printed none".to_owned())
+    login::parse(&bytes).ok_or_else(|| "the login shell printed no environment".to_owned())
 }

@@ -1,6 +1,5 @@
-//! Batch scripts and steps that use more memory than they were given: the kernel ends them where
-//! cgroups hold them to it, and the step daemon where the site says so (slurm.conf(5),
-//! `JobAcctGatherParams=OverMemoryKill`).
+//! Detects batch scripts and steps that exceed their memory limit. The kernel kills them under
+//! cgroup limits; the step daemon does with `JobAcctGatherParams=OverMemoryKill` (slurm.conf(5)).
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,40 +12,40 @@ use flurm_rt::{AsyncRuntime, Container, Env, Fs, Proc};
 
 use crate::task::detach;
 
-/// What ended for lack of memory has this status (slurm_protocol_defs.h, `SIG_OOM`).
+/// Wait status reported after an OOM kill (slurm_protocol_defs.h, `SIG_OOM`).
 pub(crate) const OUT_OF_MEMORY: u32 = 253;
-/// How often it is looked whether something ended that takes all else with it.
-const TOGETHER_EVERY: Duration = Duration::from_millis(500);
+/// Polling interval for `--oom-kill-step`.
+const OOM_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Largest file of `/proc` that is read, bytes.
 const TEXT_MAX: usize = 64 * 1024;
-/// Processes that are looked at.
+/// Maximum number of processes sampled.
 const PROCESSES_MAX: usize = 4_096;
-/// Bytes of a megabyte.
+/// Bytes per megabyte.
 const MB: u64 = 1 << 20;
 
-/// Looks at the memory of a container again and again. Clones are the same one.
+/// Shared handle to a container's memory monitor.
 #[derive(Clone)]
 pub(crate) struct MemoryWatch {
     container: Arc<str>,
-    /// Whether somebody was told that memory has run out.
-    told: Arc<AtomicBool>,
-    /// What was used, once that was too much.
+    /// Whether the OOM message has been written.
+    reported: Arc<AtomicBool>,
+    /// Bytes in use when the limit was exceeded.
     over: Arc<Mutex<Option<u64>>>,
     limit: u64,
 }
 
 impl MemoryWatch {
-    /// Begins to look, where the site wants that and there is a limit. Where `ends_together`, everything
-    /// ends when the kernel ended a process for lack of memory (`--oom-kill-step`).
+    /// Starts monitoring if it is configured and there is a limit. With `oom_kill_step`, one kernel
+    /// OOM kill terminates the whole container.
     pub(crate) fn start<E: Env>(
         env: &E,
         conf: &Conf,
         container: &str,
-        (limit_mb, ends_together): (u64, bool),
+        (limit_mb, oom_kill_step): (u64, bool),
     ) -> Self {
         let watch = Self {
             container: container.into(),
-            told: Arc::default(),
+            reported: Arc::default(),
             over: Arc::default(),
             limit: limit_mb.saturating_mul(MB),
         };
@@ -57,21 +56,21 @@ impl MemoryWatch {
         let every_s = gather_interval_s(conf.text("JobAcctGatherFrequency"));
         if gathers && kills && limit_mb > 0 && every_s > 0 {
             let every = Duration::from_secs(every_s);
-            detach::<E>(watch.clone().look(env.clone(), every));
+            detach::<E>(watch.clone().enforce_limit(env.clone(), every));
         }
-        if ends_together && limit_mb > 0 {
-            detach::<E>(watch.clone().end_together(env.clone()));
+        if oom_kill_step && limit_mb > 0 {
+            detach::<E>(watch.clone().kill_on_oom(env.clone()));
         }
         watch
     }
 
-    /// The words for the user if memory was too small for `what`; `None` where it was not.
-    pub(crate) async fn verdict<E: Env>(&self, env: &E, what: &str) -> Option<String> {
+    /// Returns slurmstepd's message if step `step_id` ran out of memory.
+    pub(crate) async fn oom_message<E: Env>(&self, env: &E, step_id: &str) -> Option<String> {
         let over = *self.over.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(used) = over {
             let limit = self.limit;
             return Some(format!(
-                "slurmstepd: error: StepId={what} exceeded memory limit ({used} > {limit}), being killed"
+                "slurmstepd: error: StepId={step_id} exceeded memory limit ({used} > {limit}), being killed"
             ));
         }
         let container = env.proc().container(&self.container).await.ok()?;
@@ -79,32 +78,32 @@ impl MemoryWatch {
         let events = if kills == 1 { "event" } else { "events" };
         (kills > 0).then(|| {
             format!(
-                "slurmstepd: error: Detected {kills} oom_kill {events} in StepId={what}. Some of the \
+                "slurmstepd: error: Detected {kills} oom_kill {events} in StepId={step_id}. Some of the \
                  step tasks have been OOM Killed."
             )
         })
     }
 
-    /// True for the first who asks: what happened to a step is told once.
-    pub(crate) fn is_news(&self) -> bool {
-        !self.told.swap(true, Ordering::Relaxed)
+    /// Returns `true` on the first call only, so that the message appears once per step.
+    pub(crate) fn claim_report(&self) -> bool {
+        !self.reported.swap(true, Ordering::Relaxed)
     }
 
-    async fn end_together<E: Env>(self, env: E) {
+    async fn kill_on_oom<E: Env>(self, env: E) {
         let Ok(container) = env.proc().container(&self.container).await else { return };
         while container.killed_for_memory().await.unwrap_or(0) == 0 {
-            E::Rt::sleep(TOGETHER_EVERY).await;
+            E::Rt::sleep(OOM_POLL_INTERVAL).await;
         }
         if let Err(error) = container.kill().await {
-            tracing::error!("could not end what lacks memory: {error}");
+            tracing::error!("could not kill a step after an OOM event: {error}");
         }
     }
 
-    async fn look<E: Env>(self, env: E, every: Duration) {
+    async fn enforce_limit<E: Env>(self, env: E, every: Duration) {
         let container = match env.proc().container(&self.container).await {
             Ok(container) => container,
             Err(error) => {
-                tracing::warn!("the memory of a step is not limited: {error}");
+                tracing::warn!("cannot enforce the step's memory limit: {error}");
                 return;
             }
         };
@@ -119,7 +118,9 @@ impl MemoryWatch {
             if used > self.limit {
                 *self.over.lock().unwrap_or_else(PoisonError::into_inner) = Some(used);
                 if let Err(error) = container.kill().await {
-                    tracing::error!("could not end a step over its memory: {error}");
+                    tracing::error!(
+                        "could not kill a step that exceeded its memory limit: {error}"
+                    );
                 }
                 return;
             }

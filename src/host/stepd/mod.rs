@@ -1,8 +1,9 @@
-//! The step daemon: runs one attempt of one batch job, outlives the node daemon, and tells the
-//! controllers how it ended.
+//! The step daemon: runs one batch script or step, survives node daemon restarts, and reports
+//! completion to the controllers.
 //!
-//! It decides nothing: the order is in its folder, and whoever wants the job gone ends the container.
-//! While it lives it holds a local socket open; its end is seen there.
+//! It executes the launch record in its directory; the node daemon terminates a job by killing its
+//! container. A Unix socket stays open while the step daemon lives, so that its exit can be
+//! observed.
 
 pub(crate) mod api;
 pub(crate) mod exec_error;
@@ -37,7 +38,7 @@ use crate::node::resources::cgroup;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_end;
-use crate::spool::{AttemptFolder, RECORD_MAX, batch_container, container_name};
+use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name};
 use crate::stepd::api::Facts;
 use crate::stepd::exec_error::FALLBACK_DIR;
 use crate::stepd::io::hub::Hub;
@@ -45,49 +46,48 @@ use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::Pmi;
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
-use crate::stepd::socket::{Asked, Script, Speaker, Told};
+use crate::stepd::socket::{Handlers, Script, Termination, TerminationWriter};
 use crate::stepd::step::Links;
 use crate::stepd::task_programs::{Failed, Programs};
 use crate::task::detach;
 
-/// A report that is not answered within this time outlives a loss of power from then on.
-static ANSWER_SOON: Knob<Duration> = Knob::new(
+/// The exit record is made durable if the completion report takes longer than this.
+static PERSIST_AFTER: Knob<Duration> = Knob::new(
     "host.stepd.answer_soon",
     Duration::from_millis(500),
     Duration::from_millis(1),
     Duration::from_secs(5),
 );
-/// Pause between two looks at a container that should be empty.
-static EMPTY_PAUSE: Knob<Duration> = Knob::new(
+/// Interval between SIGKILLs to a container.
+static KILL_INTERVAL: Knob<Duration> = Knob::new(
     "host.stepd.empty_pause",
     Duration::from_millis(20),
     Duration::from_millis(1),
     Duration::from_millis(200),
 );
-/// Looks at it before its remains are left to the node daemon.
-static EMPTY_LOOKS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
-/// Pause between two tries to start a script that is still held open for writing.
+/// Maximum SIGKILL rounds before the node daemon is left to clean up.
+static KILL_ROUNDS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
+/// Retry delay after `ETXTBSY`.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
-/// Tries before that counts as the script's fault.
-const BUSY_LOOKS_MAX: u32 = 500;
-/// The signal that a job is said to have ended by whose input or output could not be opened
-/// (slurmstepd's own choice).
+/// Maximum retries after `ETXTBSY`.
+const BUSY_TRIES_MAX: u32 = 500;
+/// Exit signal reported if a standard stream cannot be opened, as in slurmstepd.
 const NO_FILE_SIGNAL: u8 = 53;
 
-/// Reads what every step daemon of a node reads.
+/// Loads the configuration and keys that all step daemons of a node share.
 ///
 /// # Errors
-/// What is wrong with which file.
+/// A file is unreadable or invalid.
 pub async fn load<E: Env>(env: E, conf: &Path, own: &Own) -> Result<Setup<E>, String> {
     Setup::load(env, conf, own, Role::Node).await
 }
 
-/// Runs the attempt or the step in `folder` to its end and reports it. `spool` is the attempt's folder in the
-/// node's spool.
-pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result<(), String> {
+/// Runs the batch script or step in `dir` and reports its completion. `spool` is the attempt's
+/// directory in `SlurmdSpoolDir`.
+pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<(), String> {
     let env = setup.env().clone();
-    let folder = AttemptFolder::at(folder, spool);
-    let record = env.fs().read(&folder.launch(), RECORD_MAX).await;
+    let dir = AttemptDir::at(dir, spool);
+    let record = env.fs().read(&dir.launch(), RECORD_MAX).await;
     let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
     let bell = Notify::default();
     let step = match StepOrder::is_in(&record) {
@@ -96,46 +96,46 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
     };
     if let Some(order) = step.as_ref().filter(|order| order.step == EXTERN_STEP) {
         detach::<E>(reconfigure::run(setup.clone(), bell.clone()));
-        return extern_step::run(&setup, &folder, order, bell).await;
+        return extern_step::run(&setup, &dir, order, bell).await;
     }
-    let told = Told::default();
+    let termination = Termination::default();
     let links = step.as_ref().map(|order| Links {
         hub: Hub::new(order),
         pmi: Pmi::of(&setup, order),
         pmix: Pmix::of(&setup, order),
     });
-    let speaker = step.as_ref().and_then(|order| Speaker::of(&setup, order));
+    let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();
-    let asked = Asked {
+    let asked = Handlers {
         bell: bell.clone(),
         links: links.clone(),
-        told: told.clone(),
-        speaker,
+        termination: termination.clone(),
+        writer,
         script: script.clone(),
     };
-    let _presence = socket::hold(&env, &folder, asked).await?;
+    let _presence = socket::listen(&env, &dir, asked).await?;
     detach::<E>(reconfigure::run(setup.clone(), bell));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
-        let api = api::hold(&setup, &folder, Facts::of_step(order), hub, None);
-        let ran = step::run(&env, &setup, &folder, order, links).await;
+        let api = api::start(&setup, &dir, Facts::of_step(order), hub, None);
+        let ran = step::run(&env, &setup, &dir, order, links).await;
         api.close().await;
         return ran;
     }
     let order = BatchOrder::decode(&record)?;
-    let api = api::hold(&setup, &folder, Facts::of_batch(&order), None, None);
-    let end = match env.fs().read(&folder.end(), RECORD_MAX).await {
+    let api = api::start(&setup, &dir, Facts::of_batch(&order), None, None);
+    let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
         Ok(bytes) => BatchEnd::decode(&bytes)?,
-        Err(_) => run_and_record(&setup, &folder, &order, &told, &script).await?,
+        Err(_) => run_and_record(&setup, &dir, &order, &termination, &script).await?,
     };
     api.close().await;
-    let mut report = pin!(report_end(&setup, &folder, &order, &end));
-    if E::Rt::timeout(ANSWER_SOON.get(), report.as_mut()).await.is_err() {
-        // Whoever waits for an answer may lose its power meanwhile.
+    let mut report = pin!(report_end(&setup, &dir, &order, &end));
+    if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
+        // The node may lose power before a controller replies.
         flurm_base::sometimes!("a report had to wait, and was made to last");
-        let kept = env.fs().replace(&folder.lasting_end(), &end.encode(), 0o600).await;
+        let kept = env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await;
         if let Err(error) = kept {
-            tracing::error!(job = order.job.0, "could not record the end: {error}");
+            tracing::error!(job = order.job.0, "could not record the exit status: {error}");
         }
         report.await;
     }
@@ -144,16 +144,17 @@ pub async fn run<E: Env>(setup: Setup<E>, folder: &Path, spool: &Path) -> Result
 
 async fn run_and_record<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &BatchOrder,
-    told: &Told,
+    termination: &Termination,
     script: &Script,
 ) -> Result<BatchEnd, String> {
     let env = setup.env();
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = batch_container(&scope);
     let container = env.proc().container(&name).await;
-    let container = container.map_err(|error| format!("could not make the container: {error}"))?;
+    let container =
+        container.map_err(|error| format!("could not create the container: {error}"))?;
     cgroup::hold(env, &scope, &name, &order.holds).await;
     let mut end = BatchEnd {
         status: 0,
@@ -163,7 +164,7 @@ async fn run_and_record<E: Env>(
         system_us: 0,
         max_rss_kib: 0,
     };
-    match start(env, setup, folder, order, &name).await {
+    match start(env, setup, dir, order, &name).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             let limits = (order.memory_mb, order.ends_together);
@@ -173,10 +174,10 @@ async fn run_and_record<E: Env>(
                 oci.leave(&oci.task(task_of(order, &spawn.argv)), &spawn, child.pid()).await;
             }
             let entity = format!("JOB {}", order.job);
-            if let Some(line) = told.line(setup, &entity, &order.node_name).await {
+            if let Some(line) = termination.line(setup, &entity, &order.node_name).await {
                 task_programs::write_last(env, &line, &spawn).await;
             }
-            if let Some(text) = watch.verdict(env, &format!("{}.batch", order.job)).await {
+            if let Some(text) = watch.oom_message(env, &format!("{}.batch", order.job)).await {
                 tracing::info!(job = order.job.0, "{text}");
                 end.status = OUT_OF_MEMORY;
                 task_programs::write_last(env, &format!("{text}\n"), &spawn).await;
@@ -198,45 +199,45 @@ async fn run_and_record<E: Env>(
         end.system_us = usage.system_us;
         end.max_rss_kib = usage.max_rss_kib;
     }
-    empty::<E>(&container).await;
+    kill_remaining::<E>(&container).await;
     pam_session::close(setup).await;
     end.ended_at = env.clock().wall();
-    let kept = env.fs().put(&folder.end(), &end.encode(), 0o600).await;
+    let kept = env.fs().put(&dir.end(), &end.encode(), 0o600).await;
     if let Err(error) = kept {
-        // The report still goes out; only a restart before it is taken could lose the exit code.
-        tracing::error!(job = order.job.0, "could not record the end: {error}");
+        // The report is still sent; only a restart before it is accepted could lose the exit code.
+        tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
     Ok(end)
 }
 
-/// Waits for the end of a process.
+/// Waits for a process to exit.
 pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, String> {
     child.wait().await.map_err(|error| format!("could not wait for the job: {error}"))
 }
 
-/// Whatever a script leaves running ends with it.
-pub(crate) async fn empty<E: Env>(container: &<E::Proc as Proc>::Container) {
-    for _ in 0..EMPTY_LOOKS_MAX.get() {
+/// Kills the processes that remain in a container.
+pub(crate) async fn kill_remaining<E: Env>(container: &<E::Proc as Proc>::Container) {
+    for _ in 0..KILL_ROUNDS_MAX.get() {
         match container.kill().await {
-            Ok(true) => E::Rt::sleep(EMPTY_PAUSE.get()).await,
+            Ok(true) => E::Rt::sleep(KILL_INTERVAL.get()).await,
             Ok(false) => return,
             Err(error) => {
-                tracing::warn!("could not empty the container: {error}");
+                tracing::warn!("could not kill the container's processes: {error}");
                 return;
             }
         }
     }
 }
 
-/// A script that runs.
+/// A running batch script.
 struct Started<E: Env> {
     child: <E::Proc as Proc>::Child,
-    /// How it would be started outside of a container.
+    /// Its process specification without the OCI wrapper.
     spawn: Spawn,
     oci: Option<Oci<E>>,
 }
 
-/// The script as the task of a container.
+/// Describes the script as an OCI task.
 fn task_of<'a>(order: &'a BatchOrder, argv: &'a [String]) -> flurm_node::oci::Task<'a> {
     flurm_node::oci::Task {
         bundle: "",
@@ -257,7 +258,7 @@ fn task_of<'a>(order: &'a BatchOrder, argv: &'a [String]) -> flurm_node::oci::Ta
 /// Why the script could not be started.
 struct Failure {
     errno: Errno,
-    /// Wait status that the job is shown with.
+    /// Wait status to report.
     status: u32,
     text: String,
 }
@@ -265,7 +266,7 @@ struct Failure {
 async fn start<E: Env>(
     env: &E,
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &BatchOrder,
     container: &str,
 ) -> Result<Started<E>, Failure> {
@@ -274,7 +275,7 @@ async fn start<E: Env>(
         user.map_err(|text| Failure { errno: Errno::ESLURM_USER_ID_MISSING, status: 0, text })?;
     let unset = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
     pam_session::open(setup, &order.user_name).await.map_err(unset)?;
-    let script = folder.script();
+    let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();
     let conf_path = setup.conf_path().to_string_lossy().into_owned();
     let cluster_name = setup.cluster_name();
@@ -285,7 +286,7 @@ async fn start<E: Env>(
         slurm_conf: &conf_path,
         script_path: &script_path,
     };
-    let environment = login::environment(setup, order, &folder.path().join("login")).await;
+    let environment = login::environment(setup, order, &dir.path().join("login")).await;
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
@@ -295,25 +296,25 @@ async fn start<E: Env>(
         Ok(text) if text.is_empty() => {}
         Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
         Err(Failed { text, code }) => {
-            return Err(told(env, &mut spawn, text, code).await);
+            return Err(user_error(env, &mut spawn, text, code).await);
         }
     }
     let asked = (order.container.as_deref(), order.work_dir.as_str());
-    let oci = match Oci::of(setup, asked, &user, folder.path()).await {
+    let oci = match Oci::of(setup, asked, &user, dir.path()).await {
         Ok(oci) => oci,
-        Err(text) => return Err(told(env, &mut spawn, text, 1).await),
+        Err(text) => return Err(user_error(env, &mut spawn, text, 1).await),
     };
     let outside = spawn.clone();
     if let Some(oci) = &oci
         && let Err(text) = oci.enter(&oci.task(task_of(order, &outside.argv)), &mut spawn).await
     {
-        return Err(told(env, &mut spawn, text, 1).await);
+        return Err(user_error(env, &mut spawn, text, 1).await);
     }
     let child = launch(env, order, spawn).await?;
     Ok(Started { child, spawn: outside, oci })
 }
 
-/// Starts the script in its folder, or where there is always one.
+/// Starts the script in its working directory, or else in [`FALLBACK_DIR`].
 async fn launch<E: Env>(
     env: &E,
     order: &BatchOrder,
@@ -321,7 +322,7 @@ async fn launch<E: Env>(
 ) -> Result<<E::Proc as Proc>::Child, Failure> {
     let mut started = spawn_script(env, &spawn).await;
     if let Err(SpawnError { stage: SpawnStage::WorkDir, source }) = &started {
-        let text = exec_error::folder_text(&order.work_dir, source);
+        let text = exec_error::chdir_message(&order.work_dir, source);
         tracing::warn!(job = order.job.0, "{text}");
         spawn.work_dir = PathBuf::from(FALLBACK_DIR);
         task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
@@ -330,27 +331,27 @@ async fn launch<E: Env>(
     match started {
         Err(SpawnError { stage: SpawnStage::Exec, source }) => {
             let program = spawn.program.to_string_lossy().into_owned();
-            let text = exec_error::program_text(env, &program, &source).await;
+            let text = exec_error::exec_message(env, &program, &source).await;
             let number = source.raw_os_error().and_then(|number| u8::try_from(number).ok());
-            Err(told(env, &mut spawn, text, number.unwrap_or(1)).await)
+            Err(user_error(env, &mut spawn, text, number.unwrap_or(1)).await)
         }
         started => started.map_err(failure),
     }
 }
 
-/// A failure that the user is told of in the job's output.
-async fn told<E: Env>(env: &E, spawn: &mut Spawn, text: String, code: u8) -> Failure {
+/// Writes an error to the job's output and returns it as a failure of the job.
+async fn user_error<E: Env>(env: &E, spawn: &mut Spawn, text: String, code: u8) -> Failure {
     task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), spawn).await;
     Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(code).0, text }
 }
 
-/// Starts the script. A child that the node daemon forked while it wrote the script holds it open for
-/// writing until it has become its own program, and so long the kernel says that the file is busy.
+/// Starts the script, retrying on `ETXTBSY`: a child that the node daemon forked while writing the
+/// script holds it open until it execs.
 async fn spawn_script<E: Env>(
     env: &E,
     spawn: &Spawn,
 ) -> Result<<E::Proc as Proc>::Child, SpawnError> {
-    for _ in 0..BUSY_LOOKS_MAX {
+    for _ in 0..BUSY_TRIES_MAX {
         match env.proc().spawn(spawn.clone()).await {
             Err(error) if is_busy(&error) => E::Rt::sleep(BUSY_PAUSE).await,
             started => return started,
@@ -395,8 +396,8 @@ fn spawn_of(
     }
 }
 
-/// What a failure to start counts as. What the user asked for wrongly ends the job and is no fault of
-/// the node, which goes on serving others; the rest makes the controller take the node out.
+/// Classifies a spawn error. A user error fails only the job; any other makes the controller drain
+/// the node.
 fn failure(error: SpawnError) -> Failure {
     let text = error.to_string();
     match error.stage {

@@ -1,5 +1,5 @@
-//! Starts tasks in OCI containers (`--container`), by the runtime that oci.conf(5) names. Everything of it
-//! is done as the task's user.
+//! Runs tasks in OCI containers (`--container`) with the runtime from oci.conf(5). All commands run
+//! as the task's user.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use tokio::io::AsyncWriteExt;
 
 use crate::conf_files::read_oci_conf;
 use crate::setup::Setup;
-use crate::stepd::task_programs::{self, beside};
+use crate::stepd::task_programs::{self, helper_of};
 
-/// What starts a runtime.
+/// Shell for the runtime's commands.
 const SHELL: &str = "/bin/sh";
-/// How long ending and forgetting a container may take, seconds.
+/// Timeout for killing and deleting a container, seconds.
 const LEAVE_MAX_S: &str = "60";
-/// Makes a folder (`$0`), and a file in it (`$1`) of what it reads.
+/// Creates the directory `$0` and copies stdin to the file `$1` in it.
 const WRITE: &str = r#"umask 077 && mkdir -p "$0" && cat > "$0/$1""#;
 
-/// How the containers of a step are run.
+/// OCI settings of a step.
 pub(crate) struct Oci<E: Env> {
     env: E,
     conf: Arc<OciConf>,
     bundle: String,
-    /// Variables that do not come into containers.
+    /// `EnvExclude`: variables hidden from the container.
     excluded: Option<Regex>,
-    /// Variables that the runtime does not have.
+    /// `RunTimeEnvExclude`: variables hidden from the runtime.
     runtime_excluded: Option<Regex>,
     own_folder: String,
 }
 
 impl<E: Env> Oci<E> {
-    /// How a bundle is run, if one was asked for and the site runs containers. Files of it stand in
-    /// `folder`, which ends with the step.
+    /// Loads the settings; `None` without `--container` or oci.conf. Generated files go in
+    /// `dir`, which is removed with the step.
     ///
     /// # Errors
-    /// What is wrong with oci.conf, or with `folder`.
+    /// oci.conf is invalid, or the directory cannot be created.
     pub(crate) async fn of(
         setup: &Setup<E>,
         (bundle, work_dir): (Option<&str>, &str),
         user: &User,
-        folder: &Path,
+        dir: &Path,
     ) -> Result<Option<Self>, String> {
         let Some(bundle) = bundle else { return Ok(None) };
         let env = setup.env().clone();
@@ -55,7 +55,7 @@ impl<E: Env> Oci<E> {
             let compiled = pattern.as_deref().map(Regex::new).transpose();
             compiled.map_err(|error| format!("oci.conf: {error}"))
         };
-        let own = folder.join("oci");
+        let own = dir.join("oci");
         if conf.folder.is_none() {
             let failed = |error: std::io::Error| format!("{}: {error}", own.display());
             env.fs().create_folder(&own, 0o700).await.map_err(failed)?;
@@ -71,15 +71,15 @@ impl<E: Env> Oci<E> {
         }))
     }
 
-    /// A task as `about` says, in its container.
+    /// Fills in a task's bundle and directory.
     pub(crate) fn task<'a>(&'a self, about: Task<'a>) -> Task<'a> {
         Task { bundle: &self.bundle, own_folder: &self.own_folder, ..about }
     }
 
-    /// Makes the start of a task that of its container.
+    /// Rewrites `spawn` to run the task in its container.
     ///
     /// # Errors
-    /// What is wrong with the bundle, in words for the user.
+    /// A message for the user if the bundle is unusable.
     pub(crate) async fn enter(&self, task: &Task<'_>, spawn: &mut Spawn) -> Result<(), String> {
         let config = match self.conf.ignores_config {
             true => None,
@@ -88,15 +88,15 @@ impl<E: Env> Oci<E> {
         let keeps =
             |entry: &str| self.excluded.as_ref().is_none_or(|excluded| !excluded.is_match(entry));
         let start = task.start(&self.conf, config.as_deref(), &spawn.environment, &keeps)?;
-        let folder = task.folder(&self.conf);
-        // At least one, so that the folder is there.
+        let dir = task.folder(&self.conf);
+        // Always write one file, so that the directory exists.
         let runs = ("run", start.command.clone().into_bytes());
         for (name, bytes) in start.files.iter().chain([&runs]) {
-            self.write(&folder, name, bytes, spawn).await?;
+            self.write(&dir, name, bytes, spawn).await?;
         }
         spawn.program = PathBuf::from(SHELL);
         let command = format!("cd \"$0\" || exit\n{}", start.command);
-        spawn.argv = vec!["sh".to_owned(), "-c".to_owned(), command, folder];
+        spawn.argv = vec!["sh".to_owned(), "-c".to_owned(), command, dir];
         spawn.environment = start.environment;
         if let Some(excluded) = &self.runtime_excluded {
             spawn.environment.retain(|entry| !excluded.is_match(entry));
@@ -104,9 +104,9 @@ impl<E: Env> Oci<E> {
         Ok(())
     }
 
-    /// Ends and forgets the container of a task whose process `pid` has ended.
+    /// Kills and deletes a task's container after its process `pid` has exited.
     pub(crate) async fn leave(&self, task: &Task<'_>, spawn: &Spawn, pid: u32) {
-        let spawn = beside(spawn, "/usr/bin/timeout", "container");
+        let spawn = helper_of(spawn, "/usr/bin/timeout", "container");
         let mut environment = spawn.environment.clone();
         environment.push(format!("{PID_VARIABLE}={pid}"));
         let argv = ["timeout", LEAVE_MAX_S, SHELL, "-c"].map(str::to_owned).into_iter();
@@ -114,19 +114,23 @@ impl<E: Env> Oci<E> {
             argv: argv.chain([task.end(&self.conf)]).collect(),
             environment,
             own_pid_variable: None,
-            // The step's own processes may just be killed.
+            // The step's container may be killed concurrently.
             container: None,
             ..spawn
         };
         let (status, _) = task_programs::run(&self.env, spawn).await;
         if status != ExitStatus(0) {
-            tracing::warn!(job = task.job, "a container may be left: status {}", status.0);
+            tracing::warn!(
+                job = task.job,
+                "could not delete an OCI container: status {}",
+                status.0
+            );
         }
     }
 
     /// Reads a file as the task's user.
     async fn read(&self, path: &str, spawn: &Spawn) -> Result<String, String> {
-        let spawn = Spawn { stdout: Output::Pipe, ..beside(spawn, "/bin/cat", "container") };
+        let spawn = Spawn { stdout: Output::Pipe, ..helper_of(spawn, "/bin/cat", "container") };
         let spawn = Spawn { argv: vec!["cat".into(), path.into()], stderr: Output::Null, ..spawn };
         let (status, text) = task_programs::run(&self.env, spawn).await;
         if status == ExitStatus(0) { Ok(text) } else { Err(format!("could not read {path}")) }
@@ -135,14 +139,14 @@ impl<E: Env> Oci<E> {
     /// Writes a file as the task's user.
     async fn write(
         &self,
-        folder: &str,
+        dir: &str,
         name: &str,
         bytes: &[u8],
         spawn: &Spawn,
     ) -> Result<(), String> {
-        let spawn = Spawn { stdin: Output::Pipe, ..beside(spawn, SHELL, "container") };
-        let argv = ["sh", "-c", WRITE, folder, name].map(str::to_owned).to_vec();
-        let failed = |error: String| format!("could not write {folder}/{name}: {error}");
+        let spawn = Spawn { stdin: Output::Pipe, ..helper_of(spawn, SHELL, "container") };
+        let argv = ["sh", "-c", WRITE, dir, name].map(str::to_owned).to_vec();
+        let failed = |error: String| format!("could not write {dir}/{name}: {error}");
         let started = self.env.proc().spawn(Spawn { argv, ..spawn }).await;
         let mut child = started.map_err(|error| failed(error.to_string()))?;
         if let Some(mut pipe) = child.take_pipe(Standard::Input) {

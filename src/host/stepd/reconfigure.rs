@@ -10,10 +10,10 @@ pub(crate) async fn run<E: Env>(setup: Setup<E>, bell: Notify) {
     loop {
         bell.heard().await;
         if let Err(text) = setup.reread_keys().await {
-            tracing::error!("could not read keys again, the old stay in force: {text}");
+            tracing::error!("could not reload keys, keeping the old ones: {text}");
         }
         if let Err(text) = setup.find_controllers().await {
-            tracing::error!("could not read where controllers are: {text}");
+            tracing::error!("could not reload the controller addresses: {text}");
         }
     }
 }

@@ -1,8 +1,5 @@
-//! The local socket of a step daemon: there while it lives, and how the node daemon asks it for
-//! things.
-//!
-//! A request is a byte that names it, and where it carries something a length and a record; so is an
-//! answer, without the byte.
+//! Server side of a step daemon's control socket. See [`crate::spool::stepd_client`] for the
+//! protocol.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,8 +8,8 @@ use std::time::Duration;
 use flurm_base::Time;
 use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
-use flurm_node::farewell;
 use flurm_node::step::StepOrder;
+use flurm_node::termination;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
@@ -21,62 +18,62 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::net::frame_io::FRAME_MAX;
 use crate::notify::Notify;
 use crate::setup::Setup;
-use crate::spool::AttemptFolder;
+use crate::spool::AttemptDir;
 use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::step::Links;
 use crate::stepd::task_programs;
 use crate::task::serve_each;
 
-/// Connections to a step daemon kept at once: the node daemon's watchers.
+/// Maximum concurrent connections from the node daemon.
 const WATCHERS_MAX: usize = 64;
-/// What the node daemon writes to a step daemon that is to read its keys again.
-const REREAD: u8 = b'k';
-/// What it writes in front of an order to attach a client.
+/// Request: reload the keys.
+const RELOAD_KEYS: u8 = b'k';
+/// Request: attach a client.
 const ATTACH: u8 = b'a';
-/// What it writes to be told which tasks run.
+/// Request: list the running tasks.
 const TASKS: u8 = b't';
-/// What it writes in front of bytes for the PMI or the PMIx of the step.
+/// Request: deliver PMI or PMIx data.
 const PMI: u8 = b'p';
-/// What it writes in front of the signal that is going to end the tasks.
-const FORETELL: u8 = b'e';
-/// What it writes in front of a text for the batch script's user.
-const SAY: u8 = b's';
-/// A step daemon that is told so must have heard it within this time, or is not waited for.
-static FORETELL_MAX: Knob<Duration> = Knob::new(
+/// Request: the tasks are about to be terminated; a 16-bit signal follows.
+const TERMINATING: u8 = b'e';
+/// Request: write a message to the batch script's stderr file.
+const NOTIFY: u8 = b's';
+/// Timeout of [`announce_termination`].
+static ANNOUNCE_TIMEOUT: Knob<Duration> = Knob::new(
     "host.stepd_socket.foretell_max",
     Duration::from_secs(5),
     Duration::from_millis(100),
     Duration::from_secs(10),
 );
-/// A step daemon must have answered within this time.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
+/// Timeout of other requests.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whom requests are for; a batch script has neither clients nor PMI.
-pub(crate) struct Asked<E: Env> {
-    /// Rung when keys are to be read again.
+/// Targets of control requests.
+pub(crate) struct Handlers<E: Env> {
+    /// Notified to reload the keys.
     pub bell: Notify,
-    /// Takes clients, and what is sent to the tasks.
+    /// The step's clients and PMI servers; `None` for a batch script or the extern step.
     pub links: Option<Links<E>>,
-    /// Hears who ends the tasks.
-    pub told: Told,
-    /// Says it at once, of a step.
-    pub speaker: Option<Speaker<E>>,
-    /// Where texts for a batch script's user go.
+    /// Records the reason for termination.
+    pub termination: Termination,
+    /// Sends a step's termination message immediately.
+    pub writer: Option<TerminationWriter<E>>,
+    /// Destination of messages for a batch script.
     pub script: Script,
 }
 
-/// How a batch script was started, once it runs. Clones are the same one.
+/// Shared process specification of the batch script, once it runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Script(Arc<Mutex<Option<Spawn>>>);
 
 impl Script {
-    /// It runs.
+    /// Records that the script has started.
     pub(crate) fn runs(&self, spawn: &Spawn) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(spawn.clone());
     }
 
-    /// Writes a text into its file of errors.
-    async fn say<E: Env>(&self, env: &E, text: &[u8]) {
+    /// Writes `text` to the script's stderr file.
+    async fn write_text<E: Env>(&self, env: &E, text: &[u8]) {
         let spawn = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(spawn) = spawn {
             let line = format!("slurmstepd: error: {}\n", String::from_utf8_lossy(text));
@@ -85,17 +82,17 @@ impl Script {
     }
 }
 
-/// Who speaks for a step: the first task of its first node. Its srun has to hear it before that is ended
-/// itself.
-pub(crate) struct Speaker<E: Env> {
+/// Sends a step's termination message on the stderr of its first task on its first node. It must
+/// arrive before srun itself is killed.
+pub(crate) struct TerminationWriter<E: Env> {
     setup: Setup<E>,
     entity: String,
     node: String,
     source: Source,
 }
 
-impl<E: Env> Speaker<E> {
-    /// Nobody on other nodes.
+impl<E: Env> TerminationWriter<E> {
+    /// Returns `None` except on the step's first node.
     pub(crate) fn of(setup: &Setup<E>, order: &StepOrder) -> Option<Self> {
         let gtaskid = u16::try_from(*order.tasks.first()?).ok()?;
         let source = Source { stream: Stream::Stderr, gtaskid, ltaskid: 0, buffered: false };
@@ -104,29 +101,29 @@ impl<E: Env> Speaker<E> {
     }
 }
 
-/// What the node daemon has told of the tasks' end. Clones are the same one.
+/// Shared record of the termination that the node daemon announced.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told(Arc<Mutex<News>>);
+pub(crate) struct Termination(Arc<Mutex<TerminationState>>);
 
 #[derive(Clone, Copy, Debug, Default)]
-enum News {
+enum TerminationState {
     #[default]
     None,
-    /// With which signal, and when.
-    Heard(u16, Time),
-    /// Who ends a step with one signal after another is heard of once.
-    Said,
+    /// Signal and time of the announcement.
+    Announced(u16, Time),
+    /// The message was written; further signals add none.
+    Reported,
 }
 
-impl Told {
-    fn hear(&self, signal: u16, at: Time) {
-        let mut news = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if matches!(*news, News::None) {
-            *news = News::Heard(signal, at);
+impl Termination {
+    fn record(&self, signal: u16, at: Time) {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(*state, TerminationState::None) {
+            *state = TerminationState::Announced(signal, at);
         }
     }
 
-    /// The line about it, once.
+    /// Returns the termination message, at most once.
     pub(crate) async fn line<E: Env>(
         &self,
         setup: &Setup<E>,
@@ -134,43 +131,45 @@ impl Told {
         node: &str,
     ) -> Option<String> {
         let (signal, at) = {
-            let mut news = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let News::Heard(signal, at) = *news else { return None };
-            *news = News::Said;
+            let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let TerminationState::Announced(signal, at) = *state else { return None };
+            *state = TerminationState::Reported;
             (signal, at)
         };
         let local = Time::from_secs(setup.zone().await.local(at));
-        Some(farewell::line(entity, node, local, signal))
+        Some(termination::line(entity, node, local, signal))
     }
 }
 
-/// Listens on the folder's socket and keeps every connection until this daemon ends.
-pub(crate) async fn hold<E: Env>(
+/// Serves the control socket until this daemon exits. Fails if the launch was withdrawn.
+pub(crate) async fn listen<E: Env>(
     env: &E,
-    folder: &AttemptFolder,
-    asked: Asked<E>,
+    dir: &AttemptDir,
+    handlers: Handlers<E>,
 ) -> Result<<E::Rt as AsyncRuntime>::JoinHandle<()>, String> {
-    let listener = env.net().listen(&Addr::Local(folder.socket())).await;
-    let listener = listener.map_err(|error| format!("could not listen: {error}"))?;
-    // Only from here on can the node daemon find this one; see `node_attempts::put_down`.
-    let stands = env.fs().access(&folder.launch()).await;
-    stands.map_err(|error| format!("the order does not stand any more: {error}"))?;
-    let (env, asked) = (env.clone(), Arc::new(asked));
+    let listener = env.net().listen(&Addr::Local(dir.socket())).await;
+    let listener =
+        listener.map_err(|error| format!("could not listen on the control socket: {error}"))?;
+    // Check the record only after listening. The node daemon withdraws it before probing the
+    // socket, so one side always sees the other.
+    let record = env.fs().access(&dir.launch()).await;
+    record.map_err(|error| format!("the launch was withdrawn: {error}"))?;
+    let (env, handlers) = (env.clone(), Arc::new(handlers));
     Ok(E::Rt::spawn(async move {
         let answer = |stream, _| {
-            let (env, asked) = (env.clone(), asked.clone());
-            async move { serve(&env, stream, &asked).await }
+            let (env, handlers) = (env.clone(), handlers.clone());
+            async move { serve(&env, stream, &handlers).await }
         };
         serve_each::<E, _>(WATCHERS_MAX, listener, answer).await;
     }))
 }
 
-async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, asked: &Asked<E>) {
-    let Asked { bell, links, told, speaker, script } = asked;
+async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, handlers: &Handlers<E>) {
+    let Handlers { bell, links, termination, writer, script } = handlers;
     let hub = links.as_ref().map(|links| &links.hub);
     let mut byte = [0];
     while let Ok(1) = stream.read(&mut byte).await {
-        if byte == [REREAD] {
+        if byte == [RELOAD_KEYS] {
             bell.ring();
         }
         if byte == [TASKS] {
@@ -179,23 +178,23 @@ async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, asked: &Ask
                 return;
             }
         }
-        if byte == [FORETELL] {
+        if byte == [TERMINATING] {
             let Ok(signal) = stream.read_u16().await else { return };
-            told.hear(signal, env.clock().wall());
-            if let (Some(hub), Some(speaker)) = (hub, speaker) {
-                let Speaker { setup, entity, node, source } = speaker;
-                if let Some(line) = told.line(setup, entity, node).await {
-                    source.say(hub, &line).await;
+            termination.record(signal, env.clock().wall());
+            if let (Some(hub), Some(writer)) = (hub, writer) {
+                let TerminationWriter { setup, entity, node, source } = writer;
+                if let Some(line) = termination.line(setup, entity, node).await {
+                    source.write_text(hub, &line).await;
                 }
             }
-            if stream.write_all(&[FORETELL]).await.is_err() {
+            if stream.write_all(&[TERMINATING]).await.is_err() {
                 return;
             }
         }
-        if byte == [SAY] {
+        if byte == [NOTIFY] {
             let Ok(text) = receive(&mut stream, BYTES_MAX).await else { return };
-            script.say(env, &text).await;
-            if stream.write_all(&[SAY]).await.is_err() {
+            script.write_text(env, &text).await;
+            if stream.write_all(&[NOTIFY]).await.is_err() {
                 return;
             }
         }
@@ -205,7 +204,7 @@ async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, asked: &Ask
                 true => Errno::SLURM_SUCCESS,
                 false => Errno::ESLURM_NOT_SUPPORTED,
             };
-            if send(&mut stream, &refused(errno).encode()).await.is_err() {
+            if send(&mut stream, &errno_reply(errno).encode()).await.is_err() {
                 return;
             }
         }
@@ -213,10 +212,10 @@ async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, asked: &Ask
             let Ok(order) = receive(&mut stream, BYTES_MAX).await else { return };
             let answer = match (AttachOrder::decode(&order), hub) {
                 (Ok(order), Some(hub)) => hub.attach(env, &order).await,
-                (Ok(_), None) => refused(Errno::ESLURMD_STEP_NOTRUNNING),
+                (Ok(_), None) => errno_reply(Errno::ESLURMD_STEP_NOTRUNNING),
                 (Err(text), _) => {
-                    tracing::warn!("an order to attach makes no sense: {text}");
-                    refused(Errno::ESLURM_NOT_SUPPORTED)
+                    tracing::warn!("invalid attach request: {text}");
+                    errno_reply(Errno::ESLURM_NOT_SUPPORTED)
                 }
             };
             if send(&mut stream, &answer.encode()).await.is_err() {
@@ -226,8 +225,8 @@ async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, asked: &Ask
     }
 }
 
-/// An answer that is a number alone.
-fn refused(errno: Errno) -> Attached {
+/// Returns a reply with only an errno.
+fn errno_reply(errno: Errno) -> Attached {
     Attached { errno: errno.0, tasks: Vec::new() }
 }
 
@@ -259,19 +258,19 @@ pub(crate) async fn ring<E: Env>(env: &E, socket: &Path) -> std::io::Result<()> 
     let Ok(mut stream) = env.net().connect(&Addr::Local(socket.to_path_buf())).await else {
         return Ok(());
     };
-    stream.write_all(&[REREAD]).await
+    stream.write_all(&[RELOAD_KEYS]).await
 }
 
 /// Tells the step daemon of a folder that its tasks are about to be ended with a signal. One that is gone
 /// needs not know.
-pub(crate) async fn foretell<E: Env>(env: &E, socket: &Path, signal: u16) {
-    let told = async {
+pub(crate) async fn announce_termination<E: Env>(env: &E, socket: &Path, signal: u16) {
+    let termination = async {
         let mut stream = env.net().connect(&Addr::Local(socket.to_path_buf())).await?;
-        stream.write_all(&[FORETELL]).await?;
+        stream.write_all(&[TERMINATING]).await?;
         stream.write_u16(signal).await?;
         stream.read_u8().await
     };
-    if !matches!(E::Rt::timeout(FORETELL_MAX.get(), Box::pin(told)).await, Ok(Ok(_))) {
+    if !matches!(E::Rt::timeout(ANNOUNCE_TIMEOUT.get(), Box::pin(termination)).await, Ok(Ok(_))) {
         tracing::debug!("a step daemon was not told why its tasks end");
     }
 }
@@ -280,15 +279,15 @@ pub(crate) async fn foretell<E: Env>(env: &E, socket: &Path, signal: u16) {
 ///
 /// # Errors
 /// When it is gone or does not answer, in words.
-pub(crate) async fn say<E: Env>(env: &E, socket: &Path, text: &str) -> Result<(), String> {
+pub(crate) async fn write_text<E: Env>(env: &E, socket: &Path, text: &str) -> Result<(), String> {
     let said = async {
         let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
         let mut stream = connected.map_err(|error| error.to_string())?;
-        stream.write_all(&[SAY]).await.map_err(|error| error.to_string())?;
+        stream.write_all(&[NOTIFY]).await.map_err(|error| error.to_string())?;
         send(&mut stream, text.as_bytes()).await?;
         stream.read_u8().await.map_err(|error| error.to_string()).map(drop)
     };
-    let answered = E::Rt::timeout(ANSWER_MAX, said).await;
+    let answered = E::Rt::timeout(REPLY_TIMEOUT, said).await;
     answered.map_err(|_| "the step daemon does not answer".to_owned())?
 }
 
@@ -301,14 +300,14 @@ pub(crate) async fn attach<E: Env>(
     socket: &Path,
     order: &AttachOrder,
 ) -> Result<Attached, String> {
-    let asked = async {
+    let handlers = async {
         let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
         let mut stream = connected.map_err(|error| error.to_string())?;
         stream.write_all(&[ATTACH]).await.map_err(|error| error.to_string())?;
         send(&mut stream, &order.encode()).await?;
         Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
     };
-    let answered = E::Rt::timeout(ANSWER_MAX, asked).await;
+    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
     answered.map_err(|_| "the step daemon does not answer".to_owned())?
 }
 
@@ -317,13 +316,13 @@ pub(crate) async fn attach<E: Env>(
 /// # Errors
 /// When it is gone or does not answer, in words.
 pub(crate) async fn tasks<E: Env>(env: &E, socket: &Path) -> Result<Attached, String> {
-    let asked = async {
+    let handlers = async {
         let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
         let mut stream = connected.map_err(|error| error.to_string())?;
         stream.write_all(&[TASKS]).await.map_err(|error| error.to_string())?;
         Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
     };
-    let answered = E::Rt::timeout(ANSWER_MAX, asked).await;
+    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
     answered.map_err(|_| "the step daemon does not answer".to_owned())?
 }
 
@@ -332,14 +331,14 @@ pub(crate) async fn tasks<E: Env>(env: &E, socket: &Path) -> Result<Attached, St
 /// # Errors
 /// When it is gone or serves no PMI, in words.
 pub(crate) async fn pass_on<E: Env>(env: &E, socket: &Path, bytes: &[u8]) -> Result<(), String> {
-    let asked = async {
+    let handlers = async {
         let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
         let mut stream = connected.map_err(|error| error.to_string())?;
         stream.write_all(&[PMI]).await.map_err(|error| error.to_string())?;
         send(&mut stream, bytes).await?;
         Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
     };
-    let answered = E::Rt::timeout(ANSWER_MAX, asked).await;
+    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
     match answered.map_err(|_| "the step daemon does not answer".to_owned())?.map(|it| it.errno) {
         Ok(0) => Ok(()),
         Ok(_) => Err("its tasks speak no PMI".to_owned()),

@@ -1,5 +1,5 @@
-//! The step daemon of a step: starts its tasks on this node, carries their input and output to srun,
-//! and tells srun and the controllers how they ended.
+//! Runs a step's tasks on this node, connects their standard streams to srun, and reports their
+//! exits to srun and the controllers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,13 +26,13 @@ use crate::node::resources::cgroup;
 use crate::node::resources::gres;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
-use crate::spool::{AttemptFolder, container_name, step_container};
+use crate::spool::{AttemptDir, container_name, step_container};
 use crate::stepd::exec_error::{self, FALLBACK_DIR, plain};
 use crate::stepd::io::channel::{self, Downlink};
 use crate::stepd::io::hub::{Hub, Listener, Source};
 use crate::stepd::io::label::Labels;
 use crate::stepd::io::log::StepLog;
-use crate::stepd::io::task_exits::{Ends, GATHER_MAX};
+use crate::stepd::io::task_exits::{GATHER_MAX, TaskExits};
 use crate::stepd::job_user;
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
@@ -40,50 +40,50 @@ use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
 use crate::stepd::pam_session;
 use crate::stepd::task_programs::{self, Failed, Programs};
-use crate::stepd::{empty, wait};
+use crate::stepd::{kill_remaining, wait};
 use crate::task::detach;
 
-/// srun must take a message within this time.
-static TELL_MAX: Knob<Duration> = Knob::new(
+/// Timeout of a message to srun.
+static SEND_TIMEOUT: Knob<Duration> = Knob::new(
     "host.step_run.tell_max",
     Duration::from_secs(10),
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
-/// Tries to tell srun something; it may be stopped, or gone.
-const TELL_TRIES: u32 = 3;
-/// Pause between them.
-static TELL_PAUSE: Knob<Duration> = Knob::new(
+/// Maximum tries to reach srun, which may be stopped or dead.
+const SEND_TRIES: u32 = 3;
+/// Retry delay.
+static RETRY_PAUSE: Knob<Duration> = Knob::new(
     "host.step_run.tell_pause",
     Duration::from_millis(200),
     Duration::from_millis(10),
     Duration::from_secs(2),
 );
-/// How long the last output may take to leave once all tasks have ended.
+/// Timeout for flushing output after all tasks have exited.
 static DRAIN_MAX: Knob<Duration> = Knob::new(
     "host.step_run.drain_max",
     Duration::from_secs(30),
     Duration::from_secs(5),
     Duration::from_secs(60),
 );
-/// Anybody may run it.
+/// Execute permission bits.
 const EXECUTABLE: u32 = 0o111;
-/// Largest record of an end.
+/// Maximum size of an exit record, bytes.
 const RECORD_MAX: usize = 4_096;
 
-/// What tasks are connected with.
+/// Services that a step's tasks are connected to.
 #[derive(Clone)]
 pub(crate) struct Links<E: Env> {
-    /// Takes their output and gives them input.
+    /// Standard streams.
     pub hub: Hub<E>,
-    /// Tells them of each other, where they speak PMI.
+    /// PMI server, with `--mpi=pmi2`.
     pub pmi: Option<Pmi<E>>,
-    /// The same, where they speak PMIx.
+    /// PMIx service, with `--mpi=pmix`.
     pub pmix: Option<Pmix<E>>,
 }
 
 impl<E: Env> Links<E> {
-    /// Takes what was sent to the step for its PMI or its PMIx. False when it has neither.
+    /// Delivers forwarded data to the PMI or PMIx service; `false` if the step has neither.
     pub(crate) fn take(&self, bytes: &[u8]) -> bool {
         match (&self.pmi, &self.pmix) {
             (Some(pmi), _) => pmi.take(bytes),
@@ -94,41 +94,42 @@ impl<E: Env> Links<E> {
     }
 }
 
-/// Runs the step in the folder to its end and reports it.
+/// Runs the step and reports its completion.
 pub(crate) async fn run<E: Env>(
     env: &E,
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
 ) -> Result<(), String> {
-    let end = match env.fs().read(&folder.end(), RECORD_MAX).await {
+    let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
         Ok(bytes) => StepEnd::decode(&bytes)?,
-        Err(_) => run_and_record(env, setup, folder, order, links).await?,
+        Err(_) => run_and_record(env, setup, dir, order, links).await?,
     };
-    report_step(setup, folder, order, &end).await;
+    report_step(setup, dir, order, &end).await;
     Ok(())
 }
 
 async fn run_and_record<E: Env>(
     env: &E,
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
     links: &Links<E>,
 ) -> Result<StepEnd, String> {
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = step_container(&scope, order.step);
     let container = env.proc().container(&name).await;
-    let container = container.map_err(|error| format!("could not make the container: {error}"))?;
+    let container =
+        container.map_err(|error| format!("could not create the container: {error}"))?;
     cgroup::hold(env, &scope, &name, &order.holds).await;
-    // srun first: it takes a lost connection for the end of the node.
+    // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
     let mut downlink = None;
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
-            Step::begin((env, setup), order, links, &name, folder, &mut downlink).await
+            Step::begin((env, setup), order, links, &name, dir, &mut downlink).await
         }
         Err(text) => Err((Errno::ESLURMD_IO_ERROR, text)),
     };
@@ -137,7 +138,7 @@ async fn run_and_record<E: Env>(
         Err((errno, text)) => {
             tracing::error!(job = order.job.0, "could not start a step: {text}");
             let srun = Srun { setup, order };
-            // It waits for every task that it does not hear of.
+            // srun waits for every task that the response does not list.
             let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
             srun.launched(errno, &none).await;
             if let Some(downlink) = downlink {
@@ -147,54 +148,55 @@ async fn run_and_record<E: Env>(
         }
     };
     let used = container.usage().await.unwrap_or_default();
-    empty::<E>(&container).await;
+    kill_remaining::<E>(&container).await;
     pam_session::close(setup).await;
     let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
-    if let Err(error) = env.fs().put(&folder.end(), &end.encode(), 0o600).await {
-        // The report still goes out; only a restart before it is taken could lose the status.
-        tracing::error!(job = order.job.0, "could not record a step's end: {error}");
+    if let Err(error) = env.fs().put(&dir.end(), &end.encode(), 0o600).await {
+        // The report is still sent; only a restart before it is accepted could lose the status.
+        tracing::error!(job = order.job.0, "could not record the step's exit status: {error}");
     }
     Ok(end)
 }
 
 type Join<E, T> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<T>;
 
-/// A task by its number on the node: its process, or with what status it could not be started.
+/// Local task ID, the process if it started, and the wait status if it did not.
 type Started<E> = (usize, Option<<<E as Env>::Proc as Proc>::Child>, u32);
 
 /// A step whose tasks were started.
 struct Step<'a, E: Env> {
-    stage: Stage<'a, E>,
-    /// Ends of tasks, in the order of their numbers.
+    launcher: Launcher<'a, E>,
+    /// Wait status of each task, by local ID.
     ends: Vec<Join<E, u32>>,
     pumps: Vec<Join<E, ()>>,
-    /// Streams of errors, which stay open until everything is said about the tasks.
+    /// Stderr streams, kept open until the step daemon has written its own messages.
     errors: Vec<Source>,
     /// The highest status of tasks that could not be started.
     status: u32,
 }
 
-/// What tasks are started with.
-struct Stage<'a, E: Env> {
+/// Context for starting tasks.
+struct Launcher<'a, E: Env> {
     srun: Srun<'a, E>,
     links: Links<E>,
     watch: MemoryWatch,
-    /// What the PMIx library wants in the environment of each task.
+    /// PMIx environment entries of each task.
     variables: Vec<Vec<String>>,
-    /// The containers of its tasks.
+    /// OCI settings, with `--container`.
     oci: Option<Arc<Oci<E>>>,
     log: StepLog<E>,
-    ends: Ends,
+    ends: TaskExits,
 }
 
 impl<'a, E: Env> Step<'a, E> {
-    /// Starts the tasks, and tells srun. `downlink` is what srun sends; it is taken when tasks can hear it.
+    /// Starts the tasks and sends srun the launch response. Takes `downlink`, srun's stdin, once
+    /// the tasks can read it.
     async fn begin(
         (env, setup): (&E, &'a Setup<E>),
         order: &'a StepOrder,
         links: &Links<E>,
         container: &str,
-        folder: &AttemptFolder,
+        dir: &AttemptDir,
         downlink: &mut Option<Downlink<E>>,
     ) -> Result<Self, (Errno, String)> {
         let srun = Srun { setup, order };
@@ -205,43 +207,44 @@ impl<'a, E: Env> Step<'a, E> {
         let limits = (order.memory_mb, order.ends_together);
         let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
         let variables = match &links.pmix {
-            Some(pmix) => pmix.start(&user, container, folder.path()).await,
+            Some(pmix) => pmix.start(&user, container, dir.path()).await,
             None => Ok(Vec::new()),
         };
         let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
         let variables = variables.map_err(|text| (unprepared, text))?;
         let asked = (order.container.as_deref(), order.work_dir.as_str());
-        let oci = Oci::of(setup, asked, &user, folder.path()).await;
+        let oci = Oci::of(setup, asked, &user, dir.path()).await;
         let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
-        let (oci, log, ends) = (oci.map(Arc::new), StepLog::of(order, &links.hub), Ends::default());
-        let stage = Stage { srun, links: links.clone(), watch, variables, oci, log, ends };
+        let (oci, log, ends) =
+            (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
+        let launcher = Launcher { srun, links: links.clone(), watch, variables, oci, log, ends };
         let mut step =
-            Self { stage, ends: Vec::new(), pumps: Vec::new(), errors: Vec::new(), status: 0 };
+            Self { launcher, ends: Vec::new(), pumps: Vec::new(), errors: Vec::new(), status: 0 };
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         for local_id in 0..order.tasks.len() {
-            let started = step.stage.start(env, local_id, &user, container).await;
+            let started = step.launcher.start(env, local_id, &user, container).await;
             let mut child = match started {
                 Ok((child, writers)) => {
                     step.pumps.extend(writers);
                     child
                 }
-                Err(Start::Task(status)) => {
+                Err(StartError::Task(status)) => {
                     step.status = step.status.max(status);
                     children.push((local_id, None, status));
                     continue;
                 }
-                Err(Start::Node(errno, text)) => return Err((errno, text)),
+                Err(StartError::Node(errno, text)) => return Err((errno, text)),
             };
             if let Some(pipe) = child.take_pipe(Standard::Input) {
                 inputs.insert(narrow(order.tasks[local_id]), pipe);
             }
-            step.stage.tell_binding(local_id, child.pid()).await;
-            step.carry(&mut child, local_id);
+            step.launcher.report_binding(local_id, child.pid()).await;
+            step.forward_output(&mut child, local_id);
             if let (Some(pmi), Some(channel)) = (&links.pmi, child.take_channel()) {
                 pmi.serve(local_id, channel).await;
             }
-            step.stage.follow_window(env, &mut child);
+            step.launcher.follow_window(env, &mut child);
             children.push((local_id, Some(child), 0));
         }
         let pids: Vec<(u32, u32)> = children
@@ -249,24 +252,25 @@ impl<'a, E: Env> Step<'a, E> {
             .map(|(local, child, _)| (child.as_ref().map_or(0, Child::pid), order.tasks[*local]))
             .collect();
         links.hub.begin(inputs, running(order, &pids), downlink.take()).await;
-        step.stage.log.started(order, &pids).await;
-        step.stage.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
+        step.launcher.log.started(order, &pids).await;
+        step.launcher.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
         for (local_id, child, status) in children {
-            let spawn = step.stage.spawn_of(local_id, order.argv.clone(), &user, container);
+            let spawn = step.launcher.spawn_of(local_id, order.argv.clone(), &user, container);
             step.await_end(env, (local_id, child, status), spawn);
         }
         Ok(step)
     }
 
-    /// Passes on what a task writes.
-    fn carry(&mut self, child: &mut <E::Proc as Proc>::Child, local_id: usize) {
+    /// Starts forwarding a task's output.
+    fn forward_output(&mut self, child: &mut <E::Proc as Proc>::Child, local_id: usize) {
         for (stream, which) in
             [(Stream::Stdout, Standard::Output), (Stream::Stderr, Standard::Error)]
         {
-            if let Some(pipe) = child.take_pipe(which).filter(|_| self.stage.pipes(which, local_id))
+            if let Some(pipe) =
+                child.take_pipe(which).filter(|_| self.launcher.pipes(which, local_id))
             {
-                let source = self.stage.source(stream, local_id);
-                let hub = self.stage.links.hub.clone();
+                let source = self.launcher.source(stream, local_id);
+                let hub = self.launcher.links.hub.clone();
                 if which == Standard::Error {
                     self.errors.push(source);
                 }
@@ -280,15 +284,15 @@ impl<'a, E: Env> Step<'a, E> {
         }
     }
 
-    /// Waits for a task's end, and tells srun.
+    /// In the background, waits for a task, runs its epilogs and reports its exit.
     fn await_end(&mut self, env: &E, (local_id, child, status): Started<E>, spawn: Spawn) {
-        let srun = &self.stage.srun;
+        let srun = &self.launcher.srun;
         let (setup, order) = (srun.setup.clone(), srun.order.clone());
-        let (hub, env) = (self.stage.links.hub.clone(), env.clone());
+        let (hub, env) = (self.launcher.links.hub.clone(), env.clone());
         let (watch, stderr) =
-            (self.stage.watch.clone(), self.stage.source(Stream::Stderr, local_id));
-        let oci = self.stage.oci.clone();
-        let (log, ends) = (self.stage.log.clone(), self.stage.ends.clone());
+            (self.launcher.watch.clone(), self.launcher.source(Stream::Stderr, local_id));
+        let oci = self.launcher.oci.clone();
+        let (log, ends) = (self.launcher.log.clone(), self.launcher.ends.clone());
         self.ends.push(E::Rt::spawn(async move {
             let status = match child {
                 None => status,
@@ -307,16 +311,16 @@ impl<'a, E: Env> Step<'a, E> {
                     )
                 }
             };
-            let over = watch.verdict(&env, &format!("{}.{}", order.job, order.step)).await;
+            let over = watch.oom_message(&env, &format!("{}.{}", order.job, order.step)).await;
             let status = if over.is_some() { OUT_OF_MEMORY } else { status };
-            if let Some(text) = over.filter(|_| watch.is_news()) {
-                stderr.say(&hub, &format!("{text}\n")).await;
+            if let Some(text) = over.filter(|_| watch.claim_report()) {
+                stderr.write_text(&hub, &format!("{text}\n")).await;
             }
             let conf = setup.conf();
             let programs =
                 Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
             for text in task_programs::epilogs(&env, programs, &spawn).await {
-                stderr.say(&hub, &format!("slurmstepd: error: {text}\n")).await;
+                stderr.write_text(&hub, &format!("slurmstepd: error: {text}\n")).await;
             }
             let srun = Srun { setup: &setup, order: &order };
             log.ended(order.tasks[local_id], status).await;
@@ -325,36 +329,37 @@ impl<'a, E: Env> Step<'a, E> {
         }));
     }
 
-    /// Waits for everything: tasks, then what they left, then their last output.
+    /// Waits for the tasks, kills leftover processes and flushes output. Returns the highest wait
+    /// status.
     async fn finish(self, container: &<E::Proc as Proc>::Container) -> u32 {
         let mut highest = self.status;
         for end in self.ends {
             highest = highest.max(end.await.unwrap_or(ExitStatus::exited(1).0));
         }
-        if let Some(pmix) = &self.stage.links.pmix {
+        if let Some(pmix) = &self.launcher.links.pmix {
             pmix.close();
         }
-        empty::<E>(container).await;
+        kill_remaining::<E>(container).await;
         let pumps = self.pumps;
         let drained = async move {
             for pump in pumps {
-                // A pump cannot fail; one that was cut off has nothing to say.
+                // A pump returns no error, and a cancelled one has nothing to flush.
                 let _ = pump.await;
             }
         };
         if E::Rt::timeout(DRAIN_MAX.get(), drained).await.is_err() {
-            tracing::warn!("the last output of a step was not taken");
+            tracing::warn!("timed out flushing the step's output");
         }
         for source in &self.errors {
-            source.end(&self.stage.links.hub).await;
+            source.end(&self.launcher.links.hub).await;
         }
-        self.stage.links.hub.close().await;
+        self.launcher.links.hub.close().await;
         highest
     }
 }
 
-impl<E: Env> Stage<'_, E> {
-    /// Whether an output goes through srun.
+impl<E: Env> Launcher<'_, E> {
+    /// Returns whether a standard stream is connected to srun.
     fn pipes(&self, which: Standard, local_id: usize) -> bool {
         let order = self.srun.order;
         match which {
@@ -375,7 +380,7 @@ impl<E: Env> Stage<'_, E> {
         }
     }
 
-    /// Keeps the size of a task's terminal that of srun's.
+    /// Starts forwarding srun's terminal resizes.
     fn follow_window(&self, env: &E, child: &mut <E::Proc as Proc>::Child) {
         let order = self.srun.order;
         if let (Some(terminal), Some(port)) = (child.take_terminal(), order.window_port()) {
@@ -390,14 +395,14 @@ impl<E: Env> Stage<'_, E> {
         local_id: usize,
         user: &User,
         container: &str,
-    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), Start> {
+    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
         let order = self.srun.order;
         if local_id == 0 {
             self.log.begins().await;
         }
         let argv = match order.argv_of(local_id) {
             Ok(argv) if !argv.is_empty() => argv,
-            Ok(_) => return Err(self.failed(local_id, "no program was named", 1).await),
+            Ok(_) => return Err(self.failed(local_id, "no command given", 1).await),
             Err(text) => return Err(self.failed(local_id, &text, 1).await),
         };
         let name = argv[0].clone();
@@ -412,7 +417,7 @@ impl<E: Env> Stage<'_, E> {
                     Some(_) => text.replace('\n', "\r\n"),
                     None => text,
                 };
-                self.source(Stream::Stdout, local_id).say(&self.links.hub, &text).await;
+                self.source(Stream::Stdout, local_id).write_text(&self.links.hub, &text).await;
             }
             Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
             Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
@@ -436,19 +441,19 @@ impl<E: Env> Stage<'_, E> {
         Ok((child, writers))
     }
 
-    /// Starts a task in its folder, or where there is always one.
+    /// Starts a task in its working directory, or else in [`FALLBACK_DIR`].
     async fn launch(
         &self,
         env: &E,
         local_id: usize,
         mut spawn: Spawn,
-    ) -> Result<<E::Proc as Proc>::Child, Start> {
+    ) -> Result<<E::Proc as Proc>::Child, StartError> {
         let order = self.srun.order;
         match env.proc().spawn(spawn.clone()).await {
             Ok(child) => Ok(child),
             Err(SpawnError { stage: SpawnStage::WorkDir, source }) => {
-                let text = exec_error::folder_text(&order.work_dir, &source);
-                self.complain(local_id, &text).await;
+                let text = exec_error::chdir_message(&order.work_dir, &source);
+                self.write_error(local_id, &text).await;
                 spawn.work_dir = PathBuf::from(FALLBACK_DIR);
                 match env.proc().spawn(spawn).await {
                     Ok(child) => Ok(child),
@@ -459,15 +464,15 @@ impl<E: Env> Stage<'_, E> {
         }
     }
 
-    /// Says why a task was not started, and whose fault it is.
-    async fn not_started(&self, env: &E, local_id: usize, error: SpawnError) -> Start {
+    /// Attributes a spawn error to the task or the node, and reports a task's error to the user.
+    async fn not_started(&self, env: &E, local_id: usize, error: SpawnError) -> StartError {
         let order = self.srun.order;
         let number = error.source.raw_os_error().and_then(|number| u8::try_from(number).ok());
         match error.stage {
             SpawnStage::Exec => {
                 let program = order.argv_of(local_id).ok().and_then(|argv| argv.first().cloned());
                 let program = program.unwrap_or_default();
-                let text = exec_error::program_text(env, &program, &error.source).await;
+                let text = exec_error::exec_message(env, &program, &error.source).await;
                 self.failed(local_id, &text, number.unwrap_or(1)).await
             }
             SpawnStage::Stdin | SpawnStage::Stdout | SpawnStage::Stderr => {
@@ -481,50 +486,50 @@ impl<E: Env> Stage<'_, E> {
                 self.failed(local_id, &text, 1).await
             }
             SpawnStage::Identity => {
-                Start::Node(Errno::ESLURMD_SET_UID_OR_GID_ERROR, error.to_string())
+                StartError::Node(Errno::ESLURMD_SET_UID_OR_GID_ERROR, error.to_string())
             }
             SpawnStage::Fork | SpawnStage::WorkDir => {
-                Start::Node(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())
+                StartError::Node(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())
             }
         }
     }
 
-    /// A task that cannot run says why, as slurmstepd does, and has ended.
-    async fn failed(&self, local_id: usize, text: &str, code: u8) -> Start {
-        self.complain(local_id, text).await;
+    /// Writes a task's startup error as slurmstepd does, and closes its streams.
+    async fn failed(&self, local_id: usize, text: &str, code: u8) -> StartError {
+        self.write_error(local_id, text).await;
         if self.pipes(Standard::Output, local_id) {
             self.source(Stream::Stdout, local_id).end(&self.links.hub).await;
         }
         if self.pipes(Standard::Error, local_id) {
             self.source(Stream::Stderr, local_id).end(&self.links.hub).await;
         }
-        Start::Task(ExitStatus::exited(code).0)
+        StartError::Task(ExitStatus::exited(code).0)
     }
 
-    async fn complain(&self, local_id: usize, text: &str) {
-        self.say(local_id, &format!("slurmstepd: error: {text}")).await;
+    async fn write_error(&self, local_id: usize, text: &str) {
+        self.write_text(local_id, &format!("slurmstepd: error: {text}")).await;
     }
 
-    async fn say(&self, local_id: usize, text: &str) {
+    async fn write_text(&self, local_id: usize, text: &str) {
         let (stream, end) = match self.srun.order.terminal(local_id) {
             Some(_) => (Stream::Stdout, "\r\n"),
             None => (Stream::Stderr, "\n"),
         };
-        self.source(stream, local_id).say(&self.links.hub, &format!("{text}{end}")).await;
+        self.source(stream, local_id).write_text(&self.links.hub, &format!("{text}{end}")).await;
     }
 
-    /// Says where a task was bound, where srun asks for it.
-    async fn tell_binding(&self, local_id: usize, pid: u32) {
+    /// Writes the verbose `--gpu-bind` and `--cpu-bind` lines, if requested.
+    async fn report_binding(&self, local_id: usize, pid: u32) {
         let order = self.srun.order;
         if let Some(text) = order.devices.get(local_id).and_then(|devices| devices.said.as_ref()) {
-            self.say(local_id, text).await;
+            self.write_text(local_id, text).await;
         }
         let (Some(cpus), Some(task)) = (order.cpus.get(local_id), order.tasks.get(local_id)) else {
             return;
         };
         let local = u32::try_from(local_id).unwrap_or(u32::MAX);
         if let Some(text) = order.binding.said(&order.node_name, (*task, local, pid), cpus) {
-            self.say(local_id, &text).await;
+            self.write_text(local_id, &text).await;
         }
     }
 
@@ -575,7 +580,7 @@ impl<E: Env> Stage<'_, E> {
     }
 }
 
-/// A task as one of a container.
+/// Describes a task as an OCI task.
 fn task_of<'a>(order: &'a StepOrder, local_id: usize, argv: &'a [String]) -> oci::Task<'a> {
     oci::Task {
         bundle: "",
@@ -593,7 +598,7 @@ fn task_of<'a>(order: &'a StepOrder, local_id: usize, argv: &'a [String]) -> oci
     }
 }
 
-/// The tasks that run, by process and number.
+/// Converts (PID, task ID) pairs, skipping tasks that did not start.
 fn running(order: &StepOrder, pids: &[(u32, u32)]) -> Vec<RunningTask> {
     let running = pids.iter().filter(|(pid, _)| *pid != 0).map(|(pid, task)| RunningTask {
         task: *task,
@@ -604,10 +609,10 @@ fn running(order: &StepOrder, pids: &[(u32, u32)]) -> Vec<RunningTask> {
 }
 
 /// Why a task did not start.
-enum Start {
-    /// The task is at fault and has ended with this status.
+enum StartError {
+    /// A user error; the task counts as exited with this wait status.
     Task(u32),
-    /// The node is.
+    /// A node failure.
     Node(Errno, String),
 }
 
@@ -615,12 +620,11 @@ fn narrow(task: u32) -> u16 {
     u16::try_from(task).unwrap_or(u16::MAX)
 }
 
-/// An error as the C library says it.
 fn narrow_count(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// A program's file, as the user's `PATH` leads to it.
+/// Resolves a program name with the task's `PATH`.
 async fn find_program<E: Env>(env: &E, environment: &[String], name: &str) -> PathBuf {
     if !name.contains('/') {
         for candidate in StepOrder::program_candidates(environment, name) {
@@ -645,7 +649,7 @@ impl<E: Env> Srun<'_, E> {
         StepId::numbered(self.order.job.0, self.order.step).with_sluid(self.order.attempt.0)
     }
 
-    /// Says that the tasks were started, or why not.
+    /// Sends `RESPONSE_LAUNCH_TASKS`.
     async fn launched(&self, errno: Errno, pids: &[(u32, u32)]) {
         let message = Message::ResponseLaunchTasks(LaunchedTasks {
             step_id: self.step_id(),
@@ -655,11 +659,11 @@ impl<E: Env> Srun<'_, E> {
             local_pids: pids.iter().map(|(pid, _)| *pid).collect(),
             task_ids: pids.iter().map(|(_, task)| *task).collect(),
         });
-        self.tell(&message).await;
+        self.send(&message).await;
     }
 
-    /// Says how a task ended, and others that did so at the same time, to everybody who wants to hear it.
-    async fn ended(&self, hub: &Hub<E>, ends: &Ends, (task, status): (u32, u32)) {
+    /// Sends `MESSAGE_TASK_EXIT` to all listeners, batched with concurrent exits.
+    async fn ended(&self, hub: &Hub<E>, ends: &TaskExits, (task, status): (u32, u32)) {
         let lies = flurm_base::planted::is("host_tells_srun_of_success");
         let listeners = hub.task_ended(task);
         if ends.add(task, if lies { 0 } else { status }) < self.order.tasks.len() {
@@ -672,39 +676,39 @@ impl<E: Env> Srun<'_, E> {
                 task_ids,
                 step_id: self.step_id(),
             });
-            let tells = listeners.iter().map(|listener| {
+            let sends = listeners.iter().map(|listener| {
                 let (setup, job) = (self.setup.clone(), self.order.job);
                 let (listener, message) = (*listener, message.clone());
-                E::Rt::spawn(async move { tell(&setup, job, listener, &message).await })
+                E::Rt::spawn(async move { send(&setup, job, listener, &message).await })
             });
-            for told in tells.collect::<Vec<_>>() {
-                // Telling cannot fail; one that was cut off has nobody to tell.
-                let _ = told.await;
+            for sent in sends.collect::<Vec<_>>() {
+                // Sending is best effort.
+                let _ = sent.await;
             }
         }
     }
 
-    async fn tell(&self, message: &Message) {
+    async fn send(&self, message: &Message) {
         let Some(port) = self.order.port_among(&self.order.response_ports) else { return };
         let release = Release::from_version(self.order.release).unwrap_or(Release::NEWEST);
         let srun = Listener { addr: SocketAddr::new(self.order.srun, port), release };
-        tell(self.setup, self.order.job, srun, message).await;
+        send(self.setup, self.order.job, srun, message).await;
     }
 }
 
-/// Tells a client something, which may be stopped, or gone.
-async fn tell<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
+/// Sends a one-way message to a client, which may be stopped or dead.
+async fn send<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
     let rpc = setup.rpc();
-    for _ in 0..TELL_TRIES {
-        match rpc.call_in(to.release, to.addr, message, UID_ANY, TELL_MAX.get()).await {
+    for _ in 0..SEND_TRIES {
+        match rpc.call_in(to.release, to.addr, message, UID_ANY, SEND_TIMEOUT.get()).await {
             Ok(_) | Err(RpcError::NoReply(_)) => return,
             Err(error) => {
-                tracing::info!(job = job.0, "srun was not told: {error}");
+                tracing::info!(job = job.0, "could not send a message to srun: {error}");
                 if matches!(error, RpcError::NobodyListens(_)) {
                     return;
                 }
             }
         }
-        E::Rt::sleep(TELL_PAUSE.get()).await;
+        E::Rt::sleep(RETRY_PAUSE.get()).await;
     }
 }

@@ -5,22 +5,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use flurm_node::binding::mask_of;
-use flurm_node::programs::{TaskPrologSaid, task_prolog_said};
+use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
 use flurm_rt::{AsyncRuntime, Child, Env, ExitStatus, Output, Proc, Spawn, Standard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Most that a prolog may write, bytes; the rest is not read.
-const SAID_BYTES_MAX: u64 = 1 << 20;
-/// A user's own epilog may take so long.
+/// Maximum captured output, bytes.
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// Timeout of `--task-epilog`.
 const USER_EPILOG_MAX: Duration = Duration::from_secs(5);
-/// How a program is shown that ran for too long.
+/// Wait status reported after a timeout.
 const KILLED: ExitStatus = ExitStatus(9);
-/// Before the CPUs that a prolog binds its task to.
+/// Variable by which a prolog sets its task's CPU affinity.
 const PROLOG_MASK: &str = "SLURM_PROLOG_CPU_MASK=";
-/// What copies a text into a task's output file, as the task's user.
+/// Writes text to a task's output file as the task's user.
 const COPIER: &str = "/bin/cat";
 
-/// Programs of one kind around a task: the site's and the user's.
+/// The site's and the user's task prolog, or their task epilogs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Programs<'a> {
     /// `TaskProlog` or `TaskEpilog`; empty for none.
@@ -29,20 +29,20 @@ pub(crate) struct Programs<'a> {
     pub user: Option<&'a str>,
 }
 
-/// A prolog failed, and so has its task.
+/// A failed prolog, which fails its task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failed {
-    /// What the user is told.
+    /// Message for the user.
     pub text: String,
     /// The task's exit code.
     pub code: u8,
 }
 
-/// Runs the prologs of a task that is to be started as `task` says, whose environment they change.
-/// Returns what the task's output is to begin with.
+/// Runs a task's prologs and applies their changes to `task`. Returns the text to prepend to its
+/// output.
 ///
 /// # Errors
-/// The first that fails ends its task.
+/// The first prolog that fails.
 pub(crate) async fn prologs<E: Env>(
     env: &E,
     programs: Programs<'_>,
@@ -53,17 +53,17 @@ pub(crate) async fn prologs<E: Env>(
     let mut printed = String::new();
     for (name, path) in [("TaskProlog", site), ("--task-prolog", user)] {
         let Some(path) = path else { continue };
-        let spawn = beside(task, path, "prolog_task");
+        let spawn = helper_of(task, path, "prolog_task");
         let (status, output) = run(env, Spawn { stdout: Output::Pipe, ..spawn.clone() }).await;
         if status != ExitStatus(0) {
             let code = status.code().unwrap_or(1);
             return Err(Failed { text: format!("{name} failed status={code}"), code });
         }
-        let TaskPrologSaid { print, environment } = task_prolog_said(&output, &spawn.environment);
+        let TaskPrologOutput { print, environment } = task_prolog_said(&output, &spawn.environment);
         printed.push_str(&print);
         task.environment = environment;
         let mask = task.environment.iter().find_map(|entry| entry.strip_prefix(PROLOG_MASK));
-        // Where tasks are not bound, this one is not either.
+        // The mask is ignored if tasks are not bound.
         if let Some(cpus) = mask.and_then(mask_of).filter(|_| !task.cpus.is_empty()) {
             task.cpus = cpus;
         }
@@ -71,20 +71,19 @@ pub(crate) async fn prologs<E: Env>(
     Ok(printed)
 }
 
-/// Runs the epilogs of a task that was started as `task` says. What they return changes nothing, but is
-/// told to the task's user.
+/// Runs a task's epilogs. Returns failure messages for the user; the task's status is unaffected.
 pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spawn) -> Vec<String> {
     let mut failures = Vec::new();
     let site = Some(programs.site).filter(|path| !path.is_empty());
     let user = programs.user.filter(|path| !path.is_empty());
-    // Slurm says it with each other's names.
+    // Slurm swaps the two names in its messages.
     for (name, path, limit) in
         [("TaskEpilog", user, Some(USER_EPILOG_MAX)), ("--task-epilog", site, None)]
     {
         let Some(path) = path else { continue };
-        let running = run(env, beside(task, path, "epilog_task"));
+        let running = run(env, helper_of(task, path, "epilog_task"));
         let ended = match limit {
-            // What goes on for longer ends with the container.
+            // After a timeout the process is killed with the container.
             Some(limit) => E::Rt::timeout(limit, running).await.ok(),
             None => Some(running.await),
         };
@@ -96,7 +95,7 @@ pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spaw
     failures
 }
 
-/// What writes into a task's output file whatever it is given, as the task's user.
+/// Returns a process that copies its stdin to the task's output file, as the task's user.
 pub(crate) fn copier(task: &Spawn) -> Spawn {
     Spawn {
         program: PathBuf::from(COPIER),
@@ -110,16 +109,16 @@ pub(crate) fn copier(task: &Spawn) -> Spawn {
     }
 }
 
-/// Writes a text into the file that is to be a task's output; from there on the task appends to it.
+/// Writes `text` to the task's output file and switches the task to append mode.
 pub(crate) async fn write_first<E: Env>(env: &E, text: &str, task: &mut Spawn) {
     if let Ok(mut child) = env.proc().spawn(copier(task)).await {
         if let Some(mut pipe) = child.take_pipe(Standard::Input)
             && let Err(error) = pipe.write_all(text.as_bytes()).await
         {
-            tracing::info!("what a prolog printed is lost: {error}");
+            tracing::info!("could not write to a task's output file: {error}");
         }
         if let Err(error) = child.wait().await {
-            tracing::info!("what a prolog printed may be lost: {error}");
+            tracing::info!("could not wait for the writer of a task's output file: {error}");
         }
     }
     if let Output::File { append, .. } = &mut task.stdout {
@@ -127,8 +126,8 @@ pub(crate) async fn write_first<E: Env>(env: &E, text: &str, task: &mut Spawn) {
     }
 }
 
-/// Writes a text behind what a task has written into its file of errors. The task's container may be
-/// emptied meanwhile.
+/// Appends `text` to the task's stderr file, from outside its container, which may be killed
+/// meanwhile.
 pub(crate) async fn write_last<E: Env>(env: &E, text: &str, task: &Spawn) {
     let mut task = Spawn { container: None, ..task.clone() };
     if let Output::File { .. } = &task.stderr {
@@ -140,8 +139,8 @@ pub(crate) async fn write_last<E: Env>(env: &E, text: &str, task: &Spawn) {
     write_first(env, text, &mut task).await;
 }
 
-/// A program beside a task: the same user, folder, environment and container.
-pub(crate) fn beside(task: &Spawn, path: &str, context: &str) -> Spawn {
+/// Returns a helper process with the task's user, directory, environment and container.
+pub(crate) fn helper_of(task: &Spawn, path: &str, context: &str) -> Spawn {
     let mut environment = task.environment.clone();
     environment.retain(|entry| !entry.starts_with("SLURM_SCRIPT_CONTEXT="));
     environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
@@ -155,13 +154,13 @@ pub(crate) fn beside(task: &Spawn, path: &str, context: &str) -> Spawn {
         stderr: Output::SameAsStdout,
         terminal: None,
         channel_variable: None,
-        // A debugger waits for the task alone.
+        // Only the task stops for a debugger.
         stopped: false,
         ..task.clone()
     }
 }
 
-/// Runs a program to its end, and returns what it wrote where that goes into a pipe.
+/// Runs a program and returns its status and any piped stdout.
 pub(crate) async fn run<E: Env>(env: &E, spawn: Spawn) -> (ExitStatus, String) {
     let path = spawn.program.display().to_string();
     let mut child = match env.proc().spawn(spawn).await {
@@ -173,7 +172,7 @@ pub(crate) async fn run<E: Env>(env: &E, spawn: Spawn) -> (ExitStatus, String) {
     };
     let mut output = Vec::new();
     if let Some(pipe) = child.take_pipe(Standard::Output)
-        && let Err(error) = pipe.take(SAID_BYTES_MAX).read_to_end(&mut output).await
+        && let Err(error) = pipe.take(OUTPUT_BYTES_MAX).read_to_end(&mut output).await
     {
         tracing::info!("{path}: {error}");
     }

@@ -1,10 +1,10 @@
-//! Files that sbcast copies onto this node, block by block, written as their user.
+//! Receives the files that sbcast sends block by block.
 //!
-//! One process of the user writes one file: it opens the file, takes the blocks from a pipe, and at
-//! last sets mode and times. So nothing is written with more rights than the user has.
+//! Processes running as the user write each file from a pipe and set its mode and times, so nothing
+//! is written with more than the user's privileges.
 //!
-//! A credential is checked with a file's first block, as Slurm does it: it may be older than its signature
-//! lasts when a long file ends. What comes later must show the same one.
+//! As in Slurm, the credential is verified with the first block only, because its signature may
+//! expire during a long transfer. Later blocks must carry the same credential.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,23 +21,23 @@ use tokio::io::AsyncWriteExt;
 use crate::node::NodeDaemon;
 use crate::node::resources::gres;
 
-/// Transfers at once; the next is refused.
+/// Maximum concurrent transfers.
 const TRANSFERS_MAX: usize = 64;
-/// A transfer of which nothing comes for so long is given up (Slurm's `FILE_BCAST_TIMEOUT`).
-const SILENCE_MAX: Span = Span::secs(300);
-/// A file that is there may be replaced.
+/// An idle transfer is aborted after this time (Slurm's `FILE_BCAST_TIMEOUT`).
+const IDLE_TIMEOUT: Span = Span::secs(300);
+/// Flag: overwrite an existing file.
 const FORCE: u16 = 1;
-/// The last block.
+/// Flag: last block of the file.
 const LAST_BLOCK: u16 = 2;
-/// A shared object of a program that came before it.
+/// Flag: shared library of a previously sent executable.
 const LIBRARY: u16 = 4;
-/// A program whose shared objects follow (`--send-libs`).
+/// Flag: executable whose shared libraries follow (`--send-libs`).
 const PROGRAM: u16 = 8;
-/// `--compress=lz4`: blocks of LZ4 without its frames.
+/// `--compress=lz4`: LZ4 block format, without framing.
 const LZ4: u16 = 2;
-/// A block must not be larger once it is unpacked. sbcast packs ten times a block's size at most.
+/// Maximum decompressed block size. sbcast compresses at most ten times its block size at once.
 const UNPACKED_MAX: usize = 1 << 30;
-/// Programs with shared objects that are remembered; the oldest is forgotten.
+/// Maximum executables tracked for `--send-libs`; the oldest is evicted.
 const PROGRAMS_MAX: usize = 1_000;
 /// Permission bits that a file may get.
 const MODE_MASK: u16 = 0o777;
@@ -45,16 +45,16 @@ const EEXIST: Errno = Errno(17);
 const EACCES: Errno = Errno(13);
 const EINVAL: Errno = Errno(22);
 const EIO: Errno = Errno(5);
-/// Takes the blocks; `$1` is the file. Without the right to replace it the file must be new.
+/// Copies stdin to `$1`. [`NEW_WRITER`] also fails if the file exists.
 const WRITER: &str = "umask 077; exec cat > \"$1\"";
 const NEW_WRITER: &str = "umask 077; set -C; exec cat > \"$1\"";
-/// Settles the file `$1`: mode `$2`, and the times `$3` and `$4` where they are kept.
-const SETTLER: &str = "chmod \"$2\" \"$1\" || exit 1; [ \"$3\" = 0 ] && exit 0; \
+/// Sets the mode of `$1` to `$2` and, unless `$3` is 0, its atime and mtime to `$3` and `$4`.
+const SET_ATTRIBUTES: &str = "chmod \"$2\" \"$1\" || exit 1; [ \"$3\" = 0 ] && exit 0; \
     touch -a -d \"@$3\" \"$1\" && touch -m -d \"@$4\" \"$1\"";
-/// Makes the folder `$1` unless it is there.
-const FOLDER_MAKER: &str = "[ -d \"$1\" ] || exec mkdir -m 700 \"$1\"";
+/// Creates the directory `$1` if it is missing.
+const MAKE_DIR: &str = "[ -d \"$1\" ] || exec mkdir -m 700 \"$1\"";
 
-/// Which file.
+/// Job, UID and destination path.
 type Key = (JobId, u32, String);
 
 /// A file that is being written.
@@ -62,54 +62,54 @@ pub(crate) struct Transfer<C: Child> {
     writer: C,
     pipe: C::Pipe,
     blocks: u32,
-    last_heard: Time,
-    shown: Shown,
+    last_block_at: Time,
+    verified: Verified,
 }
 
-/// A credential that was found to be genuine, and what it says.
+/// A verified credential and its body.
 #[derive(Clone)]
-struct Shown {
+struct Verified {
     credential: SbcastCredential,
     body: SbcastBody,
 }
 
-/// A program that was copied here with its shared objects.
+/// An executable sent with `--send-libs`.
 struct Program {
     path: String,
-    shown: Shown,
+    verified: Verified,
 }
 
 impl Program {
-    /// Where its shared objects are.
+    /// Returns the directory of its shared libraries.
     fn libraries(&self) -> String {
         format!("{}_libs", self.path)
     }
 }
 
-/// What is, and was, copied to a node.
-pub(crate) struct Copies<C: Child> {
+/// Active transfers, and executables received with `--send-libs`.
+pub(crate) struct Broadcasts<C: Child> {
     transfers: BTreeMap<Key, Transfer<C>>,
     programs: Vec<Program>,
 }
 
-impl<C: Child> Default for Copies<C> {
+impl<C: Child> Default for Broadcasts<C> {
     fn default() -> Self {
         Self { transfers: BTreeMap::new(), programs: Vec::new() }
     }
 }
 
-impl<C: Child> Copies<C> {
-    /// What a credential says that was checked before.
-    fn known(&self, credential: &SbcastCredential) -> Option<Shown> {
-        let of_files = self.transfers.values().map(|transfer| &transfer.shown);
-        let mut all = of_files.chain(self.programs.iter().map(|program| &program.shown));
-        all.find(|shown| shown.credential == *credential).cloned()
+impl<C: Child> Broadcasts<C> {
+    /// Looks up a credential that was already verified.
+    fn known(&self, credential: &SbcastCredential) -> Option<Verified> {
+        let of_files = self.transfers.values().map(|transfer| &transfer.verified);
+        let mut all = of_files.chain(self.programs.iter().map(|program| &program.verified));
+        all.find(|verified| verified.credential == *credential).cloned()
     }
 
-    /// Those of a step, which has one owner.
+    /// Returns the executables sent for a step, which has a single owner.
     fn programs(&self, step: StepId) -> impl Iterator<Item = &Program> {
         self.programs.iter().filter(move |program| {
-            let own = program.shown.body.step();
+            let own = program.verified.body.step();
             (own.job_id, own.step_id) == (step.job_id, step.step_id)
         })
     }
@@ -117,64 +117,64 @@ impl<C: Child> Copies<C> {
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
-/// Takes a block.
-pub(crate) async fn take<E: Env>(
+/// Handles one `REQUEST_FILE_BCAST` block.
+pub(crate) async fn receive_block<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
     block: &FileBcast,
-    asker: Identity,
+    caller: Identity,
 ) -> Errno {
-    let shown = match shown(daemon, release, block, asker).await {
-        Ok(shown) => shown,
+    let verified = match authorize(daemon, release, block, caller).await {
+        Ok(verified) => verified,
         Err(text) => {
-            tracing::warn!("refused a file: {text}");
+            tracing::warn!("refused a file broadcast: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
-    let job = shown.body.step().job_id;
-    let content = match unpacked(block) {
+    let job = verified.body.step().job_id;
+    let content = match decompress(block) {
         Ok(content) => content,
         Err((errno, text)) => {
-            tracing::warn!(job, "refused a file: {text}");
+            tracing::warn!(job, "refused a file broadcast: {text}");
             return errno;
         }
     };
-    let Some(path) = path(daemon, block, &shown.body).await else { return EINVAL };
-    match write(daemon, block, &content, &path, &shown, asker).await {
+    let Some(path) = path(daemon, block, &verified.body).await else { return EINVAL };
+    match write(daemon, block, &content, &path, &verified, caller).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(errno) => errno,
     }
 }
 
-/// What a block's credential allows.
-async fn shown<E: Env>(
+/// Verifies a block's credential and authorizes the caller.
+async fn authorize<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
     block: &FileBcast,
-    asker: Identity,
-) -> Result<Shown, String> {
+    caller: Identity,
+) -> Result<Verified, String> {
     let known = match block.block_no > 1 || block.flags & LIBRARY != 0 {
-        true => daemon.copies().lock().await.known(&block.cred),
+        true => daemon.broadcasts().lock().await.known(&block.cred),
         false => None,
     };
-    let shown = match known {
-        Some(shown) => shown,
+    let verified = match known {
+        Some(verified) => verified,
         None => {
             let body = daemon.setup().auth().open_sbcast(&block.cred, release).await?;
             if daemon.env().clock().wall() > Time::from_secs(body.expiration.0) {
                 return Err("the credential has expired".into());
             }
-            Shown { credential: block.cred.clone(), body }
+            Verified { credential: block.cred.clone(), body }
         }
     };
-    match objection(daemon, &shown.body, asker) {
-        None => Ok(shown),
-        Some(text) => Err(format!("job {}: {text}", shown.body.step().job_id)),
+    match objection(daemon, &verified.body, caller) {
+        None => Ok(verified),
+        Some(text) => Err(format!("job {}: {text}", verified.body.step().job_id)),
     }
 }
 
-/// A block as it was in the file.
-fn unpacked(block: &FileBcast) -> Result<Cow<'_, [u8]>, (Errno, String)> {
+/// Decompresses a block.
+fn decompress(block: &FileBcast) -> Result<Cow<'_, [u8]>, (Errno, String)> {
     let bytes = &block.block.0[..];
     match block.compress {
         0 => Ok(Cow::Borrowed(bytes)),
@@ -188,17 +188,25 @@ fn unpacked(block: &FileBcast) -> Result<Cow<'_, [u8]>, (Errno, String)> {
             let whole = whole.map_err(|error| (Errno::SLURM_ERROR, error.to_string()))?;
             match whole.len() == size {
                 true => Ok(Cow::Owned(whole)),
-                false => Err((Errno::SLURM_ERROR, "a block is shorter than it says".into())),
+                false => {
+                    Err((Errno::SLURM_ERROR, "decompressed block is shorter than declared".into()))
+                }
             }
         }
-        other => Err((Errno::ESLURM_NOT_SUPPORTED, format!("its compression is {other}"))),
+        other => {
+            Err((Errno::ESLURM_NOT_SUPPORTED, format!("unsupported compression type {other}")))
+        }
     }
 }
 
-fn objection<E: Env>(daemon: &NodeDaemon<E>, body: &SbcastBody, asker: Identity) -> Option<String> {
+fn objection<E: Env>(
+    daemon: &NodeDaemon<E>,
+    body: &SbcastBody,
+    caller: Identity,
+) -> Option<String> {
     let owner = if body.id.uid == 0 { body.uid } else { body.id.uid };
-    if asker.uid != owner {
-        return Some(format!("uid {} shows a credential of uid {owner}", asker.uid));
+    if caller.uid != owner {
+        return Some(format!("uid {} shows a credential of uid {owner}", caller.uid));
     }
     let own = daemon.conf().name.as_str();
     match Hostlist::parse(body.nodes.as_deref().unwrap_or("")) {
@@ -208,7 +216,7 @@ fn objection<E: Env>(daemon: &NodeDaemon<E>, body: &SbcastBody, asker: Identity)
     }
 }
 
-/// Where the file goes.
+/// Returns the destination path; `None` if the name is invalid.
 async fn path<E: Env>(
     daemon: &NodeDaemon<E>,
     block: &FileBcast,
@@ -222,16 +230,15 @@ async fn path<E: Env>(
     if name.is_empty() || name.contains('/') || name == ".." || name == "." {
         return None;
     }
-    // Clients before 24.05 do not say which program it belongs to.
+    // Clients before 24.05 do not name the executable.
     let named = block.exe_fname.as_deref().map(|program| file_in(program, step, node));
-    let copies = daemon.copies().lock().await;
+    let broadcasts = daemon.broadcasts().lock().await;
     let is_meant = |program: &&Program| named.as_ref().is_none_or(|named| program.path == *named);
-    let program = copies.programs(step).filter(is_meant).last()?;
+    let program = broadcasts.programs(step).filter(is_meant).last()?;
     Some(format!("{}/{name}", program.libraries()))
 }
 
-/// The file that `srun --bcast` writes and starts where it names a folder, which ends with `/`; any other
-/// path as it is. Source: `BCAST_FILE_FMT`.
+/// Appends the file name that `srun --bcast` uses if `path` ends in `/` (`BCAST_FILE_FMT`).
 fn file_in(path: &str, step: StepId, node: &str) -> String {
     match path.ends_with('/') {
         true => format!("{path}slurm_bcast_{}.{}_{node}", step.job_id, step.step_id),
@@ -244,33 +251,33 @@ async fn write<E: Env>(
     block: &FileBcast,
     content: &[u8],
     path: &str,
-    shown: &Shown,
-    asker: Identity,
+    verified: &Verified,
+    caller: Identity,
 ) -> Result<(), Errno> {
-    let key = (JobId(shown.body.step().job_id), asker.uid, path.to_owned());
+    let key = (JobId(verified.body.step().job_id), caller.uid, path.to_owned());
     let now = daemon.env().clock().wall();
-    let mut copies = daemon.copies().lock().await;
-    let Copies { transfers, programs } = &mut *copies;
-    transfers.retain(|_, transfer| now.since(transfer.last_heard) < SILENCE_MAX);
+    let mut broadcasts = daemon.broadcasts().lock().await;
+    let Broadcasts { transfers, programs } = &mut *broadcasts;
+    transfers.retain(|_, transfer| now.since(transfer.last_block_at) < IDLE_TIMEOUT);
     if block.block_no == 1 {
         if transfers.len() >= TRANSFERS_MAX {
             return Err(EACCES);
         }
         if block.flags & PROGRAM != 0 {
-            let program = Program { path: path.to_owned(), shown: shown.clone() };
-            let folder = program.libraries();
-            may_write(daemon, block, &folder).await?;
-            run(daemon, asker, FOLDER_MAKER, &[&folder]).await?;
+            let program = Program { path: path.to_owned(), verified: verified.clone() };
+            let dir = program.libraries();
+            may_write(daemon, block, &dir).await?;
+            run(daemon, caller, MAKE_DIR, &[&dir]).await?;
             if programs.len() >= PROGRAMS_MAX {
                 programs.remove(0);
             }
             programs.push(program);
         }
-        let transfer = begin(daemon, block, path, shown, asker).await?;
+        let transfer = begin(daemon, block, path, verified, caller).await?;
         transfers.insert(key.clone(), transfer);
     }
     let transfer = transfers.get_mut(&key).ok_or(Errno::SLURM_ERROR)?;
-    // Blocks come in their order; one that comes again was written already.
+    // Blocks arrive in order, so this one is a duplicate.
     if block.block_no <= transfer.blocks {
         return Ok(());
     }
@@ -280,7 +287,7 @@ async fn write<E: Env>(
         false => false,
     };
     transfer.blocks = block.block_no;
-    transfer.last_heard = now;
+    transfer.last_block_at = now;
     let last = block.flags & LAST_BLOCK != 0;
     if written && !last {
         return Ok(());
@@ -288,16 +295,16 @@ async fn write<E: Env>(
     let Some(Transfer { mut writer, pipe, .. }) = transfers.remove(&key) else { return Ok(()) };
     // Closing the pipe ends the writer.
     drop(pipe);
-    drop(copies);
+    drop(broadcasts);
     let status = writer.wait().await.map_err(|_| EIO)?;
     if status.0 != 0 || !written {
         return Err(EACCES);
     }
-    settle(daemon, block, path, asker).await
+    set_attributes(daemon, block, path, caller).await
 }
 
-/// Lets the tasks of a step find what was copied for them: the program, and before all others its shared objects.
-pub(crate) async fn lead_to_copies<E: Env>(
+/// Points a step at its broadcast executable and prepends its libraries to `LD_LIBRARY_PATH`.
+pub(crate) async fn apply_to_step<E: Env>(
     daemon: &NodeDaemon<E>,
     step: StepId,
     order: &mut StepOrder,
@@ -306,12 +313,12 @@ pub(crate) async fn lead_to_copies<E: Env>(
     if let Some(program) = order.argv.first_mut() {
         *program = file_in(program, step, &order.node_name);
     }
-    let copies = daemon.copies().lock().await;
-    let mut folders: Vec<String> = copies.programs(step).map(Program::libraries).collect();
-    if !folders.is_empty() {
+    let broadcasts = daemon.broadcasts().lock().await;
+    let mut dirs: Vec<String> = broadcasts.programs(step).map(Program::libraries).collect();
+    if !dirs.is_empty() {
         let given = order.environment.iter().find_map(|entry| entry.strip_prefix(NAME));
-        folders.extend(given.map(str::to_owned));
-        let all = format!("{NAME}{}", folders.join(":"));
+        dirs.extend(given.map(str::to_owned));
+        let all = format!("{NAME}{}", dirs.join(":"));
         order.environment = gres::put(&order.environment, vec![all]);
     }
 }
@@ -320,36 +327,36 @@ async fn begin<E: Env>(
     daemon: &NodeDaemon<E>,
     block: &FileBcast,
     path: &str,
-    shown: &Shown,
-    asker: Identity,
+    verified: &Verified,
+    caller: Identity,
 ) -> Result<Transfer<ChildOf<E>>, Errno> {
     may_write(daemon, block, path).await?;
     let script = if block.flags & FORCE != 0 { WRITER } else { NEW_WRITER };
-    let spawn = shell(daemon, asker, script, &[path], Output::Pipe).await?;
+    let spawn = shell(daemon, caller, script, &[path], Output::Pipe).await?;
     let started = daemon.env().proc().spawn(spawn).await;
     let mut writer = started.map_err(|error| {
         tracing::warn!("could not write {path}: {error}");
         EIO
     })?;
     let pipe = writer.take_pipe(Standard::Input).ok_or(EIO)?;
-    let last_heard = daemon.env().clock().wall();
-    tracing::info!("uid {} copies a file to {path}", asker.uid);
-    Ok(Transfer { writer, pipe, blocks: 0, last_heard, shown: shown.clone() })
+    let last_block_at = daemon.env().clock().wall();
+    tracing::info!("uid {} is broadcasting a file to {path}", caller.uid);
+    Ok(Transfer { writer, pipe, blocks: 0, last_block_at, verified: verified.clone() })
 }
 
-async fn settle<E: Env>(
+async fn set_attributes<E: Env>(
     daemon: &NodeDaemon<E>,
     block: &FileBcast,
     path: &str,
-    asker: Identity,
+    caller: Identity,
 ) -> Result<(), Errno> {
     let mode = format!("{:o}", block.modes & MODE_MASK);
     let time = |time: UnixTime| time.0.to_string();
     let (read, changed) = (time(block.atime), time(block.mtime));
-    run(daemon, asker, SETTLER, &[path, &mode, &read, &changed]).await
+    run(daemon, caller, SET_ATTRIBUTES, &[path, &mode, &read, &changed]).await
 }
 
-/// What is there may be replaced only where the user says so.
+/// Fails if the path exists and `--force` was not given.
 async fn may_write<E: Env>(
     daemon: &NodeDaemon<E>,
     block: &FileBcast,
@@ -362,30 +369,30 @@ async fn may_write<E: Env>(
     }
 }
 
-/// Runs a shell script as a user, to its end.
+/// Runs a shell script as the caller and waits for it.
 async fn run<E: Env>(
     daemon: &NodeDaemon<E>,
-    asker: Identity,
+    caller: Identity,
     script: &str,
     arguments: &[&str],
 ) -> Result<(), Errno> {
-    let spawn = shell(daemon, asker, script, arguments, Output::Null).await?;
+    let spawn = shell(daemon, caller, script, arguments, Output::Null).await?;
     let mut child = daemon.env().proc().spawn(spawn).await.map_err(|_| EIO)?;
     let status = child.wait().await.map_err(|_| EIO)?;
     if status.0 == 0 { Ok(()) } else { Err(EACCES) }
 }
 
-/// A shell script that runs as a user.
+/// Builds a shell process that runs as the caller.
 async fn shell<E: Env>(
     daemon: &NodeDaemon<E>,
-    asker: Identity,
+    caller: Identity,
     script: &str,
     arguments: &[&str],
     stdin: Output,
 ) -> Result<Spawn, Errno> {
-    let found = daemon.env().ident().user_by_id(asker.uid).await.ok().flatten();
+    let found = daemon.env().ident().user_by_id(caller.uid).await.ok().flatten();
     let mut user = found.ok_or(Errno::ESLURM_USER_ID_MISSING)?;
-    user.gid = asker.gid;
+    user.gid = caller.gid;
     let mut argv = ["sh", "-c", script, "sh"].map(str::to_owned).to_vec();
     argv.extend(arguments.iter().map(|argument| (*argument).to_owned()));
     Ok(Spawn {
@@ -396,11 +403,11 @@ async fn shell<E: Env>(
     })
 }
 
-/// Gives up what is still being copied for a job that has ended.
-pub(crate) async fn forget<E: Env>(daemon: &NodeDaemon<E>, job: JobId) {
-    let mut copies = daemon.copies().lock().await;
-    copies.transfers.retain(|(of, ..), _| *of != job);
-    copies.programs.retain(|program| program.shown.body.step().job_id != job.0);
+/// Aborts the transfers of a finished job.
+pub(crate) async fn abort_transfers<E: Env>(daemon: &NodeDaemon<E>, job: JobId) {
+    let mut broadcasts = daemon.broadcasts().lock().await;
+    broadcasts.transfers.retain(|(of, ..), _| *of != job);
+    broadcasts.programs.retain(|program| program.verified.body.step().job_id != job.0);
 }
 
 #[cfg(test)]
@@ -415,13 +422,13 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_unpack_is_refused() {
+    fn invalid_compressed_blocks_are_refused() {
         let text = b"so it was, so it was, so it was, so it was";
         let small = lz4_flex::block::compress(text);
         let size = text.len() as u32;
-        assert_eq!(&*unpacked(&packed(LZ4, &small, size)).unwrap(), text);
-        assert_eq!(&*unpacked(&packed(0, text, size)).unwrap(), text);
-        assert_eq!(&*unpacked(&packed(LZ4, b"", 0)).unwrap(), b"", "an empty file");
+        assert_eq!(&*decompress(&packed(LZ4, &small, size)).unwrap(), text);
+        assert_eq!(&*decompress(&packed(0, text, size)).unwrap(), text);
+        assert_eq!(&*decompress(&packed(LZ4, b"", 0)).unwrap(), b"", "an empty file");
         for (compress, bytes, size) in [
             (LZ4, &small[..], size - 1),
             (LZ4, &small[..], size + 1),
@@ -430,12 +437,12 @@ mod tests {
             (LZ4, &text[..], size),
             (1, &small[..], size),
         ] {
-            assert!(unpacked(&packed(compress, bytes, size)).is_err(), "{compress} {size}");
+            assert!(decompress(&packed(compress, bytes, size)).is_err(), "{compress} {size}");
         }
     }
 
     #[test]
-    fn a_folder_gets_a_name_that_the_step_knows() {
+    fn a_directory_gets_a_per_step_file_name() {
         let step = StepId::step(12, 3);
         assert_eq!(file_in("/tmp/", step, "n1"), "/tmp/slurm_bcast_12.3_n1");
         assert_eq!(file_in("/tmp/a", step, "n1"), "/tmp/a");

@@ -1,7 +1,7 @@
-//! This node is made ready for a job that has just started (`PrologFlags=Alloc`): its prolog runs, the
-//! step that holds what is started outside of steps begins (`Contain`), and the controllers are told.
+//! `REQUEST_LAUNCH_PROLOG` (`PrologFlags=Alloc`): runs the prolog when a job is allocated, starts
+//! the extern step (`Contain`), and reports to the controllers.
 //!
-//! A repeated order finds what is done and says so again.
+//! A repeated request skips completed work and reports again.
 
 use flurm_base::{AttemptId, Hostlist, JobId};
 use flurm_model::prolog_flags;
@@ -20,22 +20,22 @@ use crate::node::job::programs;
 use crate::node::job::prolog;
 use crate::node::job::steps;
 use crate::node::resources::cgroup;
-use crate::spool::report::tell_until_answered;
+use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 
-/// Takes the order. What becomes of it the controllers hear later: a prolog may run for long.
-pub(crate) async fn take<E: Env>(
+/// Accepts the request. The result is reported separately, because a prolog may run for long.
+pub(crate) async fn launch_prolog<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
     launch: PrologLaunch,
 ) -> Errno {
-    if !daemon.registrar().is_introduced() {
+    if !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
     let body = match daemon.setup().auth().enclosed_credential(&launch.cred, release) {
         Ok(body) => body,
         Err(text) => {
-            tracing::warn!("refused to get ready: {text}");
+            tracing::warn!("refused a prolog launch: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
@@ -59,40 +59,43 @@ pub(crate) async fn take<E: Env>(
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
         LaunchVerdict::OtherRun | LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
-    // An entry that another order made may not be durable yet. And one that cannot be saved stays until
-    // its end is ordered: another order may have saved it, and started something.
+    // Always save: an entry made by another request may not be durable yet. On failure the entry
+    // stays until termination, since another request may have saved it and started processes.
     if let Err(text) = daemon.save_ledger().await {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
-    if daemon.begins_to_prepare(job, attempt) {
-        detach::<E>(make_ready(daemon.clone(), launch, body));
+    if daemon.begin_prepare(job, attempt) {
+        detach::<E>(prepare_and_report(daemon.clone(), launch, body));
     }
     Errno::SLURM_SUCCESS
 }
 
-async fn make_ready<E: Env>(daemon: NodeDaemon<E>, launch: PrologLaunch, body: CredentialBody) {
+async fn prepare_and_report<E: Env>(
+    daemon: NodeDaemon<E>,
+    launch: PrologLaunch,
+    body: CredentialBody,
+) {
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
-    let errno = match prepared(&daemon, &launch, &body).await {
+    let errno = match run_prolog_and_extern_step(&daemon, &launch, &body).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(errno) => errno,
     };
     let lives = daemon.ledger().phase(job, attempt) == Some(Phase::Launched);
     if lives && errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
         let step = StepId::job(job.0).with_sluid(attempt.0);
-        let told = Message::RequestCompleteProlog(PrologComplete {
+        let report = Message::RequestCompleteProlog(PrologComplete {
             job: JobRef(step),
             node_name: Some(daemon.conf().name.clone()),
             prolog_rc: errno.0,
         });
-        tell_until_answered(daemon.setup(), &told).await;
+        send_until_acknowledged(daemon.setup(), &report).await;
     }
-    daemon.ends_to_prepare(job, attempt);
+    daemon.end_prepare(job, attempt);
 }
 
-/// The prolog and the extern step, in the order that the site wants: a prolog that runs in its job needs the
-/// step first.
-async fn prepared<E: Env>(
+/// Runs the prolog and starts the extern step. With `PrologFlags=RunInJob` the step comes first.
+async fn run_prolog_and_extern_step<E: Env>(
     daemon: &NodeDaemon<E>,
     launch: &PrologLaunch,
     body: &CredentialBody,
@@ -110,7 +113,7 @@ async fn prepared<E: Env>(
     Ok(())
 }
 
-/// Starts the step, unless it was started before, and waits until it is there.
+/// Starts the extern step unless it exists, and waits for its step daemon.
 async fn begin_extern_step<E: Env>(
     daemon: &NodeDaemon<E>,
     launch: &PrologLaunch,
@@ -119,16 +122,16 @@ async fn begin_extern_step<E: Env>(
     let order = match order_of(daemon, launch, body) {
         Ok(order) => order,
         Err(text) => {
-            tracing::warn!(job = body.step_id.job_id, "no extern step: {text}");
+            tracing::warn!(job = body.step_id.job_id, "could not launch the extern step: {text}");
             return Err(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
         }
     };
-    let folder = daemon.spool().attempt(order.job, order.attempt).step(order.step);
-    let begun = steps::begin(daemon, &folder, &order).await;
+    let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
+    let begun = steps::begin(daemon, &dir, &order).await;
     if !matches!(begun, Errno::SLURM_SUCCESS | Errno::ESLURMD_STEP_EXISTS) {
         return Err(begun);
     }
-    attempts::stepd_has_shown_itself(daemon, &folder).await;
+    attempts::wait_for_stepd_start(daemon, &dir).await;
     Ok(())
 }
 

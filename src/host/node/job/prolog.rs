@@ -1,15 +1,15 @@
-//! Prologs: once for each attempt on a node, before its first process there.
+//! Runs the prolog once per attempt, before its first process on this node.
 //!
-//! That one is due is written down before the ledger takes the attempt in, and how it went before
-//! anything starts: a node daemon that dies meanwhile begins the prolog again. Whoever comes later,
-//! another step or the end of the job, waits for it.
+//! A pending prolog is recorded before the ledger accepts the attempt, and its result before
+//! anything starts, so a node daemon that restarts in between reruns it. Later steps and job
+//! termination wait for it.
 
 use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId};
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::ledger::Phase;
-use flurm_node::programs::{Ended, JobFacts, Occasion};
+use flurm_node::programs::{JobExit, JobFacts, ScriptContext};
 use flurm_rt::{Clock, Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{Errno, Message, NO_VAL};
@@ -17,37 +17,37 @@ use flurm_wire::{Errno, Message, NO_VAL};
 use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 use crate::node::job::programs;
-use crate::spool::report::{report_end, tell_until_answered};
+use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::task::detach;
 
 const PENDING: &[u8] = b"pending\n";
 const DONE: &[u8] = b"done\n";
 const FAILED: &[u8] = b"failed\n";
-/// It went well, but its attempt was ended meanwhile.
+/// The prolog succeeded, but the attempt was terminated meanwhile.
 const LATE: &[u8] = b"late\n";
-/// The request to take a node out of service (slurm.h, `NODE_STATE_DRAIN`).
+/// Node state flag (slurm.h).
 const NODE_STATE_DRAIN: u32 = 1 << 9;
-/// Why, as Slurm says it.
+/// Slurm's drain reason.
 const REASON: &str = "Prolog error";
 
-/// How the prolog of an attempt stands.
+/// State of an attempt's prolog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    /// None is due, or it went well.
+enum PrologState {
+    /// Not required, or succeeded.
     Clear,
-    /// It is due.
+    /// Not finished yet.
     Pending,
-    /// It failed.
+    /// Failed.
     Failed,
-    /// The attempt was ended before it was over.
+    /// The attempt was terminated before the prolog finished.
     Late,
 }
 
-/// Writes down what programs are to be told of an attempt, and whether a prolog is due. Before the
-/// ledger takes the attempt in; steps do it after, by [`prepare_once`].
+/// Stores the job's attributes and marks the prolog pending. Call it before the ledger accepts the
+/// attempt; steps use [`prepare_once`] afterwards.
 ///
 /// # Errors
-/// When it cannot be written, in words.
+/// The records cannot be written.
 pub(crate) async fn prepare<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
@@ -55,21 +55,21 @@ pub(crate) async fn prepare<E: Env>(
     if !programs::are_configured(daemon) {
         return Ok(());
     }
-    let folder = daemon.spool().attempt(facts.job, facts.attempt);
+    let dir = daemon.spool().attempt(facts.job, facts.attempt);
     let fs = daemon.env().fs();
-    let failed = |error: std::io::Error| format!("could not write down a job: {error}");
-    fs.create_folder(folder.path(), 0o751).await.map_err(failed)?;
+    let failed = |error: std::io::Error| format!("could not write the job record: {error}");
+    fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
     if !daemon.setup().conf().paths.prolog.is_empty() {
-        fs.put(&folder.prolog(), PENDING, 0o600).await.map_err(failed)?;
+        fs.put(&dir.prolog(), PENDING, 0o600).await.map_err(failed)?;
     }
-    // Last: whoever finds them takes all for written.
-    fs.put(&folder.facts(), &facts.encode(), 0o600).await.map_err(failed)
+    // Written last: its presence implies the other record.
+    fs.put(&dir.facts(), &facts.encode(), 0o600).await.map_err(failed)
 }
 
-/// [`prepare`] for the steps of an attempt that the ledger names, of which several may come at once.
+/// Like [`prepare`], for concurrent step launches of an attempt that is in the ledger.
 ///
 /// # Errors
-/// When it cannot be written, in words.
+/// The records cannot be written.
 pub(crate) async fn prepare_once<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
@@ -78,8 +78,8 @@ pub(crate) async fn prepare_once<E: Env>(
     if !programs::are_configured(daemon) {
         return Ok(());
     }
-    let turn = daemon.prolog_turn(job, attempt);
-    let _turn = turn.lock().await;
+    let lock = daemon.prolog_lock(job, attempt);
+    let _guard = lock.lock().await;
     let is_over = daemon.ledger().phase(job, attempt) != Some(Phase::Launched);
     if is_over || attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await {
         return Ok(());
@@ -87,8 +87,8 @@ pub(crate) async fn prepare_once<E: Env>(
     prepare(daemon, facts).await
 }
 
-/// Whether [`prepare`] is to be done: for a new attempt, and for one that the node was being made ready for
-/// when a loss of power took the note that its prolog is due.
+/// Returns whether [`prepare`] is needed: the attempt is new, or a power loss erased its records
+/// between the prolog launch and the batch launch.
 pub(crate) async fn is_unprepared<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
@@ -101,48 +101,52 @@ pub(crate) async fn is_unprepared<E: Env>(
     awaits && !attempts::has(daemon, &daemon.spool().attempt(job, attempt).facts()).await
 }
 
-async fn standing<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) -> Standing {
-    let folder = daemon.spool().attempt(job, attempt);
-    match attempts::record(daemon, &folder.prolog()).await {
-        Ok(bytes) if bytes == DONE => Standing::Clear,
-        Ok(bytes) if bytes == PENDING => Standing::Pending,
-        Ok(bytes) if bytes == LATE => Standing::Late,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Standing::Clear,
-        Ok(_) | Err(_) => Standing::Failed,
+async fn prolog_state<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) -> PrologState {
+    let dir = daemon.spool().attempt(job, attempt);
+    match attempts::record(daemon, &dir.prolog()).await {
+        Ok(bytes) if bytes == DONE => PrologState::Clear,
+        Ok(bytes) if bytes == PENDING => PrologState::Pending,
+        Ok(bytes) if bytes == LATE => PrologState::Late,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => PrologState::Clear,
+        Ok(_) | Err(_) => PrologState::Failed,
     }
 }
 
-/// What was written down of an attempt.
+/// Reads the job attributes that [`prepare`] stored.
 async fn facts<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
 ) -> Result<JobFacts, String> {
-    let folder = daemon.spool().attempt(job, attempt);
-    let bytes = attempts::record(daemon, &folder.facts()).await;
+    let dir = daemon.spool().attempt(job, attempt);
+    let bytes = attempts::record(daemon, &dir.facts()).await;
     JobFacts::decode(&bytes.map_err(|error| error.to_string())?)
 }
 
-/// Runs the prolog of an attempt if it is due, or waits for it. True when the attempt may start;
-/// `then` is done before anybody else learns of it.
-async fn clear<E: Env, T>(
+/// Runs the attempt's prolog if pending, or waits for it. On success, runs `then` while still
+/// holding the prolog lock.
+async fn after_prolog<E: Env, T>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
     then: impl AsyncFnOnce() -> T,
 ) -> Result<T, Errno> {
-    let turn = daemon.prolog_turn(job, attempt);
-    let _turn = turn.lock().await;
-    match standing(daemon, job, attempt).await {
-        Standing::Clear => return Ok(then().await),
-        Standing::Failed => return Err(Errno::ESLURMD_PROLOG_FAILED),
-        Standing::Late => return Err(Errno::ESLURMD_CREDENTIAL_REVOKED),
-        Standing::Pending => {}
+    let lock = daemon.prolog_lock(job, attempt);
+    let _guard = lock.lock().await;
+    match prolog_state(daemon, job, attempt).await {
+        PrologState::Clear => return Ok(then().await),
+        PrologState::Failed => return Err(Errno::ESLURMD_PROLOG_FAILED),
+        PrologState::Late => return Err(Errno::ESLURMD_CREDENTIAL_REVOKED),
+        PrologState::Pending => {}
     }
     let status = match facts(daemon, job, attempt).await {
-        Ok(facts) => programs::run_all(daemon, &facts, Occasion::Prolog).await,
+        Ok(facts) => programs::run_all(daemon, &facts, ScriptContext::Prolog).await,
         Err(text) => {
-            tracing::error!(job = job.0, "nothing is known of the job: {text}");
+            tracing::error!(job = job.0, "prolog failed: could not read the job record: {text}");
             1
         }
     };
@@ -152,9 +156,9 @@ async fn clear<E: Env, T>(
         (0, false) => LATE,
         (_, true | false) => FAILED,
     };
-    let folder = daemon.spool().attempt(job, attempt);
-    if let Err(error) = daemon.env().fs().put(&folder.prolog(), kept, 0o600).await {
-        tracing::error!(job = job.0, "could not note how the prolog went: {error}");
+    let dir = daemon.spool().attempt(job, attempt);
+    if let Err(error) = daemon.env().fs().put(&dir.prolog(), kept, 0o600).await {
+        tracing::error!(job = job.0, "could not record the prolog's result: {error}");
         return Err(Errno::ESLURMD_PROLOG_FAILED);
     }
     match (status, launched) {
@@ -164,22 +168,23 @@ async fn clear<E: Env, T>(
     }
 }
 
-/// Starts a batch job once its prolog is over. Without one it is started before this returns.
+/// Starts a batch job after its prolog; before returning if none is pending.
 ///
 /// # Errors
-/// When no step daemon could be made.
+/// The step daemon could not be spawned.
 pub(crate) async fn start_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
 ) -> Result<(), String> {
     let (job, attempt) = (order.job, order.attempt);
-    if standing(daemon, job, attempt).await == Standing::Clear {
+    if prolog_state(daemon, job, attempt).await == PrologState::Clear {
         return attempts::start(daemon, order).await;
     }
     let (daemon, order) = (daemon.clone(), order.clone());
     detach::<E>(async move {
         let started =
-            clear(&daemon, job, attempt, async || attempts::start(&daemon, &order).await).await;
+            after_prolog(&daemon, job, attempt, async || attempts::start(&daemon, &order).await)
+                .await;
         let errno = match started {
             Ok(Ok(())) => return,
             Ok(Err(text)) => {
@@ -189,15 +194,15 @@ pub(crate) async fn start_batch<E: Env>(
             Err(errno) => errno,
         };
         if errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
-            give_up(daemon, order, errno).await;
+            fail_launch(daemon, order, errno).await;
         }
     });
     Ok(())
 }
 
-/// A script that the ledger names will not be started. Its attempt may have more here, an extern step or what
-/// its prolog did, so it stays until the controllers have heard and order its end.
-pub(crate) async fn give_up<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder, errno: Errno) {
+/// Reports that an accepted batch script will not start. The attempt may have an extern step or
+/// prolog side effects, so it stays in the ledger until the controllers terminate it.
+pub(crate) async fn fail_launch<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder, errno: Errno) {
     let end = BatchEnd {
         status: 0,
         slurm_rc: errno.0,
@@ -206,23 +211,23 @@ pub(crate) async fn give_up<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder, er
         system_us: 0,
         max_rss_kib: 0,
     };
-    let folder = daemon.spool().attempt(order.job, order.attempt);
-    attempts::withdraw(&daemon, &folder).await;
-    report_end(daemon.setup(), &folder, &order, &end).await;
+    let dir = daemon.spool().attempt(order.job, order.attempt);
+    attempts::withdraw(&daemon, &dir).await;
+    report_end(daemon.setup(), &dir, &order, &end).await;
 }
 
-/// Goes on with a batch job whose prolog was due or failed when this daemon ended. False when there
-/// is nothing to do about a prolog.
+/// After a restart, resumes a batch launch whose prolog was pending or had failed. Returns `false`
+/// if there is nothing to resume.
 pub(crate) async fn resume_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
 ) -> bool {
-    if standing(daemon, job, attempt).await == Standing::Clear {
+    if prolog_state(daemon, job, attempt).await == PrologState::Clear {
         return false;
     }
-    let folder = daemon.spool().attempt(job, attempt);
-    let order = attempts::decoded(daemon, &folder.launch(), BatchOrder::decode).await;
+    let dir = daemon.spool().attempt(job, attempt);
+    let order = attempts::decoded(daemon, &dir.launch(), BatchOrder::decode).await;
     let Some(order) = order else { return false };
     match start_batch(daemon, &order).await {
         Ok(()) => true,
@@ -233,28 +238,27 @@ pub(crate) async fn resume_batch<E: Env>(
     }
 }
 
-/// Lets a step start once the prolog of its attempt is over. A node whose prolog failed takes itself
-/// out of service.
+/// Waits for the attempt's prolog before a step starts. Drains the node if it fails.
 ///
 /// # Errors
-/// What srun is told.
+/// The errno for srun.
 pub(crate) async fn await_for_step<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
 ) -> Result<(), Errno> {
-    let before = standing(daemon, job, attempt).await;
-    if before == Standing::Clear {
+    let before = prolog_state(daemon, job, attempt).await;
+    if before == PrologState::Clear {
         return Ok(());
     }
-    let cleared = clear(daemon, job, attempt, async || ()).await;
-    if before == Standing::Pending && cleared == Err(Errno::ESLURMD_PROLOG_FAILED) {
+    let cleared = after_prolog(daemon, job, attempt, async || ()).await;
+    if before == PrologState::Pending && cleared == Err(Errno::ESLURMD_PROLOG_FAILED) {
         detach::<E>(drain(daemon.clone(), REASON));
     }
     cleared
 }
 
-/// Takes this node out of service.
+/// Asks the controllers to drain this node.
 pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &'static str) {
     let update = UpdateNode {
         node_names: Some(daemon.conf().name.clone()),
@@ -266,36 +270,40 @@ pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &'static str) {
         ..UpdateNode::default()
     };
     let errno =
-        tell_until_answered(daemon.setup(), &Message::RequestUpdateNode(Box::new(update))).await;
-    tracing::warn!("this node asked to be drained: {reason} ({errno})");
+        send_until_acknowledged(daemon.setup(), &Message::RequestUpdateNode(Box::new(update)))
+            .await;
+    tracing::warn!("requested a drain of this node: {reason} ({errno})");
 }
 
-/// Waits until no prolog of an attempt runs; false where one has failed, so that nothing was started.
-pub(crate) async fn outlive<E: Env>(
+/// Waits for a running prolog. Returns `false` if it did not succeed, so nothing was started.
+pub(crate) async fn wait_until_finished<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
 ) -> bool {
-    let turn: Arc<_> = daemon.prolog_turn(job, attempt);
-    let _turn = turn.lock().await;
-    standing(daemon, job, attempt).await == Standing::Clear
+    let lock: Arc<_> = daemon.prolog_lock(job, attempt);
+    let _guard = lock.lock().await;
+    prolog_state(daemon, job, attempt).await == PrologState::Clear
 }
 
-/// Runs the epilog of an attempt; other than 0 is the status of the program that failed.
+/// Runs the epilog. Returns 0, or the wait status of the program that failed.
 pub(crate) async fn epilog<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
-    ended: Option<Ended>,
+    ended: Option<JobExit>,
 ) -> u32 {
-    daemon.forget_prolog(job, attempt);
+    daemon.drop_prolog_lock(job, attempt);
     if daemon.setup().conf().paths.epilog.is_empty() {
         return 0;
     }
     match facts(daemon, job, attempt).await {
-        Ok(facts) => programs::run_all(daemon, &facts, Occasion::Epilog(ended)).await,
+        Ok(facts) => programs::run_all(daemon, &facts, ScriptContext::Epilog(ended)).await,
         Err(text) => {
-            tracing::warn!(job = job.0, "no epilog, since nothing is known of the job: {text}");
+            tracing::warn!(
+                job = job.0,
+                "skipping the epilog: could not read the job record: {text}"
+            );
             0
         }
     }

@@ -1,4 +1,4 @@
-//! Steps on a node: launches that srun sends, signals for them, and what becomes of their remains.
+//! Steps on this node: launch, signals, attach and cleanup.
 
 use std::net::IpAddr;
 
@@ -8,10 +8,10 @@ use flurm_ctld::Identity;
 use flurm_node::attach::AttachOrder;
 use flurm_node::batch::BatchOrder;
 use flurm_node::binding::Binding;
-use flurm_node::farewell::{self, signals};
 use flurm_node::ledger::LaunchVerdict;
 use flurm_node::programs::JobFacts;
-use flurm_node::step::{HetPlace, Mpi, StepEnd, StepOrder, launch_flags};
+use flurm_node::step::{HetOffsets, Mpi, StepEnd, StepOrder, launch_flags};
+use flurm_node::termination::{self, signals};
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
 use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
@@ -26,7 +26,7 @@ use crate::node::job::prolog;
 use crate::node::resources::binding;
 use crate::node::resources::cgroup;
 use crate::node::resources::gres;
-use crate::spool::AttemptFolder;
+use crate::spool::AttemptDir;
 use crate::spool::report::report_step;
 use crate::stepd::io::hub;
 use crate::stepd::io::x11;
@@ -34,9 +34,9 @@ use crate::task::detach;
 
 /// How old a credential may be (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
 const CREDENTIAL_AGE_MAX: Span = Span::secs(120);
-/// So long after a boot a credential may be from before it: its age, and the 300 s by which munge lets clocks
-/// differ.
-const DOUBT_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
+/// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
+/// of clock skew that munge tolerates.
+const CONFIRM_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
 /// `--open-mode=append`.
 const OPEN_MODE_APPEND: u8 = 1;
 /// Operation not permitted (errno.h).
@@ -46,7 +46,7 @@ const ERRORS: u16 = 2;
 const SIGKILL: u16 = 9;
 const SIGTERM: i32 = 15;
 const SIGCONT: i32 = 18;
-/// The largest signal of the system; above it are Slurm's own.
+/// Highest Linux signal number. Higher values are Slurm's pseudo-signals.
 const SIGNAL_MAX: u16 = 64;
 
 /// Launches a step's tasks on this node.
@@ -57,10 +57,10 @@ pub(crate) async fn launch<E: Env>(
     daemon: &NodeDaemon<E>,
     message_release: Release,
     launch: LaunchTasks,
-    asker: Identity,
+    caller: Identity,
     srun: IpAddr,
 ) -> Result<Errno, String> {
-    if !daemon.registrar().is_introduced() {
+    if !daemon.registrar().is_registered() {
         return Ok(crate::net::rpc::TRY_AGAIN);
     }
     if let Some(what) = not_done(&launch) {
@@ -68,7 +68,7 @@ pub(crate) async fn launch<E: Env>(
         return Ok(Errno::ESLURM_NOT_SUPPORTED);
     }
     let release = launch.cred.release.unwrap_or(message_release);
-    let body = match open(daemon, release, &launch, asker).await {
+    let body = match open(daemon, release, &launch, caller).await {
         Ok(body) => body,
         Err(text) => {
             tracing::warn!(job = launch.step_id.job_id, "refused a step: {text}");
@@ -90,7 +90,7 @@ pub(crate) async fn launch<E: Env>(
         }
     };
     (order.binding, order.cpus) = binding::of_step(daemon, &launch, &body, order.tasks.len())?;
-    bcast::lead_to_copies(daemon, launch.step_id, &mut order).await;
+    bcast::apply_to_step(daemon, launch.step_id, &mut order).await;
     if body.job_x11 != 0 {
         let of_job = daemon.spool().attempt(order.job, order.attempt);
         let shown = x11::environment(daemon, &of_job.step(EXTERN_STEP)).await;
@@ -110,7 +110,7 @@ fn not_done(launch: &LaunchTasks) -> Option<&'static str> {
         (launch.flags & launch_flags::NO_ALLOC != 0, "--no-allocate"),
         (!launch.options.options.is_empty(), "an option of a SPANK plugin"),
     ];
-    refused.into_iter().find(|(asked, _)| *asked).map(|(_, what)| what)
+    refused.into_iter().find(|(request, _)| *request).map(|(_, what)| what)
 }
 
 /// What the tasks of a launch are to find for MPI; else the name of the plugin that is not served
@@ -139,16 +139,16 @@ async fn open<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
     launch: &LaunchTasks,
-    asker: Identity,
+    caller: Identity,
 ) -> Result<CredentialBody, String> {
     let auth = daemon.setup().auth();
     let body = auth.open_credential(&launch.cred.credential, release).await?;
-    let (step, asked) = (body.step_id, launch.step_id);
-    if (step.job_id, step.number()) != (asked.job_id, asked.number()) {
+    let (step, request) = (body.step_id, launch.step_id);
+    if (step.job_id, step.number()) != (request.job_id, request.number()) {
         return Err(format!("the credential is for step {}.{}", step.job_id, step.step_id));
     }
-    if asker.uid != body.id.uid && !auth.is_slurm_user(asker.uid) {
-        return Err(format!("uid {} launches a step of uid {}", asker.uid, body.id.uid));
+    if caller.uid != body.id.uid && !auth.is_slurm_user(caller.uid) {
+        return Err(format!("uid {} launches a step of uid {}", caller.uid, body.id.uid));
     }
     let age = daemon.env().clock().wall().since(flurm_base::Time::from_secs(body.ctime.0));
     if age > CREDENTIAL_AGE_MAX {
@@ -248,26 +248,27 @@ fn log_level(launch: &LaunchTasks, client: Release) -> u16 {
 }
 
 /// Where the launch lies in a step over several components of a job.
-fn het_place(launch: &LaunchTasks) -> Option<HetPlace> {
+fn het_place(launch: &LaunchTasks) -> Option<HetOffsets> {
     let given = |value: u32| Some(value).filter(|value| *value != NO_VAL);
     let job = given(launch.het_job_id).filter(|job| *job != 0)?;
-    Some(HetPlace {
+    Some(HetOffsets {
         job: JobId(job),
         nodes_before: given(launch.het_job_node_offset).unwrap_or(0),
         tasks_before: given(launch.het_job_task_offset).unwrap_or(0),
     })
 }
 
-/// A node without a disk forgets with a boot which attempts were ended, and credentials for their steps stay
-/// good for a while. So for that while the controllers are asked about an attempt that is not known here. An
-/// end that is decided after their answer finds this run's ledger.
+/// Shortly after boot, asks the controllers whether an unknown attempt is still running.
+///
+/// A diskless node loses its ledger at boot while step credentials remain valid. A termination
+/// decided after the reply reaches this run's ledger.
 async fn confirm_after_boot<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
 ) -> Result<(), Errno> {
     let up_for = daemon.env().clock().wall().since(daemon.booted());
-    if DOUBT_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
+    if CONFIRM_AFTER_BOOT < up_for || daemon.ledger().phase(job, attempt).is_some() {
         return Ok(());
     }
     let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
@@ -286,7 +287,7 @@ async fn confirm_after_boot<E: Env>(
         .ok_or(Errno::ESLURMD_CREDENTIAL_REVOKED)
 }
 
-/// Enters a step and starts its step daemon.
+/// Records the step's attempt in the ledger and starts the step daemon.
 async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFacts) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
     if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
@@ -300,7 +301,7 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
         }
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
     }
-    // Every step sees to the records, since the first may still be writing them, or have failed to.
+    // Every step saves the records: the first one may still be writing them, or may have failed.
     let saved = match prolog::prepare_once(daemon, facts).await {
         Ok(()) => daemon.save_ledger().await,
         Err(text) => Err(text),
@@ -312,14 +313,14 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
     if let Err(errno) = prolog::await_for_step(daemon, job, attempt).await {
         return errno;
     }
-    let folder = daemon.spool().attempt(job, attempt).step(order.step);
-    begin(daemon, &folder, order).await
+    let dir = daemon.spool().attempt(job, attempt).step(order.step);
+    begin(daemon, &dir, order).await
 }
 
-/// Starts the step daemon of a step that the ledger lets in, once.
+/// Starts the step daemon of an accepted step, at most once.
 pub(crate) async fn begin<E: Env>(
     daemon: &NodeDaemon<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
 ) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
@@ -329,23 +330,23 @@ pub(crate) async fn begin<E: Env>(
         Ok(false) if flurm_base::planted::is("host_starts_a_step_again") => {}
         Ok(false) => return Errno::ESLURMD_STEP_EXISTS,
         Err(error) => {
-            tracing::error!(job = job.0, "could not note that step {} came: {error}", order.step);
+            tracing::error!(job = job.0, "could not claim step {}: {error}", order.step);
             return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
         }
     }
-    let started = start(daemon, folder, order).await;
+    let started = start(daemon, dir, order).await;
     if started != Errno::SLURM_SUCCESS
         && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await
     {
-        tracing::debug!(job = job.0, "step {} cannot be tried again: {error}", order.step);
+        tracing::debug!(job = job.0, "could not release the claim on step {}: {error}", order.step);
     }
     started
 }
 
-/// Takes a step's number for good; false when somebody has before. Of two who ask at once one gets it.
+/// Atomically claims a step ID for the rest of the attempt; `false` if it is taken.
 async fn claim<E: Env>(
     daemon: &NodeDaemon<E>,
-    of_attempt: &AttemptFolder,
+    of_attempt: &AttemptDir,
     step: u32,
 ) -> std::io::Result<bool> {
     let fs = daemon.env().fs();
@@ -357,56 +358,54 @@ async fn claim<E: Env>(
     }
 }
 
-async fn start<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder, order: &StepOrder) -> Errno {
+async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, order: &StepOrder) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
-    let (env, greeted) = (daemon.env().clone(), order.clone());
-    let greeting = E::Rt::spawn(async move { hub::greet(&env, &greeted).await });
-    if let Err(text) = write(daemon, folder, order).await {
+    let (env, own_order) = (daemon.env().clone(), order.clone());
+    let connecting = E::Rt::spawn(async move { hub::connect_srun(&env, &own_order).await });
+    if let Err(text) = write(daemon, dir, order).await {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
-    // Whoever ends the attempt looks for steps only after it has said so in the ledger.
+    // Termination updates the ledger before it lists steps, so one side always sees the other.
     let still = daemon.ledger().phase(job, attempt);
     if still != Some(flurm_node::ledger::Phase::Launched) {
         flurm_base::sometimes!("a step came while its job was being ended");
-        remove(daemon, folder).await;
+        remove(daemon, dir).await;
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
     tracing::info!(job = job.0, "launching step {} for uid {}", order.step, order.uid);
-    if let Err(error) = attempts::spawn_stepd(daemon, folder, greeting.await.unwrap_or(None)).await
-    {
+    if let Err(error) = attempts::spawn_stepd(daemon, dir, connecting.await.unwrap_or(None)).await {
         tracing::error!(job = job.0, "{error}");
-        remove(daemon, folder).await;
+        remove(daemon, dir).await;
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
     detach::<E>(watch(daemon.clone(), job, attempt, order.step));
     if daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops) {
-        detach::<E>(crate::node::job::suspend::stop_late_comer(daemon.clone(), job, attempt));
+        detach::<E>(crate::node::job::suspend::suspend_new_step(daemon.clone(), job, attempt));
     }
     Errno::SLURM_SUCCESS
 }
 
 async fn write<E: Env>(
     daemon: &NodeDaemon<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
 ) -> Result<(), String> {
     let fs = daemon.env().fs();
-    let failed = |error: std::io::Error| format!("could not write a step's order: {error}");
-    fs.create_folder(folder.path(), 0o751).await.map_err(failed)?;
-    fs.put(&folder.launch(), &order.encode(), 0o600).await.map_err(failed)
+    let failed = |error: std::io::Error| format!("could not write a step's launch record: {error}");
+    fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
+    fs.put(&dir.launch(), &order.encode(), 0o600).await.map_err(failed)
 }
 
-async fn remove<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
-    if let Err(error) = daemon.env().fs().remove_tree(folder.path()).await
+async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
+    if let Err(error) = daemon.env().fs().remove_tree(dir.path()).await
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!("could not remove {}: {error}", folder.path().display());
+        tracing::warn!("could not remove {}: {error}", dir.path().display());
     }
 }
 
-/// Watches over a step's step daemon: what it leaves is cleared away, and an end that it could not
-/// report is reported for it.
+/// Monitors a step daemon, reports for it if it dies first, and cleans up after it.
 pub(crate) async fn watch<E: Env>(
     daemon: NodeDaemon<E>,
     job: JobId,
@@ -414,63 +413,63 @@ pub(crate) async fn watch<E: Env>(
     step: u32,
 ) {
     let part = Part::of_step(&daemon, job, attempt, step);
-    attempts::outlive(&daemon, &part.folder, (job, attempt), false).await;
+    attempts::wait_for_stepd_exit(&daemon, &part.dir, (job, attempt), false).await;
     let launched = daemon.ledger().phase(job, attempt);
     if launched != Some(flurm_node::ledger::Phase::Launched) {
-        // Whoever ends the job ends what is left of its steps.
+        // Job termination cleans up the remaining steps.
         return;
     }
-    if !attempts::has(&daemon, &part.folder.reported()).await {
+    if !attempts::has(&daemon, &part.dir.reported()).await {
         flurm_base::sometimes!("a step daemon was gone before it had reported its step");
         attempts::kill_all(&daemon, (job, attempt), part.step, &part.container).await;
-        report_for_stepd(&daemon, &part.folder).await;
+        report_for_stepd(&daemon, &part.dir).await;
     }
-    attempts::put_down(&daemon, (job, attempt), &part).await;
-    remove(&daemon, &part.folder).await;
+    attempts::destroy_part(&daemon, (job, attempt), &part).await;
+    remove(&daemon, &part.dir).await;
 }
 
-async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
-    let Some(order) = attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await else {
+async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
+    let Some(order) = attempts::decoded(daemon, &dir.launch(), StepOrder::decode).await else {
         return;
     };
-    let end = attempts::decoded(daemon, &folder.end(), StepEnd::decode).await;
+    let end = attempts::decoded(daemon, &dir.end(), StepEnd::decode).await;
     let lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
-    report_step(daemon.setup(), folder, &order, &end.unwrap_or(lost)).await;
+    report_step(daemon.setup(), dir, &order, &end.unwrap_or(lost)).await;
 }
 
-/// Signals a step, or all steps of a job where the batch step is named.
+/// Signals one step, or all steps of the job if the request names the batch step.
 pub(crate) async fn signal<E: Env>(
     daemon: &NodeDaemon<E>,
-    wanted: &SignalTasks,
-    asker: Identity,
+    request: &SignalTasks,
+    caller: Identity,
 ) -> Errno {
-    let job = JobId(wanted.step_id.job_id);
+    let job = JobId(request.step_id.job_id);
     // Clients before 24.11 do not name the attempt.
     let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
-    let attempt = match wanted.step_id.sluid {
+    let attempt = match request.step_id.sluid {
         0 => live,
         sluid => Some(AttemptId(sluid)),
     };
     let Some(attempt) = attempt else { return Errno::ESLURM_INVALID_JOB_ID };
     let mut sent = Errno::ESLURMD_STEP_NOTRUNNING;
     for part in attempts::parts(daemon, job, attempt).await {
-        // What is held for others than its steps is ended with the job, and signalled by nobody.
+        // The extern step is never signalled; it ends with the job.
         let Some(step) = part.step.filter(|step| *step != EXTERN_STEP) else { continue };
-        if wanted.step_id.step_id != BATCH_STEP && !wanted.step_id.means(step) {
+        if request.step_id.step_id != BATCH_STEP && !request.step_id.means(step) {
             continue;
         }
-        if !owns(daemon, &part.folder, asker).await {
+        if !owns(daemon, &part.dir, caller).await {
             return Errno::ESLURM_USER_ID_MISSING;
         }
-        sent = signal_part(daemon, &part, wanted.signal).await;
+        sent = signal_part(daemon, &part, request.signal).await;
     }
-    let buries = matches!(wanted.signal, SIGKILL | signals::TIME_LIMIT)
-        && wanted.step_id.step_id != BATCH_STEP;
+    let revokes = matches!(request.signal, SIGKILL | signals::TIME_LIMIT)
+        && request.step_id.step_id != BATCH_STEP;
     if sent == Errno::ESLURMD_STEP_NOTRUNNING
-        && buries
-        && daemon.setup().auth().is_slurm_user(asker.uid)
+        && revokes
+        && daemon.setup().auth().is_slurm_user(caller.uid)
     {
-        bury(daemon, job, attempt, wanted.step_id.number()).await;
+        revoke(daemon, job, attempt, request.step_id.number()).await;
     }
     sent
 }
@@ -479,8 +478,8 @@ pub(crate) async fn signal<E: Env>(
 pub(crate) async fn attach<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
-    asked: Reattach,
-    asker: Identity,
+    request: Reattach,
+    caller: Identity,
     client: IpAddr,
 ) -> Reattached {
     let node_name = Some(daemon.conf().name.clone());
@@ -492,31 +491,31 @@ pub(crate) async fn attach<E: Env>(
         local_pids: Vec::new(),
         executable_names: Vec::new(),
     };
-    let job = JobId(asked.step_id.job_id);
+    let job = JobId(request.step_id.job_id);
     let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
     let Some(attempt) = live else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
     let parts = attempts::parts(daemon, job, attempt).await.into_iter();
-    let mut here = parts.filter(|part| part.step.is_some_and(|step| asked.step_id.means(step)));
+    let mut here = parts.filter(|part| part.step.is_some_and(|step| request.step_id.means(step)));
     let Some(part) = here.next() else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
-    if !attempts::has(daemon, &part.folder.launch()).await {
+    if !attempts::has(daemon, &part.dir.launch()).await {
         return refused(Errno::ESLURM_INVALID_JOB_ID);
     }
-    if !owns(daemon, &part.folder, asker).await {
-        tracing::warn!(job = job.0, "uid {} may not attach to a step", asker.uid);
+    if !owns(daemon, &part.dir, caller).await {
+        tracing::warn!(job = job.0, "uid {} may not attach to a step", caller.uid);
         return refused(EPERM);
     }
-    let of_credential = match *asked.cred {
+    let of_credential = match *request.cred {
         Credential::Signed(signed) => signed.signature.0,
         Credential::Token(token) => Some(token),
     };
     let order = AttachOrder {
         client,
-        io_ports: asked.io_port,
-        response_ports: asked.resp_port,
-        io_key: asked.io_key.or(of_credential),
+        io_ports: request.io_port,
+        response_ports: request.resp_port,
+        io_key: request.io_key.or(of_credential),
         release: release.version(),
     };
-    let socket = part.folder.socket();
+    let socket = part.dir.socket();
     let attached = match crate::stepd::socket::attach(daemon.env(), &socket, &order).await {
         Ok(attached) => attached,
         Err(text) => {
@@ -535,44 +534,44 @@ pub(crate) async fn attach<E: Env>(
     }
 }
 
-/// A step that is killed before it came must not come later.
-async fn bury<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, step: u32) {
+/// Claims the ID of a step that was killed before its launch arrived, so it never starts.
+async fn revoke<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, step: u32) {
     let live = daemon.ledger().phase(job, attempt);
     if live != Some(flurm_node::ledger::Phase::Launched) {
         return;
     }
     if let Err(error) = claim(daemon, &daemon.spool().attempt(job, attempt), step).await {
-        tracing::warn!(job = job.0, "could not note that step {step} must not come: {error}");
+        tracing::warn!(job = job.0, "could not revoke step {step}: {error}");
     }
 }
 
-/// This node's place in a step.
-pub(crate) async fn node_id<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) -> u32 {
-    let order = attempts::decoded(daemon, &folder.launch(), StepOrder::decode).await;
+/// Returns this node's index in the step.
+pub(crate) async fn node_id<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) -> u32 {
+    let order = attempts::decoded(daemon, &dir.launch(), StepOrder::decode).await;
     order.map_or(0, |order| order.node_id)
 }
 
-/// Whether what runs in a folder, a step or a batch script, is the asker's own.
+/// Returns whether the caller may access the step or batch script in `dir`.
 pub(crate) async fn owns<E: Env>(
     daemon: &NodeDaemon<E>,
-    folder: &AttemptFolder,
-    asker: Identity,
+    dir: &AttemptDir,
+    caller: Identity,
 ) -> bool {
-    if daemon.setup().auth().is_slurm_user(asker.uid) {
+    if daemon.setup().auth().is_slurm_user(caller.uid) {
         return true;
     }
-    let Ok(bytes) = attempts::record(daemon, &folder.launch()).await else {
+    let Ok(bytes) = attempts::record(daemon, &dir.launch()).await else {
         return false;
     };
     let uid = match StepOrder::is_in(&bytes) {
         true => StepOrder::decode(&bytes).map(|order| order.uid),
         false => BatchOrder::decode(&bytes).map(|order| order.uid),
     };
-    uid == Ok(asker.uid)
+    uid == Ok(caller.uid)
 }
 
 async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -> Errno {
-    if !attempts::has(daemon, &part.folder.launch()).await {
+    if !attempts::has(daemon, &part.dir.launch()).await {
         return Errno::ESLURMD_STEP_NOTRUNNING;
     }
     let container = match daemon.env().proc().container(&part.container).await {
@@ -588,20 +587,20 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
             _ => Errno::ESLURMD_STEP_NOTRUNNING,
         };
     }
-    if farewell::ends(signal) {
-        crate::stepd::socket::foretell(daemon.env(), &part.folder.socket(), signal).await;
+    if termination::ends(signal) {
+        crate::stepd::socket::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
     if signal > SIGNAL_MAX {
         let found = container.pids().await.is_ok_and(|pids| !pids.is_empty());
         if found {
-            detach::<E>(end_gently(daemon.clone(), container));
+            detach::<E>(terminate_gracefully(daemon.clone(), container));
         }
         return if found { Errno::SLURM_SUCCESS } else { crate::net::rpc::TRY_AGAIN };
     }
     match container.signal(i32::from(signal)).await {
         Ok(true) => Errno::SLURM_SUCCESS,
-        // Its tasks are about to start, or have just ended: the asker finds out by asking again.
-        Ok(false) if !attempts::has(daemon, &part.folder.end()).await => crate::net::rpc::TRY_AGAIN,
+        // The tasks are about to start or have just exited; the caller retries to find out.
+        Ok(false) if !attempts::has(daemon, &part.dir.end()).await => crate::net::rpc::TRY_AGAIN,
         Ok(false) => Errno::SLURM_SUCCESS,
         Err(error) => {
             tracing::warn!("could not signal a step: {error}");
@@ -610,8 +609,11 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
     }
 }
 
-/// SIGTERM, `KillWait`, SIGKILL: what Slurm's own signals mean.
-async fn end_gently<E: Env>(daemon: NodeDaemon<E>, container: <E::Proc as Proc>::Container) {
+/// Implements Slurm's terminating pseudo-signals: SIGTERM, `KillWait`, SIGKILL.
+async fn terminate_gracefully<E: Env>(
+    daemon: NodeDaemon<E>,
+    container: <E::Proc as Proc>::Container,
+) {
     for signal in [SIGCONT, SIGTERM] {
         if let Err(error) = container.signal(signal).await {
             tracing::warn!("could not signal a step: {error}");
@@ -624,24 +626,24 @@ async fn end_gently<E: Env>(daemon: NodeDaemon<E>, container: <E::Proc as Proc>:
 }
 
 /// Whether a signal for a job also concerns its steps.
-pub(crate) const fn concerns_steps(wanted: &SignalTasks) -> bool {
-    wanted.step_id.step_id != BATCH_STEP || wanted.flags & kill_flags::BATCH == 0
+pub(crate) const fn concerns_steps(request: &SignalTasks) -> bool {
+    request.step_id.step_id != BATCH_STEP || request.flags & kill_flags::BATCH == 0
 }
 
-/// Shows a text in the output of a batch job (`_rpc_job_notify`).
-pub(crate) async fn show_text<E: Env>(daemon: &NodeDaemon<E>, wanted: &JobNotify) -> Errno {
-    let job = JobId(wanted.step_id.job_id);
+/// Writes a message to a batch job's stderr file (`_rpc_job_notify`).
+pub(crate) async fn notify_job<E: Env>(daemon: &NodeDaemon<E>, request: &JobNotify) -> Errno {
+    let job = JobId(request.step_id.job_id);
     let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
     let Some(attempt) = live else { return Errno::ESLURM_INVALID_JOB_ID };
     let parts = attempts::parts(daemon, job, attempt).await;
     let Some(script) = parts.into_iter().find(|part| part.step.is_none()) else {
         return Errno::ESLURM_INVALID_JOB_ID;
     };
-    let text = wanted.message.as_deref().unwrap_or_default();
-    match crate::stepd::socket::say(daemon.env(), &script.folder.socket(), text).await {
+    let text = request.message.as_deref().unwrap_or_default();
+    match crate::stepd::socket::write_text(daemon.env(), &script.dir.socket(), text).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(text) => {
-            tracing::info!(job = job.0, "a text was not shown: {text}");
+            tracing::info!(job = job.0, "could not deliver a job notification: {text}");
             Errno::ESLURMD_STEP_NOTRUNNING
         }
     }

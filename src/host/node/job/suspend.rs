@@ -1,7 +1,7 @@
-//! Suspended attempts on a node: everything of them is stopped, and goes on when it may.
+//! Suspends and resumes the processes of an attempt.
 //!
-//! Orders may overtake each other. Whoever has stopped or continued an attempt looks whether that
-//! is still what it was last told to be, and does it over if not, so the latest order wins.
+//! Orders may be handled out of order. After signalling, a handler rereads the ledger and repeats
+//! if a newer order has arrived, so the latest one wins.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,30 +17,30 @@ use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 
-/// Time between SIGTSTP, which a job may act on, and SIGSTOP (slurmstepd's own).
+/// Delay between SIGTSTP, which a job can catch, and SIGSTOP; the same as in slurmstepd.
 static GRACE: Knob<Duration> = Knob::new(
     "host.node_suspend.grace",
     Duration::from_secs(2),
     Duration::from_millis(10),
     Duration::from_secs(3),
 );
-/// Rounds of SIGSTOP until no process is found that was not there before.
+/// Maximum rounds of SIGSTOP while new processes keep appearing.
 const ROUNDS_MAX: u32 = 50;
-/// Pause between two looks at a step that comes while its job is suspended.
-static LOOK_PAUSE: Knob<Duration> = Knob::new(
+/// Polling interval for a step that launches while its job is suspended.
+static POLL_INTERVAL: Knob<Duration> = Knob::new(
     "host.node_suspend.look_pause",
     Duration::from_millis(100),
     Duration::from_millis(50),
     Duration::from_millis(500),
 );
-/// Looks at it; its step daemon has started it long before.
-const LOOKS_MAX: u32 = 300;
+/// Maximum polls of such a step, far longer than its startup takes.
+const POLLS_MAX: u32 = 300;
 const SIGCONT: i32 = 18;
 const SIGSTOP: i32 = 19;
 const SIGTSTP: i32 = 20;
 
-/// Stops an attempt on this node, or lets it go on. Success means that it was done.
-pub(crate) async fn obey<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
+/// Handles a suspend or resume order. Success means that it has taken effect.
+pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
     let SuspendOrder { job, attempt, sequence, resume } = order;
     let verdict = daemon.ledger().on_pause(job, Pause { attempt, sequence, stops: !resume });
     if verdict == PauseVerdict::Stale {
@@ -55,28 +55,32 @@ pub(crate) async fn obey<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) ->
         tracing::info!(
             job = job.0,
             "{} attempt {attempt}",
-            if resume { "continuing" } else { "stopping" }
+            if resume { "resuming" } else { "suspending" }
         );
     }
-    match settle(daemon, job, attempt, verdict == PauseVerdict::Obey).await {
+    match apply_latest(daemon, job, attempt, verdict == PauseVerdict::Obey).await {
         true => Errno::SLURM_SUCCESS,
         false => TRY_AGAIN,
     }
 }
 
-/// A step was started: it is stopped too if its job is suspended.
-pub(crate) async fn stop_late_comer<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId) {
-    for _ in 0..LOOKS_MAX {
+/// Suspends a newly launched step if its job is suspended.
+pub(crate) async fn suspend_new_step<E: Env>(
+    daemon: NodeDaemon<E>,
+    job: JobId,
+    attempt: AttemptId,
+) {
+    for _ in 0..POLLS_MAX {
         let stops = daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops);
-        if !stops || settle(&daemon, job, attempt, false).await {
+        if !stops || apply_latest(&daemon, job, attempt, false).await {
             return;
         }
-        E::Rt::sleep(LOOK_PAUSE.get()).await;
+        E::Rt::sleep(POLL_INTERVAL.get()).await;
     }
 }
 
-/// Makes an attempt what it was last told to be. False while something of it is being started.
-async fn settle<E: Env>(
+/// Applies the attempt's latest order. Returns `false` while one of its parts is still starting.
+async fn apply_latest<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
@@ -86,7 +90,7 @@ async fn settle<E: Env>(
         let Some(wanted) = daemon.ledger().pause(job, attempt) else { return true };
         let done = match wanted.stops {
             true => stop(daemon, job, wanted, gently).await,
-            false => go_on(daemon, job, wanted).await,
+            false => resume_all(daemon, job, wanted).await,
         };
         if daemon.ledger().pause(job, attempt) == Some(wanted) {
             return done;
@@ -96,7 +100,7 @@ async fn settle<E: Env>(
 
 type Contained<E> = <<E as Env>::Proc as Proc>::Container;
 
-/// The containers of an attempt that have processes in them; and whether others are about to.
+/// Returns the attempt's non-empty containers, and `false` if another is about to get processes.
 async fn containers<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
@@ -105,7 +109,7 @@ async fn containers<E: Env>(
     let mut found = Vec::new();
     let mut complete = true;
     for part in attempts::parts(daemon, job, attempt).await {
-        if !attempts::has(daemon, &part.folder.launch()).await {
+        if !attempts::has(daemon, &part.dir.launch()).await {
             continue;
         }
         let Some(container) = attempts::container(daemon, job, &part.container).await else {
@@ -115,7 +119,7 @@ async fn containers<E: Env>(
         if container.pids().await.is_ok_and(|pids| !pids.is_empty()) {
             found.push(container);
         } else {
-            complete &= attempts::has(daemon, &part.folder.end()).await;
+            complete &= attempts::has(daemon, &part.dir.end()).await;
         }
     }
     (found, complete)
@@ -142,7 +146,7 @@ async fn stop<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause, gently:
     done
 }
 
-/// Stops everything in a container, also what was forked meanwhile.
+/// Stops all processes in a container, including those forked meanwhile.
 async fn stop_all<E: Env>(container: &Contained<E>, job: JobId) -> bool {
     let mut before = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
@@ -157,7 +161,7 @@ async fn stop_all<E: Env>(container: &Contained<E>, job: JobId) -> bool {
     false
 }
 
-async fn go_on<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause) -> bool {
+async fn resume_all<E: Env>(daemon: &NodeDaemon<E>, job: JobId, wanted: Pause) -> bool {
     let (containers, _) = containers(daemon, job, wanted.attempt).await;
     for container in &containers {
         signal(container, job, SIGCONT).await;

@@ -1,6 +1,5 @@
-//! A step whose processes cannot be killed within `UnkillableStepTimeout`: the site's program is told, and
-//! the node takes itself out of service (step_terminate_monitor.c). Its job keeps the node for as long as
-//! they are there.
+//! Handles processes that survive SIGKILL for `UnkillableStepTimeout` (step_terminate_monitor.c).
+//! Their job keeps its allocation until they exit.
 
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_rt::Env;
@@ -10,14 +9,13 @@ use crate::node::NodeDaemon;
 use crate::node::job::programs;
 use crate::node::job::prolog;
 
-/// Slurm's words for it (`ESLURMD_KILL_TASK_FAILED`).
+/// Slurm's drain reason (`ESLURMD_KILL_TASK_FAILED`).
 const REASON: &str = "Kill task failed";
-/// The program may take so long.
+/// Timeout of `UnkillableStepProgram`.
 const PROGRAM_TIME_MAX: Span = Span::secs(300);
 
-/// Runs `UnkillableStepProgram`, and drains this node. `step` is the step's number; `None` for the batch
-/// script.
-pub(crate) async fn tell<E: Env>(
+/// Runs `UnkillableStepProgram` and drains this node. `step` is `None` for the batch script.
+pub(crate) async fn drain_node<E: Env>(
     daemon: NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
@@ -32,7 +30,8 @@ pub(crate) async fn tell<E: Env>(
         let kind = format!("unkillable{step}");
         let of = (job, attempt, kind.as_str());
         let limit = Some(PROGRAM_TIME_MAX);
-        let status = programs::run_beside(&daemon, &program, of, environment, limit).await;
+        let status =
+            programs::run_in_own_container(&daemon, &program, of, environment, limit).await;
         tracing::info!(job = job.0, "{program} ended with status {status}");
     }
     prolog::drain(daemon, REASON).await;

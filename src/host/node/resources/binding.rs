@@ -1,10 +1,10 @@
-//! CPUs that tasks are bound to on this node, where `TaskPlugin` names task/affinity.
+//! Reads the CPU topology that tasks are bound to.
 
 use std::path::PathBuf;
 
 use flurm_base::{BitSet, Hostlist};
 use flurm_conf::{Conf, NodeConf};
-use flurm_node::binding::{Binding, Topology, Wish, bind};
+use flurm_node::binding::{BindRequest, Binding, Topology, bind};
 use flurm_node::machine;
 use flurm_rt::{Env, Fs};
 use flurm_wire::NO_VAL16;
@@ -12,17 +12,17 @@ use flurm_wire::records::{CredentialBody, LaunchTasks};
 
 use crate::node::NodeDaemon;
 
-/// Largest of the kernel's texts about processors, bytes: 1,024 of them with all their flags.
+/// Maximum size of `/proc/cpuinfo` in bytes; enough for 1,024 CPUs.
 const TEXT_MAX: usize = 8 << 20;
-/// NUMA domains that are asked for.
+/// Maximum number of NUMA domains.
 const DOMAINS_MAX: usize = 64;
-/// Bits of `TaskPluginParam` that bind where srun does not (slurm.h, `CPU_AUTO_BIND_*`).
+/// `TaskPluginParam` bits that select a default binding (slurm.h, `CPU_AUTO_BIND_*`).
 const AUTO: [(u64, u32); 3] =
     [(0x4000, bind::THREADS), (0x1_0000, bind::CORES), (0x2_0000, bind::SOCKETS)];
 /// `CR_CORE_DEFAULT_DIST_BLOCK` among `SelectTypeParameters`.
 const BLOCKS: u16 = 1 << 12;
 
-/// How this node's machine is built: what slurm.conf says of its cores, and the machine's own CPUs.
+/// Combines the core counts in slurm.conf with the machine's CPU IDs and NUMA domains.
 pub(crate) async fn load<E: Env>(env: &E, node: &NodeConf) -> Topology {
     let text = env.fs().read(&PathBuf::from("/proc/cpuinfo"), TEXT_MAX).await.unwrap_or_default();
     let mut order = machine::cpu_order(&String::from_utf8_lossy(&text));
@@ -46,12 +46,13 @@ pub(crate) async fn load<E: Env>(env: &E, node: &NodeConf) -> Topology {
     }
 }
 
-/// Whether tasks are bound here.
+/// Returns whether task/affinity is enabled.
 fn binds(conf: &Conf) -> bool {
     conf.text("TaskPlugin").split(',').any(|name| name.trim().ends_with("affinity"))
 }
 
-/// The cores of one node among those that a credential grants on all nodes, and how many it has.
+/// Returns the cores that a credential allocates on the job's node with index `node`, and that
+/// node's core count.
 fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (BitSet, u32) {
     let runs = &body.cores;
     let shapes = runs.sockets_per_node.iter().zip(&runs.cores_per_socket);
@@ -72,7 +73,7 @@ fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (BitSet, u32) {
     (cores, count)
 }
 
-/// CPUs of the cores that a step has on its node of this place, as it is told of them (`SLURM_CPUS_ON_NODE`).
+/// Returns a step's `SLURM_CPUS_ON_NODE` on the job's node with index `node`.
 pub(crate) fn step_cpus<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody, node: u32) -> u32 {
     let topology = daemon.topology();
     let each = if topology.one_thread { 1 } else { topology.threads_per_core };
@@ -80,7 +81,7 @@ pub(crate) fn step_cpus<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody, n
     u32::try_from(cores.len()).unwrap_or(u32::MAX).saturating_mul(each).max(1)
 }
 
-/// The machine's CPUs that belong to the cores of a job, or of a step, on its node of this place.
+/// Returns the kernel CPU IDs of the job's or step's cores on the job's node with index `node`.
 pub(crate) fn granted_cpus<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
@@ -92,7 +93,7 @@ pub(crate) fn granted_cpus<E: Env>(
     Binding::of_batch(topology, &cores, count).cpus(topology, 0).unwrap_or_default()
 }
 
-/// The CPUs of a batch script; empty where it is not bound.
+/// Returns the CPU affinity of a batch script; empty if unbound.
 pub(crate) fn of_batch<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody) -> BitSet {
     if !binds(&daemon.setup().conf()) {
         return BitSet::new();
@@ -101,10 +102,10 @@ pub(crate) fn of_batch<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody) ->
     granted_cpus(daemon, body, 0, false)
 }
 
-/// How a step's tasks are bound, and the CPUs of each; none where they are not.
+/// Returns a step's binding and each task's CPU affinity (empty if unbound).
 ///
 /// # Errors
-/// What is wrong with `--cpu-bind`, in words for the user.
+/// A message for the user if `--cpu-bind` cannot be satisfied.
 pub(crate) fn of_step<E: Env>(
     daemon: &NodeDaemon<E>,
     launch: &LaunchTasks,
@@ -128,7 +129,7 @@ pub(crate) fn of_step<E: Env>(
     let topology = daemon.topology();
     let binding = Binding::of_step(
         topology,
-        &Wish {
+        &BindRequest {
             kind: kind | usual,
             list: launch.cpu_bind.clone(),
             tasks,

@@ -1,5 +1,4 @@
-//! What jobs and their parts are held to on this node, where `TaskPlugin` names task/cgroup and
-//! cgroup.conf(5) wants it: memory, cores, device files.
+//! Loads this node's cgroup constraints from cgroup.conf(5).
 
 use std::path::Path;
 
@@ -13,45 +12,45 @@ use crate::node::NodeDaemon;
 use crate::node::resources::binding;
 use crate::node::resources::gres::{self, DeviceFile, NodeGres};
 
-/// The rules of this node.
+/// A node's cgroup constraints. The default constrains nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rules {
+pub(crate) struct CgroupRules {
     conf: CgroupConf,
     devices: Vec<DeviceFile>,
 }
 
-impl Rules {
-    /// Whether jobs see only their own devices, so that these count from 0 for them.
-    pub(crate) fn closes_devices(&self) -> bool {
+impl CgroupRules {
+    /// Returns whether `ConstrainDevices` is set. Jobs then number their own devices from 0.
+    pub(crate) fn constrains_devices(&self) -> bool {
         self.conf.constrain_devices
     }
 }
 
-/// Reads the rules; there are none without task/cgroup.
+/// Reads cgroup.conf if task/cgroup is enabled.
 pub(crate) async fn load<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Conf,
     gres: &NodeGres,
-) -> Result<Rules, String> {
+) -> Result<CgroupRules, String> {
     if !conf.text("TaskPlugin").split(',').any(|name| name.trim().ends_with("cgroup")) {
-        return Ok(Rules::default());
+        return Ok(CgroupRules::default());
     }
     let cgroup = read_cgroup_conf(env, conf_path).await?;
     for warning in &cgroup.warnings {
         tracing::warn!("{warning}");
     }
     let devices = if cgroup.constrain_devices { gres.files.clone() } else { Vec::new() };
-    Ok(Rules { conf: (*cgroup).clone(), devices })
+    Ok(CgroupRules { conf: (*cgroup).clone(), devices })
 }
 
-/// What a batch script and its job are held to.
+/// Returns the limits of a batch script and its job.
 pub(crate) fn of_batch<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody) -> CgroupLimits {
     // The script runs on the first node of its job.
     of_extern_step(daemon, body, 0)
 }
 
-/// What a step and its job are held to, which have these places among their nodes.
+/// Returns the limits of a step and its job. `in_job` is this node's index in the job.
 pub(crate) fn of_step<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
@@ -66,11 +65,11 @@ pub(crate) fn of_step<E: Env>(
         part.cpus = binding::granted_cpus(daemon, body, in_job, true);
     }
     part.closed_devices =
-        closed(&rules, |plugin_id| gres::devices_of_step(body, in_job, plugin_id));
+        denied_files(&rules, |plugin_id| gres::devices_of_step(body, in_job, plugin_id));
     CgroupLimits { job, part }
 }
 
-/// What is started outside of steps is held to what its job has.
+/// Returns the limits of the extern step, which are those of its job.
 pub(crate) fn of_extern_step<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
@@ -78,7 +77,7 @@ pub(crate) fn of_extern_step<E: Env>(
 ) -> CgroupLimits {
     let job = of_job(daemon, body, in_job);
     let devices = |plugin_id| gres::devices_of_job(body, in_job, plugin_id);
-    let part = Bounds { closed_devices: closed(&daemon.rules(), devices), ..job.clone() };
+    let part = Bounds { closed_devices: denied_files(&daemon.rules(), devices), ..job.clone() };
     CgroupLimits { job, part }
 }
 
@@ -93,8 +92,8 @@ fn of_job<E: Env>(daemon: &NodeDaemon<E>, body: &CredentialBody, in_job: usize) 
     bounds
 }
 
-/// The files of devices that somebody does not have.
-fn closed(rules: &Rules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
+/// Returns the files of the devices that are not allocated.
+fn denied_files(rules: &CgroupRules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
     if !rules.conf.constrain_devices {
         return Vec::new();
     }
@@ -103,10 +102,10 @@ fn closed(rules: &Rules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
     others.map(|file| file.path.clone()).collect()
 }
 
-/// Holds a part of a job, and the job as a whole, before anything is started there. What the machine
-/// cannot hold is said in the log, and the job runs all the same.
+/// Applies cgroup limits to a part and to its job (`scope`) before any process starts. A failure is
+/// logged and the job runs unconstrained.
 pub(crate) async fn hold<E: Env>(env: &E, scope: &str, part: &str, holds: &CgroupLimits) {
-    // The part first: while it is there nobody clears its job's container away.
+    // The part first: its container keeps the job's from being removed.
     for (name, bounds) in [(part, &holds.part), (scope, &holds.job)] {
         if bounds.is_none() {
             continue;
@@ -116,7 +115,7 @@ pub(crate) async fn hold<E: Env>(env: &E, scope: &str, part: &str, holds: &Cgrou
             Err(error) => Err(error),
         };
         if let Err(error) = held {
-            tracing::warn!("{name} is not held to what it was given: {error}");
+            tracing::warn!("could not apply cgroup limits to {name}: {error}");
         }
     }
 }
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_devices_that_others_have_are_closed() {
+    fn unallocated_device_files_are_denied() {
         let text =
             "Name=gpu Type=b File=/dev/b[0-1]\nName=gpu Type=a File=/dev/a0\nName=net Count=2\n";
         let slurm = "GresTypes=gpu,net\nNodeName=n1 Gres=gpu:a:1,gpu:b:2,net:2";
@@ -138,12 +137,12 @@ mod tests {
         assert_eq!(short, [(0, "/dev/a0"), (1, "/dev/b0"), (2, "/dev/b1")]);
         let text = "ConstrainDevices=yes".to_owned();
         let conf = CgroupConf::parse(&|_| Ok(text.clone()), "cgroup.conf").unwrap();
-        let rules = Rules { conf, devices };
+        let rules = CgroupRules { conf, devices };
         let gpu = gres_plugin_id("gpu");
         let has = |own: &'static [u32]| move |id| if id == gpu { own.to_vec() } else { Vec::new() };
-        assert_eq!(closed(&rules, has(&[1])), ["/dev/a0", "/dev/b1"]);
-        assert_eq!(closed(&rules, has(&[0, 1, 2])), [""; 0]);
-        let free = Rules { conf: CgroupConf::default(), ..rules };
-        assert_eq!(closed(&free, has(&[])), [""; 0]);
+        assert_eq!(denied_files(&rules, has(&[1])), ["/dev/a0", "/dev/b1"]);
+        assert_eq!(denied_files(&rules, has(&[0, 1, 2])), [""; 0]);
+        let free = CgroupRules { conf: CgroupConf::default(), ..rules };
+        assert_eq!(denied_files(&free, has(&[])), [""; 0]);
     }
 }

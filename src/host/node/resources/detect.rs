@@ -1,7 +1,7 @@
-//! Asks a machine's drivers for its GPUs (`AutoDetect` in gres.conf).
+//! GPU detection (`AutoDetect` in gres.conf).
 //!
-//! NVIDIA's library is opened by a program of its own, `flurmgpu`, so that whatever it does, the node
-//! daemon does not do it. What cannot be found is said in the log, and the node has what is configured.
+//! NVML is loaded in a separate process, `flurmgpu`, to isolate the node daemon from it. A failure
+//! is logged and leaves the node with its configured GPUs.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,16 +11,16 @@ use flurm_node::gpus::{self, GPUS_MAX, Gpu};
 use flurm_rt::{AsyncRuntime, Child, Env, Fs, Output, Proc, Spawn, Standard};
 use tokio::io::AsyncReadExt;
 
-/// What a driver may say about one GPU, or all of them.
+/// Maximum size of a driver file or of the output of `flurmgpu`, bytes.
 const TEXT_MAX: usize = 64 << 10;
-/// How long the library may take: a driver that wakes up takes seconds.
-const ASKED_MAX: Duration = Duration::from_secs(30);
+/// Timeout of `flurmgpu`. Initializing an idle driver takes seconds.
+const NVML_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The machine's GPUs. `root` is where its file systems are mounted.
+/// Detects the machine's GPUs. `root` is the parent of `proc` and `sys`.
 pub(crate) async fn gpus<E: Env>(env: &E, detect: Detect, root: &Path, program: &Path) -> Vec<Gpu> {
     match detect {
         Detect::Off => Vec::new(),
-        Detect::Nvml => match ask(env, program).await {
+        Detect::Nvml => match query_nvml(env, program).await {
             Ok(text) => gpus::of_lines(&text),
             Err(text) => {
                 tracing::error!("AutoDetect=nvml found no GPUs: {text}");
@@ -37,12 +37,12 @@ async fn text<E: Env>(env: &E, path: PathBuf) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Names in a folder, in their order; none where it is not there.
-async fn names<E: Env>(env: &E, folder: &Path) -> Vec<String> {
-    let entries = match env.fs().list(folder).await {
+/// Lists a directory in numeric order; empty if it is unreadable.
+async fn names<E: Env>(env: &E, dir: &Path) -> Vec<String> {
+    let entries = match env.fs().list(dir).await {
         Ok(entries) => entries,
         Err(error) => {
-            tracing::error!("AutoDetect found no GPUs: {}: {error}", folder.display());
+            tracing::error!("AutoDetect found no GPUs: {}: {error}", dir.display());
             return Vec::new();
         }
     };
@@ -53,10 +53,10 @@ async fn names<E: Env>(env: &E, folder: &Path) -> Vec<String> {
 }
 
 async fn nvidia<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
-    let folder = root.join("proc/driver/nvidia/gpus");
+    let dir = root.join("proc/driver/nvidia/gpus");
     let mut found = Vec::new();
-    for bus in names(env, &folder).await {
-        let information = text(env, folder.join(&bus).join("information")).await;
+    for bus in names(env, &dir).await {
+        let information = text(env, dir.join(&bus).join("information")).await;
         let device = root.join("sys/bus/pci/devices").join(&bus);
         let cpus = text(env, device.join("local_cpulist")).await;
         found.extend(gpus::of_nvidia(&information, &cpus));
@@ -65,11 +65,11 @@ async fn nvidia<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
 }
 
 async fn amd<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
-    let folder = root.join("sys/class/drm");
+    let dir = root.join("sys/class/drm");
     let mut found = Vec::new();
-    let all = names(env, &folder).await;
+    let all = names(env, &dir).await;
     for render in all.iter().filter(|name| name.starts_with("renderD")) {
-        let device = folder.join(render).join("device");
+        let device = dir.join(render).join("device");
         let vendor = text(env, device.join("vendor")).await;
         let product = text(env, device.join("product_name")).await;
         let cpus = text(env, device.join("local_cpulist")).await;
@@ -78,8 +78,8 @@ async fn amd<E: Env>(env: &E, root: &Path) -> Vec<Gpu> {
     found
 }
 
-/// Runs `flurmgpu`: what it printed, or why it found nothing.
-async fn ask<E: Env>(env: &E, program: &Path) -> Result<String, String> {
+/// Runs `flurmgpu` and returns its output.
+async fn query_nvml<E: Env>(env: &E, program: &Path) -> Result<String, String> {
     let spawn = Spawn {
         environment: vec!["PATH=/usr/bin:/bin".into()],
         stdout: Output::Pipe,
@@ -89,16 +89,17 @@ async fn ask<E: Env>(env: &E, program: &Path) -> Result<String, String> {
     let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
     let pipe = child.take_pipe(Standard::Output);
     let ended = async {
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         if let Some(pipe) = pipe {
-            pipe.take(TEXT_MAX as u64).read_to_end(&mut said).await.map_err(failed)?;
+            pipe.take(TEXT_MAX as u64).read_to_end(&mut output).await.map_err(failed)?;
         }
         let status = child.wait().await.map_err(failed)?;
-        let said = String::from_utf8_lossy(&said).into_owned();
-        if status.0 == 0 { Ok(said) } else { Err(said.trim().to_owned()) }
+        let output = String::from_utf8_lossy(&output).into_owned();
+        if status.0 == 0 { Ok(output) } else { Err(output.trim().to_owned()) }
     };
-    let late = || Err(format!("{} ran longer than {} s", program.display(), ASKED_MAX.as_secs()));
-    E::Rt::timeout(ASKED_MAX, Box::pin(ended)).await.unwrap_or_else(|_| late())
+    let late =
+        || Err(format!("{} timed out after {} s", program.display(), NVML_TIMEOUT.as_secs()));
+    E::Rt::timeout(NVML_TIMEOUT, Box::pin(ended)).await.unwrap_or_else(|_| late())
 }
 
 #[cfg(test)]
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gpus_are_found_where_their_drivers_tell_of_them() {
+    async fn gpus_are_detected_from_driver_files() {
         let env = Tokio::new();
         let root = std::env::temp_dir().join(format!("flurm-gpus-{}", std::process::id()));
         for (path, text) in [

@@ -1,5 +1,5 @@
-//! The energy of this node (`AcctGatherEnergyType=acct_gather_energy/rapl`): of the machine while a step
-//! runs, as in Slurm, not of the step alone.
+//! Samples this node's energy counters (`acct_gather_energy/rapl`). As in Slurm, a step is charged
+//! the whole node's energy while it runs.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,16 +10,16 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _};
 use flurm_wire::records::Energy;
 
 use crate::node::NodeDaemon;
-use crate::spool::{AttemptFolder, RECORD_MAX};
+use crate::spool::{AttemptDir, RECORD_MAX};
 
-/// Often enough that no counter begins again twice in between: a processor at its limit takes minutes.
+/// Short enough that no counter wraps twice; at full power a wrap takes minutes.
 const READ_EVERY: Duration = Duration::from_secs(60);
-/// Zones that are looked at.
+/// Maximum number of powercap zones.
 const ZONES_MAX: usize = 1_024;
 /// Largest file of a counter, bytes.
 const TEXT_MAX: usize = 256;
 
-/// The meter of a node daemon, if its node has one.
+/// The node's energy meter, and whether it is active.
 pub(crate) struct Gauge<E: Env> {
     meter: <E::Rt as AsyncRuntime>::Mutex<Meter>,
     works: AtomicBool,
@@ -32,7 +32,7 @@ impl<E: Env> Default for Gauge<E> {
     }
 }
 
-/// Reads the counters for as long as the daemon lives.
+/// Samples the counters periodically and persists the total.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     if !daemon.setup().gathers_energy() {
         return;
@@ -41,15 +41,12 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     if let Ok(bytes) = fs.read(&path, RECORD_MAX).await {
         match Meter::decode(&bytes) {
             Ok(meter) => *daemon.gauge().meter.lock().await = meter,
-            Err(text) => tracing::warn!("energy is counted anew: {}: {text}", path.display()),
+            Err(text) => tracing::warn!("resetting the energy meter: {}: {text}", path.display()),
         }
     }
-    let folder = daemon.setup().energy_counters();
-    if counters(&daemon, &folder).await.is_empty() {
-        tracing::error!(
-            "energy cannot be measured: no counter of a processor in {}",
-            folder.display()
-        );
+    let dir = daemon.setup().energy_counters();
+    if counters(&daemon, &dir).await.is_empty() {
+        tracing::error!("energy cannot be measured: no RAPL counter in {}", dir.display());
         return;
     }
     daemon.gauge().works.store(true, Ordering::Release);
@@ -62,24 +59,24 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     }
 }
 
-/// What the node has used, as of now; `None` where nothing is measured.
+/// Takes a sample; `None` if energy is not measured.
 pub(crate) async fn now<E: Env>(daemon: &NodeDaemon<E>) -> Option<Energy> {
     Some(read(daemon).await?.energy(daemon.started()))
 }
 
-/// Writes down where the meter stands when something begins in this folder.
-pub(crate) async fn mark<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) {
+/// Stores the meter reading at the start of a step.
+pub(crate) async fn mark<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
     let Some(meter) = read(daemon).await else { return };
     let text = meter.total().to_string();
-    if let Err(error) = daemon.env().fs().put(&folder.energy(), text.as_bytes(), 0o600).await {
-        tracing::warn!("the energy of a step will not be known: {error}");
+    if let Err(error) = daemon.env().fs().put(&dir.energy(), text.as_bytes(), 0o600).await {
+        tracing::warn!("could not record a step's initial energy reading: {error}");
     }
 }
 
-/// Joules since that was written; `None` where it was not.
-pub(crate) async fn since<E: Env>(daemon: &NodeDaemon<E>, folder: &AttemptFolder) -> Option<u64> {
+/// Returns the joules used since [`mark`]; `None` without a stored reading.
+pub(crate) async fn since<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) -> Option<u64> {
     let meter = read(daemon).await?;
-    let text = daemon.env().fs().read(&folder.energy(), TEXT_MAX).await.ok()?;
+    let text = daemon.env().fs().read(&dir.energy(), TEXT_MAX).await.ok()?;
     Some(joules(std::str::from_utf8(&text).ok()?.parse().ok()?, meter.total()))
 }
 
@@ -93,11 +90,11 @@ async fn read<E: Env>(daemon: &NodeDaemon<E>) -> Option<Meter> {
     Some(meter.clone())
 }
 
-async fn counters<E: Env>(daemon: &NodeDaemon<E>, folder: &Path) -> Vec<Counter> {
+async fn counters<E: Env>(daemon: &NodeDaemon<E>, dir: &Path) -> Vec<Counter> {
     let fs = daemon.env().fs();
     let mut counters = Vec::new();
-    for zone in fs.list(folder).await.unwrap_or_default().into_iter().take(ZONES_MAX) {
-        let file = |name: &str| -> PathBuf { folder.join(&zone.name).join(name) };
+    for zone in fs.list(dir).await.unwrap_or_default().into_iter().take(ZONES_MAX) {
+        let file = |name: &str| -> PathBuf { dir.join(&zone.name).join(name) };
         let text = async |name: &str| -> Option<String> {
             let bytes = fs.read(&file(name), TEXT_MAX).await.ok()?;
             Some(String::from_utf8_lossy(&bytes).trim().to_owned())

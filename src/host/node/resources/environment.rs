@@ -1,4 +1,4 @@
-//! Variables that tasks find with some releases only: they are told those of their client's release.
+//! Environment variables that depend on the client's Slurm release.
 
 use flurm_base::Time;
 use flurm_node::batch::end_told;
@@ -10,25 +10,25 @@ use flurm_wire::token::sluid_text;
 
 use crate::node::NodeDaemon;
 
-/// What select plugin and protocol a cluster has, for clients of 22.05 and 23.02 within its jobs.
+/// Protocol version and select plugin ID in `SLURM_WORKING_CLUSTER`, for 22.05 and 23.02 clients.
 const WORKING_CLUSTER_TAIL: &str = "9728:109";
 
-/// For a batch script.
+/// Returns the variables of a batch script.
 pub(crate) fn of_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     launch: &BatchJobLaunch,
     body: &CredentialBody,
 ) -> Vec<String> {
-    let told = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
-    let client = told.and_then(|told| Release::from_version(told.parse().ok()?));
+    let version = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
+    let client = version.and_then(|version| Release::from_version(version.parse().ok()?));
     let client = client.unwrap_or(Release::OLDEST);
     let mut entries = Vec::new();
     if client < Release::V23_11 {
         let cluster = daemon.setup().conf().cluster_name.clone();
         let (address, port) = daemon.setup().first_controller();
         entries.push("SLURM_NODE_ALIASES=(null)".to_owned());
-        let place = format!("{cluster}:{address}:{port}:{WORKING_CLUSTER_TAIL}");
-        entries.push(format!("SLURM_WORKING_CLUSTER={place}"));
+        let value = format!("{cluster}:{address}:{port}:{WORKING_CLUSTER_TAIL}");
+        entries.push(format!("SLURM_WORKING_CLUSTER={value}"));
     }
     if client >= Release::V23_02 {
         entries.extend(licenses(body));
@@ -38,14 +38,14 @@ pub(crate) fn of_batch<E: Env>(
     }
     if client >= Release::V26_05 {
         entries.push(format!("SLURM_JOB_SLUID={}", sluid_text(body.step_id.sluid)));
-        // The number of the batch step, as signed.
+        // The batch step's ID as a signed integer.
         entries.extend(["SLURM_STEP_ID=-5".to_owned(), "SLURM_STEPID=-5".to_owned()]);
     }
     entries
 }
 
-/// For the tasks of a step; all end together where one lacks memory, or not.
-pub(crate) fn of_step(client: Release, body: &CredentialBody, ends_together: bool) -> Vec<String> {
+/// Returns the variables of a step's tasks.
+pub(crate) fn of_step(client: Release, body: &CredentialBody, oom_kill_step: bool) -> Vec<String> {
     let mut entries = Vec::new();
     if client >= Release::V23_02 {
         let start = Time::from_secs(body.job_start_time.0);
@@ -55,7 +55,7 @@ pub(crate) fn of_step(client: Release, body: &CredentialBody, ends_together: boo
         entries.extend(licenses(body));
     }
     if client >= Release::V24_11 {
-        entries.push(out_of_memory(ends_together));
+        entries.push(out_of_memory(oom_kill_step));
     }
     entries
 }
@@ -65,6 +65,6 @@ fn licenses(body: &CredentialBody) -> Option<String> {
     Some(format!("SLURM_JOB_LICENSES={licenses}"))
 }
 
-fn out_of_memory(ends_together: bool) -> String {
-    format!("SLURM_OOM_KILL_STEP={}", u8::from(ends_together))
+fn out_of_memory(oom_kill_step: bool) -> String {
+    format!("SLURM_OOM_KILL_STEP={}", u8::from(oom_kill_step))
 }

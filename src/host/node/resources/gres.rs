@@ -1,4 +1,4 @@
-//! Generic resources of a node: what gres.conf says it has, and what tasks are told of theirs.
+//! Loads this node's GRES from gres.conf and GPU detection.
 
 use std::path::{Path, PathBuf};
 
@@ -21,9 +21,9 @@ use crate::conf_files::read_gres_conf;
 use crate::node::NodeDaemon;
 use crate::node::resources::detect;
 
-/// The name whose devices tasks are told by variables.
+/// GRES name of GPUs.
 const GPU: &str = "gpu";
-/// What libraries of different makers look at, and the flags of gres.conf(5) that choose among them.
+/// Each vendor's device selection variable, and the gres.conf(5) flag that enables it.
 const GPU_VARIABLES: [(&str, &str); 4] = [
     ("CUDA_VISIBLE_DEVICES", "nvidia_gpu_env"),
     ("GPU_DEVICE_ORDINAL", "opencl_env"),
@@ -34,27 +34,27 @@ const GPU_VARIABLES: [(&str, &str); 4] = [
 /// A device file of a generic resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceFile {
-    /// What Slurm has for the resource's name.
+    /// Slurm's hash of the GRES name.
     pub(crate) plugin_id: u32,
-    /// The device's number among those of that name.
+    /// Device index within that GRES name.
     pub(crate) number: u32,
     pub(crate) path: String,
 }
 
-/// What a node has of generic resources.
+/// The GRES of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeGres {
-    /// As it registers them.
+    /// Records sent at registration.
     pub(crate) records: Vec<GresNodeRecord>,
-    /// As controllers number them.
+    /// Devices, indexed as the controllers index them.
     parts: Vec<GresPart>,
     pub(crate) files: Vec<DeviceFile>,
-    /// Those that tell tasks of their GPUs.
+    /// Enabled entries of [`GPU_VARIABLES`].
     variables: Vec<&'static str>,
 }
 
-/// What a node has: lines of gres.conf, GPUs that its drivers tell of, or what slurm.conf promises where
-/// those do not speak of it. `programs` is the folder of this daemon's own programs.
+/// Combines gres.conf, detected GPUs and the counts in slurm.conf. `programs` is the directory of
+/// `flurmgpu`.
 pub(crate) async fn load<E: Env>(
     env: &E,
     conf_path: &Path,
@@ -74,18 +74,18 @@ pub(crate) async fn load<E: Env>(
     if detect != Detect::Off {
         let root = PathBuf::from("/");
         let found = detect::gpus(env, detect, &root, &programs.join("flurmgpu")).await;
-        tracing::info!("{} GPUs were found by AutoDetect", found.len());
-        let promised = promised(node).into_iter().filter(|part| part.name == GPU);
-        let promised: Vec<_> = promised.map(|part| (part.kind, part.count)).collect();
+        tracing::info!("AutoDetect found {} GPUs", found.len());
+        let configured = configured(node).into_iter().filter(|part| part.name == GPU);
+        let configured: Vec<_> = configured.map(|part| (part.kind, part.count)).collect();
         let written = lines.len();
-        gpus::merge(&mut lines, &promised, &found, topology);
+        gpus::merge(&mut lines, &configured, &found, topology);
         let flag = if detect == Detect::Rsmi { "amd_gpu_env" } else { "nvidia_gpu_env" };
         lines[written..].iter_mut().for_each(|line| line.flags.push(flag.to_owned()));
     }
     NodeGres::of(lines, node)
 }
 
-fn promised(node: &NodeConf) -> Vec<GresPart> {
+fn configured(node: &NodeConf) -> Vec<GresPart> {
     GresPart::of_node(node.gres.as_deref(), None)
 }
 
@@ -105,27 +105,29 @@ fn record(line: &GresLine, node: &NodeConf, count: u64, flags: u32) -> GresNodeR
 }
 
 impl NodeGres {
+    /// Combines a node's gres.conf lines with its `Gres` in slurm.conf.
+    ///
     /// # Errors
-    /// What of gres.conf cannot be, in words.
+    /// A shared GRES has no GPU device files.
     fn of(mut lines: Vec<GresLine>, node: &NodeConf) -> Result<Self, String> {
-        let promised = promised(node);
-        let place = |line: &GresLine| {
+        let configured = configured(node);
+        let index = |line: &GresLine| {
             let like = |part: &GresPart| {
                 part.name == line.name && (part.kind.is_none() || part.kind == line.kind)
             };
-            promised.iter().position(like).unwrap_or(usize::MAX)
+            configured.iter().position(like).unwrap_or(usize::MAX)
         };
         // Controllers number devices in the order of slurm.conf.
-        lines.sort_by_key(place);
+        lines.sort_by_key(index);
         let mut all = Self { variables: variables_of(&lines), ..Self::default() };
         for line in lines.iter().filter(|line| !is_shared_gres(&line.name)) {
             all.records.push(record(line, node, line.count, 0));
             all.add_files(line);
         }
-        for part in &promised {
+        for part in &configured {
             let is_known = lines.iter().any(|line| line.name == part.name);
             if is_shared_gres(&part.name) {
-                all.share(&lines, part, node)?;
+                all.add_shared(&lines, part, node)?;
             } else if !is_known {
                 let line = GresLine { kind: part.kind.clone(), ..named(&part.name) };
                 all.records.push(record(&line, node, part.count, 0));
@@ -149,8 +151,8 @@ impl NodeGres {
         }
     }
 
-    /// Something that GPUs are shared by: so many of it belong to each of them.
-    fn share(
+    /// Adds a shared GRES (`mps`, `shard`), dividing its count among the GPUs.
+    fn add_shared(
         &mut self,
         lines: &[GresLine],
         part: &GresPart,
@@ -194,52 +196,61 @@ impl NodeGres {
         Ok(())
     }
 
-    /// How many of something belong to a device.
+    /// Returns the count of a shared GRES on one device.
     fn amount(&self, name: &str, number: u32) -> u64 {
         let devices = self.parts.iter().filter(|part| part.name == name).flat_map(|p| &p.devices);
         devices.filter(|device| device.number == number).map(|device| device.amount).sum()
     }
 
-    /// What tells a job or a step of these GPUs.
-    fn variables(&self, own: &str, count: u64, devices: &[u32], alone: bool) -> Vec<String> {
+    /// Returns the GPU variables of a job or step.
+    fn variables(&self, own: &str, count: u64, devices: &[u32], constrained: bool) -> Vec<String> {
         let mut all = vec![format!("SLURM_GPUS_ON_NODE={count}")];
         if !devices.is_empty() {
-            let places: Vec<usize> = (0..devices.len()).collect();
-            all.extend(self.visible(own, devices, &places, alone));
+            let indices: Vec<usize> = (0..devices.len()).collect();
+            all.extend(self.visible(own, devices, &indices, constrained));
         }
         all
     }
 
-    /// What makes some of the GPUs of a step seen, by their places among them.
-    fn visible(&self, own: &str, devices: &[u32], places: &[usize], alone: bool) -> Vec<String> {
-        let known = list(places.iter().map(|at| devices[*at].to_string()));
-        let seen = if alone { list(places.iter().map(usize::to_string)) } else { known.clone() };
+    /// Returns the variables that expose the given indices of `devices`.
+    fn visible(
+        &self,
+        own: &str,
+        devices: &[u32],
+        indices: &[usize],
+        constrained: bool,
+    ) -> Vec<String> {
+        let known = list(indices.iter().map(|at| devices[*at].to_string()));
+        let seen =
+            if constrained { list(indices.iter().map(usize::to_string)) } else { known.clone() };
         let seen = self.variables.iter().map(|name| format!("{name}={seen}"));
         std::iter::once(format!("{own}={known}")).chain(seen).collect()
     }
 
-    /// The variables of whoever has what a credential says.
-    fn words<'a>(
+    /// Returns the GRES variables for a credential's allocation on one node. `own` is
+    /// `SLURM_JOB_GPUS` or `SLURM_STEP_GPUS`; `constrained` renumbers devices from 0.
+    fn entries<'a>(
         &self,
         own: &str,
         states: impl Iterator<Item = State<'a>> + Clone,
         node: usize,
-        alone: bool,
+        constrained: bool,
     ) -> Vec<String> {
         let mut all = Vec::new();
         for name in [GPU, "mps", "shard"] {
-            let share = share(states.clone(), node, gres_plugin_id(name));
-            if share.count == 0 {
+            let allocation = allocation(states.clone(), node, gres_plugin_id(name));
+            if allocation.count == 0 {
                 continue;
             }
-            let gpus = if name == GPU { share.count } else { share.devices.len() as u64 };
-            all.extend(self.variables(own, gpus, &share.devices, alone));
+            let gpus = if name == GPU { allocation.count } else { allocation.devices.len() as u64 };
+            all.extend(self.variables(own, gpus, &allocation.devices, constrained));
             if name == "shard" {
-                all.push(format!("SLURM_SHARDS_ON_NODE={}", share.count));
+                all.push(format!("SLURM_SHARDS_ON_NODE={}", allocation.count));
             }
             if name == "mps" {
-                let whole = share.devices.first().map_or(0, |device| self.amount(name, *device));
-                let percent = (share.count * 100).checked_div(whole).unwrap_or(0).max(1);
+                let whole =
+                    allocation.devices.first().map_or(0, |device| self.amount(name, *device));
+                let percent = (allocation.count * 100).checked_div(whole).unwrap_or(0).max(1);
                 all.push(format!("CUDA_MPS_ACTIVE_THREAD_PERCENTAGE={percent}"));
             }
         }
@@ -247,8 +258,8 @@ impl NodeGres {
     }
 }
 
-fn list(words: impl Iterator<Item = String>) -> String {
-    words.collect::<Vec<_>>().join(",")
+fn list(entries: impl Iterator<Item = String>) -> String {
+    entries.collect::<Vec<_>>().join(",")
 }
 
 fn named(name: &str) -> GresLine {
@@ -264,7 +275,7 @@ fn named(name: &str) -> GresLine {
     }
 }
 
-/// The variables that lines choose; all where none does.
+/// Returns the variables that the lines' flags enable; all if there are no such flags.
 fn variables_of(lines: &[GresLine]) -> Vec<&'static str> {
     let gpus = || lines.iter().filter(|line| line.name == GPU);
     if gpus().any(|line| line.has("no_gpu_env")) {
@@ -275,7 +286,7 @@ fn variables_of(lines: &[GresLine]) -> Vec<&'static str> {
     if chosen.is_empty() { GPU_VARIABLES.map(|(name, _)| name).to_vec() } else { chosen }
 }
 
-/// What a node registers of its generic resources.
+/// Encodes the GRES for the node's registration.
 pub(crate) fn registered<E: Env>(daemon: &NodeDaemon<E>) -> Mem {
     let gres = daemon.gres();
     if gres.records.is_empty() {
@@ -288,29 +299,33 @@ pub(crate) fn registered<E: Env>(daemon: &NodeDaemon<E>) -> Mem {
     Mem(writer.into_bytes())
 }
 
-/// Devices and their number on one node of a job.
-struct Share {
+/// Allocation of one GRES on one node.
+struct Allocation {
     count: u64,
     devices: Vec<u32>,
 }
 
-/// What a credential says of one name: Slurm's number for it, counts and devices of each node.
+/// One GRES in a credential: plugin ID, counts by node, device bitmaps by node.
 type State<'a> = (u32, Option<&'a Vec<u64>>, Option<&'a Vec<Option<Bits>>>);
 
-/// All that a credential gives of one name on a node of the job, by its place.
-fn share<'a>(states: impl Iterator<Item = State<'a>>, node: usize, plugin_id: u32) -> Share {
-    let mut share = Share { count: 0, devices: Vec::new() };
+/// Sums the allocation of one GRES on the job's node with index `node`.
+fn allocation<'a>(
+    states: impl Iterator<Item = State<'a>>,
+    node: usize,
+    plugin_id: u32,
+) -> Allocation {
+    let mut allocation = Allocation { count: 0, devices: Vec::new() };
     for (_, counts, bits) in states.filter(|(id, ..)| *id == plugin_id) {
         let count = counts.and_then(|counts| counts.get(node)).copied().unwrap_or(0);
-        share.count = share.count.saturating_add(count);
+        allocation.count = allocation.count.saturating_add(count);
         let bits = bits.and_then(|bits| bits.get(node)).and_then(Option::as_ref);
-        share.devices.extend(bits.into_iter().flat_map(Bits::iter));
+        allocation.devices.extend(bits.into_iter().flat_map(Bits::iter));
     }
-    share.devices.sort_unstable();
+    allocation.devices.sort_unstable();
     if flurm_base::planted::is("host_numbers_devices_anew") {
-        share.devices = (0..).take(share.devices.len()).collect();
+        allocation.devices = (0..).take(allocation.devices.len()).collect();
     }
-    share
+    allocation
 }
 
 fn states_of_job(body: &CredentialBody) -> impl Iterator<Item = State<'_>> + Clone {
@@ -327,13 +342,13 @@ fn states_of_step(body: &CredentialBody) -> impl Iterator<Item = State<'_>> + Cl
     })
 }
 
-/// The devices of one name that somebody has on a node: who has a part of a GPU has its file too.
+/// Returns the allocated devices of one GRES. A share of a GPU gives access to that GPU.
 fn devices<'a>(
     states: impl Iterator<Item = State<'a>> + Clone,
     node: usize,
     plugin_id: u32,
 ) -> Vec<u32> {
-    let of = |id: u32| share(states.clone(), node, id).devices;
+    let of = |id: u32| allocation(states.clone(), node, id).devices;
     let mut all = of(plugin_id);
     if plugin_id == gres_plugin_id(GPU) {
         all.extend(["mps", "shard"].into_iter().flat_map(|name| of(gres_plugin_id(name))));
@@ -341,29 +356,28 @@ fn devices<'a>(
     all
 }
 
-/// The devices of one name that a job has on one of its nodes.
+/// Returns a job's devices of one GRES on one of its nodes.
 pub(crate) fn devices_of_job(body: &CredentialBody, node: usize, plugin_id: u32) -> Vec<u32> {
     devices(states_of_job(body), node, plugin_id)
 }
 
-/// The devices of one name that a step has on one of its job's nodes.
+/// Returns a step's devices of one GRES on one of its job's nodes.
 pub(crate) fn devices_of_step(body: &CredentialBody, node: usize, plugin_id: u32) -> Vec<u32> {
     devices(states_of_step(body), node, plugin_id)
 }
 
-/// The variables of a job's script (`own` is `SLURM_JOB_GPUS`). Where other devices are closed to it,
-/// libraries find its own as the first ones.
+/// Returns the GRES variables of a batch script.
 pub(crate) fn of_job<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
     node: usize,
 ) -> Vec<String> {
-    let alone = daemon.rules().closes_devices();
-    daemon.gres().words("SLURM_JOB_GPUS", states_of_job(body), node, alone)
+    let constrained = daemon.rules().constrains_devices();
+    daemon.gres().entries("SLURM_JOB_GPUS", states_of_job(body), node, constrained)
 }
 
-/// What Prolog and Epilog are told of a job, its GPUs on this node among it: by their own numbers, since no
-/// device is closed to these programs.
+/// Returns the job attributes for `Prolog` and `Epilog`. GPUs keep their node-wide indices, because
+/// these programs see all devices.
 pub(crate) fn job_facts<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
@@ -373,27 +387,27 @@ pub(crate) fn job_facts<E: Env>(
     let mut facts = JobFacts::of(body, attempt, work_dir);
     let hosts = Hostlist::parse(body.job_hostlist.as_deref().unwrap_or_default()).ok();
     let own = daemon.conf().name.as_str();
-    let place = hosts.and_then(|hosts| hosts.iter().position(|host| host == own));
-    let words =
-        daemon.gres().words("SLURM_JOB_GPUS", states_of_job(body), place.unwrap_or(0), false);
-    let words = words.iter().filter_map(|word| word.split_once('='));
-    let words = words.filter(|(key, _)| *key != "SLURM_GPUS_ON_NODE");
-    facts.named.extend(words.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let index = hosts.and_then(|hosts| hosts.iter().position(|host| host == own));
+    let entries =
+        daemon.gres().entries("SLURM_JOB_GPUS", states_of_job(body), index.unwrap_or(0), false);
+    let entries = entries.iter().filter_map(|entry| entry.split_once('='));
+    let entries = entries.filter(|(key, _)| *key != "SLURM_GPUS_ON_NODE");
+    facts.named.extend(entries.map(|(key, value)| (key.to_owned(), value.to_owned())));
     facts
 }
 
-/// The variables of a step's tasks.
+/// Returns the GRES variables of a step.
 pub(crate) fn of_step<E: Env>(
     daemon: &NodeDaemon<E>,
     body: &CredentialBody,
     node: usize,
 ) -> Vec<String> {
-    let alone = daemon.rules().closes_devices();
-    daemon.gres().words("SLURM_STEP_GPUS", states_of_step(body), node, alone)
+    let constrained = daemon.rules().constrains_devices();
+    daemon.gres().entries("SLURM_STEP_GPUS", states_of_step(body), node, constrained)
 }
 
-/// What each task of a step is told of its own GPUs; nothing where all see the same. `cpus` are those of
-/// each task, none where they are not bound.
+/// Returns each task's GPU binding; empty if all see the same GPUs. `cpus` holds each task's CPU
+/// affinity and is empty if they are unbound.
 pub(crate) fn of_tasks<E: Env>(
     daemon: &NodeDaemon<E>,
     launch: &LaunchTasks,
@@ -403,7 +417,7 @@ pub(crate) fn of_tasks<E: Env>(
 ) -> Vec<TaskDevices> {
     let binding = DeviceBinding::of(launch.accel_bind_type, launch.tres_bind.as_deref());
     let devices = devices_of_step(body, node, gres_plugin_id(GPU));
-    let (gres, alone) = (daemon.gres(), daemon.rules().closes_devices());
+    let (gres, constrained) = (daemon.gres(), daemon.rules().constrains_devices());
     let topology = daemon.topology();
     let count = topology.sockets * topology.cores_per_socket;
     let near = |device: u32| -> BitSet {
@@ -420,10 +434,10 @@ pub(crate) fn of_tasks<E: Env>(
             let near = near.filter(|near| !near.is_empty());
             own.is_none_or(|own| near.is_none_or(|near| near.intersects(own)))
         };
-        let places = binding.pick(&devices, is_near, task, alone)?;
-        let variables = gres.visible("SLURM_STEP_GPUS", &devices, &places, alone);
-        let usable: Vec<u32> = places.iter().map(|at| devices[*at]).collect();
-        let seen = variables.get(1).and_then(|word| word.split_once('=')).map_or("", |(_, s)| s);
+        let indices = binding.pick(&devices, is_near, task, constrained)?;
+        let variables = gres.visible("SLURM_STEP_GPUS", &devices, &indices, constrained);
+        let usable: Vec<u32> = indices.iter().map(|at| devices[*at]).collect();
+        let seen = variables.get(1).and_then(|entry| entry.split_once('=')).map_or("", |(_, s)| s);
         let said = binding.is_verbose.then(|| said(&usable, &devices, seen));
         Some(TaskDevices { variables, said })
     };
@@ -433,7 +447,7 @@ pub(crate) fn of_tasks<E: Env>(
     (0..tasks).map_while(of_task).collect()
 }
 
-/// The environment with these variables instead of those of the same name.
+/// Returns `environment` with the entries of `own` added, replacing those of the same name.
 pub(crate) fn put(environment: &[String], own: Vec<String>) -> Vec<String> {
     let name = |entry: &String| entry.split('=').next().unwrap_or_default().to_owned();
     let names: Vec<String> = own.iter().map(name).collect();
@@ -441,7 +455,7 @@ pub(crate) fn put(environment: &[String], own: Vec<String>) -> Vec<String> {
     kept.cloned().chain(own).collect()
 }
 
-/// What gres.conf says of a node, for tests of who uses it.
+/// Builds a node's GRES from the text of gres.conf and slurm.conf.
 #[cfg(test)]
 pub(crate) fn of_text(gres: &str, slurm: &str, node: usize) -> Result<NodeGres, String> {
     let conf = flurm_conf::GresConf::parse(&|_| Ok(gres.to_owned()), "gres.conf").unwrap();
@@ -469,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_has_what_its_lines_say_and_else_what_is_promised() {
+    fn slurm_conf_supplies_gres_missing_from_gres_conf() {
         let text = "NodeName=n1 Name=gpu Type=tesla File=/dev/nvidia[0-1]\n";
         let slurm = "GresTypes=gpu,net\nNodeName=n[1-2] Gres=gpu:tesla:2,net:3";
         let of = |at: usize| of_text(text, slurm, at).unwrap();
@@ -478,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shared_belongs_to_gpus() {
+    fn shared_gres_is_divided_among_gpus() {
         let gpus = "Name=gpu File=/dev/x[0-1] Cores=0-1\n";
         let slurm = "GresTypes=gpu,shard,mps\nNodeName=n1 Gres=gpu:2,shard:5";
         let shared = GRES_CONF_HAS_FILE | GRES_CONF_SHARED;
@@ -494,9 +508,12 @@ mod tests {
         assert_eq!(mps.records[1].config_flags, shared | GRES_CONF_ONE_SHARING);
         let (counts, bits) = (vec![25], vec![Some(Bits::from_indices(2, [1]))]);
         let state: State<'_> = (gres_plugin_id("mps"), Some(&counts), Some(&bits));
-        let words = mps.words("SLURM_JOB_GPUS", std::iter::once(state), 0, false);
-        assert!(words.contains(&"CUDA_MPS_ACTIVE_THREAD_PERCENTAGE=25".to_owned()), "{words:?}");
-        assert!(words.contains(&"CUDA_VISIBLE_DEVICES=1".to_owned()), "{words:?}");
+        let entries = mps.entries("SLURM_JOB_GPUS", std::iter::once(state), 0, false);
+        assert!(
+            entries.contains(&"CUDA_MPS_ACTIVE_THREAD_PERCENTAGE=25".to_owned()),
+            "{entries:?}"
+        );
+        assert!(entries.contains(&"CUDA_VISIBLE_DEVICES=1".to_owned()), "{entries:?}");
     }
 
     #[test]
@@ -507,8 +524,8 @@ mod tests {
             said[..3],
             ["SLURM_GPUS_ON_NODE=2", "SLURM_JOB_GPUS=0,2", "CUDA_VISIBLE_DEVICES=0,2",]
         );
-        let alone = gres.variables("SLURM_JOB_GPUS", 2, &[0, 2], true);
-        assert_eq!(alone[1..3], ["SLURM_JOB_GPUS=0,2", "CUDA_VISIBLE_DEVICES=0,1"]);
+        let constrained = gres.variables("SLURM_JOB_GPUS", 2, &[0, 2], true);
+        assert_eq!(constrained[1..3], ["SLURM_JOB_GPUS=0,2", "CUDA_VISIBLE_DEVICES=0,1"]);
         assert_eq!(gres.variables("SLURM_JOB_GPUS", 2, &[], false), ["SLURM_GPUS_ON_NODE=2"]);
         let before = ["A=1".to_owned(), "CUDA_VISIBLE_DEVICES=9".to_owned()];
         let after = put(&before, vec!["CUDA_VISIBLE_DEVICES=0".to_owned()]);

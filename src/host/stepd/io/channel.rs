@@ -1,4 +1,4 @@
-//! The channel to a client of a step, which carries the input and output of its tasks.
+//! The connection to a client that carries a step's standard streams.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadHalf, WriteHalf, split};
 
 use crate::stepd::io::hub::{Hub, Source};
 
-/// A client must be reached within this time.
+/// Connect timeout.
 static CONNECT_MAX: Knob<Duration> = Knob::new(
     "host.step_io.connect_max",
     Duration::from_secs(10),
@@ -20,19 +20,19 @@ static CONNECT_MAX: Knob<Duration> = Knob::new(
 );
 /// Bytes read from a task at once.
 const READ_BYTES: usize = 16 * 1024;
-/// A line that is longer is sent in pieces.
+/// Longer lines are split.
 const LINE_BYTES_MAX: usize = 1024;
 
 pub(crate) type StreamOf<E> = <<E as Env>::Net as Net>::Stream;
-/// The way from a client.
+/// Read half of a client connection.
 pub(crate) type Downlink<E> = ReadHalf<StreamOf<E>>;
-/// The way to a client.
+/// Write half of a client connection.
 pub(crate) type Uplink<E> = WriteHalf<StreamOf<E>>;
 
 /// Connects to a client.
 ///
 /// # Errors
-/// Why it cannot be reached, in words.
+/// The connection failed or timed out.
 pub(crate) async fn connect<E: Env>(
     env: &E,
     addr: SocketAddr,
@@ -46,7 +46,7 @@ pub(crate) async fn connect<E: Env>(
     }
 }
 
-/// Passes on what a task writes, until it writes no more. The stream stays open.
+/// Forwards a task's output until end of file, without closing the client's stream.
 pub(crate) async fn pump<E: Env>(
     mut pipe: impl AsyncRead + Unpin + Send,
     hub: Hub<E>,
@@ -72,7 +72,7 @@ pub(crate) async fn pump<E: Env>(
     }
 }
 
-/// Hands a client's input to the tasks, until the client is gone.
+/// Forwards a client's stdin to the tasks until it disconnects.
 pub(crate) async fn feed<E: Env>(mut downlink: Downlink<E>, hub: &Hub<E>) {
     loop {
         let mut head = [0; HEADER_BYTES];
@@ -82,7 +82,7 @@ pub(crate) async fn feed<E: Env>(mut downlink: Downlink<E>, hub: &Hub<E>) {
         let header = match Header::from_bytes(head) {
             Ok(header) => header,
             Err(error) => {
-                tracing::warn!("input of a step makes no sense: {error}");
+                tracing::warn!("invalid stdin header from client: {error}");
                 return;
             }
         };
@@ -94,12 +94,12 @@ pub(crate) async fn feed<E: Env>(mut downlink: Downlink<E>, hub: &Hub<E>) {
     }
 }
 
-/// Gives a task's terminal the size of srun's own, as often as that changes.
+/// Applies srun's terminal resizes to the task's pseudo-terminal.
 pub(crate) async fn follow_window<E: Env>(env: E, addr: SocketAddr, terminal: impl Terminal) {
     let mut downlink = match connect(&env, addr).await {
         Ok((downlink, _uplink)) => downlink,
         Err(text) => {
-            tracing::info!("changes of a window's size will go unnoticed: {text}");
+            tracing::info!("terminal resizes will not be forwarded: {text}");
             return;
         }
     };

@@ -1,8 +1,7 @@
-//! Who takes a step's output, gives it input, and hears of its tasks: srun, and whoever attaches
-//! later.
+//! Multiplexes a step's standard streams and task exits among its clients: srun and any sattach.
 //!
-//! What cannot be delivered is dropped, and the tasks run on. A client that attaches gets the last of
-//! what was written before it came. Source: `slurmd/slurmstepd/io.c`.
+//! Undeliverable output is dropped and the tasks keep running. A newly attached client first
+//! receives the most recent output. Source: `slurmd/slurmstepd/io.c`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -21,28 +20,27 @@ use tokio::io::{AsyncWriteExt, WriteHalf};
 use crate::stepd::io::channel::{self, Downlink, StreamOf};
 use crate::task::detach;
 
-/// Bytes of output kept for whoever attaches later (Slurm's `STDIO_MAX_MSG_CACHE` messages).
+/// Bytes of output cached for sattach (Slurm's `STDIO_MAX_MSG_CACHE` messages).
 const RECENT_BYTES_MAX: usize = 128 * PAYLOAD_BYTES_MAX;
-/// Clients of one step at once.
+/// Maximum clients per step.
 const CLIENTS_MAX: usize = 64;
-/// A client that has attached must take output within this time, so that it holds up no task. srun
-/// itself may take as long as it likes.
-static TAKE_MAX: Knob<Duration> = Knob::new(
+/// Write timeout for attached clients, so that they cannot stall a task. srun has none.
+static WRITE_TIMEOUT: Knob<Duration> = Knob::new(
     "host.step_hub.take_max",
     Duration::from_secs(30),
     Duration::from_secs(5),
     Duration::from_secs(60),
 );
-/// srun closes its side within this time, or is left.
-static LEAVE_MAX: Knob<Duration> = Knob::new(
+/// How long to wait for srun to close its side.
+static CLOSE_TIMEOUT: Knob<Duration> = Knob::new(
     "host.step_hub.leave_max",
     Duration::from_secs(2),
     Duration::from_millis(500),
     Duration::from_secs(10),
 );
 
-/// A node daemon waits no longer for srun than this.
-static GREETING_MAX: Knob<Duration> = Knob::new(
+/// Timeout of [`connect_srun`].
+static SRUN_CONNECT_TIMEOUT: Knob<Duration> = Knob::new(
     "host.step_hub.greeting_max",
     Duration::from_secs(1),
     Duration::from_millis(1),
@@ -52,7 +50,7 @@ static GREETING_MAX: Knob<Duration> = Knob::new(
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type PipeOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
 
-/// The clients of a step. Clones are the same ones.
+/// Shared handle to a step's clients.
 pub(crate) struct Hub<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -65,40 +63,40 @@ impl<E: Env> Clone for Hub<E> {
 
 struct Inner<E: Env> {
     node_id: u32,
-    talk: Lock<E, Talk<E>>,
+    outputs: Lock<E, Outputs<E>>,
     inputs: Lock<E, BTreeMap<u16, PipeOf<E>>>,
-    roll: Mutex<Roll>,
+    registry: Mutex<Registry>,
 }
 
-/// What goes out.
-struct Talk<E: Env> {
-    clients: Vec<Receiving<E>>,
+/// Output state.
+struct Outputs<E: Env> {
+    clients: Vec<Client<E>>,
     recent: VecDeque<Vec<u8>>,
     recent_bytes: usize,
-    /// Streams of output and of errors that have not ended.
+    /// Number of open stdout and stderr streams.
     open: [u32; 2],
 }
 
-struct Receiving<E: Env> {
+struct Client<E: Env> {
     half: WriteHalf<StreamOf<E>>,
     is_srun: bool,
 }
 
-/// Which tasks run, and who hears of their ends.
+/// Running tasks and the clients to notify when they exit.
 #[derive(Default)]
-struct Roll {
+struct Registry {
     running: Vec<RunningTask>,
     listeners: Vec<Listener>,
-    /// Clients that may still give input.
+    /// Number of clients that may still send input.
     feeders: usize,
 }
 
-/// Somebody who hears of tasks.
+/// A client that receives task exit messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Listener {
-    /// Where.
+    /// Its address.
     pub addr: SocketAddr,
-    /// In which release.
+    /// Its Slurm release.
     pub release: Release,
 }
 
@@ -110,21 +108,21 @@ fn srun_of(order: &StepOrder) -> Option<SocketAddr> {
 /// Connects to srun for a step daemon that is about to start. srun waits 10 ms for further connections before
 /// it reads from the first one (`_handle_io_init_msg` in Slurm's `step_io.c`): that time begins so much earlier.
 /// Where it fails, the step daemon tries by itself, and says why not.
-pub(crate) async fn greet<E: Env>(env: &E, order: &StepOrder) -> Option<Handed> {
+pub(crate) async fn connect_srun<E: Env>(env: &E, order: &StepOrder) -> Option<Handed> {
     let addr = srun_of(order).filter(|_| <E::Net as Net>::HANDS_OVER)?;
     let hub = Hub::<E>::new(order);
-    let open = hub.inner.talk.lock().await.open;
+    let open = hub.inner.outputs.lock().await.open;
     let bytes = hub.introduction(release(order.release), open, order.io_key.clone());
     let greeted = async {
         let mut stream = env.net().connect(&Addr::Ip(addr)).await.ok()?;
         stream.write_all(&bytes).await.ok()?;
         <E::Net as Net>::hand(stream)
     };
-    E::Rt::timeout(GREETING_MAX.get(), greeted).await.ok()?
+    E::Rt::timeout(SRUN_CONNECT_TIMEOUT.get(), greeted).await.ok()?
 }
 
 impl<E: Env> Hub<E> {
-    /// The hub of a step, with nobody there yet but srun's wish to hear of tasks.
+    /// Creates a hub with no connections and srun as its only listener.
     pub(crate) fn new(order: &StepOrder) -> Self {
         let count = |through: &dyn Fn(usize) -> bool| {
             let tasks = (0..order.tasks.len()).filter(|task| through(*task)).count();
@@ -136,25 +134,26 @@ impl<E: Env> Hub<E> {
             addr: SocketAddr::new(order.srun, port),
             release: release(order.release),
         });
-        let roll = Roll { listeners: srun.into_iter().collect(), ..Roll::default() };
-        let talk = Talk { clients: Vec::new(), recent: VecDeque::new(), recent_bytes: 0, open };
+        let registry = Registry { listeners: srun.into_iter().collect(), ..Registry::default() };
+        let outputs =
+            Outputs { clients: Vec::new(), recent: VecDeque::new(), recent_bytes: 0, open };
         let inner = Inner {
             node_id: order.node_id,
-            talk: AsyncMutex::new(talk),
+            outputs: AsyncMutex::new(outputs),
             inputs: AsyncMutex::new(BTreeMap::new()),
-            roll: Mutex::new(roll),
+            registry: Mutex::new(registry),
         };
         Self { inner: Arc::new(inner) }
     }
 
-    fn roll(&self) -> MutexGuard<'_, Roll> {
-        self.inner.roll.lock().unwrap_or_else(PoisonError::into_inner)
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.inner.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connects to srun, without which no step begins.
+    /// Connects to srun, which must succeed before the step starts.
     ///
     /// # Errors
-    /// Why it cannot be reached, in words.
+    /// srun is unreachable.
     pub(crate) async fn join_srun(
         &self,
         env: &E,
@@ -162,10 +161,10 @@ impl<E: Env> Hub<E> {
     ) -> Result<Downlink<E>, String> {
         if let Some(stream) = env.net().handed() {
             let (downlink, half) = tokio::io::split(stream);
-            self.inner.talk.lock().await.clients.push(Receiving { half, is_srun: true });
+            self.inner.outputs.lock().await.clients.push(Client { half, is_srun: true });
             return Ok(downlink);
         }
-        let addr = srun_of(order).ok_or_else(|| "srun takes no input or output".to_owned())?;
+        let addr = srun_of(order).ok_or_else(|| "srun sent no I/O port".to_owned())?;
         self.join(env, addr, release(order.release), order.io_key.clone(), true).await
     }
 
@@ -176,7 +175,7 @@ impl<E: Env> Hub<E> {
         Introduction { release, node_id, stdout_objs, stderr_objs, io_key }.to_bytes()
     }
 
-    /// Connects to a client, introduces this node, and sends what was written last.
+    /// Connects to a client, then sends the I/O init message and the cached output.
     async fn join(
         &self,
         env: &E,
@@ -186,38 +185,38 @@ impl<E: Env> Hub<E> {
         is_srun: bool,
     ) -> Result<Downlink<E>, String> {
         let (downlink, mut half) = channel::connect(env, addr).await?;
-        let mut talk = self.inner.talk.lock().await;
-        if talk.clients.len() >= CLIENTS_MAX {
+        let mut outputs = self.inner.outputs.lock().await;
+        if outputs.clients.len() >= CLIENTS_MAX {
             return Err("too many clients are attached".into());
         }
-        let mut bytes = self.introduction(release, talk.open, io_key);
-        talk.recent.iter().for_each(|recent| bytes.extend_from_slice(recent));
-        let sent = E::Rt::timeout(TAKE_MAX.get(), half.write_all(&bytes)).await;
+        let mut bytes = self.introduction(release, outputs.open, io_key);
+        outputs.recent.iter().for_each(|recent| bytes.extend_from_slice(recent));
+        let sent = E::Rt::timeout(WRITE_TIMEOUT.get(), half.write_all(&bytes)).await;
         match sent {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return Err(format!("{addr}: {error}")),
-            Err(_) => return Err(format!("{addr}: it takes no output")),
+            Err(_) => return Err(format!("{addr}: timed out writing output")),
         }
-        talk.clients.push(Receiving { half, is_srun });
+        outputs.clients.push(Client { half, is_srun });
         Ok(downlink)
     }
 
-    /// Sends output of a task to everybody.
+    /// Sends task output to all clients.
     pub(crate) async fn send(&self, bytes: &[u8]) {
-        let mut talk = self.inner.talk.lock().await;
-        talk.hand_out(bytes).await;
-        talk.keep(bytes);
+        let mut outputs = self.inner.outputs.lock().await;
+        outputs.broadcast(bytes).await;
+        outputs.cache(bytes);
     }
 
-    /// Says that a stream of a task has ended.
+    /// Sends end of file for a task's stream.
     pub(crate) async fn end(&self, stream: Stream, gtaskid: u16, ltaskid: u16) {
-        let mut talk = self.inner.talk.lock().await;
-        let open = &mut talk.open[usize::from(stream == Stream::Stderr)];
+        let mut outputs = self.inner.outputs.lock().await;
+        let open = &mut outputs.open[usize::from(stream == Stream::Stderr)];
         *open = open.saturating_sub(1);
-        talk.hand_out(&io_channel::end(stream, gtaskid, ltaskid)).await;
+        outputs.broadcast(&io_channel::end(stream, gtaskid, ltaskid)).await;
     }
 
-    /// Takes the tasks' inputs, by task, and those that run; from here on clients may attach.
+    /// Registers the tasks and their stdin pipes. Clients can attach afterwards.
     pub(crate) async fn begin(
         &self,
         inputs: BTreeMap<u16, PipeOf<E>>,
@@ -225,14 +224,14 @@ impl<E: Env> Hub<E> {
         srun: Option<Downlink<E>>,
     ) {
         *self.inner.inputs.lock().await = inputs;
-        self.roll().running = running;
+        self.registry().running = running;
         if let Some(srun) = srun {
             self.feed(srun);
         }
     }
 
-    /// Takes leave of srun where no task has started. What it still sends is read: a connection with unread
-    /// input would take with it what srun was told.
+    /// Disconnects from srun after a failed launch. Drains its input first: closing with unread
+    /// data would reset the connection and lose what was sent.
     pub(crate) async fn leave(&self, order: &StepOrder, srun: Downlink<E>) {
         for (at, task) in order.tasks.iter().enumerate() {
             let task = (u16::try_from(*task).unwrap_or(0), u16::try_from(at).unwrap_or(0));
@@ -245,19 +244,19 @@ impl<E: Env> Hub<E> {
         }
         self.close().await;
         // It may never close its side.
-        let _ = E::Rt::timeout(LEAVE_MAX.get(), channel::feed::<E>(srun, self)).await;
+        let _ = E::Rt::timeout(CLOSE_TIMEOUT.get(), channel::feed::<E>(srun, self)).await;
     }
 
-    /// Hands a client's input to the tasks from now on.
+    /// Starts forwarding a client's stdin.
     fn feed(&self, downlink: Downlink<E>) {
-        self.roll().feeders += 1;
+        self.registry().feeders += 1;
         let hub = self.clone();
         detach::<E>(async move {
             channel::feed::<E>(downlink, &hub).await;
             let left = {
-                let mut roll = hub.roll();
-                roll.feeders -= 1;
-                roll.feeders
+                let mut registry = hub.registry();
+                registry.feeders -= 1;
+                registry.feeders
             };
             if left == 0 {
                 hub.inner.inputs.lock().await.clear();
@@ -265,8 +264,7 @@ impl<E: Env> Hub<E> {
         });
     }
 
-    /// Gives input to the tasks that it is for. Dropping a pipe closes it, which the task sees as
-    /// the end of its input.
+    /// Writes stdin data to the addressed tasks. Dropping a pipe gives the task end of file.
     pub(crate) async fn take_input(&self, header: &Header, payload: &[u8]) {
         let mut inputs = self.inner.inputs.lock().await;
         let targets: Vec<u16> = match header.stream {
@@ -282,22 +280,22 @@ impl<E: Env> Hub<E> {
         }
     }
 
-    /// The tasks that run.
+    /// Returns the running tasks.
     pub(crate) fn tasks(&self) -> Vec<RunningTask> {
-        self.roll().running.clone()
+        self.registry().running.clone()
     }
 
-    /// A task has ended: who is to hear of it.
+    /// Records a task's exit and returns the clients to notify.
     pub(crate) fn task_ended(&self, task: u32) -> Vec<Listener> {
-        let mut roll = self.roll();
-        roll.running.retain(|running| running.task != task);
-        roll.listeners.clone()
+        let mut registry = self.registry();
+        registry.running.retain(|running| running.task != task);
+        registry.listeners.clone()
     }
 
     /// Attaches a client.
     pub(crate) async fn attach(&self, env: &E, order: &AttachOrder) -> Attached {
         let failed = |errno: Errno| Attached { errno: errno.0, tasks: Vec::new() };
-        if self.roll().running.is_empty() {
+        if self.registry().running.is_empty() {
             return failed(Errno::ESLURMD_STEP_NOTRUNNING);
         }
         let node_id = self.inner.node_id;
@@ -313,46 +311,50 @@ impl<E: Env> Hub<E> {
             }
         }
         tracing::info!("a client attached to the step");
-        let hears = AttachOrder::port_among(&order.response_ports, node_id);
-        let mut roll = self.roll();
-        if let Some(port) = hears {
-            roll.listeners.push(Listener { addr: SocketAddr::new(order.client, port), release });
+        let response_port = AttachOrder::port_among(&order.response_ports, node_id);
+        let mut registry = self.registry();
+        if let Some(port) = response_port {
+            registry
+                .listeners
+                .push(Listener { addr: SocketAddr::new(order.client, port), release });
         }
-        Attached { errno: 0, tasks: roll.running.clone() }
+        Attached { errno: 0, tasks: registry.running.clone() }
     }
 
-    /// Lets all clients go.
+    /// Closes all client connections.
     pub(crate) async fn close(&self) {
-        let mut talk = self.inner.talk.lock().await;
-        for mut client in std::mem::take(&mut talk.clients) {
+        let mut outputs = self.inner.outputs.lock().await;
+        for mut client in std::mem::take(&mut outputs.clients) {
             // It may have closed its side first.
             let _ = client.half.shutdown().await;
         }
     }
 }
 
-impl<E: Env> Talk<E> {
-    async fn hand_out(&mut self, bytes: &[u8]) {
+impl<E: Env> Outputs<E> {
+    async fn broadcast(&mut self, bytes: &[u8]) {
         let mut at = 0;
         while let Some(client) = self.clients.get_mut(at) {
             let sent = match client.is_srun {
                 true => client.half.write_all(bytes).await.map_err(|error| error.to_string()),
-                false => match E::Rt::timeout(TAKE_MAX.get(), client.half.write_all(bytes)).await {
-                    Ok(sent) => sent.map_err(|error| error.to_string()),
-                    Err(_) => Err("it takes no output".into()),
-                },
+                false => {
+                    match E::Rt::timeout(WRITE_TIMEOUT.get(), client.half.write_all(bytes)).await {
+                        Ok(sent) => sent.map_err(|error| error.to_string()),
+                        Err(_) => Err("timed out writing output".into()),
+                    }
+                }
             };
             match sent {
                 Ok(()) => at += 1,
                 Err(text) => {
-                    tracing::info!("output of a step is lost to a client: {text}");
+                    tracing::info!("disconnecting a client from the step's output: {text}");
                     self.clients.remove(at);
                 }
             }
         }
     }
 
-    fn keep(&mut self, bytes: &[u8]) {
+    fn cache(&mut self, bytes: &[u8]) {
         self.recent_bytes += bytes.len();
         self.recent.push_back(bytes.to_vec());
         while self.recent_bytes > RECENT_BYTES_MAX {
@@ -366,27 +368,27 @@ fn release(number: u16) -> Release {
     Release::from_version(number).unwrap_or(Release::NEWEST)
 }
 
-/// Which stream of which task.
+/// One output stream of one task.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Source {
-    /// Output or errors.
+    /// Stdout or stderr.
     pub stream: Stream,
-    /// The task within the step.
+    /// Global task ID.
     pub gtaskid: u16,
-    /// The task within the node.
+    /// Local task ID.
     pub ltaskid: u16,
-    /// Whole lines only.
+    /// Line-buffered.
     pub buffered: bool,
 }
 
 impl Source {
     /// Sends a text as if the task had written it.
-    pub(crate) async fn say<E: Env>(self, hub: &Hub<E>, text: &str) {
+    pub(crate) async fn write_text<E: Env>(self, hub: &Hub<E>, text: &str) {
         let Self { stream, gtaskid, ltaskid, .. } = self;
         hub.send(&io_channel::build(stream, (gtaskid, ltaskid), true, text.as_bytes())).await;
     }
 
-    /// Says that nothing more comes.
+    /// Sends end of file.
     pub(crate) async fn end<E: Env>(self, hub: &Hub<E>) {
         hub.end(self.stream, self.gtaskid, self.ltaskid).await;
     }

@@ -1,7 +1,7 @@
-//! Output files whose lines say which task wrote them (srun(1), `--label` with `--output`).
+//! Prefixes the lines of output files with the task ID (srun(1), `--label` with `--output`).
 //!
-//! A process of the task's user writes each file, outside of the step's container: it still has to write
-//! what the task wrote last when that is emptied.
+//! Each file is written by a process of the task's user outside the step's container, so that it
+//! can flush the last output after the container is killed.
 
 use std::path::Path;
 
@@ -24,10 +24,10 @@ pub(crate) struct Labels<E: Env> {
 }
 
 impl<E: Env> Labels<E> {
-    /// Takes the files of a task that is about to start, if its lines are to be labelled.
+    /// With `--label`, redirects a task's output files through pipes before it starts.
     ///
     /// # Errors
-    /// A file that cannot be opened.
+    /// A file cannot be opened.
     pub(crate) async fn take(
         env: &E,
         order: &StepOrder,
@@ -62,7 +62,7 @@ impl<E: Env> Labels<E> {
         Ok(all)
     }
 
-    /// Labels what the task writes from now on, until it writes no more.
+    /// Copies the task's output with labels until end of file.
     pub(crate) fn follow(self, task: &mut ChildOf<E>) -> Vec<Join<E>> {
         let mut all = Vec::new();
         for (which, mut writer) in self.writers {
@@ -74,17 +74,17 @@ impl<E: Env> Labels<E> {
                 while let Ok(count @ 1..) = from.read(&mut bytes).await {
                     let text = labelled(&bytes[..count], &label, &mut starts);
                     if let Err(error) = to.write_all(&text).await {
-                        tracing::warn!("output of a task is lost: {error}");
+                        tracing::warn!("could not write labelled task output: {error}");
                         break;
                     }
                 }
-                // Slurm ends a line that the task has left open.
+                // Slurm terminates an incomplete last line.
                 if !starts {
                     let _ = to.write_all(b"\n").await;
                 }
                 drop(to);
                 if let Err(error) = writer.wait().await {
-                    tracing::warn!("output of a task may be lost: {error}");
+                    tracing::warn!("could not wait for the writer of labelled output: {error}");
                 }
             }));
         }
@@ -92,7 +92,7 @@ impl<E: Env> Labels<E> {
     }
 }
 
-/// Puts the label before each line. `starts` says whether a line begins there.
+/// Prefixes each line with `label`. `starts` tracks whether the next byte begins a line.
 fn labelled(bytes: &[u8], label: &str, starts: &mut bool) -> Vec<u8> {
     let mut text = Vec::with_capacity(bytes.len() + label.len());
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {

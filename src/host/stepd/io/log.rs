@@ -1,4 +1,4 @@
-//! What a step daemon tells its srun of its work (srun(1), `--slurmd-debug`).
+//! Step daemon log messages sent to srun (srun(1), `--slurmd-debug`).
 
 use flurm_node::step::StepOrder;
 use flurm_rt::{Env, ExitStatus};
@@ -6,16 +6,16 @@ use flurm_wire::io_channel::Stream;
 
 use crate::stepd::io::hub::{Hub, Source};
 
-/// Slurm's levels of messages, as far as srun asks for them.
+/// Names of the log levels that srun can request.
 const LEVELS: [&str; 7] = ["quiet", "fatal", "error", "info", "verbose", "debug", "debug2"];
-/// What is said of tasks.
+/// Level of task starts and exits.
 const VERBOSE: u16 = 4;
-/// How they are started.
+/// Level of launch details.
 const DEBUG: u16 = 5;
-/// What they may use.
+/// Level of resource limits.
 const DEBUG2: u16 = 6;
 
-/// Tells srun what is done.
+/// Logger that writes to srun.
 #[derive(Clone)]
 pub(crate) struct StepLog<E: Env> {
     hub: Hub<E>,
@@ -25,7 +25,7 @@ pub(crate) struct StepLog<E: Env> {
 }
 
 impl<E: Env> StepLog<E> {
-    /// As much as srun asked for. Its lines come as errors of the first task here.
+    /// Creates a logger at the requested level, on the first local task's stderr.
     pub(crate) fn of(order: &StepOrder, hub: &Hub<E>) -> Self {
         let first = order.tasks.first().and_then(|task| u16::try_from(*task).ok());
         let source = Source {
@@ -37,7 +37,7 @@ impl<E: Env> StepLog<E> {
         Self { hub: hub.clone(), source, node: order.node_name.clone(), level: order.log_level }
     }
 
-    async fn say(&self, level: u16, text: &str) {
+    async fn write_text(&self, level: u16, text: &str) {
         if level > self.level {
             return;
         }
@@ -47,35 +47,35 @@ impl<E: Env> StepLog<E> {
             _ => "",
         };
         let line = format!("slurmstepd-{}: {word}{text}\n", self.node);
-        self.source.say(&self.hub, &line).await;
+        self.source.write_text(&self.hub, &line).await;
     }
 
-    /// Tasks are about to be started.
+    /// Logs the level before the tasks start.
     pub(crate) async fn begins(&self) {
         let own = LEVELS.get(usize::from(self.level)).unwrap_or(&"debug2");
-        self.say(VERBOSE, &format!("debug levels are stderr='{own}'")).await;
+        self.write_text(VERBOSE, &format!("debug levels are stderr='{own}'")).await;
     }
 
-    /// Tasks were started: the process and the number of each.
+    /// Logs the started tasks, given as (PID, task ID).
     pub(crate) async fn started(&self, order: &StepOrder, pids: &[(u32, u32)]) {
-        self.say(DEBUG, &format!("tasks begin in {}", order.work_dir)).await;
+        self.write_text(DEBUG, &format!("tasks start in {}", order.work_dir)).await;
         if order.memory_mb > 0 {
-            self.say(DEBUG2, &format!("the step may use {} MB", order.memory_mb)).await;
+            self.write_text(DEBUG2, &format!("step memory limit is {} MB", order.memory_mb)).await;
         }
         for ((pid, task), local) in pids.iter().zip(0..) {
-            self.say(VERBOSE, &format!("task {task} runs as process {pid}")).await;
+            self.write_text(VERBOSE, &format!("task {task} runs as process {pid}")).await;
             if let Some(cpus) = order.cpus.get::<usize>(local).filter(|cpus| !cpus.is_empty()) {
-                self.say(DEBUG2, &format!("task {task} has CPUs {cpus:?}")).await;
+                self.write_text(DEBUG2, &format!("task {task} has CPUs {cpus:?}")).await;
             }
         }
     }
 
-    /// A task has ended.
+    /// Logs a task's exit.
     pub(crate) async fn ended(&self, task: u32, status: u32) {
         let text = match ExitStatus(status).0 & 0x7f {
             0 => format!("task {task} exited with exit code {}.", status >> 8 & 0xff),
-            signal => format!("task {task} was ended by signal {signal}"),
+            signal => format!("task {task} was killed by signal {signal}"),
         };
-        self.say(VERBOSE, &text).await;
+        self.write_text(VERBOSE, &text).await;
     }
 }

@@ -1,5 +1,4 @@
-//! Ends of tasks that clients are still to hear of. Tasks that end together are told together: a step of
-//! hundreds would need a connection for each otherwise.
+//! Batches task exit messages, so that a large step does not need a connection per task.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 
-/// How long the news of a task's end waits for those of others, while others run.
+/// How long an exit message is delayed while other tasks still run.
 pub(crate) static GATHER_MAX: Knob<Duration> = Knob::new(
     "host.step_ends.gather_max",
     Duration::from_millis(5),
@@ -15,39 +14,39 @@ pub(crate) static GATHER_MAX: Knob<Duration> = Knob::new(
     Duration::from_millis(50),
 );
 
-/// Tasks by the status that they ended with.
+/// Task IDs by wait status.
 pub(crate) type ByStatus = BTreeMap<u32, Vec<u32>>;
 
 #[derive(Debug, Default)]
 struct Known {
     ended: usize,
-    untold: ByStatus,
+    unreported: ByStatus,
 }
 
-/// The ends of a step's tasks on this node. Clones are the same ones.
+/// Shared record of a step's task exits on this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ends {
+pub(crate) struct TaskExits {
     known: Arc<Mutex<Known>>,
 }
 
-impl Ends {
+impl TaskExits {
     fn change<R>(&self, change: impl FnOnce(&mut Known) -> R) -> R {
         change(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A task has ended. How many have.
+    /// Records an exit and returns the number of exited tasks.
     pub(crate) fn add(&self, task: u32, status: u32) -> usize {
         self.change(|known| {
-            known.untold.entry(status).or_default().push(task);
+            known.unreported.entry(status).or_default().push(task);
             known.ended += 1;
             known.ended
         })
     }
 
-    /// What nobody has told yet; whoever takes it tells it.
+    /// Takes the unreported exits. The caller must send them.
     pub(crate) fn take(&self) -> ByStatus {
-        let mut untold = self.change(|known| std::mem::take(&mut known.untold));
-        untold.values_mut().for_each(|tasks| tasks.sort_unstable());
-        untold
+        let mut unreported = self.change(|known| std::mem::take(&mut known.unreported));
+        unreported.values_mut().for_each(|tasks| tasks.sort_unstable());
+        unreported
     }
 }

@@ -1,8 +1,7 @@
-//! Windows of a job's programs, shown where its client runs (`srun --x11`).
+//! X11 forwarding (`srun --x11`).
 //!
-//! The step that holds what is started outside of steps is a display of its own on each node. It passes
-//! every connection on to the client, which knows the way to the real display. Source:
-//! `x11_forwarding.c`, `x11_util.c`.
+//! The extern step listens as a display on each node and relays every connection to the client,
+//! which connects to the real display. Source: `x11_forwarding.c`, `x11_util.c`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -16,25 +15,25 @@ use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 use crate::net::rpc::return_code;
 use crate::node::NodeDaemon;
 use crate::setup::Setup;
-use crate::spool::{AttemptFolder, RECORD_MAX};
+use crate::spool::{AttemptDir, RECORD_MAX};
 use crate::stepd::io::xauthority;
 use crate::task::{detach, serve_each};
 
-/// Displays that jobs get. `ssh -X` begins with 10.
+/// Display numbers for jobs. `ssh -X` starts at 10.
 const DISPLAYS: std::ops::RangeInclusive<u16> = 20..=99;
 /// The port of display 0.
 const PORT_FIRST: u16 = 6_000;
-/// Connections of one job's programs on a node at once.
+/// Maximum concurrent X11 connections per job and node.
 const CONNECTIONS_MAX: usize = 256;
-/// The client must have answered within this time.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Timeout for the client's reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A display on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Forwarded {
     /// Its number.
     pub display: i32,
-    /// The file that proves who may show something there.
+    /// Path of the Xauthority file.
     pub authority: String,
 }
 
@@ -48,50 +47,45 @@ impl Forwarded {
     }
 }
 
-/// Opens a display for a job.
+/// Starts X11 forwarding for a job.
 ///
 /// # Errors
-/// Why there is none, in words.
+/// No display is free, a file cannot be written, or the client's host is unknown.
 pub(crate) async fn open<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
-    windows: &X11Forwarding,
+    x11: &X11Forwarding,
 ) -> Result<Forwarded, String> {
     let env = setup.env();
-    let (listener, display) = listen(env).await.ok_or("every display is taken")?;
-    let path = xauthority::allow(setup, folder, order, display, &windows.cookie).await?;
+    let (listener, display) = listen(env).await.ok_or("no free display number")?;
+    let path = xauthority::allow(setup, dir, order, display, &x11.cookie).await?;
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
     let authority = path.to_string_lossy().into_owned();
     let note = format!("{display}\n{authority}\n");
-    env.fs().put(&folder.display(), note.as_bytes(), 0o600).await.map_err(failed)?;
-    let client = setup.resolve(&windows.host, windows.port).await?;
+    env.fs().put(&dir.display(), note.as_bytes(), 0o600).await.map_err(failed)?;
+    let client = setup.resolve(&x11.host, x11.port).await?;
     let job = StepId::job(order.job.0).with_sluid(order.attempt.0);
     let release = Release::from_version(order.release).unwrap_or(Release::NEWEST);
-    let target = Some(windows.target.clone());
-    let forward = NetForward { job: JobRef(job), flags: 0, port: windows.target_port, target };
-    let way = Way { client, release, forward };
-    detach::<E>(accept(setup.clone(), listener, way));
+    let target = Some(x11.target.clone());
+    let forward = NetForward { job: JobRef(job), flags: 0, port: x11.target_port, target };
+    let route = Route { client, release, forward };
+    detach::<E>(accept(setup.clone(), listener, route));
     Ok(Forwarded { display: i32::from(display), authority })
 }
 
-/// Closes the display of a job that is over.
-pub(crate) async fn close<E: Env>(
-    env: &E,
-    folder: &AttemptFolder,
-    order: &StepOrder,
-    was: &Forwarded,
-) {
+/// Revokes the cookie of a finished job.
+pub(crate) async fn close<E: Env>(env: &E, dir: &AttemptDir, order: &StepOrder, was: &Forwarded) {
     let file = Path::new(&was.authority);
-    if let Err(text) = xauthority::forbid(env, folder, order, was.display, file).await {
-        tracing::warn!(job = order.job.0, "a display that is gone is still allowed: {text}");
+    if let Err(text) = xauthority::forbid(env, dir, order, was.display, file).await {
+        tracing::warn!(job = order.job.0, "could not remove the X11 cookie: {text}");
     }
 }
 
 type ListenerOf<E> = <<E as Env>::Net as Net>::Listener;
 type StreamOf<E> = <<E as Env>::Net as Net>::Stream;
 
-/// The first display that nobody has.
+/// Listens on the first free display.
 async fn listen<E: Env>(env: &E) -> Option<(ListenerOf<E>, u16)> {
     for display in DISPLAYS {
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT_FIRST + display));
@@ -102,40 +96,40 @@ async fn listen<E: Env>(env: &E) -> Option<(ListenerOf<E>, u16)> {
     None
 }
 
-/// How to reach the client, and what it is asked.
+/// The client's address and the forwarding request to send it.
 #[derive(Clone)]
-struct Way {
+struct Route {
     client: SocketAddr,
     release: Release,
     forward: NetForward,
 }
 
-async fn accept<E: Env>(setup: Setup<E>, listener: ListenerOf<E>, way: Way) {
-    let show = |window, _| {
-        let (setup, way) = (setup.clone(), way.clone());
+async fn accept<E: Env>(setup: Setup<E>, listener: ListenerOf<E>, route: Route) {
+    let handle = |stream, _| {
+        let (setup, route) = (setup.clone(), route.clone());
         async move {
-            if let Err(text) = pass_on(&setup, window, &way).await {
-                tracing::info!("a window was not shown: {text}");
+            if let Err(text) = relay(&setup, stream, &route).await {
+                tracing::info!("could not forward an X11 connection: {text}");
             }
         }
     };
-    serve_each::<E, _>(CONNECTIONS_MAX, listener, show).await;
+    serve_each::<E, _>(CONNECTIONS_MAX, listener, handle).await;
 }
 
-/// Passes one connection on to the client, until both sides are done.
-async fn pass_on<E: Env>(
+/// Relays one X11 connection until both sides close.
+async fn relay<E: Env>(
     setup: &Setup<E>,
-    mut window: StreamOf<E>,
-    way: &Way,
+    mut stream: StreamOf<E>,
+    route: &Route,
 ) -> Result<(), String> {
-    let message = Message::SrunNetForward(way.forward.clone());
-    let asked = setup.rpc().open_in(way.release, way.client, &message, ANSWER_MAX).await;
+    let message = Message::SrunNetForward(route.forward.clone());
+    let asked = setup.rpc().open_in(route.release, route.client, &message, REPLY_TIMEOUT).await;
     let (reply, mut client) = asked.map_err(|error| error.to_string())?;
     match return_code(&reply).map_err(|error| error.to_string())? {
         Errno::SLURM_SUCCESS => {}
         errno => return Err(format!("the client refused: {errno}")),
     }
-    let copied = tokio::io::copy_bidirectional(&mut window, &mut client).await;
+    let copied = tokio::io::copy_bidirectional(&mut stream, &mut client).await;
     copied.map(|_| ()).map_err(|error| error.to_string())
 }
 
@@ -143,7 +137,7 @@ async fn pass_on<E: Env>(
 /// (source: `_setup_x11_display`).
 pub(crate) async fn environment<E: Env>(
     daemon: &NodeDaemon<E>,
-    of_extern_step: &AttemptFolder,
+    of_extern_step: &AttemptDir,
 ) -> Vec<String> {
     let note = daemon.env().fs().read(&of_extern_step.display(), RECORD_MAX).await;
     let note = note.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The file by which a display knows who may show windows there: one of the job's own, or the user's
-//! (slurm.conf(5), `X11Parameters=home_xauthority`), which the user's own programs may change meanwhile.
+//! The Xauthority file of a forwarded display: one per job, or the user's own (slurm.conf(5),
+//! `X11Parameters=home_xauthority`), which other programs may modify concurrently.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,25 +9,25 @@ use flurm_rt::{AsyncRuntime, Child, Env, ExitStatus, Fs, Output, Proc, Spawn, St
 use tokio::io::AsyncWriteExt;
 
 use crate::setup::Setup;
-use crate::spool::AttemptFolder;
+use crate::spool::AttemptDir;
 use crate::stepd::job_user;
 
-/// What changes a file that belongs to somebody else as well: it knows how to lock it.
+/// Edits the user's own file, with the proper locking.
 const XAUTH: &str = "/usr/bin/xauth";
-/// It must be done within this time, as with Slurm.
+/// Timeout of xauth, as in Slurm.
 const XAUTH_MAX: Duration = Duration::from_secs(10);
-/// An address that is a host's own name (Xauth.h, `FamilyLocal`).
+/// Address family of local connections (Xauth.h, `FamilyLocal`).
 const FAMILY_LOCAL: u16 = 256;
 const COOKIE_KIND: &str = "MIT-MAGIC-COOKIE-1";
 const IN_HOME: &str = "home_xauthority";
 
-/// Lets whoever has the cookie show windows on a display of this machine. The file that says so.
+/// Stores the cookie for a display and returns the path of the Xauthority file.
 ///
 /// # Errors
-/// Why it could not be written, in words.
+/// The cookie is invalid or the file cannot be written.
 pub(crate) async fn allow<E: Env>(
     setup: &Setup<E>,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
     display: u16,
     cookie: &str,
@@ -42,7 +42,7 @@ pub(crate) async fn allow<E: Env>(
         change(env, &path, user, &added).await?;
         return Ok(path);
     }
-    let own = folder.of_display();
+    let own = dir.x11_dir();
     let path = own.join("Xauthority");
     let record = record(&host, display, &bytes);
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
@@ -54,18 +54,18 @@ pub(crate) async fn allow<E: Env>(
     Ok(path)
 }
 
-/// Takes back what was allowed. A file in the job's folder goes with that.
+/// Removes the cookie from the user's file. A per-job file is removed with the job's directory.
 ///
 /// # Errors
-/// Why it could not be changed, in words.
+/// The user is unknown or xauth failed.
 pub(crate) async fn forbid<E: Env>(
     env: &E,
-    folder: &AttemptFolder,
+    dir: &AttemptDir,
     order: &StepOrder,
     display: i32,
     file: &Path,
 ) -> Result<(), String> {
-    if file.starts_with(folder.of_display()) {
+    if file.starts_with(dir.x11_dir()) {
         return Ok(());
     }
     let removed = format!("remove {}/unix:{display}\n", env.hostname());
@@ -73,7 +73,7 @@ pub(crate) async fn forbid<E: Env>(
     change(env, file, user, &removed).await
 }
 
-/// Changes a user's file as the user. The cookie goes by a pipe, since everybody sees arguments.
+/// Runs xauth as the user. The command goes to stdin because arguments are world-readable.
 async fn change<E: Env>(env: &E, file: &Path, user: User, change: &str) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("{XAUTH}: {error}");
     let name = file.to_string_lossy().into_owned();
@@ -94,11 +94,11 @@ async fn change<E: Env>(env: &E, file: &Path, user: User, change: &str) -> Resul
         Ok(Ok(status)) if status == ExitStatus::exited(0) => Ok(()),
         Ok(Ok(status)) => Err(format!("{XAUTH} could not change {name}: status {}", status.0)),
         Ok(Err(error)) => Err(failed(error)),
-        Err(_) => Err(format!("{XAUTH} takes too long to change {name}")),
+        Err(_) => Err(format!("{XAUTH} timed out updating {name}")),
     }
 }
 
-/// The record of an Xauthority file: numbers and lengths in two bytes, the higher one first.
+/// Encodes an Xauthority entry. Integers and lengths are 16-bit big-endian.
 fn record(host: &str, display: u16, cookie: &[u8]) -> Vec<u8> {
     let mut record = FAMILY_LOCAL.to_be_bytes().to_vec();
     for part in [host.as_bytes(), display.to_string().as_bytes(), COOKIE_KIND.as_bytes(), cookie] {

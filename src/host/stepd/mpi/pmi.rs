@@ -1,12 +1,11 @@
-//! Serves PMI to the tasks of a step (`--mpi=pmi2`): carries bytes between them, srun and
-//! [`flurm_node::pmi`], which knows what they mean.
+//! I/O for `--mpi=pmi2`: connects the tasks and srun to the protocol logic in [`flurm_node::pmi`].
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use flurm_node::pmi::{Act, Space};
+use flurm_node::pmi::{Action, KeyValueSpace};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{Addr, AsyncRuntime, Child, Env, Mutex as AsyncMutex, Net, Proc};
 use flurm_wire::messages::JobStepKill;
@@ -15,17 +14,17 @@ use flurm_wire::{Message, StepId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
 use crate::setup::Setup;
-use crate::spool::report::tell_until_answered;
+use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 
-/// srun must take a message, and answer a question, within this time.
-const SRUN_MAX: Duration = Duration::from_secs(10);
-/// Tries to reach srun: it may be stopped, or gone.
+/// Timeout for sending to srun, and for its reply.
+const SRUN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum tries to reach srun, which may be stopped or dead.
 const SRUN_TRIES: u32 = 5;
-/// Pause after the first try; doubled with each (as `temp_kvs_send` does).
+/// Initial retry delay; doubles each time, as in `temp_kvs_send`.
 const SRUN_PAUSE: Duration = Duration::from_secs(1);
-/// A task must take an answer within this time.
-const TAKE_MAX: Duration = Duration::from_secs(30);
+/// Timeout for writing a reply to a task.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read from a task at once.
 const READ_BYTES: usize = 4 * 1024;
 /// Ends a step: SIGCONT and SIGTERM, then SIGKILL (slurm.h, `SIG_TERM_KILL`).
@@ -34,10 +33,10 @@ const SIGNAL_END: u16 = 991;
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type ChannelOf<E> = <<<E as Env>::Proc as Proc>::Child as Child>::Pipe;
 
-/// The variable by which a task finds its channel.
+/// Variable that holds a task's PMI descriptor.
 pub(crate) const CHANNEL: &str = "PMI_FD";
 
-/// The PMI of one node's part of a step. Clones are the same one.
+/// Shared handle to a step's PMI server on this node.
 pub(crate) struct Pmi<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -51,15 +50,15 @@ impl<E: Env> Clone for Pmi<E> {
 struct Inner<E: Env> {
     setup: Setup<E>,
     step: StepId,
-    /// srun's plugin, where it listens.
+    /// Address of srun's mpi/pmi2 plugin.
     srun: Option<SocketAddr>,
-    space: Mutex<Space>,
-    /// The way to each task, while it is there.
+    space: Mutex<KeyValueSpace>,
+    /// Write half of each connected task's channel.
     tasks: Vec<Lock<E, Option<WriteHalf<ChannelOf<E>>>>>,
 }
 
 impl<E: Env> Pmi<E> {
-    /// The PMI of a step, where its tasks are to find one.
+    /// Creates the server if the step uses PMI2.
     pub(crate) fn of(setup: &Setup<E>, order: &StepOrder) -> Option<Self> {
         if order.mpi != Mpi::Pmi2 {
             return None;
@@ -68,17 +67,17 @@ impl<E: Env> Pmi<E> {
             setup: setup.clone(),
             step: StepId::numbered(order.job.0, order.step).with_sluid(order.attempt.0),
             srun: order.pmi_port().map(|port| SocketAddr::new(order.srun, port)),
-            space: Mutex::new(Space::new(order)),
+            space: Mutex::new(KeyValueSpace::new(order)),
             tasks: order.tasks.iter().map(|_| AsyncMutex::new(None)).collect(),
         };
         Some(Self { inner: Arc::new(inner) })
     }
 
-    fn space(&self) -> MutexGuard<'_, Space> {
+    fn space(&self) -> MutexGuard<'_, KeyValueSpace> {
         self.inner.space.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Serves a task that was started, by its number on the node, until it has gone.
+    /// Serves the task with this local ID until it disconnects.
     pub(crate) async fn serve(&self, task: usize, channel: ChannelOf<E>) {
         let (requests, answers) = split(channel);
         *self.inner.tasks[task].lock().await = Some(answers);
@@ -92,93 +91,96 @@ impl<E: Env> Pmi<E> {
     async fn listen(&self, task: usize, mut requests: ReadHalf<ChannelOf<E>>) {
         let mut bytes = vec![0; READ_BYTES];
         while let Ok(count @ 1..) = requests.read(&mut bytes).await {
-            let acts = self.space().on_bytes(task, &bytes[..count]);
-            self.carry_out(acts).await;
+            let actions = self.space().on_bytes(task, &bytes[..count]);
+            self.execute(actions).await;
             if self.space().is_over(task) {
                 return;
             }
         }
     }
 
-    /// Takes what srun has sent through the node daemon.
+    /// Handles data from srun, forwarded by the node daemon.
     pub(crate) fn take(&self, bytes: &[u8]) {
-        let acts = self.space().on_srun(bytes);
+        let actions = self.space().on_srun(bytes);
         let pmi = self.clone();
-        detach::<E>(async move { pmi.carry_out(acts).await });
+        detach::<E>(async move { pmi.execute(actions).await });
     }
 
-    async fn carry_out(&self, acts: Vec<Act>) {
-        let mut due = VecDeque::from(acts);
-        while let Some(act) = due.pop_front() {
-            match act {
-                Act::Answer { task, bytes } => self.answer(task, &bytes).await,
-                Act::Tell(bytes) => {
-                    if let Err(text) = self.tell(&bytes).await {
+    async fn execute(&self, actions: Vec<Action>) {
+        let mut due = VecDeque::from(actions);
+        while let Some(action) = due.pop_front() {
+            match action {
+                Action::Answer { task, bytes } => self.answer(task, &bytes).await,
+                Action::Tell(bytes) => {
+                    if let Err(text) = self.send_with_retries(&bytes).await {
                         due.extend(self.space().on_srun_lost(&text));
                     }
                 }
-                Act::Ask { question, bytes } => {
-                    let answer = self.ask(&bytes).await;
+                Action::Ask { question, bytes } => {
+                    let answer = self.call_srun(&bytes).await;
                     if let Err(text) = &answer {
-                        tracing::info!(job = self.inner.step.job_id, "a question of PMI: {text}");
+                        tracing::info!(
+                            job = self.inner.step.job_id,
+                            "PMI name service request failed: {text}"
+                        );
                     }
                     due.push_back(self.space().on_answer(question, answer.ok().as_deref()));
                 }
-                Act::EndStep(reason) => end_step(&self.inner.setup, self.inner.step, &reason),
+                Action::EndStep(reason) => end_step(&self.inner.setup, self.inner.step, &reason),
             }
         }
     }
 
     async fn answer(&self, task: usize, bytes: &[u8]) {
-        let mut way = self.inner.tasks[task].lock().await;
-        let Some(half) = way.as_mut() else { return };
-        if !matches!(E::Rt::timeout(TAKE_MAX, half.write_all(bytes)).await, Ok(Ok(()))) {
-            // It has gone, or does not read.
-            *way = None;
+        let mut writer = self.inner.tasks[task].lock().await;
+        let Some(half) = writer.as_mut() else { return };
+        if !matches!(E::Rt::timeout(WRITE_TIMEOUT, half.write_all(bytes)).await, Ok(Ok(()))) {
+            // The task has exited or is not reading.
+            *writer = None;
         }
     }
 
-    /// Sends srun a message that it does not answer.
-    async fn tell(&self, bytes: &[u8]) -> Result<(), String> {
+    /// Sends srun a one-way message, with retries.
+    async fn send_with_retries(&self, bytes: &[u8]) -> Result<(), String> {
         let mut pause = SRUN_PAUSE;
         for _ in 1..SRUN_TRIES {
-            match self.reach(bytes).await {
+            match self.send_to_srun(bytes).await {
                 Ok(_) => return Ok(()),
                 Err(text) => tracing::info!(job = self.inner.step.job_id, "{text}"),
             }
             E::Rt::sleep(pause).await;
             pause *= 2;
         }
-        self.reach(bytes).await.map(drop)
+        self.send_to_srun(bytes).await.map(drop)
     }
 
-    async fn ask(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let mut stream = self.reach(bytes).await?;
+    async fn call_srun(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let mut stream = self.send_to_srun(bytes).await?;
         let reading = async {
             let length = stream.read_u32().await.map_err(|error| error.to_string())?;
             let length = usize::try_from(length).unwrap_or(usize::MAX);
             if length > ANSWER_BYTES_MAX {
-                return Err(format!("srun announces an answer of {length} bytes"));
+                return Err(format!("srun's reply is too large: {length} bytes"));
             }
             let mut answer = vec![0; length];
             stream.read_exact(&mut answer).await.map_err(|error| error.to_string())?;
             Ok(answer)
         };
-        let answer = E::Rt::timeout(SRUN_MAX, reading).await;
-        answer.unwrap_or_else(|_| Err("srun does not answer".to_owned()))
+        let answer = E::Rt::timeout(SRUN_TIMEOUT, reading).await;
+        answer.unwrap_or_else(|_| Err("timed out waiting for srun's reply".to_owned()))
     }
 
-    async fn reach(&self, bytes: &[u8]) -> Result<<E::Net as Net>::Stream, String> {
-        let srun = self.inner.srun.ok_or("srun has not said where its PMI listens")?;
-        reach(self.inner.setup.env(), srun, bytes).await
+    async fn send_to_srun(&self, bytes: &[u8]) -> Result<<E::Net as Net>::Stream, String> {
+        let srun = self.inner.srun.ok_or("SLURM_PMI2_SRUN_PORT is not set")?;
+        send_to_srun(self.inner.setup.env(), srun, bytes).await
     }
 }
 
-/// Sends bytes to a plugin of srun.
+/// Connects to an MPI plugin of srun and sends `bytes`.
 ///
 /// # Errors
-/// When it takes nothing, in words.
-pub(crate) async fn reach<E: Env>(
+/// Connecting or writing failed or timed out.
+pub(crate) async fn send_to_srun<E: Env>(
     env: &E,
     srun: SocketAddr,
     bytes: &[u8],
@@ -189,16 +191,16 @@ pub(crate) async fn reach<E: Env>(
         stream.flush().await?;
         Ok::<_, std::io::Error>(stream)
     };
-    match E::Rt::timeout(SRUN_MAX, sending).await {
+    match E::Rt::timeout(SRUN_TIMEOUT, sending).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(format!("srun at {srun}: {error}")),
-        Err(_) => Err(format!("srun at {srun} takes nothing")),
+        Err(_) => Err(format!("timed out sending to srun at {srun}")),
     }
 }
 
-/// Ends a step on all of its nodes.
+/// Asks the controllers to terminate the step on all nodes.
 pub(crate) fn end_step<E: Env>(setup: &Setup<E>, step: StepId, reason: &str) {
-    tracing::warn!(job = step.job_id, "ending the step: {reason}");
+    tracing::warn!(job = step.job_id, "terminating the step: {reason}");
     let kill = Message::RequestCancelJobStep(JobStepKill {
         step_id: step,
         sjob_id: None,
@@ -208,7 +210,7 @@ pub(crate) fn end_step<E: Env>(setup: &Setup<E>, step: StepId, reason: &str) {
     });
     let setup = setup.clone();
     detach::<E>(async move {
-        // What the controllers say changes nothing: the step ends, or has ended.
-        tell_until_answered(&setup, &kill).await;
+        // Any final reply means that the step is ending or has ended.
+        send_until_acknowledged(&setup, &kill).await;
     });
 }

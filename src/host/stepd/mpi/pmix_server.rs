@@ -1,8 +1,8 @@
-//! The process that holds the PMIx library for a step daemon, so that neither the library's crash nor
-//! its privileges are the daemon's: it runs as the user, among the tasks.
+//! The PMIx server process. It runs as the user beside the tasks, so the library can neither crash
+//! the step daemon nor use its privileges.
 //!
-//! It reads a [`PmixJob`], answers with what each task of the node must find in its environment, and
-//! from there on reads [`Order`]s and writes [`PmixEvent`]s. Each stands behind its length.
+//! It reads a [`PmixJob`], replies with each local task's environment, then reads `Order`s and
+//! writes [`PmixEvent`]s. Messages are length-prefixed.
 
 use std::sync::Arc;
 
@@ -12,35 +12,35 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Longest message between the two, bytes: what a fence of all nodes carries.
+/// Maximum message size in bytes; enough for a fence of all nodes.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// What each task of the node must find in its environment; or why the library does not serve.
+/// Environment entries of each local task, or the startup error.
 pub(crate) type Ready = Result<Vec<Vec<String>>, String>;
 
-/// What a step daemon wants of the library.
+/// A request from the step daemon to the server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// Take what you wait for.
+    /// Complete a pending fence or fetch.
     Answer {
-        /// Your number for that.
+        /// The server's request ID.
         ticket: u64,
-        /// It; `None` is a failure.
+        /// The result; `None` on failure.
         data: Option<Vec<u8>>,
     },
-    /// Say what a task of this node has put.
+    /// Look up a local task's data.
     Find {
-        /// The daemon's number for that.
+        /// The step daemon's request ID.
         ticket: u64,
-        /// The task.
+        /// The task's rank.
         rank: u32,
     },
 }
 
-/// Serves one step until its daemon has gone.
+/// Serves one step until its step daemon exits.
 ///
 /// # Errors
-/// Why it cannot, in words.
+/// Communication with the step daemon failed.
 pub async fn serve<R: AsyncRuntime, S: PmixServer>(
     mut orders: impl AsyncRead + Unpin + Send + 'static,
     mut events: impl AsyncWrite + Unpin + Send,
@@ -58,12 +58,12 @@ pub async fn serve<R: AsyncRuntime, S: PmixServer>(
     };
     write(&mut events, &ready).await?;
     let Some(server) = server.map(Arc::new) else { return Ok(()) };
-    let obeying = server.clone();
+    let handler = server.clone();
     drop(R::spawn(async move {
         while let Ok(order) = read(&mut orders).await {
             match order {
-                Order::Answer { ticket, data } => obeying.answer(ticket, data),
-                Order::Find { ticket, rank } => obeying.find(ticket, rank),
+                Order::Answer { ticket, data } => handler.answer(ticket, data),
+                Order::Find { ticket, rank } => handler.find(ticket, rank),
             }
         }
     }));
@@ -76,14 +76,14 @@ pub async fn serve<R: AsyncRuntime, S: PmixServer>(
 /// Reads a message.
 ///
 /// # Errors
-/// When there is none, in words.
+/// The read failed, or the message is too large or invalid.
 pub(crate) async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<T, String> {
     let length = stream.read_u32().await.map_err(|error| error.to_string())?;
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     if length > MESSAGE_BYTES_MAX {
-        return Err(format!("{length} bytes are announced, where {MESSAGE_BYTES_MAX} are allowed"));
+        return Err(format!("message of {length} bytes exceeds the limit of {MESSAGE_BYTES_MAX}"));
     }
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
@@ -93,7 +93,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
 /// Writes a message.
 ///
 /// # Errors
-/// When nobody takes it, in words.
+/// The write failed.
 pub(crate) async fn write<T: Serialize + Sync>(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &T,

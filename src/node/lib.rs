@@ -1,5 +1,6 @@
 //! Pure core of the node daemon and the step daemon. It touches no process, file or socket.
 
+pub mod access;
 pub mod attach;
 pub mod batch;
 pub mod binding;
@@ -8,6 +9,7 @@ mod cpu_layout;
 pub mod devices;
 pub mod energy;
 pub mod gpus;
+pub mod launch;
 pub mod ledger;
 pub mod login;
 pub mod machine;
@@ -23,6 +25,7 @@ pub mod slot;
 pub mod step;
 pub mod termination;
 pub mod usage;
+pub mod x11;
 
 // Released names.
 #[doc(hidden)]

@@ -10,7 +10,9 @@ use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId};
 use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
-use flurm_node::batch::{BatchOrder, OPEN_MODE_APPEND};
+use flurm_node::access::{self, Caller, is_user_rpc};
+use flurm_node::batch::BatchOrder;
+use flurm_node::launch::{LaunchError, batch_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
 use flurm_node::programs::JobExit;
@@ -19,28 +21,16 @@ use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Listener, Net, Peer, P
 use flurm_wire::header::Returned;
 use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
-use flurm_wire::records::{BatchJobLaunch, CredentialBody, KillJob};
-use flurm_wire::{Errno, Frame, Header, Message, Release, UnixTime, WireAddr, frame};
+use flurm_wire::records::{BatchJobLaunch, KillJob};
+use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
 use crate::auth::{Unverified, Verified};
 use crate::log_target::NODE_RPC;
 use crate::net::frame_io::{read_frame, write_frame};
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::NodeDaemon;
-use crate::node::callerid;
-use crate::node::forward;
-use crate::node::job::attempts;
-use crate::node::job::bcast;
-use crate::node::job::prepare;
-use crate::node::job::prolog;
-use crate::node::job::steps;
-use crate::node::job::suspend;
-use crate::node::pmi;
-use crate::node::power;
-use crate::node::register;
+use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
-use crate::node::resources::gres;
-use crate::node::stat;
+use crate::node::{NodeDaemon, callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name};
 use crate::stepd::socket;
 use crate::task::detach;
@@ -165,13 +155,10 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     let uid = verified.identity.uid;
     let from_user = is_user_rpc(msg_type);
     let again = from_user && verified.key.is_some_and(|key| !daemon.is_new(key));
-    if verified.replayed && (again || !from_user) {
-        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a replayed credential");
-        return Reply::of(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR), uid);
-    }
-    if !from_user && !auth.is_slurm_user(uid) {
-        tracing::warn!(target: NODE_RPC, msg_type, uid, "refused a message: the sender is not SlurmUser or root");
-        return Reply::of(code(Errno::ESLURM_USER_ID_MISSING), uid);
+    let caller = Caller { uid, is_slurm_user: auth.is_slurm_user(uid) };
+    if let Err(denied) = access::check_rpc(caller, msg_type, verified.replayed, again) {
+        tracing::warn!(target: NODE_RPC, msg_type, uid, "{denied}");
+        return Reply::of(code(denied.errno()), uid);
     }
     let branches = forward::start(daemon, frame, peer);
     let message = match from_user {
@@ -206,27 +193,6 @@ async fn verify<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Ver
     Ok(verified)
 }
 
-/// Requests that users send themselves, through srun and scancel. What they may do the handlers say.
-/// A credential that munged has seen before is no fault here by itself: several daemons of a machine,
-/// which share a munged, get the same forwarded message. Each of them takes it once.
-fn is_user_rpc(msg_type: u16) -> bool {
-    use flurm_wire::names as n;
-    let from_user = [
-        n::REQUEST_LAUNCH_TASKS,
-        n::REQUEST_SIGNAL_TASKS,
-        n::REQUEST_TERMINATE_TASKS,
-        n::REQUEST_REATTACH_TASKS,
-        n::REQUEST_FILE_BCAST,
-        n::REQUEST_FORWARD_DATA,
-        n::REQUEST_JOB_STEP_STAT,
-        n::REQUEST_JOB_STEP_PIDS,
-        n::REQUEST_JOB_ID,
-        n::REQUEST_DAEMON_STATUS,
-        n::REQUEST_NETWORK_CALLERID,
-    ];
-    from_user.contains(&msg_type)
-}
-
 async fn handle_user_rpc<E: Env>(
     daemon: &NodeDaemon<E>,
     frame: &Frame<'_>,
@@ -239,10 +205,11 @@ async fn handle_user_rpc<E: Env>(
             let Some(srun) = origin(frame, peer) else { return code(Errno::ESLURM_NOT_SUPPORTED) };
             match steps::launch(daemon, release, *launch, caller, srun).await {
                 Ok(errno) => code(errno),
-                Err(text) => Message::ResponseSlurmRcMsg(RcMsg {
-                    return_code: Errno::ESLURMD_CPU_BIND_ERROR.0,
-                    err_msg: Some(text),
+                Err(error @ LaunchError::CpuBind(_)) => Message::ResponseSlurmRcMsg(RcMsg {
+                    return_code: error.errno().0,
+                    err_msg: Some(error.to_string()),
                 }),
+                Err(error) => code(error.errno()),
             }
         }
         Ok(Message::RequestReattachTasks(asked)) => {
@@ -393,14 +360,22 @@ async fn launch_batch<E: Env>(
     if !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
-    let credential = match open_credential(daemon, release, &launch) {
+    let release = launch.cred.release.unwrap_or(release);
+    let opened = daemon.setup().auth().enclosed_credential(&launch.cred.credential, release);
+    let credential = match opened {
         Ok(credential) => credential,
         Err(text) => {
             tracing::warn!(target: NODE_RPC, "refused a launch: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
-    let order = batch_order(daemon, &launch, &credential);
+    let order = match daemon.with_local(|local| batch_order(local, &launch, &credential)) {
+        Ok(order) => order,
+        Err(error) => {
+            tracing::warn!(target: NODE_RPC, "refused a launch: {error}");
+            return error.errno();
+        }
+    };
     let (job, attempt, term) = (order.job, order.attempt, term_of(&launch.spank_job_env));
     let planted = flurm_base::planted::is("node_obeys_a_deposed_leader");
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;
@@ -409,7 +384,7 @@ async fn launch_batch<E: Env>(
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
-    let facts = gres::job_facts(daemon, &credential, attempt, &order.work_dir);
+    let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
@@ -457,78 +432,6 @@ async fn record_and_start<E: Env>(
     tracing::info!(target: NODE_RPC, job = order.job.0, "launching attempt {} for uid {}", order.attempt, order.uid);
     let started = prolog::start_batch(daemon, order).await;
     started.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))
-}
-
-/// A credential must name this node. That it is of SlurmUser or root the whole order has shown.
-fn open_credential<E: Env>(
-    daemon: &NodeDaemon<E>,
-    message_release: Release,
-    launch: &BatchJobLaunch,
-) -> Result<CredentialBody, String> {
-    let release = launch.cred.release.unwrap_or(message_release);
-    let body = daemon.setup().auth().enclosed_credential(&launch.cred.credential, release)?;
-    let hosts = body.job_hostlist.as_deref().unwrap_or("");
-    let hosts = flurm_base::Hostlist::parse(hosts).map_err(|error| error.to_string())?;
-    if !hosts.contains(&daemon.conf().name) {
-        return Err(format!("the credential is for other nodes: {hosts}"));
-    }
-    Ok(body)
-}
-
-fn batch_order<E: Env>(
-    daemon: &NodeDaemon<E>,
-    launch: &BatchJobLaunch,
-    body: &CredentialBody,
-) -> BatchOrder {
-    let array = (launch.array_task_id != flurm_wire::NO_VAL).then_some(launch.array_task_id);
-    let runs = launch.cpus_per_node.values.iter().zip(&launch.cpus_per_node.repeats);
-    let time = |time: UnixTime| flurm_base::Time::from_secs(time.0);
-    // The script runs on the first node of its job.
-    let mut own = gres::of_job(daemon, body, 0);
-    own.extend(crate::node::resources::environment::of_batch(daemon, launch, body));
-    // For the script's srun (source: `setup_env`).
-    own.extend((launch.overcommit != 0).then(|| "SLURM_OVERCOMMIT=1".to_owned()));
-    BatchOrder {
-        job: JobId(body.step_id.job_id),
-        attempt: AttemptId(body.step_id.sluid),
-        restart_count: launch.restart_cnt,
-        uid: body.id.uid,
-        gid: body.id.gid,
-        user_name: body.id.pw_name.clone().unwrap_or_else(|| body.id.uid.to_string()),
-        groups: body.id.gids.clone(),
-        nodes: launch.nodes.clone().unwrap_or_default(),
-        node_name: daemon.conf().name.clone(),
-        cpus_per_node: runs.map(|(cpus, nodes)| (*cpus, *nodes)).collect(),
-        ntasks: launch.ntasks,
-        cpus_per_task: launch.cpus_per_task,
-        pn_min_memory: launch.pn_min_memory,
-        partition: launch.partition.clone().unwrap_or_default(),
-        account: launch.account.clone(),
-        qos: launch.qos.clone(),
-        reservation: launch.resv_name.clone(),
-        array_job_id: array.map(|_| launch.array_job_id),
-        array_task_id: array,
-        script: launch.script.clone().unwrap_or_default(),
-        argv: launch.argv.clone(),
-        environment: gres::put(&launch.environment, own),
-        work_dir: launch.work_dir.clone().unwrap_or_else(|| "/tmp".into()),
-        std_in: launch.std_in.clone(),
-        std_out: launch.std_out.clone(),
-        std_err: launch.std_err.clone(),
-        open_mode: match launch.open_mode {
-            0 if daemon.setup().conf().jobs.file_append => OPEN_MODE_APPEND,
-            asked => asked,
-        },
-        tres_per_task: launch.tres_per_task.clone(),
-        start_time: time(body.job_start_time),
-        end_time: (body.job_end_time.0 != 0).then(|| time(body.job_end_time)),
-        cpus: crate::node::resources::binding::of_batch(daemon, body),
-        memory_mb: body.job_mem_alloc.at(0).unwrap_or(0),
-        holds: crate::node::resources::cgroup::of_batch(daemon, body),
-        address: daemon.address(),
-        container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
-        ends_together: launch.oom_kill_step,
-    }
 }
 
 /// Maps the job's state to the pseudo-signal that gives the termination reason.

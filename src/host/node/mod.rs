@@ -26,6 +26,7 @@ use flurm_conf::{Conf, NodeConf};
 use flurm_model::{Tune, Tuning};
 use flurm_node::batch::NodeAddress;
 use flurm_node::binding::Topology;
+use flurm_node::launch::{CgroupRules, LocalNode, NodeGres};
 use flurm_node::ledger::Ledger;
 use flurm_node::pattern::short;
 use flurm_node::replay::ReplayCache;
@@ -40,9 +41,9 @@ use crate::node::job::attempts;
 use crate::node::job::bcast::Broadcasts;
 use crate::node::register::Registrar;
 use crate::node::resources::binding;
-use crate::node::resources::cgroup::{self, CgroupRules};
+use crate::node::resources::cgroup;
 use crate::node::resources::energy::{self, Gauge};
-use crate::node::resources::gres::{self, NodeGres};
+use crate::node::resources::gres;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::slots::Slots;
@@ -412,9 +413,18 @@ impl<E: Env> NodeDaemon<E> {
         self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// This node's cgroup constraints.
-    pub(crate) fn rules(&self) -> Arc<CgroupRules> {
-        self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Calls `build` with this node's current configuration and hardware.
+    pub(crate) fn with_local<T>(&self, build: impl FnOnce(&LocalNode<'_>) -> T) -> T {
+        let cgroup = self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        build(&LocalNode {
+            conf: &self.setup().conf(),
+            node: self.conf(),
+            hostname: &self.env().hostname(),
+            topology: self.topology(),
+            gres: &self.gres(),
+            cgroup: &cgroup,
+            address: &self.address(),
+        })
     }
 
     /// This node's topology address.

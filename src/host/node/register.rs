@@ -197,7 +197,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         dynamic_type: daemon.dynamic().map_or(0, |_| DYNAMIC_NORM),
         dynamic_conf: daemon.dynamic().map(str::to_owned),
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-        gres_info: crate::node::resources::gres::registered(daemon),
+        gres_info: daemon.gres().registration(),
         ..NodeRegistration::default()
     }
 }

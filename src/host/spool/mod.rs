@@ -4,6 +4,7 @@
 //! survive a power loss. `RunDir` holds state that is meaningless once all processes are gone:
 //! launch records, sockets, and the progress of attempts and steps.
 
+pub(crate) mod limits;
 pub(crate) mod report;
 pub(crate) mod slots;
 

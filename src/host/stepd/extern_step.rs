@@ -7,11 +7,10 @@
 use flurm_node::step::{StepEnd, StepOrder};
 use flurm_rt::{Container, Env, Fs, Proc, Spawn};
 
-use crate::node::resources::cgroup;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
-use crate::spool::{AttemptDir, RECORD_MAX, container_name, step_container};
+use crate::spool::{AttemptDir, RECORD_MAX, container_name, limits, step_container};
 use crate::stepd::api::{self, Facts};
 use crate::stepd::io::x11;
 use crate::stepd::socket::{self, Handlers, Script, Termination};
@@ -47,7 +46,7 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    cgroup::hold(env, &scope, &name, &order.holds).await;
+    limits::apply(env, &scope, &name, &order.holds).await;
     let mut child = env.proc().spawn(sleeper(&name)).await.map_err(|error| error.to_string())?;
     let display = match &order.windows {
         None => None,

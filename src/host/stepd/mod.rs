@@ -21,7 +21,6 @@ pub(crate) mod step;
 pub(crate) mod task_programs;
 
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -34,11 +33,10 @@ use flurm_rt::{
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno};
 
 use crate::auth::settings::{Own, Role};
-use crate::node::resources::cgroup;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_end;
-use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name};
+use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, limits};
 use crate::stepd::api::Facts;
 use crate::stepd::exec_error::FALLBACK_DIR;
 use crate::stepd::io::hub::Hub;
@@ -155,7 +153,7 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    cgroup::hold(env, &scope, &name, &order.holds).await;
+    limits::apply(env, &scope, &name, &order.holds).await;
     let mut end = BatchEnd {
         status: 0,
         slurm_rc: 0,

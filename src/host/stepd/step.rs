@@ -10,6 +10,7 @@ use std::time::Duration;
 use flurm_base::JobId;
 use flurm_base::knob::Knob;
 use flurm_node::attach::RunningTask;
+use flurm_node::launch::with_overrides;
 use flurm_node::oci;
 use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
 use flurm_rt::{
@@ -22,25 +23,21 @@ use flurm_wire::{Errno, Message, Release, StepId};
 
 use crate::auth::munge::UID_ANY;
 use crate::net::rpc::RpcError;
-use crate::node::resources::cgroup;
-use crate::node::resources::gres;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
-use crate::spool::{AttemptDir, container_name, step_container};
+use crate::spool::{AttemptDir, container_name, limits, step_container};
 use crate::stepd::exec_error::{self, FALLBACK_DIR, plain};
 use crate::stepd::io::channel::{self, Downlink};
 use crate::stepd::io::hub::{Hub, Listener, Source};
 use crate::stepd::io::label::Labels;
 use crate::stepd::io::log::StepLog;
 use crate::stepd::io::task_exits::{GATHER_MAX, TaskExits};
-use crate::stepd::job_user;
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
-use crate::stepd::pam_session;
 use crate::stepd::task_programs::{self, Failed, Programs};
-use crate::stepd::{kill_remaining, wait};
+use crate::stepd::{job_user, kill_remaining, pam_session, wait};
 use crate::task::detach;
 
 /// Timeout of a message to srun.
@@ -122,7 +119,7 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    cgroup::hold(env, &scope, &name, &order.holds).await;
+    limits::apply(env, &scope, &name, &order.holds).await;
     // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
     let mut downlink = None;
@@ -558,7 +555,7 @@ impl<E: Env> Launcher<'_, E> {
             handed: None,
             program: argv.first().map(PathBuf::from).unwrap_or_default(),
             argv,
-            environment: gres::put(&order.environment_of(&facts, local_id), own),
+            environment: with_overrides(&order.environment_of(&facts, local_id), own),
             own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
             work_dir: PathBuf::from(&order.work_dir),
             user: Some(user.clone()),

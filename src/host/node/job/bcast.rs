@@ -10,8 +10,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use flurm_base::{Hostlist, JobId, Span, Time};
+use flurm_base::{JobId, Span, Time};
 use flurm_ctld::Identity;
+use flurm_node::access::check_sbcast_credential;
+use flurm_node::launch::with_overrides;
 use flurm_node::step::StepOrder;
 use flurm_rt::{Child, Clock, Env, Fs, Ident, Mutex as AsyncMutex, Output, Proc, Spawn, Standard};
 use flurm_wire::records::{FileBcast, SbcastBody, SbcastCredential};
@@ -19,7 +21,6 @@ use flurm_wire::{Errno, Release, StepId, UnixTime};
 use tokio::io::AsyncWriteExt;
 
 use crate::node::NodeDaemon;
-use crate::node::resources::gres;
 
 /// Maximum concurrent transfers.
 const TRANSFERS_MAX: usize = 64;
@@ -167,9 +168,9 @@ async fn authorize<E: Env>(
             Verified { credential: block.cred.clone(), body }
         }
     };
-    match objection(daemon, &verified.body, caller) {
-        None => Ok(verified),
-        Some(text) => Err(format!("job {}: {text}", verified.body.step().job_id)),
+    match check_sbcast_credential(&verified.body, caller.uid, &daemon.conf().name) {
+        Ok(()) => Ok(verified),
+        Err(error) => Err(format!("job {}: {error}", verified.body.step().job_id)),
     }
 }
 
@@ -196,23 +197,6 @@ fn decompress(block: &FileBcast) -> Result<Cow<'_, [u8]>, (Errno, String)> {
         other => {
             Err((Errno::ESLURM_NOT_SUPPORTED, format!("unsupported compression type {other}")))
         }
-    }
-}
-
-fn objection<E: Env>(
-    daemon: &NodeDaemon<E>,
-    body: &SbcastBody,
-    caller: Identity,
-) -> Option<String> {
-    let owner = if body.id.uid == 0 { body.uid } else { body.id.uid };
-    if caller.uid != owner {
-        return Some(format!("uid {} shows a credential of uid {owner}", caller.uid));
-    }
-    let own = daemon.conf().name.as_str();
-    match Hostlist::parse(body.nodes.as_deref().unwrap_or("")) {
-        Ok(hosts) if hosts.contains(own) => None,
-        Ok(hosts) => Some(format!("the credential is for other nodes: {hosts}")),
-        Err(error) => Some(error.to_string()),
     }
 }
 
@@ -319,7 +303,7 @@ pub(crate) async fn apply_to_step<E: Env>(
         let given = order.environment.iter().find_map(|entry| entry.strip_prefix(NAME));
         dirs.extend(given.map(str::to_owned));
         let all = format!("{NAME}{}", dirs.join(":"));
-        order.environment = gres::put(&order.environment, vec![all]);
+        order.environment = with_overrides(&order.environment, vec![all]);
     }
 }
 

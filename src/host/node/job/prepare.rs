@@ -3,23 +3,18 @@
 //!
 //! A repeated request skips completed work and reports again.
 
-use flurm_base::{AttemptId, Hostlist, JobId};
+use flurm_base::{AttemptId, JobId};
 use flurm_model::prolog_flags;
-use flurm_node::binding::Binding;
+use flurm_node::launch::{extern_step_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, Phase};
-use flurm_node::step::{Mpi, StepOrder, X11Forwarding};
 use flurm_rt::Env;
-use flurm_wire::launch_fields::{CLIENT_ENTRY, run_of, term_of};
+use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
-use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
+use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
-use crate::node::job::attempts;
-use crate::node::job::programs;
-use crate::node::job::prolog;
-use crate::node::job::steps;
-use crate::node::resources::cgroup;
+use crate::node::job::{attempts, programs, prolog, steps};
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 
@@ -40,12 +35,8 @@ pub(crate) async fn launch_prolog<E: Env>(
         }
     };
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
-    let facts = crate::node::resources::gres::job_facts(
-        daemon,
-        &body,
-        attempt,
-        launch.work_dir.as_deref().unwrap_or("/"),
-    );
+    let work_dir = launch.work_dir.as_deref().unwrap_or("/");
+    let facts = daemon.with_local(|local| job_facts(local, &body, attempt, work_dir));
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
@@ -119,11 +110,11 @@ async fn begin_extern_step<E: Env>(
     launch: &PrologLaunch,
     body: &CredentialBody,
 ) -> Result<(), Errno> {
-    let order = match order_of(daemon, launch, body) {
+    let order = match daemon.with_local(|local| extern_step_order(local, launch, body)) {
         Ok(order) => order,
-        Err(text) => {
-            tracing::warn!(job = body.step_id.job_id, "could not launch the extern step: {text}");
-            return Err(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
+        Err(error) => {
+            tracing::warn!(job = body.step_id.job_id, "could not launch the extern step: {error}");
+            return Err(error.errno());
         }
     };
     let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
@@ -133,66 +124,4 @@ async fn begin_extern_step<E: Env>(
     }
     attempts::wait_for_stepd_start(daemon, &dir).await;
     Ok(())
-}
-
-fn order_of<E: Env>(
-    daemon: &NodeDaemon<E>,
-    launch: &PrologLaunch,
-    body: &CredentialBody,
-) -> Result<StepOrder, String> {
-    let hosts = Hostlist::parse(body.job_hostlist.as_deref().unwrap_or(""));
-    let hosts = hosts.map_err(|error| error.to_string())?;
-    let place = hosts.iter().position(|host| host == daemon.conf().name.as_str());
-    let place = place.ok_or_else(|| format!("the credential is for other nodes: {hosts}"))?;
-    let in_job = u32::try_from(place).map_err(|error| error.to_string())?;
-    let memory_mb = body.job_mem_alloc.at(in_job).unwrap_or(0);
-    let client = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
-    let windows = (launch.x11 != 0).then(|| X11Forwarding {
-        host: launch.x11_alloc_host.clone().unwrap_or_default(),
-        port: launch.x11_alloc_port,
-        cookie: launch.x11_magic_cookie.clone().unwrap_or_default(),
-        target: launch.x11_target.clone().unwrap_or_default(),
-        target_port: launch.x11_target_port,
-    });
-    Ok(StepOrder {
-        job: JobId(body.step_id.job_id),
-        attempt: AttemptId(body.step_id.sluid),
-        step: EXTERN_STEP,
-        uid: body.id.uid,
-        gid: body.id.gid,
-        user_name: body.id.pw_name.clone().unwrap_or_else(|| body.id.uid.to_string()),
-        groups: body.id.gids.clone(),
-        node_name: daemon.conf().name.clone(),
-        hostname: daemon.env().hostname(),
-        node_id: in_job,
-        ntasks: body.job_nhosts,
-        tasks: vec![in_job],
-        cpus_on_node: body.cpu_array.at(in_job).map_or(1, u32::from),
-        partition: body.job_partition.name.clone().unwrap_or_default(),
-        argv: Vec::new(),
-        environment: Vec::new(),
-        work_dir: "/".to_owned(),
-        flags: 0,
-        files: [None, None, None],
-        append: false,
-        srun: std::net::Ipv4Addr::UNSPECIFIED.into(),
-        io_ports: Vec::new(),
-        response_ports: Vec::new(),
-        io_key: None,
-        release: client.and_then(|version| version.parse().ok()).unwrap_or(0),
-        binding: Binding::default(),
-        cpus: Vec::new(),
-        memory_mb,
-        holds: cgroup::of_extern_step(daemon, body, place),
-        task_prolog: None,
-        task_epilog: None,
-        mpi: Mpi::None,
-        het: None,
-        windows,
-        address: daemon.address(),
-        devices: Vec::new(),
-        container: None,
-        ends_together: false,
-        log_level: 0,
-    })
 }

@@ -12,8 +12,7 @@ use flurm_wire::EXTERN_STEP;
 use crate::log_target::NODE_PROGRAM;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts;
-use crate::node::resources::cgroup;
-use crate::spool::RECORD_MAX;
+use crate::spool::{RECORD_MAX, limits};
 
 /// Wait status reported for a program that failed to start or timed out.
 const STATUS_FAILED: u32 = 1 << 8;
@@ -118,7 +117,7 @@ async fn extern_container<E: Env>(
     match order.and_then(|bytes| StepOrder::decode(&bytes).ok()) {
         Some(order) => {
             let scope = attempts::own_container(daemon, job, attempt);
-            cgroup::hold(daemon.env(), &scope, &step.container, &order.holds).await;
+            limits::apply(daemon.env(), &scope, &step.container, &order.holds).await;
         }
         None => {
             tracing::debug!(target: NODE_PROGRAM, job = job.0, "the job has no extern step on this node")

@@ -5,44 +5,35 @@ use std::net::IpAddr;
 use flurm_base::hostlist::Hostlist;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::Identity;
+use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
 use flurm_node::attach::AttachOrder;
-use flurm_node::batch::BatchOrder;
-use flurm_node::binding::Binding;
-use flurm_node::ledger::LaunchVerdict;
+use flurm_node::launch::{
+    LaunchError, StepRequest, check_supported, job_facts, step_order, with_overrides,
+};
+use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::programs::JobFacts;
-use flurm_node::step::{HetOffsets, Mpi, StepEnd, StepOrder, launch_flags};
+use flurm_node::step::{StepEnd, StepOrder};
 use flurm_node::termination::{self, signals};
+use flurm_node::x11;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
-use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
-use flurm_wire::records::{Credential, CredentialBody, LaunchTasks, Reattach};
-use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, NO_VAL, Release, StepId};
+use flurm_wire::records::{Credential, LaunchTasks, Reattach};
+use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
+use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
-use crate::node::job::attempts;
 use crate::node::job::attempts::Part;
-use crate::node::job::bcast;
-use crate::node::job::prolog;
-use crate::node::resources::binding;
-use crate::node::resources::cgroup;
-use crate::node::resources::gres;
-use crate::spool::AttemptDir;
+use crate::node::job::{attempts, bcast, prolog};
 use crate::spool::report::report_step;
+use crate::spool::{AttemptDir, RECORD_MAX};
 use crate::stepd::io::hub;
-use crate::stepd::io::x11;
 use crate::task::detach;
 
-/// How old a credential may be (Slurm's `DEFAULT_EXPIRATION_WINDOW`).
-const CREDENTIAL_AGE_MAX: Span = Span::secs(120);
 /// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
 /// of clock skew that munge tolerates.
 const CONFIRM_AFTER_BOOT: Span = Span(CREDENTIAL_AGE_MAX.0 + Span::secs(300).0);
-/// `--open-mode=append`.
-const OPEN_MODE_APPEND: u8 = 1;
 /// Operation not permitted (errno.h).
 const EPERM: Errno = Errno(1);
-/// Slurm's level of errors.
-const ERRORS: u16 = 2;
 const SIGKILL: u16 = 9;
 const SIGTERM: i32 = 15;
 const SIGCONT: i32 = 18;
@@ -52,210 +43,47 @@ const SIGNAL_MAX: u16 = 64;
 /// Launches a step's tasks on this node.
 ///
 /// # Errors
-/// What is wrong with `--cpu-bind`, in words for the user.
+/// The request is invalid. Any other outcome is an errno in `Ok`.
 pub(crate) async fn launch<E: Env>(
     daemon: &NodeDaemon<E>,
     message_release: Release,
     launch: LaunchTasks,
     caller: Identity,
     srun: IpAddr,
-) -> Result<Errno, String> {
+) -> Result<Errno, LaunchError> {
     if !daemon.registrar().is_registered() {
-        return Ok(crate::net::rpc::TRY_AGAIN);
+        return Ok(TRY_AGAIN);
     }
-    if let Some(what) = not_done(&launch) {
-        tracing::info!(job = launch.step_id.job_id, "refused a step: {what} is not supported");
-        return Ok(Errno::ESLURM_NOT_SUPPORTED);
-    }
+    let job = launch.step_id.job_id;
+    let log = |error: &LaunchError| match error {
+        LaunchError::Credential(_) | LaunchError::NoTasks => {
+            tracing::warn!(job, "refused a step: {error}");
+        }
+        _ => tracing::info!(job, "refused a step: {error}"),
+    };
+    check_supported(&launch).inspect_err(log)?;
     let release = launch.cred.release.unwrap_or(message_release);
-    let body = match open(daemon, release, &launch, caller).await {
+    let auth = daemon.setup().auth();
+    let body = match auth.open_credential(&launch.cred.credential, release).await {
         Ok(body) => body,
-        Err(text) => {
-            tracing::warn!(job = launch.step_id.job_id, "refused a step: {text}");
+        Err(error) => {
+            tracing::warn!(job, "refused a step: {error}");
             return Ok(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
         }
     };
-    let mpi = match mpi(&launch, &body) {
-        Ok(mpi) => mpi,
-        Err(plugin) => {
-            tracing::info!(job = launch.step_id.job_id, "refused a step: no --mpi={plugin} here");
-            return Ok(Errno::SLURM_MPI_PLUGIN_NAME_INVALID);
-        }
-    };
-    let mut order = match order_of(daemon, release, message_release, &launch, &body, srun) {
-        Ok(order) => StepOrder { mpi, ..order },
-        Err(text) => {
-            tracing::warn!(job = launch.step_id.job_id, "refused a step: {text}");
-            return Ok(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
-        }
-    };
-    (order.binding, order.cpus) = binding::of_step(daemon, &launch, &body, order.tasks.len())?;
+    let caller = Caller { uid: caller.uid, is_slurm_user: auth.is_slurm_user(caller.uid) };
+    let request =
+        StepRequest { launch: &launch, credential: &body, release: message_release, caller, srun };
+    let now = daemon.env().clock().wall();
+    let mut order = daemon.with_local(|local| step_order(local, request, now)).inspect_err(log)?;
     bcast::apply_to_step(daemon, launch.step_id, &mut order).await;
     if body.job_x11 != 0 {
-        let of_job = daemon.spool().attempt(order.job, order.attempt);
-        let shown = x11::environment(daemon, &of_job.step(EXTERN_STEP)).await;
-        order.environment = gres::put(&order.environment, shown);
+        let path = daemon.spool().attempt(order.job, order.attempt).step(EXTERN_STEP).display();
+        let record = daemon.env().fs().read(&path, RECORD_MAX).await.unwrap_or_default();
+        order.environment = with_overrides(&order.environment, x11::environment(&record));
     }
-    let place = Hostlist::parse(body.job_hostlist.as_deref().unwrap_or_default()).ok();
-    let place = place.and_then(|hosts| hosts.iter().position(|host| host == order.node_name));
-    let tasks = (order.tasks.len(), &order.cpus[..]);
-    order.devices = gres::of_tasks(daemon, &launch, &body, place.unwrap_or(0), tasks);
-    let facts = gres::job_facts(daemon, &body, order.attempt, &order.work_dir);
+    let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
     Ok(accept(daemon, &order, &facts).await)
-}
-
-/// What a launch asks for that this node does not do.
-fn not_done(launch: &LaunchTasks) -> Option<&'static str> {
-    let refused = [
-        (launch.flags & launch_flags::NO_ALLOC != 0, "--no-allocate"),
-        (!launch.options.options.is_empty(), "an option of a SPANK plugin"),
-    ];
-    refused.into_iter().find(|(request, _)| *request).map(|(_, what)| what)
-}
-
-/// What the tasks of a launch are to find for MPI; else the name of the plugin that is not served
-/// (`interfaces/mpi.h`).
-fn mpi(launch: &LaunchTasks, body: &CredentialBody) -> Result<Mpi, &'static str> {
-    match launch.mpi_plugin_id {
-        // Releases since 23.11 leave mpi/none out.
-        101 | NO_VAL => Ok(Mpi::None),
-        102 => Ok(Mpi::Pmi2),
-        103 => Err("cray_shasta"),
-        104..=108 => Ok(Mpi::Pmix(nodes(launch, body))),
-        _ => Err("unknown"),
-    }
-}
-
-/// The nodes of a step, each with its tasks.
-fn nodes(launch: &LaunchTasks, body: &CredentialBody) -> Vec<(String, Vec<u32>)> {
-    let hosts = Hostlist::parse(body.step_hostlist.as_deref().unwrap_or("")).unwrap_or_default();
-    let tasks = launch.tasks.iter().map(|tasks| tasks.global_task_ids.clone());
-    hosts.iter().map(|host| host.to_string()).zip(tasks).collect()
-}
-
-/// A credential must be signed by SlurmUser or root, be fresh, be the asker's own, and be about this
-/// step.
-async fn open<E: Env>(
-    daemon: &NodeDaemon<E>,
-    release: Release,
-    launch: &LaunchTasks,
-    caller: Identity,
-) -> Result<CredentialBody, String> {
-    let auth = daemon.setup().auth();
-    let body = auth.open_credential(&launch.cred.credential, release).await?;
-    let (step, request) = (body.step_id, launch.step_id);
-    if (step.job_id, step.number()) != (request.job_id, request.number()) {
-        return Err(format!("the credential is for step {}.{}", step.job_id, step.step_id));
-    }
-    if caller.uid != body.id.uid && !auth.is_slurm_user(caller.uid) {
-        return Err(format!("uid {} launches a step of uid {}", caller.uid, body.id.uid));
-    }
-    let age = daemon.env().clock().wall().since(flurm_base::Time::from_secs(body.ctime.0));
-    if age > CREDENTIAL_AGE_MAX {
-        return Err("the credential has expired".into());
-    }
-    if attempt_of(&body) == 0 {
-        return Err("the credential names no attempt".into());
-    }
-    Ok(body)
-}
-
-fn order_of<E: Env>(
-    daemon: &NodeDaemon<E>,
-    release: Release,
-    message_release: Release,
-    launch: &LaunchTasks,
-    body: &CredentialBody,
-    srun: IpAddr,
-) -> Result<StepOrder, String> {
-    let place = |list: &Option<String>| {
-        let hosts = Hostlist::parse(list.as_deref().unwrap_or("")).map_err(|e| e.to_string())?;
-        let own = daemon.conf().name.as_str();
-        let found = hosts.iter().position(|host| host == own);
-        found.ok_or_else(|| format!("the credential is for other nodes: {hosts}"))
-    };
-    let in_step = place(&body.step_hostlist)?;
-    let in_job = u32::try_from(place(&body.job_hostlist)?).map_err(|e| e.to_string())?;
-    let tasks = launch.tasks.get(in_step).ok_or("no tasks are said for this node")?;
-    let io_key = match &launch.cred.credential {
-        Credential::Signed(signed) => signed.signature.0.clone(),
-        Credential::Token(token) => Some(token.clone()),
-    };
-    let io_key = io_key.filter(|_| release == message_release || !launch.io_port.is_empty());
-    let memory_mb =
-        u32::try_from(in_step).ok().and_then(|at| body.step_mem_alloc.at(at)).unwrap_or(0);
-    let mut own = gres::of_step(daemon, body, in_job as usize);
-    let ends_together = ends_together(daemon, launch, message_release);
-    own.extend(crate::node::resources::environment::of_step(message_release, body, ends_together));
-    Ok(StepOrder {
-        job: JobId(body.step_id.job_id),
-        attempt: AttemptId(attempt_of(body)),
-        step: body.step_id.number(),
-        uid: body.id.uid,
-        gid: body.id.gid,
-        user_name: body.id.pw_name.clone().unwrap_or_else(|| body.id.uid.to_string()),
-        groups: body.id.gids.clone(),
-        node_name: daemon.conf().name.clone(),
-        hostname: daemon.env().hostname(),
-        node_id: u32::try_from(in_step).map_err(|error| error.to_string())?,
-        ntasks: launch.ntasks,
-        tasks: tasks.global_task_ids.clone(),
-        cpus_on_node: crate::node::resources::binding::step_cpus(daemon, body, in_job),
-        partition: body.job_partition.name.clone().unwrap_or_default(),
-        argv: launch.argv.clone(),
-        environment: gres::put(&launch.env, own),
-        work_dir: launch.cwd.clone().unwrap_or_else(|| "/tmp".into()),
-        flags: launch.flags,
-        files: [launch.ifname.clone(), launch.ofname.clone(), launch.efname.clone()],
-        append: launch.open_mode == OPEN_MODE_APPEND,
-        srun,
-        io_ports: launch.io_port.clone(),
-        response_ports: launch.resp_port.clone(),
-        io_key,
-        release: message_release.version(),
-        binding: Binding::default(),
-        cpus: Vec::new(),
-        memory_mb,
-        holds: cgroup::of_step(daemon, body, in_job as usize, memory_mb),
-        task_prolog: launch.task_prolog.clone(),
-        task_epilog: launch.task_epilog.clone(),
-        mpi: Mpi::None,
-        het: het_place(launch),
-        windows: None,
-        address: daemon.address(),
-        devices: Vec::new(),
-        container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
-        ends_together,
-        log_level: log_level(launch, message_release),
-    })
-}
-
-/// Whether all tasks end where one lacks memory. Clients before 24.11 leave it to the site.
-fn ends_together<E: Env>(daemon: &NodeDaemon<E>, launch: &LaunchTasks, client: Release) -> bool {
-    match client >= Release::V24_11 {
-        true => launch.oom_kill_step,
-        false => daemon.setup().conf().oom_kills_step(),
-    }
-}
-
-/// Up to which level srun wants to hear of a step daemon's work. Clients before 23.02 say how much more than
-/// errors that is.
-fn log_level(launch: &LaunchTasks, client: Release) -> u16 {
-    match client >= Release::V23_02 {
-        true => launch.slurmd_debug,
-        false => launch.slurmd_debug.saturating_add(ERRORS),
-    }
-}
-
-/// Where the launch lies in a step over several components of a job.
-fn het_place(launch: &LaunchTasks) -> Option<HetOffsets> {
-    let given = |value: u32| Some(value).filter(|value| *value != NO_VAL);
-    let job = given(launch.het_job_id).filter(|job| *job != 0)?;
-    Some(HetOffsets {
-        job: JobId(job),
-        nodes_before: given(launch.het_job_node_offset).unwrap_or(0),
-        tasks_before: given(launch.het_job_task_offset).unwrap_or(0),
-    })
 }
 
 /// Shortly after boot, asks the controllers whether an unknown attempt is still running.
@@ -274,9 +102,7 @@ async fn confirm_after_boot<E: Env>(
     let ask = JobAllocInfo { job: JobRef(StepId::job(job.0)), req_cluster: None };
     let controllers = daemon.setup().controllers();
     let reply = controllers.ask(&Message::RequestJobAllocationInfo(ask), &mut 0).await;
-    let Message::ResponseJobAllocationInfo(granted) =
-        reply.map_err(|_| crate::net::rpc::TRY_AGAIN)?
-    else {
+    let Message::ResponseJobAllocationInfo(granted) = reply.map_err(|_| TRY_AGAIN)? else {
         flurm_base::sometimes!("a node that had booted was told that a step's job is over");
         return Err(Errno::ESLURMD_CREDENTIAL_REVOKED);
     };
@@ -297,7 +123,7 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
-            return crate::net::rpc::TRY_AGAIN;
+            return TRY_AGAIN;
         }
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
     }
@@ -368,7 +194,7 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, order: &StepOrd
     }
     // Termination updates the ledger before it lists steps, so one side always sees the other.
     let still = daemon.ledger().phase(job, attempt);
-    if still != Some(flurm_node::ledger::Phase::Launched) {
+    if still != Some(Phase::Launched) {
         flurm_base::sometimes!("a step came while its job was being ended");
         remove(daemon, dir).await;
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
@@ -415,7 +241,7 @@ pub(crate) async fn watch<E: Env>(
     let part = Part::of_step(&daemon, job, attempt, step);
     attempts::wait_for_stepd_exit(&daemon, &part.dir, (job, attempt), false).await;
     let launched = daemon.ledger().phase(job, attempt);
-    if launched != Some(flurm_node::ledger::Phase::Launched) {
+    if launched != Some(Phase::Launched) {
         // Job termination cleans up the remaining steps.
         return;
     }
@@ -537,7 +363,7 @@ pub(crate) async fn attach<E: Env>(
 /// Claims the ID of a step that was killed before its launch arrived, so it never starts.
 async fn revoke<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId, step: u32) {
     let live = daemon.ledger().phase(job, attempt);
-    if live != Some(flurm_node::ledger::Phase::Launched) {
+    if live != Some(Phase::Launched) {
         return;
     }
     if let Err(error) = claim(daemon, &daemon.spool().attempt(job, attempt), step).await {
@@ -563,11 +389,7 @@ pub(crate) async fn owns<E: Env>(
     let Ok(bytes) = attempts::record(daemon, &dir.launch()).await else {
         return false;
     };
-    let uid = match StepOrder::is_in(&bytes) {
-        true => StepOrder::decode(&bytes).map(|order| order.uid),
-        false => BatchOrder::decode(&bytes).map(|order| order.uid),
-    };
-    uid == Ok(caller.uid)
+    owner_of(&bytes) == Some(caller.uid)
 }
 
 async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -> Errno {
@@ -595,12 +417,12 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
         if found {
             detach::<E>(terminate_gracefully(daemon.clone(), container));
         }
-        return if found { Errno::SLURM_SUCCESS } else { crate::net::rpc::TRY_AGAIN };
+        return if found { Errno::SLURM_SUCCESS } else { TRY_AGAIN };
     }
     match container.signal(i32::from(signal)).await {
         Ok(true) => Errno::SLURM_SUCCESS,
         // The tasks are about to start or have just exited; the caller retries to find out.
-        Ok(false) if !attempts::has(daemon, &part.dir.end()).await => crate::net::rpc::TRY_AGAIN,
+        Ok(false) if !attempts::has(daemon, &part.dir.end()).await => TRY_AGAIN,
         Ok(false) => Errno::SLURM_SUCCESS,
         Err(error) => {
             tracing::warn!("could not signal a step: {error}");

@@ -4,5 +4,4 @@ pub(crate) mod binding;
 pub(crate) mod cgroup;
 pub(crate) mod detect;
 pub(crate) mod energy;
-pub(crate) mod environment;
 pub(crate) mod gres;

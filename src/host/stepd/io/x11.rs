@@ -13,9 +13,8 @@ use flurm_wire::messages::NetForward;
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::return_code;
-use crate::node::NodeDaemon;
 use crate::setup::Setup;
-use crate::spool::{AttemptDir, RECORD_MAX};
+use crate::spool::AttemptDir;
 use crate::stepd::io::xauthority;
 use crate::task::{detach, serve_each};
 
@@ -37,16 +36,6 @@ pub(crate) struct Forwarded {
     pub authority: String,
 }
 
-impl Forwarded {
-    /// What programs find in their environment.
-    fn environment(&self) -> Vec<String> {
-        vec![
-            format!("DISPLAY=localhost:{}.0", self.display),
-            format!("XAUTHORITY={}", self.authority),
-        ]
-    }
-}
-
 /// Starts X11 forwarding for a job.
 ///
 /// # Errors
@@ -62,8 +51,8 @@ pub(crate) async fn open<E: Env>(
     let path = xauthority::allow(setup, dir, order, display, &x11.cookie).await?;
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
     let authority = path.to_string_lossy().into_owned();
-    let note = format!("{display}\n{authority}\n");
-    env.fs().put(&dir.display(), note.as_bytes(), 0o600).await.map_err(failed)?;
+    let record = flurm_node::x11::record(display, &authority);
+    env.fs().put(&dir.display(), record.as_bytes(), 0o600).await.map_err(failed)?;
     let client = setup.resolve(&x11.host, x11.port).await?;
     let job = StepId::job(order.job.0).with_sluid(order.attempt.0);
     let release = Release::from_version(order.release).unwrap_or(Release::NEWEST);
@@ -131,21 +120,4 @@ async fn relay<E: Env>(
     }
     let copied = tokio::io::copy_bidirectional(&mut stream, &mut client).await;
     copied.map(|_| ()).map_err(|error| error.to_string())
-}
-
-/// What a step that shows windows finds in its environment; it is told where there is no display
-/// (source: `_setup_x11_display`).
-pub(crate) async fn environment<E: Env>(
-    daemon: &NodeDaemon<E>,
-    of_extern_step: &AttemptDir,
-) -> Vec<String> {
-    let note = daemon.env().fs().read(&of_extern_step.display(), RECORD_MAX).await;
-    let note = note.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-    let mut lines = note.lines();
-    let display = lines.next().and_then(|line| line.parse().ok());
-    let authority = lines.next().map(str::to_owned);
-    match display.zip(authority) {
-        Some((display, authority)) => Forwarded { display, authority }.environment(),
-        None => vec!["DISPLAY=SLURM_X11_SETUP_FAILED".to_owned()],
-    }
 }

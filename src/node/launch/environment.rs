@@ -1,21 +1,20 @@
-//! Environment variables that depend on the client's Slurm release.
+//! Environment overrides, and variables that depend on the client's Slurm release.
 
 use flurm_base::Time;
-use flurm_node::batch::end_told;
-use flurm_rt::Env;
 use flurm_wire::Release;
 use flurm_wire::launch_fields::CLIENT_ENTRY;
 use flurm_wire::records::{BatchJobLaunch, CredentialBody};
 use flurm_wire::token::sluid_text;
 
-use crate::node::NodeDaemon;
+use super::LocalNode;
+use crate::batch::end_told;
 
 /// Protocol version and select plugin ID in `SLURM_WORKING_CLUSTER`, for 22.05 and 23.02 clients.
 const WORKING_CLUSTER_TAIL: &str = "9728:109";
 
 /// Returns the variables of a batch script.
-pub(crate) fn of_batch<E: Env>(
-    daemon: &NodeDaemon<E>,
+pub(super) fn of_batch(
+    local: &LocalNode<'_>,
     launch: &BatchJobLaunch,
     body: &CredentialBody,
 ) -> Vec<String> {
@@ -24,8 +23,9 @@ pub(crate) fn of_batch<E: Env>(
     let client = client.unwrap_or(Release::OLDEST);
     let mut entries = Vec::new();
     if client < Release::V23_11 {
-        let cluster = daemon.setup().conf().cluster_name.clone();
-        let (address, port) = daemon.setup().first_controller();
+        let cluster = local.conf.cluster_name.clone();
+        let address = local.conf.controllers.first().map_or("", |host| host.addr.as_str());
+        let port = local.conf.slurmctld_ports.first;
         entries.push("SLURM_NODE_ALIASES=(null)".to_owned());
         let value = format!("{cluster}:{address}:{port}:{WORKING_CLUSTER_TAIL}");
         entries.push(format!("SLURM_WORKING_CLUSTER={value}"));
@@ -45,7 +45,7 @@ pub(crate) fn of_batch<E: Env>(
 }
 
 /// Returns the variables of a step's tasks.
-pub(crate) fn of_step(client: Release, body: &CredentialBody, oom_kill_step: bool) -> Vec<String> {
+pub(super) fn of_step(client: Release, body: &CredentialBody, oom_kill_step: bool) -> Vec<String> {
     let mut entries = Vec::new();
     if client >= Release::V23_02 {
         let start = Time::from_secs(body.job_start_time.0);
@@ -67,4 +67,12 @@ fn licenses(body: &CredentialBody) -> Option<String> {
 
 fn out_of_memory(oom_kill_step: bool) -> String {
     format!("SLURM_OOM_KILL_STEP={}", u8::from(oom_kill_step))
+}
+
+/// Returns `environment` with the entries of `own` added, replacing those of the same name.
+pub fn with_overrides(environment: &[String], own: Vec<String>) -> Vec<String> {
+    let name = |entry: &String| entry.split('=').next().unwrap_or_default().to_owned();
+    let names: Vec<String> = own.iter().map(name).collect();
+    let kept = environment.iter().filter(|entry| !names.contains(&name(entry)));
+    kept.cloned().chain(own).collect()
 }

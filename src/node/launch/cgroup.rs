@@ -1,0 +1,113 @@
+//! Memory, core and device limits of jobs and steps (task/cgroup, cgroup.conf(5)).
+
+use flurm_base::{Bounds, CgroupLimits};
+use flurm_conf::CgroupConf;
+use flurm_wire::records::CredentialBody;
+
+use super::gres::{self, DeviceFile, NodeGres};
+use super::{LocalNode, cpus};
+
+/// A node's cgroup constraints. The default constrains nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CgroupRules {
+    conf: CgroupConf,
+    devices: Vec<DeviceFile>,
+}
+
+impl CgroupRules {
+    /// Combines cgroup.conf with the node's device files.
+    pub fn new(conf: CgroupConf, gres: &NodeGres) -> Self {
+        let devices = if conf.constrain_devices { gres.files.clone() } else { Vec::new() };
+        Self { conf, devices }
+    }
+
+    /// Returns whether `ConstrainDevices` is set. Jobs then number their own devices from 0.
+    pub(super) fn constrains_devices(&self) -> bool {
+        self.conf.constrain_devices
+    }
+}
+
+/// Returns the limits of a batch script and its job.
+pub(super) fn of_batch(local: &LocalNode<'_>, body: &CredentialBody) -> CgroupLimits {
+    // The script runs on the first node of its job.
+    of_extern_step(local, body, 0)
+}
+
+/// Returns the limits of a step and its job. `in_job` is this node's index in the job.
+pub(super) fn of_step(
+    local: &LocalNode<'_>,
+    body: &CredentialBody,
+    in_job: usize,
+    memory_mb: u64,
+) -> CgroupLimits {
+    let rules = local.cgroup;
+    let job = of_job(local, body, in_job);
+    let mut part = Bounds::default();
+    rules.conf.hold_memory(&mut part, memory_mb, local.node.real_memory_mib);
+    if rules.conf.constrain_cores {
+        part.cpus = cpus::granted_cpus(local, body, in_job, true);
+    }
+    part.closed_devices =
+        denied_files(rules, |plugin_id| gres::devices_of_step(body, in_job, plugin_id));
+    CgroupLimits { job, part }
+}
+
+/// Returns the limits of the extern step, which are those of its job.
+pub(super) fn of_extern_step(
+    local: &LocalNode<'_>,
+    body: &CredentialBody,
+    in_job: usize,
+) -> CgroupLimits {
+    let job = of_job(local, body, in_job);
+    let devices = |plugin_id| gres::devices_of_job(body, in_job, plugin_id);
+    let part = Bounds { closed_devices: denied_files(local.cgroup, devices), ..job.clone() };
+    CgroupLimits { job, part }
+}
+
+fn of_job(local: &LocalNode<'_>, body: &CredentialBody, in_job: usize) -> Bounds {
+    let rules = local.cgroup;
+    let mut bounds = Bounds::default();
+    let memory = u32::try_from(in_job).ok().and_then(|at| body.job_mem_alloc.at(at)).unwrap_or(0);
+    rules.conf.hold_memory(&mut bounds, memory, local.node.real_memory_mib);
+    if rules.conf.constrain_cores {
+        bounds.cpus = cpus::granted_cpus(local, body, in_job, false);
+    }
+    bounds
+}
+
+/// Returns the files of the devices that are not allocated.
+fn denied_files(rules: &CgroupRules, devices: impl Fn(u32) -> Vec<u32>) -> Vec<String> {
+    if !rules.conf.constrain_devices {
+        return Vec::new();
+    }
+    let others = rules.devices.iter();
+    let others = others.filter(|file| !devices(file.plugin_id).contains(&file.number));
+    others.map(|file| file.path.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use flurm_wire::launch_fields::gres_plugin_id;
+
+    use super::*;
+
+    #[test]
+    fn unallocated_device_files_are_denied() {
+        let text =
+            "Name=gpu Type=b File=/dev/b[0-1]\nName=gpu Type=a File=/dev/a0\nName=net Count=2\n";
+        let slurm = "GresTypes=gpu,net\nNodeName=n1 Gres=gpu:a:1,gpu:b:2,net:2";
+        let devices = gres::of_text(text, slurm, 0).unwrap().files;
+        let short: Vec<(u32, &str)> =
+            devices.iter().map(|file| (file.number, file.path.as_str())).collect();
+        assert_eq!(short, [(0, "/dev/a0"), (1, "/dev/b0"), (2, "/dev/b1")]);
+        let text = "ConstrainDevices=yes".to_owned();
+        let conf = CgroupConf::parse(&|_| Ok(text.clone()), "cgroup.conf").unwrap();
+        let rules = CgroupRules { conf, devices };
+        let gpu = gres_plugin_id("gpu");
+        let has = |own: &'static [u32]| move |id| if id == gpu { own.to_vec() } else { Vec::new() };
+        assert_eq!(denied_files(&rules, has(&[1])), ["/dev/a0", "/dev/b1"]);
+        assert_eq!(denied_files(&rules, has(&[0, 1, 2])), [""; 0]);
+        let free = CgroupRules { conf: CgroupConf::default(), ..rules };
+        assert_eq!(denied_files(&free, has(&[])), [""; 0]);
+    }
+}

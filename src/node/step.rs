@@ -4,7 +4,7 @@
 //! slurmd 22.05.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId};
 use flurm_wire::INTERACTIVE_STEP;
@@ -258,6 +258,19 @@ impl StepOrder {
         self.terminal(local_id).is_none()
             && self.file(2, local_id).is_none()
             && (self.files[2].is_some() || self.carries_output(local_id))
+    }
+
+    /// Returns how many stdout and stderr streams of this node go to srun.
+    pub fn stream_counts(&self) -> [u32; 2] {
+        [Self::carries_output, Self::carries_errors].map(|carries| {
+            let count = (0..self.tasks.len()).filter(|task| carries(self, *task)).count();
+            u32::try_from(count).unwrap_or(u32::MAX)
+        })
+    }
+
+    /// Returns srun's I/O address for this node.
+    pub fn io_addr(&self) -> Option<SocketAddr> {
+        self.port_among(&self.io_ports).map(|port| SocketAddr::new(self.srun, port))
     }
 
     /// File creation mask (`SLURM_UMASK`).

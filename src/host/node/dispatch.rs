@@ -31,8 +31,7 @@ use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
 use crate::node::{NodeDaemon, callerid, forward, pmi, power, register, stat};
-use crate::spool::{batch_container, container_name};
-use crate::stepd::socket;
+use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
 
 /// Maximum concurrent connections.
@@ -501,7 +500,7 @@ async fn signal_job<E: Env>(daemon: &NodeDaemon<E>, request: &SignalTasks) -> Er
     };
     if termination::ends(request.signal) {
         let socket = daemon.spool().attempt(job, attempt).socket();
-        socket::announce_termination(daemon.env(), &socket, request.signal).await;
+        stepd_client::announce_termination(daemon.env(), &socket, request.signal).await;
     }
     // `--batch` alone signals only the script's own process.
     let signal = i32::from(request.signal);

@@ -12,7 +12,7 @@ use flurm_wire::pmi_launcher::addressee;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps::owns;
-use crate::stepd::socket;
+use crate::spool::stepd_client;
 
 /// Delivers the data to the addressed step daemon.
 pub(crate) async fn forward<E: Env>(
@@ -41,7 +41,7 @@ pub(crate) async fn forward<E: Env>(
         tracing::warn!(job = job.0, "uid {} may not send PMI data to this step", caller.uid);
         return Errno::ESLURM_USER_ID_MISSING;
     }
-    match socket::pass_on(daemon.env(), &part.dir.socket(), &data.data.0).await {
+    match stepd_client::forward_pmi(daemon.env(), &part.dir.socket(), &data.data.0).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(text) => {
             tracing::info!(job = job.0, "could not forward PMI data to a step: {text}");

@@ -14,7 +14,7 @@ use crate::node::NodeDaemon;
 use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps;
 use crate::node::resources::energy;
-use crate::stepd::socket;
+use crate::spool::stepd_client;
 
 /// Largest file of `/proc` that is read, bytes.
 const TEXT_MAX: usize = 64 * 1024;
@@ -130,7 +130,7 @@ pub(crate) async fn processes<E: Env>(
 /// Returns the running tasks. A batch script counts as one task.
 async fn tasks<E: Env>(daemon: &NodeDaemon<E>, part: &Part, pids: &[u32]) -> Vec<RunningTask> {
     if part.step.is_some() {
-        return match socket::tasks(daemon.env(), &part.dir.socket()).await {
+        return match stepd_client::tasks(daemon.env(), &part.dir.socket()).await {
             Ok(answer) => answer.tasks,
             Err(text) => {
                 tracing::info!("could not list a step's tasks: {text}");

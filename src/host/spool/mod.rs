@@ -7,6 +7,7 @@
 pub(crate) mod limits;
 pub(crate) mod report;
 pub(crate) mod slots;
+pub(crate) mod stepd_client;
 
 use std::path::{Path, PathBuf};
 

@@ -1,24 +1,24 @@
 //! Server side of a step daemon's control socket. See [`crate::spool::stepd_client`] for the
 //! protocol.
 
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use flurm_base::Time;
-use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_node::step::StepOrder;
 use flurm_node::termination;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::net::frame_io::FRAME_MAX;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::AttemptDir;
+use crate::spool::stepd_client::{
+    ATTACH, NOTIFY, PMI, RELOAD_KEYS, TASKS, TERMINATING, receive, send,
+};
 use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::step::Links;
 use crate::stepd::task_programs;
@@ -26,27 +26,6 @@ use crate::task::serve_each;
 
 /// Maximum concurrent connections from the node daemon.
 const WATCHERS_MAX: usize = 64;
-/// Request: reload the keys.
-const RELOAD_KEYS: u8 = b'k';
-/// Request: attach a client.
-const ATTACH: u8 = b'a';
-/// Request: list the running tasks.
-const TASKS: u8 = b't';
-/// Request: deliver PMI or PMIx data.
-const PMI: u8 = b'p';
-/// Request: the tasks are about to be terminated; a 16-bit signal follows.
-const TERMINATING: u8 = b'e';
-/// Request: write a message to the batch script's stderr file.
-const NOTIFY: u8 = b's';
-/// Timeout of [`announce_termination`].
-static ANNOUNCE_TIMEOUT: Knob<Duration> = Knob::new(
-    "host.stepd_socket.foretell_max",
-    Duration::from_secs(5),
-    Duration::from_millis(100),
-    Duration::from_secs(10),
-);
-/// Timeout of other requests.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Targets of control requests.
 pub(crate) struct Handlers<E: Env> {
@@ -228,120 +207,4 @@ async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, handlers: &
 /// Returns a reply with only an errno.
 fn errno_reply(errno: Errno) -> Attached {
     Attached { errno: errno.0, tasks: Vec::new() }
-}
-
-async fn receive(
-    stream: &mut (impl AsyncRead + Unpin),
-    bytes_max: usize,
-) -> Result<Vec<u8>, String> {
-    let length = stream.read_u32().await.map_err(|error| error.to_string())?;
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
-    if length > bytes_max {
-        return Err(format!("{length} bytes are announced, where {bytes_max} are allowed"));
-    }
-    let mut bytes = vec![0; length];
-    stream.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
-    Ok(bytes)
-}
-
-async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), String> {
-    let length = u32::try_from(bytes.len()).map_err(|error| error.to_string())?;
-    stream.write_u32(length).await.map_err(|error| error.to_string())?;
-    stream.write_all(bytes).await.map_err(|error| error.to_string())
-}
-
-/// Asks the step daemon of a folder to read its keys again.
-///
-/// # Errors
-/// When it cannot be told; one that is gone is no error.
-pub(crate) async fn ring<E: Env>(env: &E, socket: &Path) -> std::io::Result<()> {
-    let Ok(mut stream) = env.net().connect(&Addr::Local(socket.to_path_buf())).await else {
-        return Ok(());
-    };
-    stream.write_all(&[RELOAD_KEYS]).await
-}
-
-/// Tells the step daemon of a folder that its tasks are about to be ended with a signal. One that is gone
-/// needs not know.
-pub(crate) async fn announce_termination<E: Env>(env: &E, socket: &Path, signal: u16) {
-    let termination = async {
-        let mut stream = env.net().connect(&Addr::Local(socket.to_path_buf())).await?;
-        stream.write_all(&[TERMINATING]).await?;
-        stream.write_u16(signal).await?;
-        stream.read_u8().await
-    };
-    if !matches!(E::Rt::timeout(ANNOUNCE_TIMEOUT.get(), Box::pin(termination)).await, Ok(Ok(_))) {
-        tracing::debug!("a step daemon was not told why its tasks end");
-    }
-}
-
-/// Has the step daemon of a folder show a text to the user of its batch script.
-///
-/// # Errors
-/// When it is gone or does not answer, in words.
-pub(crate) async fn write_text<E: Env>(env: &E, socket: &Path, text: &str) -> Result<(), String> {
-    let said = async {
-        let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
-        let mut stream = connected.map_err(|error| error.to_string())?;
-        stream.write_all(&[NOTIFY]).await.map_err(|error| error.to_string())?;
-        send(&mut stream, text.as_bytes()).await?;
-        stream.read_u8().await.map_err(|error| error.to_string()).map(drop)
-    };
-    let answered = E::Rt::timeout(REPLY_TIMEOUT, said).await;
-    answered.map_err(|_| "the step daemon does not answer".to_owned())?
-}
-
-/// Asks the step daemon of a folder to attach a client.
-///
-/// # Errors
-/// When it is gone or does not answer, in words.
-pub(crate) async fn attach<E: Env>(
-    env: &E,
-    socket: &Path,
-    order: &AttachOrder,
-) -> Result<Attached, String> {
-    let handlers = async {
-        let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
-        let mut stream = connected.map_err(|error| error.to_string())?;
-        stream.write_all(&[ATTACH]).await.map_err(|error| error.to_string())?;
-        send(&mut stream, &order.encode()).await?;
-        Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
-    };
-    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
-    answered.map_err(|_| "the step daemon does not answer".to_owned())?
-}
-
-/// Asks the step daemon of a folder which tasks run.
-///
-/// # Errors
-/// When it is gone or does not answer, in words.
-pub(crate) async fn tasks<E: Env>(env: &E, socket: &Path) -> Result<Attached, String> {
-    let handlers = async {
-        let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
-        let mut stream = connected.map_err(|error| error.to_string())?;
-        stream.write_all(&[TASKS]).await.map_err(|error| error.to_string())?;
-        Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
-    };
-    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
-    answered.map_err(|_| "the step daemon does not answer".to_owned())?
-}
-
-/// Hands the step daemon of a folder what was sent to its PMI or PMIx.
-///
-/// # Errors
-/// When it is gone or serves no PMI, in words.
-pub(crate) async fn pass_on<E: Env>(env: &E, socket: &Path, bytes: &[u8]) -> Result<(), String> {
-    let handlers = async {
-        let connected = env.net().connect(&Addr::Local(socket.to_path_buf())).await;
-        let mut stream = connected.map_err(|error| error.to_string())?;
-        stream.write_all(&[PMI]).await.map_err(|error| error.to_string())?;
-        send(&mut stream, bytes).await?;
-        Attached::decode(&receive(&mut stream, BYTES_MAX).await?)
-    };
-    let answered = E::Rt::timeout(REPLY_TIMEOUT, handlers).await;
-    match answered.map_err(|_| "the step daemon does not answer".to_owned())?.map(|it| it.errno) {
-        Ok(0) => Ok(()),
-        Ok(_) => Err("its tasks speak no PMI".to_owned()),
-        Err(text) => Err(text),
-    }
 }

@@ -21,12 +21,11 @@ use tokio::io::AsyncReadExt;
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
 use crate::node::NodeDaemon;
-use crate::node::job::prolog;
-use crate::node::job::unkillable;
+use crate::node::job::{prolog, unkillable};
 use crate::node::resources::energy;
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::spool::{
-    AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container,
+    AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,
 };
 use crate::task::detach;
 
@@ -363,7 +362,7 @@ pub(crate) async fn reload_stepd_keys<E: Env>(daemon: &NodeDaemon<E>) {
     let live: Vec<_> = daemon.ledger().live().collect();
     for (job, attempt, _) in live {
         for part in parts(daemon, job, attempt).await {
-            let sent = crate::stepd::socket::ring(daemon.env(), &part.dir.socket()).await;
+            let sent = stepd_client::reload_keys(daemon.env(), &part.dir.socket()).await;
             if let Err(error) = sent {
                 tracing::debug!(target: ATTEMPT, job = job.0, "could not ask a step daemon to reload its keys: {error}");
             }
@@ -551,7 +550,7 @@ async fn clean_up<E: Env>(
         }
     }
     for part in &parts {
-        crate::stepd::socket::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
+        stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
     terminate_gracefully(&daemon, job, &parts).await;
     // Step daemons write their exit records here; remove the directories only afterwards.

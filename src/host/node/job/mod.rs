@@ -5,6 +5,7 @@ pub(crate) mod bcast;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 pub(crate) mod prolog;
+pub(crate) mod srun_io;
 pub(crate) mod steps;
 pub(crate) mod suspend;
 pub(crate) mod unkillable;

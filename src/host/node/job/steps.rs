@@ -23,10 +23,9 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepI
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::NodeDaemon;
 use crate::node::job::attempts::Part;
-use crate::node::job::{attempts, bcast, prolog};
+use crate::node::job::{attempts, bcast, prolog, srun_io};
 use crate::spool::report::report_step;
-use crate::spool::{AttemptDir, RECORD_MAX};
-use crate::stepd::io::hub;
+use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
 use crate::task::detach;
 
 /// For this long after boot, a valid credential may predate the boot: its lifetime plus the 300 s
@@ -187,7 +186,7 @@ async fn claim<E: Env>(
 async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, order: &StepOrder) -> Errno {
     let (job, attempt) = (order.job, order.attempt);
     let (env, own_order) = (daemon.env().clone(), order.clone());
-    let connecting = E::Rt::spawn(async move { hub::connect_srun(&env, &own_order).await });
+    let connecting = E::Rt::spawn(async move { srun_io::connect(&env, &own_order).await });
     if let Err(text) = write(daemon, dir, order).await {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
@@ -342,7 +341,7 @@ pub(crate) async fn attach<E: Env>(
         release: release.version(),
     };
     let socket = part.dir.socket();
-    let attached = match crate::stepd::socket::attach(daemon.env(), &socket, &order).await {
+    let attached = match stepd_client::attach(daemon.env(), &socket, &order).await {
         Ok(attached) => attached,
         Err(text) => {
             tracing::info!(job = job.0, "could not attach to a step: {text}");
@@ -410,7 +409,7 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
         };
     }
     if termination::ends(signal) {
-        crate::stepd::socket::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
+        stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
     if signal > SIGNAL_MAX {
         let found = container.pids().await.is_ok_and(|pids| !pids.is_empty());
@@ -462,7 +461,7 @@ pub(crate) async fn notify_job<E: Env>(daemon: &NodeDaemon<E>, request: &JobNoti
         return Errno::ESLURM_INVALID_JOB_ID;
     };
     let text = request.message.as_deref().unwrap_or_default();
-    match crate::stepd::socket::write_text(daemon.env(), &script.dir.socket(), text).await {
+    match stepd_client::notify(daemon.env(), &script.dir.socket(), text).await {
         Ok(()) => Errno::SLURM_SUCCESS,
         Err(text) => {
             tracing::info!(job = job.0, "could not deliver a job notification: {text}");

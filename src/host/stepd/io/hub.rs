@@ -11,7 +11,7 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, RunningTask};
 use flurm_node::step::StepOrder;
-use flurm_rt::{Addr, AsyncRuntime, Child, Env, Handed, Mutex as AsyncMutex, Net, Proc};
+use flurm_rt::{AsyncRuntime, Child, Env, Mutex as AsyncMutex, Net, Proc};
 use flurm_wire::io_channel::{self, Header, Introduction, PAYLOAD_BYTES_MAX, Stream};
 use flurm_wire::records::Signature;
 use flurm_wire::{Errno, Release};
@@ -37,14 +37,6 @@ static CLOSE_TIMEOUT: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_millis(500),
     Duration::from_secs(10),
-);
-
-/// Timeout of [`connect_srun`].
-static SRUN_CONNECT_TIMEOUT: Knob<Duration> = Knob::new(
-    "host.step_hub.greeting_max",
-    Duration::from_secs(1),
-    Duration::from_millis(1),
-    Duration::from_secs(5),
 );
 
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
@@ -100,36 +92,10 @@ pub(crate) struct Listener {
     pub release: Release,
 }
 
-/// Where srun takes the output of this node's tasks.
-fn srun_of(order: &StepOrder) -> Option<SocketAddr> {
-    order.port_among(&order.io_ports).map(|port| SocketAddr::new(order.srun, port))
-}
-
-/// Connects to srun for a step daemon that is about to start. srun waits 10 ms for further connections before
-/// it reads from the first one (`_handle_io_init_msg` in Slurm's `step_io.c`): that time begins so much earlier.
-/// Where it fails, the step daemon tries by itself, and says why not.
-pub(crate) async fn connect_srun<E: Env>(env: &E, order: &StepOrder) -> Option<Handed> {
-    let addr = srun_of(order).filter(|_| <E::Net as Net>::HANDS_OVER)?;
-    let hub = Hub::<E>::new(order);
-    let open = hub.inner.outputs.lock().await.open;
-    let bytes = hub.introduction(release(order.release), open, order.io_key.clone());
-    let greeted = async {
-        let mut stream = env.net().connect(&Addr::Ip(addr)).await.ok()?;
-        stream.write_all(&bytes).await.ok()?;
-        <E::Net as Net>::hand(stream)
-    };
-    E::Rt::timeout(SRUN_CONNECT_TIMEOUT.get(), greeted).await.ok()?
-}
-
 impl<E: Env> Hub<E> {
     /// Creates a hub with no connections and srun as its only listener.
     pub(crate) fn new(order: &StepOrder) -> Self {
-        let count = |through: &dyn Fn(usize) -> bool| {
-            let tasks = (0..order.tasks.len()).filter(|task| through(*task)).count();
-            u32::try_from(tasks).unwrap_or(u32::MAX)
-        };
-        let open =
-            [count(&|task| order.carries_output(task)), count(&|task| order.carries_errors(task))];
+        let open = order.stream_counts();
         let srun = order.port_among(&order.response_ports).map(|port| Listener {
             addr: SocketAddr::new(order.srun, port),
             release: release(order.release),
@@ -164,11 +130,11 @@ impl<E: Env> Hub<E> {
             self.inner.outputs.lock().await.clients.push(Client { half, is_srun: true });
             return Ok(downlink);
         }
-        let addr = srun_of(order).ok_or_else(|| "srun sent no I/O port".to_owned())?;
+        let addr = order.io_addr().ok_or_else(|| "srun sent no I/O port".to_owned())?;
         self.join(env, addr, release(order.release), order.io_key.clone(), true).await
     }
 
-    /// What a client is told first.
+    /// Encodes the I/O init message.
     fn introduction(&self, release: Release, open: [u32; 2], io_key: Option<String>) -> Vec<u8> {
         let [stdout_objs, stderr_objs] = open;
         let (node_id, io_key) = (self.inner.node_id, Signature(io_key));

@@ -10,10 +10,10 @@ use flurm_rt::{Env, Fs};
 use flurm_wire::messages::{NetworkCallerId, NetworkCallerIdAnswer};
 use flurm_wire::{JobRef, Message, NO_VAL};
 
-use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 use crate::node::job::steps;
 use crate::node::stat;
+use crate::node::state::NodeDaemon;
 
 /// IPv4 address family on Linux (socket.h).
 const AF_INET: u32 = 2;

@@ -30,7 +30,8 @@ use crate::net::frame_io::{read_frame, write_frame};
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
-use crate::node::{NodeDaemon, callerid, forward, pmi, power, register, stat};
+use crate::node::state::NodeDaemon;
+use crate::node::{callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
 

@@ -16,7 +16,7 @@ use flurm_wire::header::{Forward, Returned};
 use flurm_wire::{Errno, Frame, Header, Message, WireAddr, frame};
 
 use crate::net::rpc::{RpcError, exchange_frame};
-use crate::node::NodeDaemon;
+use crate::node::state::NodeDaemon;
 
 /// Maximum number of nodes that one request is forwarded to.
 const NODES_MAX: usize = 1 << 16;

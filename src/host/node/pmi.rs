@@ -9,9 +9,9 @@ use flurm_wire::Errno;
 use flurm_wire::messages::ForwardData;
 use flurm_wire::pmi_launcher::addressee;
 
-use crate::node::NodeDaemon;
 use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps::owns;
+use crate::node::state::NodeDaemon;
 use crate::spool::stepd_client;
 
 /// Delivers the data to the addressed step daemon.

@@ -8,7 +8,7 @@ use flurm_wire::Errno;
 use flurm_wire::messages::RebootNodes;
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::NodeDaemon;
+use crate::node::state::NodeDaemon;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 

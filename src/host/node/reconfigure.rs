@@ -2,8 +2,8 @@
 
 use flurm_rt::Env;
 
-use crate::node::NodeDaemon;
 use crate::node::job::attempts;
+use crate::node::state::NodeDaemon;
 
 /// Reloads the configuration and notifies the step daemons on every notification. Never returns.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {

@@ -1,7 +1,7 @@
 //! Node registration: reports the hardware and the live attempts to the controllers.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -13,7 +13,7 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
 
 use crate::net::rpc::return_code;
-use crate::node::NodeDaemon;
+use crate::node::state::NodeDaemon;
 
 /// Asks for the list of trackable resources (slurm_protocol_defs.h, `SLURMD_REG_FLAG_RESP`).
 const FLAG_WANTS_ANSWER: u16 = 2;
@@ -35,23 +35,6 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
 );
 /// Maximum size of a `/proc` file, bytes.
 const TEXT_MAX: usize = 1 << 20;
-
-/// Registration state of this run.
-#[derive(Default)]
-pub(crate) struct Registrar {
-    registered: AtomicBool,
-    busy: AtomicBool,
-    /// Unix time of the last controller request.
-    last_contact: AtomicI64,
-}
-
-impl Registrar {
-    /// Returns whether the controllers have accepted this run's first registration. Launches are
-    /// refused until then, so that its list of attempts is complete.
-    pub(crate) fn is_registered(&self) -> bool {
-        self.registered.load(Ordering::Acquire)
-    }
-}
 
 /// Records the time of a controller request.
 pub(crate) fn record_contact<E: Env>(daemon: &NodeDaemon<E>) {

@@ -10,10 +10,10 @@ use flurm_rt::{Container, Env, Fs, Proc};
 use flurm_wire::messages::{JobIdResponse, ReturnCode, StepPids, StepStat};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
-use crate::node::NodeDaemon;
 use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps;
 use crate::node::resources::energy;
+use crate::node::state::NodeDaemon;
 use crate::spool::stepd_client;
 
 /// Largest file of `/proc` that is read, bytes.

@@ -13,8 +13,8 @@ use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, container_name, limits, step_container};
 use crate::stepd::api::{self, Facts};
 use crate::stepd::io::x11;
+use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::socket::{self, Handlers, Script, Termination};
-use crate::stepd::{kill_remaining, wait};
 
 const SLEEPER: [&str; 3] = ["/bin/sleep", "sleep", "100000000"];
 

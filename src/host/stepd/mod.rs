@@ -6,6 +6,7 @@
 //! observed.
 
 pub(crate) mod api;
+pub(crate) mod batch;
 pub(crate) mod exec_error;
 pub(crate) mod extern_step;
 pub(crate) mod io;
@@ -15,62 +16,30 @@ pub(crate) mod memory_watch;
 pub(crate) mod mpi;
 pub(crate) mod oci;
 pub(crate) mod pam_session;
+pub(crate) mod process;
 pub(crate) mod reconfigure;
 pub(crate) mod socket;
 pub(crate) mod step;
 pub(crate) mod task_programs;
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::Path;
 
-use flurm_base::knob::Knob;
-use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts, Start};
+use flurm_node::batch::BatchOrder;
 use flurm_node::step::StepOrder;
-use flurm_rt::{
-    AsyncRuntime, Child, Clock, Container, Env, ExitStatus, Fs, Limit, Output, Proc, Spawn,
-    SpawnError, SpawnStage, User,
-};
-use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno};
+use flurm_rt::{Env, Fs};
+use flurm_wire::EXTERN_STEP;
 
 use crate::auth::settings::{Own, Role};
 use crate::notify::Notify;
 use crate::setup::Setup;
-use crate::spool::report::report_end;
-use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, limits};
+use crate::spool::{AttemptDir, RECORD_MAX};
 use crate::stepd::api::Facts;
-use crate::stepd::exec_error::FALLBACK_DIR;
 use crate::stepd::io::hub::Hub;
-use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::Pmi;
 use crate::stepd::mpi::pmix::Pmix;
-use crate::stepd::oci::Oci;
 use crate::stepd::socket::{Handlers, Script, Termination, TerminationWriter};
 use crate::stepd::step::Links;
-use crate::stepd::task_programs::{Failed, Programs};
 use crate::task::detach;
-
-/// The exit record is made durable if the completion report takes longer than this.
-static PERSIST_AFTER: Knob<Duration> = Knob::new(
-    "host.stepd.answer_soon",
-    Duration::from_millis(500),
-    Duration::from_millis(1),
-    Duration::from_secs(5),
-);
-/// Interval between SIGKILLs to a container.
-static KILL_INTERVAL: Knob<Duration> = Knob::new(
-    "host.stepd.empty_pause",
-    Duration::from_millis(20),
-    Duration::from_millis(1),
-    Duration::from_millis(200),
-);
-/// Maximum SIGKILL rounds before the node daemon is left to clean up.
-static KILL_ROUNDS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
-/// Retry delay after `ETXTBSY`.
-const BUSY_PAUSE: Duration = Duration::from_millis(10);
-/// Maximum retries after `ETXTBSY`.
-const BUSY_TRIES_MAX: u32 = 500;
-/// Exit signal reported if a standard stream cannot be opened, as in slurmstepd.
-const NO_FILE_SIGNAL: u8 = 53;
 
 /// Loads the configuration and keys that all step daemons of a node share.
 ///
@@ -104,14 +73,14 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     });
     let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();
-    let asked = Handlers {
+    let handlers = Handlers {
         bell: bell.clone(),
         links: links.clone(),
         termination: termination.clone(),
         writer,
         script: script.clone(),
     };
-    let _presence = socket::listen(&env, &dir, asked).await?;
+    let _presence = socket::listen(&env, &dir, handlers).await?;
     detach::<E>(reconfigure::run(setup.clone(), bell));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());
@@ -121,296 +90,5 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         return ran;
     }
     let order = BatchOrder::decode(&record)?;
-    let api = api::start(&setup, &dir, Facts::of_batch(&order), None, None);
-    let end = match env.fs().read(&dir.end(), RECORD_MAX).await {
-        Ok(bytes) => BatchEnd::decode(&bytes)?,
-        Err(_) => run_and_record(&setup, &dir, &order, &termination, &script).await?,
-    };
-    api.close().await;
-    let mut report = pin!(report_end(&setup, &dir, &order, &end));
-    if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
-        // The node may lose power before a controller replies.
-        flurm_base::sometimes!("a report had to wait, and was made to last");
-        let kept = env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await;
-        if let Err(error) = kept {
-            tracing::error!(job = order.job.0, "could not record the exit status: {error}");
-        }
-        report.await;
-    }
-    Ok(())
-}
-
-async fn run_and_record<E: Env>(
-    setup: &Setup<E>,
-    dir: &AttemptDir,
-    order: &BatchOrder,
-    termination: &Termination,
-    script: &Script,
-) -> Result<BatchEnd, String> {
-    let env = setup.env();
-    let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
-    let name = batch_container(&scope);
-    let container = env.proc().container(&name).await;
-    let container =
-        container.map_err(|error| format!("could not create the container: {error}"))?;
-    limits::apply(env, &scope, &name, &order.holds).await;
-    let mut end = BatchEnd {
-        status: 0,
-        slurm_rc: 0,
-        ended_at: env.clock().wall(),
-        user_us: 0,
-        system_us: 0,
-        max_rss_kib: 0,
-    };
-    match start(env, setup, dir, order, &name).await {
-        Ok(Started { mut child, spawn, oci }) => {
-            script.runs(&spawn);
-            let limits = (order.memory_mb, order.ends_together);
-            let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
-            end.status = wait(&mut child).await?.0;
-            if let Some(oci) = oci {
-                oci.leave(&oci.task(task_of(order, &spawn.argv)), &spawn, child.pid()).await;
-            }
-            let entity = format!("JOB {}", order.job);
-            if let Some(line) = termination.line(setup, &entity, &order.node_name).await {
-                task_programs::write_last(env, &line, &spawn).await;
-            }
-            if let Some(text) = watch.oom_message(env, &format!("{}.batch", order.job)).await {
-                tracing::info!(job = order.job.0, "{text}");
-                end.status = OUT_OF_MEMORY;
-                task_programs::write_last(env, &format!("{text}\n"), &spawn).await;
-            }
-            let conf = setup.conf();
-            let programs = Programs { site: &conf.paths.task_epilog, user: None };
-            for text in task_programs::epilogs(env, programs, &spawn).await {
-                tracing::error!(job = order.job.0, "{text}");
-            }
-        }
-        Err(Failure { errno, status, text }) => {
-            tracing::error!(job = order.job.0, "could not start the job: {text}");
-            end.slurm_rc = errno.0;
-            end.status = status;
-        }
-    }
-    if let Ok(usage) = container.usage().await {
-        end.user_us = usage.user_us;
-        end.system_us = usage.system_us;
-        end.max_rss_kib = usage.max_rss_kib;
-    }
-    kill_remaining::<E>(&container).await;
-    pam_session::close(setup).await;
-    end.ended_at = env.clock().wall();
-    let kept = env.fs().put(&dir.end(), &end.encode(), 0o600).await;
-    if let Err(error) = kept {
-        // The report is still sent; only a restart before it is accepted could lose the exit code.
-        tracing::error!(job = order.job.0, "could not record the exit status: {error}");
-    }
-    Ok(end)
-}
-
-/// Waits for a process to exit.
-pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, String> {
-    child.wait().await.map_err(|error| format!("could not wait for the job: {error}"))
-}
-
-/// Kills the processes that remain in a container.
-pub(crate) async fn kill_remaining<E: Env>(container: &<E::Proc as Proc>::Container) {
-    for _ in 0..KILL_ROUNDS_MAX.get() {
-        match container.kill().await {
-            Ok(true) => E::Rt::sleep(KILL_INTERVAL.get()).await,
-            Ok(false) => return,
-            Err(error) => {
-                tracing::warn!("could not kill the container's processes: {error}");
-                return;
-            }
-        }
-    }
-}
-
-/// A running batch script.
-struct Started<E: Env> {
-    child: <E::Proc as Proc>::Child,
-    /// Its process specification without the OCI wrapper.
-    spawn: Spawn,
-    oci: Option<Oci<E>>,
-}
-
-/// Describes the script as an OCI task.
-fn task_of<'a>(order: &'a BatchOrder, argv: &'a [String]) -> flurm_node::oci::Task<'a> {
-    flurm_node::oci::Task {
-        bundle: "",
-        own_folder: "",
-        job: order.job.0,
-        step: BATCH_STEP,
-        task: 0,
-        node: &order.node_name,
-        user: &order.user_name,
-        uid: order.uid,
-        work_dir: &order.work_dir,
-        argv,
-        is_script: true,
-        terminal: false,
-    }
-}
-
-/// Why the script could not be started.
-struct Failure {
-    errno: Errno,
-    /// Wait status to report.
-    status: u32,
-    text: String,
-}
-
-async fn start<E: Env>(
-    env: &E,
-    setup: &Setup<E>,
-    dir: &AttemptDir,
-    order: &BatchOrder,
-    container: &str,
-) -> Result<Started<E>, Failure> {
-    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
-    let user =
-        user.map_err(|text| Failure { errno: Errno::ESLURM_USER_ID_MISSING, status: 0, text })?;
-    let unset = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
-    pam_session::open(setup, &order.user_name).await.map_err(unset)?;
-    let script = dir.script();
-    let script_path = script.to_string_lossy().into_owned();
-    let conf_path = setup.conf_path().to_string_lossy().into_owned();
-    let cluster_name = setup.cluster_name();
-    let hostname = env.hostname();
-    let facts = BatchFacts {
-        hostname: &hostname,
-        cluster_name: &cluster_name,
-        slurm_conf: &conf_path,
-        script_path: &script_path,
-    };
-    let environment = login::environment(setup, order, &dir.path().join("login")).await;
-    let order = &BatchOrder { environment, ..order.clone() };
-    let start = order.start(&facts);
-    let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
-    let conf = setup.conf();
-    let programs = Programs { site: &conf.paths.task_prolog, user: None };
-    match task_programs::prologs(env, programs, &mut spawn).await {
-        Ok(text) if text.is_empty() => {}
-        Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
-        Err(Failed { text, code }) => {
-            return Err(user_error(env, &mut spawn, text, code).await);
-        }
-    }
-    let asked = (order.container.as_deref(), order.work_dir.as_str());
-    let oci = match Oci::of(setup, asked, &user, dir.path()).await {
-        Ok(oci) => oci,
-        Err(text) => return Err(user_error(env, &mut spawn, text, 1).await),
-    };
-    let outside = spawn.clone();
-    if let Some(oci) = &oci
-        && let Err(text) = oci.enter(&oci.task(task_of(order, &outside.argv)), &mut spawn).await
-    {
-        return Err(user_error(env, &mut spawn, text, 1).await);
-    }
-    let child = launch(env, order, spawn).await?;
-    Ok(Started { child, spawn: outside, oci })
-}
-
-/// Starts the script in its working directory, or else in [`FALLBACK_DIR`].
-async fn launch<E: Env>(
-    env: &E,
-    order: &BatchOrder,
-    mut spawn: Spawn,
-) -> Result<<E::Proc as Proc>::Child, Failure> {
-    let mut started = spawn_script(env, &spawn).await;
-    if let Err(SpawnError { stage: SpawnStage::WorkDir, source }) = &started {
-        let text = exec_error::chdir_message(&order.work_dir, source);
-        tracing::warn!(job = order.job.0, "{text}");
-        spawn.work_dir = PathBuf::from(FALLBACK_DIR);
-        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
-        started = spawn_script(env, &spawn).await;
-    }
-    match started {
-        Err(SpawnError { stage: SpawnStage::Exec, source }) => {
-            let program = spawn.program.to_string_lossy().into_owned();
-            let text = exec_error::exec_message(env, &program, &source).await;
-            let number = source.raw_os_error().and_then(|number| u8::try_from(number).ok());
-            Err(user_error(env, &mut spawn, text, number.unwrap_or(1)).await)
-        }
-        started => started.map_err(failure),
-    }
-}
-
-/// Writes an error to the job's output and returns it as a failure of the job.
-async fn user_error<E: Env>(env: &E, spawn: &mut Spawn, text: String, code: u8) -> Failure {
-    task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), spawn).await;
-    Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(code).0, text }
-}
-
-/// Starts the script, retrying on `ETXTBSY`: a child that the node daemon forked while writing the
-/// script holds it open until it execs.
-async fn spawn_script<E: Env>(
-    env: &E,
-    spawn: &Spawn,
-) -> Result<<E::Proc as Proc>::Child, SpawnError> {
-    for _ in 0..BUSY_TRIES_MAX {
-        match env.proc().spawn(spawn.clone()).await {
-            Err(error) if is_busy(&error) => E::Rt::sleep(BUSY_PAUSE).await,
-            started => return started,
-        }
-    }
-    env.proc().spawn(spawn.clone()).await
-}
-
-fn is_busy(error: &SpawnError) -> bool {
-    error.stage == SpawnStage::Exec && error.source.kind() == std::io::ErrorKind::ExecutableFileBusy
-}
-
-fn spawn_of(
-    start: &Start,
-    order: &BatchOrder,
-    user: User,
-    script: &Path,
-    container: &str,
-) -> Spawn {
-    let file = |path: &String| Output::File { path: PathBuf::from(path), append: start.append };
-    let stderr = match &start.stderr {
-        Some(path) if *path != start.stdout => file(path),
-        Some(_) | None => Output::SameAsStdout,
-    };
-    Spawn {
-        environment: start.environment.clone(),
-        own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
-        work_dir: PathBuf::from(&order.work_dir),
-        user: Some(user),
-        umask: start.umask,
-        limits: start
-            .limits
-            .iter()
-            .map(|(name, soft)| Limit { name: name.clone(), soft: *soft })
-            .collect(),
-        cpus: order.cpus.clone(),
-        stdin: start.stdin.as_ref().map_or(Output::Null, file),
-        stdout: file(&start.stdout),
-        stderr,
-        container: Some(container.to_owned()),
-        ..Spawn::new(script.to_path_buf(), start.argv.clone())
-    }
-}
-
-/// Classifies a spawn error. A user error fails only the job; any other makes the controller drain
-/// the node.
-fn failure(error: SpawnError) -> Failure {
-    let text = error.to_string();
-    match error.stage {
-        SpawnStage::Fork | SpawnStage::WorkDir => {
-            Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text }
-        }
-        SpawnStage::Identity => {
-            Failure { errno: Errno::ESLURMD_SET_UID_OR_GID_ERROR, status: 0, text }
-        }
-        SpawnStage::Stdin | SpawnStage::Stdout | SpawnStage::Stderr => {
-            let status = ExitStatus::signaled(NO_FILE_SIGNAL).0;
-            Failure { errno: Errno::SLURM_SUCCESS, status, text }
-        }
-        SpawnStage::Exec => {
-            Failure { errno: Errno::SLURM_SUCCESS, status: ExitStatus::exited(1).0, text }
-        }
-    }
+    batch::run(&setup, &dir, &order, &termination, &script).await
 }

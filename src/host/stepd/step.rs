@@ -36,8 +36,9 @@ use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
+use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::task_programs::{self, Failed, Programs};
-use crate::stepd::{job_user, kill_remaining, pam_session, wait};
+use crate::stepd::{job_user, pam_session};
 use crate::task::detach;
 
 /// Timeout of a message to srun.

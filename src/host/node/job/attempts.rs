@@ -20,9 +20,9 @@ use tokio::io::AsyncReadExt;
 
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
-use crate::node::NodeDaemon;
 use crate::node::job::{prolog, unkillable};
 use crate::node::resources::energy;
+use crate::node::state::NodeDaemon;
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::spool::{
     AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,

@@ -7,7 +7,6 @@
 //! expire during a long transfer. Later blocks must carry the same credential.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use flurm_base::{JobId, Span, Time};
@@ -16,11 +15,12 @@ use flurm_node::access::check_sbcast_credential;
 use flurm_node::launch::with_overrides;
 use flurm_node::step::StepOrder;
 use flurm_rt::{Child, Clock, Env, Fs, Ident, Mutex as AsyncMutex, Output, Proc, Spawn, Standard};
-use flurm_wire::records::{FileBcast, SbcastBody, SbcastCredential};
+use flurm_wire::records::{FileBcast, SbcastBody};
 use flurm_wire::{Errno, Release, StepId, UnixTime};
 use tokio::io::AsyncWriteExt;
 
-use crate::node::NodeDaemon;
+use crate::node::job::bcast_state::{Broadcasts, Program, Transfer, Verified};
+use crate::node::state::NodeDaemon;
 
 /// Maximum concurrent transfers.
 const TRANSFERS_MAX: usize = 64;
@@ -54,67 +54,6 @@ const SET_ATTRIBUTES: &str = "chmod \"$2\" \"$1\" || exit 1; [ \"$3\" = 0 ] && e
     touch -a -d \"@$3\" \"$1\" && touch -m -d \"@$4\" \"$1\"";
 /// Creates the directory `$1` if it is missing.
 const MAKE_DIR: &str = "[ -d \"$1\" ] || exec mkdir -m 700 \"$1\"";
-
-/// Job, UID and destination path.
-type Key = (JobId, u32, String);
-
-/// A file that is being written.
-pub(crate) struct Transfer<C: Child> {
-    writer: C,
-    pipe: C::Pipe,
-    blocks: u32,
-    last_block_at: Time,
-    verified: Verified,
-}
-
-/// A verified credential and its body.
-#[derive(Clone)]
-struct Verified {
-    credential: SbcastCredential,
-    body: SbcastBody,
-}
-
-/// An executable sent with `--send-libs`.
-struct Program {
-    path: String,
-    verified: Verified,
-}
-
-impl Program {
-    /// Returns the directory of its shared libraries.
-    fn libraries(&self) -> String {
-        format!("{}_libs", self.path)
-    }
-}
-
-/// Active transfers, and executables received with `--send-libs`.
-pub(crate) struct Broadcasts<C: Child> {
-    transfers: BTreeMap<Key, Transfer<C>>,
-    programs: Vec<Program>,
-}
-
-impl<C: Child> Default for Broadcasts<C> {
-    fn default() -> Self {
-        Self { transfers: BTreeMap::new(), programs: Vec::new() }
-    }
-}
-
-impl<C: Child> Broadcasts<C> {
-    /// Looks up a credential that was already verified.
-    fn known(&self, credential: &SbcastCredential) -> Option<Verified> {
-        let of_files = self.transfers.values().map(|transfer| &transfer.verified);
-        let mut all = of_files.chain(self.programs.iter().map(|program| &program.verified));
-        all.find(|verified| verified.credential == *credential).cloned()
-    }
-
-    /// Returns the executables sent for a step, which has a single owner.
-    fn programs(&self, step: StepId) -> impl Iterator<Item = &Program> {
-        self.programs.iter().filter(move |program| {
-            let own = program.verified.body.step();
-            (own.job_id, own.step_id) == (step.job_id, step.step_id)
-        })
-    }
-}
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod bcast;
+pub(crate) mod bcast_state;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 pub(crate) mod prolog;

@@ -13,8 +13,8 @@ use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::NodeDaemon;
 use crate::node::job::{attempts, programs, prolog, steps};
+use crate::node::state::NodeDaemon;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 

@@ -10,8 +10,8 @@ use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Mutex as AsyncMutex, Pro
 use flurm_wire::EXTERN_STEP;
 
 use crate::log_target::NODE_PROGRAM;
-use crate::node::NodeDaemon;
 use crate::node::job::attempts;
+use crate::node::state::NodeDaemon;
 use crate::spool::{RECORD_MAX, limits};
 
 /// Wait status reported for a program that failed to start or timed out.

@@ -14,9 +14,9 @@ use flurm_rt::{Clock, Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{Errno, Message, NO_VAL};
 
-use crate::node::NodeDaemon;
 use crate::node::job::attempts;
 use crate::node::job::programs;
+use crate::node::state::NodeDaemon;
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::task::detach;
 

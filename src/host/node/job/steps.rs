@@ -21,9 +21,9 @@ use flurm_wire::records::{Credential, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::NodeDaemon;
 use crate::node::job::attempts::Part;
 use crate::node::job::{attempts, bcast, prolog, srun_io};
+use crate::node::state::NodeDaemon;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
 use crate::task::detach;

@@ -14,8 +14,8 @@ use flurm_rt::{AsyncRuntime, Container, Env, Proc};
 use flurm_wire::Errno;
 
 use crate::net::rpc::TRY_AGAIN;
-use crate::node::NodeDaemon;
 use crate::node::job::attempts;
+use crate::node::state::NodeDaemon;
 
 /// Delay between SIGTSTP, which a job can catch, and SIGSTOP; the same as in slurmstepd.
 static GRACE: Knob<Duration> = Knob::new(

@@ -5,9 +5,9 @@ use flurm_base::{AttemptId, JobId, Span};
 use flurm_rt::Env;
 use flurm_wire::BATCH_STEP;
 
-use crate::node::NodeDaemon;
 use crate::node::job::programs;
 use crate::node::job::prolog;
+use crate::node::state::NodeDaemon;
 
 /// Slurm's drain reason (`ESLURMD_KILL_TASK_FAILED`).
 const REASON: &str = "Kill task failed";

@@ -2,14 +2,14 @@
 //! the whole node's energy while it runs.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_node::energy::{Counter, Meter, counts, joules};
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _};
 use flurm_wire::records::Energy;
 
-use crate::node::NodeDaemon;
+use crate::node::state::NodeDaemon;
 use crate::spool::{AttemptDir, RECORD_MAX};
 
 /// Short enough that no counter wraps twice; at full power a wrap takes minutes.
@@ -18,19 +18,6 @@ const READ_EVERY: Duration = Duration::from_secs(60);
 const ZONES_MAX: usize = 1_024;
 /// Largest file of a counter, bytes.
 const TEXT_MAX: usize = 256;
-
-/// The node's energy meter, and whether it is active.
-pub(crate) struct Gauge<E: Env> {
-    meter: <E::Rt as AsyncRuntime>::Mutex<Meter>,
-    works: AtomicBool,
-}
-
-impl<E: Env> Default for Gauge<E> {
-    fn default() -> Self {
-        let meter = <E::Rt as AsyncRuntime>::Mutex::new(Meter::default());
-        Self { meter, works: AtomicBool::new(false) }
-    }
-}
 
 /// Samples the counters periodically and persists the total.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {

@@ -1,0 +1,511 @@
+//! State that the node daemon's request handlers and background tasks share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
+use flurm_conf::{Conf, NodeConf};
+use flurm_model::{Tune, Tuning};
+use flurm_node::batch::NodeAddress;
+use flurm_node::binding::Topology;
+use flurm_node::energy::Meter;
+use flurm_node::launch::{CgroupRules, LocalNode, NodeGres};
+use flurm_node::ledger::Ledger;
+use flurm_node::pattern::short;
+use flurm_node::replay::ReplayCache;
+use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex, Proc};
+
+use crate::auth::keyring::KeyFiles;
+use crate::auth::settings::{Kind, Own, Role};
+use crate::conf_files::read_topology;
+use crate::log_control::{LogControl, LogLevels};
+use crate::node::job::bcast_state::Broadcasts;
+use crate::node::resources::{binding, cgroup, gres};
+use crate::notify::Notify;
+use crate::setup::Setup;
+use crate::spool::slots::Slots;
+use crate::spool::{RECORD_MAX, Spool};
+
+/// Startup options of a node daemon.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// slurm.conf.
+    pub conf: PathBuf,
+    /// `-N`: the node name; `None` looks it up by host name.
+    pub node_name: Option<String>,
+    /// The step daemon's executable.
+    pub stepd: PathBuf,
+    /// The daemon's own identity and keys.
+    pub own: Own,
+    /// Notified to reload the configuration.
+    pub bell: Notify,
+    /// Sets the log levels.
+    pub dial: LogControl,
+    /// `-b`: report the daemon's start time as the boot time. For tests.
+    pub boots: bool,
+    /// `-Z`: the node definition for dynamic registration.
+    pub dynamic: Option<String>,
+}
+
+/// A daemon that starts within this time of boot counts as started at boot.
+const BOOT_RECENT: Span = Span::secs(300);
+
+type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
+type BroadcastsLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Broadcasts<ChildOf<E>>>;
+type SaveLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Saved<E>>;
+type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
+/// Serializes the prolog of one attempt.
+pub(crate) type PrologLock<E> = Arc<Lock<E>>;
+
+/// Shared handle to a running node daemon.
+pub struct NodeDaemon<E: Env> {
+    inner: Arc<Inner<E>>,
+}
+
+/// Registration state of this run.
+#[derive(Default)]
+pub(crate) struct Registrar {
+    pub(super) registered: AtomicBool,
+    pub(super) busy: AtomicBool,
+    /// Unix time of the last controller request.
+    pub(super) last_contact: AtomicI64,
+}
+
+impl Registrar {
+    /// Returns whether the controllers have accepted this run's first registration. Launches are
+    /// refused until then, so that its list of attempts is complete.
+    pub(crate) fn is_registered(&self) -> bool {
+        self.registered.load(Ordering::Acquire)
+    }
+}
+
+/// The node's energy meter, and whether it is active.
+pub(crate) struct Gauge<E: Env> {
+    pub(super) meter: <E::Rt as AsyncRuntime>::Mutex<Meter>,
+    pub(super) works: AtomicBool,
+}
+
+impl<E: Env> Default for Gauge<E> {
+    fn default() -> Self {
+        let meter = <E::Rt as AsyncRuntime>::Mutex::new(Meter::default());
+        Self { meter, works: AtomicBool::new(false) }
+    }
+}
+
+/// Persistence state of the ledger.
+struct Saved<E: Env> {
+    /// Sequence number of the last save request covered.
+    upto: u64,
+    /// The encoded ledger that is known to be durable.
+    bytes: Option<Vec<u8>>,
+    slots: Slots<E>,
+}
+
+struct Inner<E: Env> {
+    setup: Setup<E>,
+    node: NodeConf,
+    spool: Spool,
+    stepd: PathBuf,
+    /// Key files given at startup.
+    keys: KeyFiles,
+    started: Time,
+    ledger: Mutex<Ledger>,
+    /// Held while the ledger is written, so that an older state never follows a newer one.
+    saving: SaveLock<E>,
+    saves_asked: AtomicU64,
+    /// Number of configuration reloads.
+    edition: AtomicU64,
+    registrar: Registrar,
+    bell: Notify,
+    dial: LogControl,
+    /// Log settings changed with scontrol since the last reload.
+    tuning: Mutex<Tuning>,
+    /// Notified to shut the daemon down.
+    ending: Notify,
+    boots: bool,
+    dynamic: Option<String>,
+    /// Prolog lock of each attempt.
+    prologs: Mutex<BTreeMap<(JobId, AttemptId), PrologLock<E>>>,
+    /// Attempts with a prolog launch in progress.
+    preparing: Mutex<BTreeSet<(JobId, AttemptId)>>,
+    /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
+    serial_lock: Lock<E>,
+    /// Replay cache for user requests.
+    seen: Mutex<ReplayCache>,
+    /// sbcast state.
+    broadcasts: BroadcastsLock<E>,
+    gres: Mutex<Arc<NodeGres>>,
+    rules: Mutex<Arc<CgroupRules>>,
+    /// This node's topology address.
+    address: Mutex<NodeAddress>,
+    topology: Topology,
+    gauge: Gauge<E>,
+}
+
+impl<E: Env> Clone for NodeDaemon<E> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone() }
+    }
+}
+
+async fn address_of<E: Env>(
+    env: &E,
+    conf_path: &Path,
+    conf: &Conf,
+    node: &NodeConf,
+) -> Result<NodeAddress, String> {
+    let topology = read_topology(env, conf_path, conf).await?;
+    let (names, pattern) = flurm_ctld::address_of(&topology, &node.name);
+    Ok(NodeAddress { names, pattern })
+}
+
+/// Returns the directory for volatile state: under `RunDir`, or the spool if that is unusable.
+async fn node_run_dir<E: Env>(setup: &Setup<E>, node: &NodeConf, root: &Path) -> PathBuf {
+    let dir = Spool::node_run_dir(&setup.run_dir(), &node.name, root);
+    match setup.env().fs().create_folder(&dir, 0o755).await {
+        Ok(()) => dir,
+        Err(error) => {
+            tracing::warn!("RunDir is not used: could not create {}: {error}", dir.display());
+            root.to_path_buf()
+        }
+    }
+}
+
+/// Creates a directory and syncs its ancestors, so that a power loss cannot take the ledger with
+/// it.
+async fn create_durably<E: Env>(env: &E, dir: &Path) -> Result<(), String> {
+    let failed = |error: io::Error| format!("could not create {}: {error}", dir.display());
+    env.fs().create_folder(dir, 0o755).await.map_err(failed)?;
+    for parent in dir.ancestors().skip(1) {
+        match env.fs().sync_dir(parent).await {
+            Ok(()) => {}
+            // A directory that we cannot open was not created by us.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+            Err(error) => return Err(failed(error)),
+        }
+    }
+    Ok(())
+}
+
+fn own_node<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<NodeConf, String> {
+    let conf = setup.conf();
+    if let Some(name) = name {
+        let found = conf.node(name).cloned();
+        return found.ok_or_else(|| format!("slurm.conf has no NodeName={name}"));
+    }
+    let hostname = setup.env().hostname();
+    let mine = conf.nodes.iter().find(|node| short(&node.hostname) == short(&hostname));
+    mine.cloned().ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
+}
+
+/// Opens the ledger. It starts empty only if the spool never had one.
+async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>), String> {
+    let path = spool.ledger();
+    let (slots, newest) = Slots::open(env, &path).await?;
+    if flurm_base::planted::is("node_forgets_its_ledger") {
+        return Ok((Ledger::default(), slots));
+    }
+    let bytes = match newest {
+        Some(bytes) => bytes,
+        // Fall back to the single-file format.
+        None => match env.fs().read(&path, RECORD_MAX).await {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Ok((Ledger::default(), slots));
+            }
+            Err(error) => return Err(format!("could not read {}: {error}", path.display())),
+        },
+    };
+    let ledger = Ledger::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok((ledger, slots))
+}
+
+impl<E: Env> NodeDaemon<E> {
+    /// Reads the configuration, hardware and ledger. Starts no task.
+    pub(super) async fn load(env: E, options: Options) -> Result<Self, String> {
+        let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Node).await?;
+        let node = own_node(&setup, options.node_name.as_deref())?;
+        let topology = binding::load(&env, &node).await;
+        let programs = options.stepd.parent().unwrap_or(Path::new("/"));
+        let gres = gres::load(&env, &options.conf, &node, &topology, programs).await?;
+        let rules = cgroup::load(&env, &options.conf, &setup.conf(), &gres).await?;
+        let address = address_of(&env, &options.conf, &setup.conf(), &node).await?;
+        let root = PathBuf::from(setup.conf().paths.slurmd_spool_dir(&node));
+        create_durably(&env, &root).await?;
+        let spool = Spool::new(&root, &node_run_dir(&setup, &node, &root).await);
+        let (mut ledger, slots) = read_ledger(&env, &spool).await?;
+        let started = ledger.next_start_stamp(env.clock().wall());
+        Ok(Self {
+            inner: Arc::new(Inner {
+                setup,
+                node,
+                spool,
+                stepd: options.stepd,
+                keys: options.own.keys,
+                started,
+                ledger: Mutex::new(ledger),
+                saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
+                saves_asked: AtomicU64::new(0),
+                edition: AtomicU64::new(0),
+                registrar: Registrar::default(),
+                bell: options.bell,
+                dial: options.dial,
+                tuning: Mutex::default(),
+                ending: Notify::default(),
+                boots: options.boots,
+                dynamic: options.dynamic,
+                prologs: Mutex::new(BTreeMap::new()),
+                preparing: Mutex::new(BTreeSet::new()),
+                serial_lock: AsyncMutex::new(()),
+                seen: Mutex::new(ReplayCache::default()),
+                broadcasts: AsyncMutex::new(Broadcasts::default()),
+                gres: Mutex::new(Arc::new(gres)),
+                rules: Mutex::new(Arc::new(rules)),
+                address: Mutex::new(address),
+                topology,
+                gauge: Gauge::default(),
+            }),
+        })
+    }
+
+    /// Configuration and credentials.
+    pub(crate) fn setup(&self) -> &Setup<E> {
+        &self.inner.setup
+    }
+
+    /// The runtime environment.
+    pub(crate) fn env(&self) -> &E {
+        self.inner.setup.env()
+    }
+
+    /// This node's line in slurm.conf.
+    pub(crate) fn conf(&self) -> &NodeConf {
+        &self.inner.node
+    }
+
+    /// The spool directories.
+    pub(crate) fn spool(&self) -> &Spool {
+        &self.inner.spool
+    }
+
+    /// The energy meter.
+    pub(crate) fn gauge(&self) -> &Gauge<E> {
+        &self.inner.gauge
+    }
+
+    /// The step daemon's executable.
+    pub(crate) fn stepd(&self) -> &PathBuf {
+        &self.inner.stepd
+    }
+
+    /// Generation of the configuration and keys. A change restarts the fork server.
+    pub(crate) fn edition(&self) -> u64 {
+        self.inner.edition.load(Ordering::Relaxed)
+    }
+
+    /// Makes future step daemons load the current files.
+    pub(crate) fn begin_edition(&self) {
+        self.inner.edition.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Key files for step daemons. They are copies of the active keys, so that a broken key file
+    /// cannot block launches.
+    pub(crate) fn keys(&self) -> KeyFiles {
+        match self.keys_in_force() {
+            Some(files) => files.copied_to(self.spool().root()),
+            None => self.inner.keys.clone(),
+        }
+    }
+
+    /// Copies the active keys into the spool for step daemons.
+    pub(crate) async fn copy_keys(&self) -> Result<(), String> {
+        match self.keys_in_force() {
+            Some(files) => files.copy(self.env(), self.spool().root()).await,
+            None => Ok(()),
+        }
+    }
+
+    fn keys_in_force(&self) -> Option<KeyFiles> {
+        let auth = self.setup().auth();
+        let settings = auth.settings();
+        (settings.primary == Kind::Slurm).then(|| settings.slurm_keys.clone()).flatten()
+    }
+
+    /// Start stamp of this run, greater than that of any earlier run.
+    pub(crate) fn started(&self) -> Time {
+        self.inner.started
+    }
+
+    /// The node definition for dynamic registration.
+    pub(crate) fn dynamic(&self) -> Option<&str> {
+        self.inner.dynamic.as_deref()
+    }
+
+    /// The boot time reported to the controllers.
+    pub(crate) fn booted(&self) -> Time {
+        if self.inner.boots { self.started() } else { self.env().clock().boot() }
+    }
+
+    /// Returns whether this run started shortly after boot.
+    pub(crate) fn has_booted(&self) -> bool {
+        self.started().since(self.booted()) < BOOT_RECENT
+    }
+
+    /// Triggers a configuration reload when notified.
+    pub(crate) fn bell(&self) -> &Notify {
+        &self.inner.bell
+    }
+
+    /// Applies `scontrol setdebug` or `setdebugflags`.
+    pub(crate) fn tune(&self, tune: Tune) {
+        let tuning = {
+            let mut tuning = self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner);
+            *tuning = tuning.with(tune);
+            *tuning
+        };
+        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+    }
+
+    /// Resets the log settings to the configured ones.
+    pub(crate) fn reset_log_levels(&self) {
+        let tuning = Tuning::default();
+        *self.inner.tuning.lock().unwrap_or_else(PoisonError::into_inner) = tuning;
+        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+    }
+
+    /// Notified by [`Self::end`].
+    pub(super) fn shutdown_signal(&self) -> &Notify {
+        &self.inner.ending
+    }
+
+    /// Shuts this daemon down. Steps keep running.
+    pub(crate) fn end(&self) {
+        self.inner.ending.ring();
+    }
+
+    /// This node's CPU topology.
+    pub(crate) fn topology(&self) -> &Topology {
+        &self.inner.topology
+    }
+
+    /// This node's GRES.
+    pub(crate) fn gres(&self) -> Arc<NodeGres> {
+        self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Calls `build` with this node's current configuration and hardware.
+    pub(crate) fn with_local<T>(&self, build: impl FnOnce(&LocalNode<'_>) -> T) -> T {
+        let cgroup = self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        build(&LocalNode {
+            conf: &self.setup().conf(),
+            node: self.conf(),
+            hostname: &self.env().hostname(),
+            topology: self.topology(),
+            gres: &self.gres(),
+            cgroup: &cgroup,
+            address: &self.address(),
+        })
+    }
+
+    /// This node's topology address.
+    pub(crate) fn address(&self) -> NodeAddress {
+        self.inner.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.
+    pub(crate) async fn reload_gres(&self) -> Result<(), String> {
+        let (path, conf) = (self.setup().conf_path(), self.setup().conf());
+        let programs = self.stepd().parent().unwrap_or(Path::new("/"));
+        let topology = self.topology();
+        let gres = gres::load(self.env(), path, self.conf(), topology, programs).await?;
+        let rules = cgroup::load(self.env(), path, &conf, &gres).await?;
+        let address = address_of(self.env(), path, &conf, self.conf()).await?;
+        *self.inner.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
+        *self.inner.gres.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(gres);
+        *self.inner.rules.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        Ok(())
+    }
+
+    /// Registration with the controllers.
+    pub(crate) fn registrar(&self) -> &Registrar {
+        &self.inner.registrar
+    }
+
+    /// Returns the lock that is held while the attempt's prolog runs.
+    pub(crate) fn prolog_lock(&self, job: JobId, attempt: AttemptId) -> PrologLock<E> {
+        let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
+        prologs.entry((job, attempt)).or_insert_with(|| Arc::new(AsyncMutex::new(()))).clone()
+    }
+
+    /// Drops the attempt's prolog lock.
+    pub(crate) fn drop_prolog_lock(&self, job: JobId, attempt: AttemptId) {
+        let mut prologs = self.inner.prologs.lock().unwrap_or_else(PoisonError::into_inner);
+        prologs.remove(&(job, attempt));
+    }
+
+    /// Marks a prolog launch as in progress; `false` if it already is.
+    pub(crate) fn begin_prepare(&self, job: JobId, attempt: AttemptId) -> bool {
+        self.preparing().insert((job, attempt))
+    }
+
+    /// Marks a prolog launch as finished.
+    pub(crate) fn end_prepare(&self, job: JobId, attempt: AttemptId) {
+        self.preparing().remove(&(job, attempt));
+    }
+
+    fn preparing(&self) -> MutexGuard<'_, BTreeSet<(JobId, AttemptId)>> {
+        self.inner.preparing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
+    pub(crate) fn serial_lock(&self) -> &Lock<E> {
+        &self.inner.serial_lock
+    }
+
+    /// Records a user request; `false` if it is a replay.
+    pub(crate) fn is_new(&self, key: RequestKey) -> bool {
+        let now = self.env().clock().wall();
+        self.inner.seen.lock().unwrap_or_else(PoisonError::into_inner).note(now, key)
+    }
+
+    /// sbcast state.
+    pub(crate) fn broadcasts(&self) -> &BroadcastsLock<E> {
+        &self.inner.broadcasts
+    }
+
+    /// The ledger. Must not be held across an await.
+    pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.inner.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Persists the current ledger or a later state. Concurrent callers share one write, and an
+    /// unchanged ledger is not written.
+    pub(crate) async fn save_ledger(&self) -> Result<(), String> {
+        let own = self.inner.saves_asked.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut saved = self.inner.saving.lock().await;
+        if saved.upto >= own {
+            return Ok(());
+        }
+        let asked = self.inner.saves_asked.load(Ordering::Relaxed);
+        let bytes = self.ledger().encode();
+        if saved.bytes.take().is_none_or(|durable| durable != bytes) {
+            let written = saved.slots.write(&bytes).await;
+            written.map_err(|error| format!("could not write the ledger: {error}"))?;
+        }
+        saved.bytes = Some(bytes);
+        saved.upto = asked;
+        Ok(())
+    }
+
+    /// Durably records that no process of the attempt remains.
+    pub(crate) async fn note_ended(&self, job: JobId, attempt: AttemptId) {
+        let now = self.env().clock().wall();
+        self.ledger().on_ended(now, job, attempt);
+        if let Err(error) = self.save_ledger().await {
+            tracing::error!(job = job.0, "{error}");
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Waits for a job's processes and kills those left behind.
+
+use std::time::Duration;
+
+use flurm_base::knob::Knob;
+use flurm_rt::{AsyncRuntime, Child, Container, Env, ExitStatus, Proc};
+
+/// Interval between SIGKILLs to a container.
+static KILL_INTERVAL: Knob<Duration> = Knob::new(
+    "host.stepd.empty_pause",
+    Duration::from_millis(20),
+    Duration::from_millis(1),
+    Duration::from_millis(200),
+);
+/// Maximum SIGKILL rounds before the node daemon is left to clean up.
+static KILL_ROUNDS_MAX: Knob<u32> = Knob::new("host.stepd.empty_looks_max", 250, 1, 500);
+
+/// Waits for a process to exit.
+pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, String> {
+    child.wait().await.map_err(|error| format!("could not wait for the job: {error}"))
+}
+
+/// Kills the processes that remain in a container.
+pub(crate) async fn kill_remaining<E: Env>(container: &<E::Proc as Proc>::Container) {
+    for _ in 0..KILL_ROUNDS_MAX.get() {
+        match container.kill().await {
+            Ok(true) => E::Rt::sleep(KILL_INTERVAL.get()).await,
+            Ok(false) => return,
+            Err(error) => {
+                tracing::warn!("could not kill the container's processes: {error}");
+                return;
+            }
+        }
+    }
+}

@@ -1,11 +1,11 @@
-//! Amounts that may be unlimited, and the two ways to ask for memory.
+//! Limits that may be unlimited, and memory requests per node or per CPU.
 
 use serde::{Deserialize, Serialize};
 
-/// An upper bound that may be missing. The unit is the field's.
+/// An optional upper bound, in the unit of the field that holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Limit {
-    /// At most this.
+    /// An inclusive maximum.
     Max(u32),
     /// No bound: Slurm's `UNLIMITED`, INFINITE on the wire.
     #[default]
@@ -27,7 +27,7 @@ impl Limit {
     }
 }
 
-/// Memory asked for, in MB. Zero means all of a node's memory, as `--mem=0` does.
+/// A memory request in MB. Zero means all of a node's memory, like `--mem=0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Memory {
     /// `--mem`, `DefMemPerNode`, `MaxMemPerNode`.
@@ -37,7 +37,7 @@ pub enum Memory {
 }
 
 impl Memory {
-    /// What a share of `cpus` on a node with `node_mb` takes.
+    /// Memory in MB for an allocation of `cpus` on a node that has `node_mb`.
     pub fn on_node(self, cpus: u32, node_mb: u64) -> u64 {
         match self {
             Self::PerNode(0) | Self::PerCpu(0) => node_mb,

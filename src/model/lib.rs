@@ -1,9 +1,9 @@
-//! The replicated cluster: jobs, nodes, partitions, and the commands that change them.
+//! The replicated state machine: jobs, nodes, partitions, and the commands that change them.
 //!
-//! Input: commands in the order of the replicated log, each with its time. Output: a reply, events,
-//! and the orders that follow from the state. The same commands give the same cluster on every
-//! replica, byte for byte. Refuses to know how commands are agreed on, where bytes are stored, and
-//! what any message looks like on the wire.
+//! [`Cluster::apply`] takes timestamped [`Command`]s in log order and returns a [`Reply`] and
+//! [`Event`]s. Side effects are [`Order`]s derived from the state. The same commands produce a
+//! byte-identical state on every replica. Consensus, storage and the wire protocol are in other
+//! crates.
 
 mod amounts;
 mod assoc;

@@ -1,4 +1,4 @@
-//! Why a job waits or ended as it did, with Slurm's numbers and words.
+//! Job state reasons, with Slurm's values and names.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +14,12 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// Slurm's number.
+            /// The numeric value in Slurm's protocol.
             pub const fn number(self) -> u32 {
                 match self { $(Self::$name => $number,)* }
             }
 
-            /// Slurm's word, as squeue prints it.
+            /// The name that squeue prints.
             pub const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
@@ -28,17 +28,17 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// Nothing to say.
+    /// No reason.
     None = 0 "None",
-    /// Jobs of higher priority wait.
+    /// Jobs of higher priority are pending.
     Priority = 1 "Priority",
     /// A job it depends on has not ended.
     Dependency = 2 "Dependency",
     /// Resources are not free.
     Resources = 3 "Resources",
-    /// Asks for more or fewer nodes than the partition gives.
+    /// Its node count is outside the partition's limits.
     PartitionNodeLimit = 4 "PartitionNodeLimit",
-    /// Asks for more time than the partition gives.
+    /// Its time limit exceeds the partition's.
     PartitionTimeLimit = 5 "PartitionTimeLimit",
     /// The partition is DOWN.
     PartitionDown = 6 "PartitionDown",
@@ -48,7 +48,7 @@ reasons! {
     HeldAdmin = 8 "JobHeldAdmin",
     /// Its begin time has not come.
     BeginTime = 9 "BeginTime",
-    /// Licences are not free.
+    /// Licenses are unavailable.
     Licenses = 10 "Licenses",
     /// Its reservation has not begun or is gone.
     Reservation = 14 "Reservation",
@@ -58,11 +58,11 @@ reasons! {
     HeldUser = 16 "JobHeldUser",
     /// Its partition was DOWN when it had to end.
     FailDownPartition = 19 "PartitionDown",
-    /// A node failed under it.
+    /// One of its nodes failed.
     NodeDown = 20 "NodeDown",
     /// No node can ever satisfy it.
     BadConstraints = 21 "BadConstraints",
-    /// The cluster itself failed it.
+    /// A system failure.
     System = 22 "SystemFailure",
     /// Its launch failed.
     Launch = 23 "JobLaunchFailure",
@@ -74,13 +74,13 @@ reasons! {
     Signal = 33 "RaisedSignal",
     /// Requeued, while an earlier attempt is being cleaned up.
     Cleaning = 35 "Cleaning",
-    /// The prolog runs.
+    /// The prolog is running.
     Prolog = 36 "Prolog",
     /// Its dependency can never be satisfied.
     DependencyNeverSatisfied = 39 "DependencyNeverSatisfied",
     /// It was requeued too often after failed launches.
     MaxRequeue = 71 "JobHoldMaxRequeue",
-    /// Its array may run no more tasks at once.
+    /// Its array has reached its task throttle.
     ArrayTaskLimit = 72 "JobArrayTaskLimit",
     /// Its deadline passed.
     Deadline = 167 "DeadLine",
@@ -90,7 +90,7 @@ reasons! {
     OutOfMemory = 181 "OutOfMemory",
     /// Its constraints cannot be met at present.
     Constraints = 200 "Constraints",
-    /// Its reservation is gone.
+    /// Its reservation ended or was deleted.
     ReservationDeleted = 198 "ReservationDeleted",
     /// `GrpTRES` of an association: CPUs.
     AssocGrpCpu = 57 "AssocGrpCpuLimit",
@@ -256,68 +256,68 @@ reasons! {
     QosMaxJobsPerAccount = 176 "MaxJobsPerAccount",
     /// `MaxWall` of a QOS.
     QosMaxWall = 51 "QOSMaxWallDurationPerJobLimit",
-    /// Its burst buffer has no room yet.
+    /// The burst buffer pool has too little free space.
     BurstBufferResources = 73 "BurstBufferResources",
-    /// Its data are brought in.
+    /// Burst buffer stage-in is incomplete.
     BurstBufferStageIn = 74 "BurstBufferStageIn",
     /// Its burst buffer failed.
     BurstBufferOperation = 75 "BurstBufferOperation",
-    /// Its client said nothing for too long.
+    /// Its client did not respond for `InactiveLimit`.
     InactiveLimit = 26 "InactiveLimit",
-    /// `GrpTRES` of an association: devices.
+    /// `GrpTRES` of an association: GRES.
     AssocGrpGres = 99 "AssocGrpGRES",
-    /// `GrpTRESMins` of an association: devices.
+    /// `GrpTRESMins` of an association: GRES.
     AssocGrpGresMinutes = 100 "AssocGrpGRESMinutes",
-    /// `GrpTRESRunMins` of an association: devices.
+    /// `GrpTRESRunMins` of an association: GRES.
     AssocGrpGresRunMinutes = 101 "AssocGrpGRESRunMinutes",
-    /// `MaxTRESPerJob` of an association: devices.
+    /// `MaxTRESPerJob` of an association: GRES.
     AssocMaxGresPerJob = 102 "AssocMaxGRESPerJob",
-    /// `MaxTRESPerNode` of an association: devices.
+    /// `MaxTRESPerNode` of an association: GRES.
     AssocMaxGresPerNode = 103 "AssocMaxGRESPerNode",
-    /// `MaxTRESMinsPerJob` of an association: devices.
+    /// `MaxTRESMinsPerJob` of an association: GRES.
     AssocMaxGresMinutesPerJob = 104 "AssocMaxGRESMinutesPerJob",
-    /// `GrpTRES` of an association: licences.
+    /// `GrpTRES` of an association: licenses.
     AssocGrpLicense = 105 "AssocGrpLicense",
-    /// `GrpTRESMins` of an association: licences.
+    /// `GrpTRESMins` of an association: licenses.
     AssocGrpLicenseMinutes = 106 "AssocGrpLicenseMinutes",
-    /// `GrpTRESRunMins` of an association: licences.
+    /// `GrpTRESRunMins` of an association: licenses.
     AssocGrpLicenseRunMinutes = 107 "AssocGrpLicenseRunMinutes",
-    /// `MaxTRESPerJob` of an association: licences.
+    /// `MaxTRESPerJob` of an association: licenses.
     AssocMaxLicensePerJob = 108 "AssocMaxLicensePerJob",
-    /// `MaxTRESMinsPerJob` of an association: licences.
+    /// `MaxTRESMinsPerJob` of an association: licenses.
     AssocMaxLicenseMinutesPerJob = 109 "AssocMaxLicenseMinutesPerJob",
-    /// `GrpTRES` of a QOS: devices.
+    /// `GrpTRES` of a QOS: GRES.
     QosGrpGres = 144 "QOSGrpGRES",
-    /// `GrpTRESMins` of a QOS: devices.
+    /// `GrpTRESMins` of a QOS: GRES.
     QosGrpGresMinutes = 145 "QOSGrpGRESMinutes",
-    /// `GrpTRESRunMins` of a QOS: devices.
+    /// `GrpTRESRunMins` of a QOS: GRES.
     QosGrpGresRunMinutes = 146 "QOSGrpGRESRunMinutes",
-    /// `MaxTRESPerJob` of a QOS: devices.
+    /// `MaxTRESPerJob` of a QOS: GRES.
     QosMaxGresPerJob = 147 "QOSMaxGRESPerJob",
-    /// `MaxTRESPerNode` of a QOS: devices.
+    /// `MaxTRESPerNode` of a QOS: GRES.
     QosMaxGresPerNode = 148 "QOSMaxGRESPerNode",
-    /// `MaxTRESPerUser` of a QOS: devices.
+    /// `MaxTRESPerUser` of a QOS: GRES.
     QosMaxGresPerUser = 149 "QOSMaxGRESPerUser",
-    /// `MaxTRESMinsPerJob` of a QOS: devices.
+    /// `MaxTRESMinsPerJob` of a QOS: GRES.
     QosMaxGresMinutesPerJob = 150 "QOSMaxGRESMinutesPerJob",
-    /// `MinTRESPerJob` of a QOS: devices.
+    /// `MinTRESPerJob` of a QOS: GRES.
     QosMinGres = 151 "QOSMinGRES",
-    /// `GrpTRES` of a QOS: licences.
+    /// `GrpTRES` of a QOS: licenses.
     QosGrpLicense = 152 "QOSGrpLicense",
-    /// `GrpTRESMins` of a QOS: licences.
+    /// `GrpTRESMins` of a QOS: licenses.
     QosGrpLicenseMinutes = 153 "QOSGrpLicenseMinutes",
-    /// `GrpTRESRunMins` of a QOS: licences.
+    /// `GrpTRESRunMins` of a QOS: licenses.
     QosGrpLicenseRunMinutes = 154 "QOSGrpLicenseRunMinutes",
-    /// `MaxTRESPerJob` of a QOS: licences.
+    /// `MaxTRESPerJob` of a QOS: licenses.
     QosMaxLicensePerJob = 155 "QOSMaxLicensePerJob",
-    /// `MaxTRESPerUser` of a QOS: licences.
+    /// `MaxTRESPerUser` of a QOS: licenses.
     QosMaxLicensePerUser = 156 "QOSMaxLicensePerUser",
-    /// `MaxTRESMinsPerJob` of a QOS: licences.
+    /// `MaxTRESMinsPerJob` of a QOS: licenses.
     QosMaxLicenseMinutesPerJob = 157 "QOSMaxLicenseMinutesPerJob",
-    /// `MinTRESPerJob` of a QOS: licences.
+    /// `MinTRESPerJob` of a QOS: licenses.
     QosMinLicense = 158 "QOSMinLicense",
-    /// `MaxTRESPerAccount` of a QOS: devices.
+    /// `MaxTRESPerAccount` of a QOS: GRES.
     QosMaxGresPerAccount = 171 "MaxGRESPerAccount",
-    /// `MaxTRESPerAccount` of a QOS: licences.
+    /// `MaxTRESPerAccount` of a QOS: licenses.
     QosMaxLicensePerAccount = 173 "MaxLicensePerAccount",
 }

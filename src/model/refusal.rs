@@ -1,17 +1,17 @@
-//! Refusals: what a user may not have, with Slurm's error number.
+//! Refusals: request errors, with a Slurm errno, that are returned to the client.
 
 use serde::{Deserialize, Serialize};
 
 macro_rules! errnos {
     ($($(#[$doc:meta])* $name:ident = $number:literal,)*) => {
-        /// Slurm's error numbers that the cluster answers with.
+        /// The Slurm errnos that the state machine returns.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum Errno {
             $($(#[$doc])* $name,)*
         }
 
         impl Errno {
-            /// Slurm's number, as in `slurm_errno.h`.
+            /// The value in `slurm_errno.h`.
             pub const fn number(self) -> u32 {
                 match self { $(Self::$name => $number,)* }
             }
@@ -176,17 +176,17 @@ errnos! {
     PrologRunning = 2061,
 }
 
-/// Why a request is refused: goes back to the user in the reply.
+/// The reason a request was refused, returned to the client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// Slurm's error.
+    /// The Slurm errno.
     pub errno: Errno,
-    /// One more sentence that names the limit or the closest fit; empty where there is none.
+    /// Detail for the user, such as the violated limit or the closest fit; may be empty.
     pub text: String,
 }
 
 impl Refusal {
-    /// A refusal with a sentence of its own.
+    /// A refusal with a detail message.
     pub fn new(errno: Errno, text: impl Into<String>) -> Self {
         Self { errno, text: text.into() }
     }

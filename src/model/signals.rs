@@ -1,4 +1,4 @@
-//! Signals: what they are called in a job's reason.
+//! Signal numbers, and their descriptions in a job's reason.
 
 /// Ends a process at once.
 pub(crate) const SIGKILL: u16 = 9;

@@ -1,4 +1,4 @@
-//! What the tests share: a small cluster that is checked after every command.
+//! Test fixture: a small cluster whose invariants are checked after every command.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(crate) const ALICE: Actor = Actor { uid: 1000, privileged: false };
 pub(crate) const NODE_CPUS: u32 = 4;
 pub(crate) const NODE_MEMORY_MB: u64 = 4_000;
 
-/// A cluster and the time.
+/// A cluster and a manual clock.
 #[derive(Clone)]
 pub(crate) struct Kit {
     pub(crate) cluster: Cluster,
@@ -95,7 +95,7 @@ impl Kit {
         kit
     }
 
-    /// Applies a command and checks everything that must be true.
+    /// Applies a command and checks the invariants.
     pub(crate) fn apply(&mut self, command: &Command) -> Applied {
         let applied = self.cluster.apply(command);
         let verdict = self.cluster.check();
@@ -263,7 +263,7 @@ impl Kit {
         self.apply(&Command::NodeRegistered { at, node, facts, running: running.to_vec() }).reply
     }
 
-    pub(crate) fn falls_silent(&mut self, node: &str) {
+    pub(crate) fn times_out(&mut self, node: &str) {
         let (at, node) = (self.now, name(node));
         let cause = crate::DownCause::Silence;
         assert_eq!(self.apply(&Command::NodeDown { at, node, cause }).reply, Reply::Done);
@@ -276,7 +276,7 @@ impl Kit {
         self.apply(&Command::UpdateNode { at, node, by: ROOT, changes: Box::new(changes) }).reply
     }
 
-    /// The state as `squeue` says it.
+    /// The job's base state, with its COMPLETING flag.
     pub(crate) fn state(&self, id: JobId) -> String {
         let job = self.job(id);
         let completing = job.flags.has(crate::JobFlags::COMPLETING);
@@ -284,7 +284,7 @@ impl Kit {
         format!("{:?}{flag}", job.base)
     }
 
-    /// What nodes are to be told, one word each.
+    /// The outstanding orders as short strings.
     pub(crate) fn orders(&self) -> Vec<String> {
         let text = |order: crate::Order| match order {
             crate::Order::Launch { job, node, .. } => format!("launch {job} {node}"),
@@ -294,7 +294,7 @@ impl Kit {
             }
             crate::Order::EndOrphan { job, node, .. } => format!("end orphan {job} {node}"),
             crate::Order::Signal { job, signal, .. } => format!("signal {job} {signal}"),
-            crate::Order::Tell { job, news, .. } => format!("tell {job} {news:?}"),
+            crate::Order::Tell { job, news, .. } => format!("notify {job} {news:?}"),
             crate::Order::SignalStep { job, step, signal, .. } => {
                 format!("signal {job}.{step} {signal}")
             }
@@ -305,8 +305,10 @@ impl Kit {
             crate::Order::Power { program, nodes, .. } => {
                 format!("{program:?} {}", nodes.join(" "))
             }
-            crate::Order::Suspend { job, node, resume: false, .. } => format!("stop {job} {node}"),
-            crate::Order::Suspend { job, node, .. } => format!("go on {job} {node}"),
+            crate::Order::Suspend { job, node, resume: false, .. } => {
+                format!("suspend {job} {node}")
+            }
+            crate::Order::Suspend { job, node, .. } => format!("resume {job} {node}"),
         };
         self.cluster.outstanding().map(text).collect()
     }

@@ -1,4 +1,4 @@
-//! Whose account a job counts for, and what qualities of service it may have.
+//! Resolution of a job's association and QOS, and the usage charged to them.
 
 use std::collections::BTreeMap;
 
@@ -14,36 +14,36 @@ use crate::{Amounts, Cluster, Errno, Job, JobSpec, PartitionName, Refusal};
 pub mod enforce {
     /// A job needs an association.
     pub const ASSOCIATIONS: u16 = 1 << 0;
-    /// Limits hold.
+    /// Association and QOS limits are enforced.
     pub const LIMITS: u16 = 1 << 1;
-    /// Jobs start only where what they may use fits into what is left.
+    /// A job starts only if it can run to its time limit within the remaining usage limits.
     pub const SAFE: u16 = 1 << 4;
-    /// A job needs a quality of service that its association allows.
+    /// A job needs a QOS that its association allows.
     pub const QOS: u16 = 1 << 3;
 }
 
-/// Who may compute how much, and for whom it counts.
+/// Accounting configuration: associations, QOS, privileges and their enforcement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accounting {
     /// `AccountingStorageEnforce` as bits of [`enforce`].
     pub enforce: u16,
-    /// Accounts, users and qualities of service.
+    /// Accounts, users and QOS.
     pub associations: Associations,
-    /// Numbers of the users that are named.
+    /// UIDs by user name.
     pub uids: BTreeMap<String, u32>,
-    /// Who may do more than others.
+    /// Admin levels and account coordinators.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub rights: Rights,
 }
 
 impl Accounting {
-    /// The `AdminLevel` of a user, if he has one.
+    /// The `AdminLevel` of a user, if any.
     pub fn admin_level(&self, uid: u32) -> Option<AdminLevel> {
         let mut levels = self.rights.admins.iter();
         levels.find(|(name, _)| self.is(name, uid)).map(|(_, level)| *level)
     }
 
-    /// Whether a user coordinates an account, or one above it.
+    /// Whether a user coordinates an account or one of its ancestors.
     pub fn coordinates(&self, uid: u32, account: &str) -> bool {
         let users = self.rights.coordinators.get(account);
         users.is_some_and(|users| users.iter().any(|name| self.is(name, uid)))
@@ -54,18 +54,18 @@ impl Accounting {
     }
 }
 
-/// Levels of accounts that are followed, at most: a longer chain would be a circle.
+/// Maximum depth of the account hierarchy; guards against cycles.
 const DEPTH_MAX: usize = 100;
-/// The quality of service of who asks for none.
+/// The QOS used when neither the job nor its association names one.
 const QOS_NORMAL: &str = "normal";
 
 /// An association's account, user and partition; the last two may be empty.
 pub(crate) type Key = (String, String, String);
 
-/// Where each association and each user's name is found.
+/// Lookup tables for associations, their parents and user names.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Directory {
-    places: BTreeMap<Key, usize>,
+    indexes: BTreeMap<Key, usize>,
     parents: Vec<Option<usize>>,
     names: BTreeMap<u32, String>,
 }
@@ -73,15 +73,15 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn of(accounting: &Accounting) -> Self {
         let list = &accounting.associations.list;
-        let places: BTreeMap<Key, usize> =
+        let indexes: BTreeMap<Key, usize> =
             list.iter().enumerate().map(|(at, one)| (key_of(one), at)).collect();
         let parent = |one: &Association| {
             let parent = (one.parent.clone(), String::new(), String::new());
-            places.get(&parent).copied()
+            indexes.get(&parent).copied()
         };
         let parents = list.iter().map(parent).collect();
         let names = accounting.uids.iter().map(|(name, uid)| (*uid, name.clone())).collect();
-        Self { places, parents, names }
+        Self { indexes, parents, names }
     }
 }
 
@@ -90,12 +90,12 @@ pub(crate) fn key_of(one: &Association) -> Key {
 }
 
 impl Cluster {
-    /// Accounts and users, each account before those below it. Empty where there is no such file.
+    /// All associations, parents before children. Empty without an associations file.
     pub fn associations(&self) -> &[Association] {
         &self.settings.accounting.associations.list
     }
 
-    /// A copy with what associations and qualities of service are found by: no jobs, no nodes.
+    /// A copy that supports only association and QOS lookups: it has no jobs or nodes.
     pub(crate) fn rules_only(&self) -> Cluster {
         let directory = self.index.directory.clone();
         Cluster {
@@ -106,33 +106,34 @@ impl Cluster {
         }
     }
 
-    /// A quality of service.
+    /// Looks up a QOS by name.
     pub fn qos(&self, name: &str) -> Option<&Qos> {
         self.settings.accounting.associations.qos.iter().find(|qos| qos.name == name)
     }
 
-    /// All qualities of service.
+    /// Every QOS, in configuration order.
     pub fn qos_all(&self) -> &[Qos] {
         &self.settings.accounting.associations.qos
     }
 
-    /// The position of the association above one.
+    /// The index of an association's parent.
     pub fn association_above(&self, at: usize) -> Option<usize> {
         self.index.directory.parents.get(at).copied().flatten()
     }
 
-    /// Positions of an association and those above it, the nearest first.
+    /// Indexes of an association and its ancestors, nearest first.
     pub(crate) fn associations_up(&self, at: usize) -> impl Iterator<Item = usize> {
         std::iter::successors(Some(at), |at| self.association_above(*at)).take(DEPTH_MAX)
     }
 
-    /// The account of a user who names none.
+    /// A user's default account.
     pub fn default_account(&self, uid: u32) -> Option<&str> {
         let user = self.index.directory.names.get(&uid)?;
         self.settings.accounting.associations.default_accounts.get(user).map(String::as_str)
     }
 
-    /// The position of the association that a job of this user and account has in a partition.
+    /// The index of the association for a user, account and partition. A partition-specific
+    /// association takes precedence.
     pub fn association_for(
         &self,
         uid: u32,
@@ -143,8 +144,8 @@ impl Cluster {
         let user = directory.names.get(&uid)?;
         let account = account.or_else(|| self.default_account(uid))?.to_ascii_lowercase();
         let own = (account.clone(), user.clone(), partition.to_string());
-        let found = directory.places.get(&own);
-        found.or_else(|| directory.places.get(&(account, user.clone(), String::new()))).copied()
+        let found = directory.indexes.get(&own);
+        found.or_else(|| directory.indexes.get(&(account, user.clone(), String::new()))).copied()
     }
 
     /// Whether a user has an association with an account, in any partition.
@@ -152,19 +153,18 @@ impl Cluster {
         let directory = &self.index.directory;
         let Some(user) = directory.names.get(&uid) else { return false };
         let first = (account.to_ascii_lowercase(), user.clone(), String::new());
-        let found = directory.places.range(first.clone()..).next();
+        let found = directory.indexes.range(first.clone()..).next();
         found.is_some_and(|((account, user, _), _)| (account, user) == (&first.0, &first.1))
     }
 
-    /// The position of a job's association.
+    /// The index of a job's association.
     pub fn association_of(&self, job: &Job) -> Option<usize> {
         self.association_for(job.spec.uid, job.spec.account.as_deref(), &job.partition)
     }
 
-    /// Fills in account and quality of service, and refuses what the site does not allow
-    /// (`_valid_job_part`, `_determine_and_validate_qos`). `any_qos` permits a QOS that the association
-    /// does not list.
-    pub(crate) fn settle_association(
+    /// Fills in the default account and QOS and validates both (`_valid_job_part`,
+    /// `_determine_and_validate_qos`). `any_qos` permits a QOS that the association does not list.
+    pub(crate) fn resolve_association(
         &self,
         spec: &mut JobSpec,
         partitions: &[PartitionName],
@@ -180,7 +180,7 @@ impl Cluster {
         if enforced & enforce::ASSOCIATIONS != 0 && found.iter().any(Option::is_none) {
             let text = match account {
                 Some(account) => format!("the user is not in account {account}"),
-                None => "the user is in no account".to_owned(),
+                None => "the user has no association".to_owned(),
             };
             return Err(Refusal::new(Errno::InvalidAccount, text));
         }
@@ -188,10 +188,10 @@ impl Cluster {
         if let Some(at) = found {
             spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
         }
-        self.settle_qos(spec, found, any_qos)
+        self.resolve_qos(spec, found, any_qos)
     }
 
-    fn settle_qos(
+    fn resolve_qos(
         &self,
         spec: &mut JobSpec,
         found: Option<usize>,
@@ -204,7 +204,7 @@ impl Cluster {
         let name = name.unwrap_or_else(|| QOS_NORMAL.to_owned());
         let refused = |text: String| Err(Refusal::new(Errno::InvalidQos, text));
         if self.qos(&name).is_none() {
-            return refused(format!("there is no QOS {name}"));
+            return refused(format!("unknown QOS {name}"));
         }
         let lists = up().map(|at| &self.settings.accounting.associations.list[at].qos);
         let allowed = lists.into_iter().find(|names| !names.is_empty());
@@ -216,7 +216,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What is used in a second of what a job holds.
+    /// Usage per second of a job's allocation.
     pub(crate) fn rates(&self, job: &Job) -> Rates {
         let mut amounts = Amounts::held(job);
         amounts.billing = self.billing(&job.partition, &amounts);
@@ -225,13 +225,12 @@ impl Cluster {
         Rates { amounts, factor }
     }
 
-    /// An attempt is over: what it used counts for its association and all above, and for its qualities
-    /// of service.
-    pub(crate) fn account_for(&mut self, id: JobId) {
+    /// Charges a finished attempt to its association, that association's ancestors and its QOS.
+    pub(crate) fn charge_usage(&mut self, id: JobId) {
         let job = &self.jobs[&id];
         let (Some(start), Some(end)) = (job.start, job.end) else { return };
         let rates = self.rates(job);
-        let names = self.qos_over(&job.spec, &job.partition).into_iter();
+        let names = self.applicable_qos(&job.spec, &job.partition).into_iter();
         let names: Vec<String> = names.map(|at| self.qos_all()[at].name.clone()).collect();
         let up = self.association_of(job).into_iter().flat_map(|at| self.associations_up(at));
         let keys: Vec<Key> = up.map(|at| key_of(&self.associations()[at])).collect();
@@ -250,40 +249,42 @@ impl Cluster {
         }
     }
 
-    /// Forgets usage of which nothing is left, so that associations of long ago go.
-    pub(crate) fn forget_faded(&mut self, at: Time) {
+    /// Drops usage that has decayed to zero, so that entries of deleted associations disappear.
+    pub(crate) fn purge_decayed_usage(&mut self, at: Time) {
         let half_life = self.half_life();
         let since = self.use_counts_since(at);
-        self.usage.retain(|_, usage| !usage.since(since).faded(at, half_life).is_gone());
+        self.usage.retain(|_, usage| !usage.since(since).decayed(at, half_life).is_gone());
         let mut all = std::mem::take(&mut self.qos_usage);
-        all.retain(|name, usage| !usage.since(since).faded(at, self.half_life_of(name)).is_gone());
+        all.retain(|name, usage| {
+            !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
+        });
         self.qos_usage = all;
     }
 
-    /// Of a quality of service: with `NoDecay` its use stays.
+    /// The usage half-life of a QOS; zero (no decay) with the `NoDecay` flag.
     fn half_life_of(&self, qos: &str) -> Span {
         let stays = self.qos(qos).is_some_and(|qos| qos.flags.iter().any(|flag| flag == "nodecay"));
         if stays { Span(0) } else { self.half_life() }
     }
 
-    /// What was used before counts for nothing any more.
+    /// The start of the current `PriorityUsageResetPeriod`; earlier usage is ignored.
     fn use_counts_since(&self, at: Time) -> Time {
         let reset = self.settings.priority.as_ref().and_then(|rules| rules.reset);
         reset.map_or(Time::default(), |reset| reset.began(at, &self.settings.zone))
     }
 
-    /// What every quality of service has used up to a time, running jobs included, in their order.
+    /// Usage of each QOS at `now`, including running jobs, indexed like [`Self::qos_all`].
     pub(crate) fn qos_usage_at(&self, now: Time) -> Vec<Usage> {
         let since = self.use_counts_since(now);
         let known = |qos: &Qos| {
             let used = self.qos_usage.get(&qos.name).cloned().unwrap_or_default();
-            used.since(since).faded(now, self.half_life_of(&qos.name))
+            used.since(since).decayed(now, self.half_life_of(&qos.name))
         };
         let mut all: Vec<Usage> = self.qos_all().iter().map(known).collect();
         for job in self.holding().filter(|job| job.end.is_none()) {
             let Some(start) = job.start.map(|start| start.max(since)) else { continue };
             let rates = self.rates(job);
-            for at in self.qos_over(&job.spec, &job.partition) {
+            for at in self.applicable_qos(&job.spec, &job.partition) {
                 let half_life = self.half_life_of(&self.qos_all()[at].name);
                 let used = Usage::of_run(start, now.max(start), &rates, half_life);
                 all[at] = all[at].plus(&used, half_life);
@@ -296,8 +297,8 @@ impl Cluster {
         self.settings.priority.as_ref().map_or(Span(0), |rules| rules.half_life)
     }
 
-    /// What running jobs of every association, and of those below it, may still use until their time
-    /// limits, in the list's order.
+    /// Usage that running jobs can still accrue before their time limits, summed over each
+    /// association and its descendants. Indexed like [`Self::associations`].
     pub fn usage_to_come(&self, now: Time) -> Vec<Usage> {
         let mut all = vec![Usage::default(); self.associations().len()];
         for job in self.holding().filter(|job| job.end.is_none()) {
@@ -312,13 +313,14 @@ impl Cluster {
         all
     }
 
-    /// What every association has used up to a time, running jobs included, in the list's order.
+    /// Usage of each association at `now`, including running jobs, indexed like
+    /// [`Self::associations`].
     pub fn usage_at(&self, now: Time) -> Vec<Usage> {
         let (since, half_life) = (self.use_counts_since(now), self.half_life());
         let list = &self.settings.accounting.associations.list;
         let known = |one| self.usage.get(&key_of(one)).cloned().unwrap_or_default();
         let mut all: Vec<Usage> =
-            list.iter().map(|one| known(one).since(since).faded(now, half_life)).collect();
+            list.iter().map(|one| known(one).since(since).decayed(now, half_life)).collect();
         if list.is_empty() {
             return all;
         }

@@ -1,5 +1,4 @@
-//! Who has how many jobs and what these hold, by association and quality of service, whether limits are
-//! enforced or not.
+//! Job counts and allocated TRES per association and QOS, whether or not limits are enforced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,29 +7,28 @@ use flurm_base::{Span, Time};
 use crate::assoc::usage::Rates;
 use crate::{Amounts, Cluster, Hold, Job, JobBase, NodeName, Usage};
 
-/// Jobs of one kind, and what they have together.
+/// Job counts and total resources of a group of jobs.
 #[derive(Clone, Debug, Default)]
 pub struct InUse {
-    /// Jobs that run or are suspended.
+    /// Running and suspended jobs.
     pub running: u32,
-    /// Those and the ones that wait, each task of an array for itself.
+    /// Running, suspended and pending jobs, counting each array task.
     pub submitted: u32,
-    /// Waiting jobs whose priority grows with time.
+    /// Pending jobs that accrue age priority.
     pub accruing: u32,
-    /// What running jobs may still use.
+    /// Usage that running jobs can still accrue before their time limits.
     pub to_come: Usage,
     held: Amounts,
     places: BTreeSet<NodeName>,
 }
 
 impl InUse {
-    /// How much of a resource running jobs hold, by the resource's name. A node that several share counts
-    /// once.
+    /// The allocated amount of the TRES `name`. A node shared by several jobs counts once.
     pub fn held(&self, name: &str) -> u64 {
         if name == "node" { self.places.len() as u64 } else { self.held.of(name) }
     }
 
-    /// Names of the resources that they hold beside CPUs, memory and nodes.
+    /// Names of the allocated TRES other than CPUs, memory and nodes.
     pub fn other_names(&self) -> impl Iterator<Item = &str> {
         self.held.others.keys().map(String::as_str)
     }
@@ -45,22 +43,22 @@ impl InUse {
     }
 }
 
-/// What a quality of service is used for.
+/// Current jobs and accumulated usage of a QOS.
 #[derive(Clone, Debug, Default)]
 pub struct QosInUse {
-    /// By all.
+    /// Totals over all jobs.
     pub all: InUse,
-    /// By each user.
+    /// Totals by UID.
     pub users: BTreeMap<u32, InUse>,
-    /// By each account.
+    /// Totals by account.
     pub accounts: BTreeMap<String, InUse>,
-    /// What was used of it.
+    /// Accumulated usage.
     pub used: Usage,
 }
 
 impl Cluster {
-    /// Jobs of every association, those below it included, and of every quality of service, in their
-    /// lists' order.
+    /// Totals for each association (including its descendants) and each QOS, indexed like
+    /// [`Self::associations`] and [`Self::qos_all`].
     pub fn in_use(&self, now: Time) -> (Vec<InUse>, Vec<QosInUse>) {
         let mut associations = vec![InUse::default(); self.associations().len()];
         let used = self.qos_usage_at(now).into_iter();
@@ -72,7 +70,7 @@ impl Cluster {
                 associations[at].add(&part);
             }
             let account = job.spec.account.clone().unwrap_or_default();
-            for at in self.qos_over(&job.spec, &job.partition) {
+            for at in self.applicable_qos(&job.spec, &job.partition) {
                 qos[at].all.add(&part);
                 qos[at].users.entry(job.spec.uid).or_default().add(&part);
                 qos[at].accounts.entry(account.clone()).or_default().add(&part);

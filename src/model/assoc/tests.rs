@@ -1,4 +1,4 @@
-//! Accounts: whose job counts where, and how fair shares follow.
+//! Tests of association lookup, usage and fair-share.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ fn submits(kit: &mut Kit, by: Actor, account: Option<&str>, qos: Option<&str>) -
     kit.submit_with(None, by, spec).expect("accepted")
 }
 
-/// A job of Alice runs for so long.
+/// Runs a job of Alice for `seconds`.
 fn runs(kit: &mut Kit, seconds: u64, qos: Option<&str>) {
     let job = submits(kit, ALICE, None, qos);
     kit.starts(job, &["n1"]);
@@ -88,7 +88,7 @@ fn a_job_gets_its_users_default_account() {
 }
 
 #[test]
-fn use_counts_up_to_the_top_and_fades() {
+fn usage_is_charged_to_ancestors_and_decays() {
     let mut kit = accounted(TREE, priority_flags::FAIR_TREE);
     runs(&mut kit, 100, None);
     let cpus = kit.cluster.jobs().next().and_then(|job| job.allocation.as_ref()).expect("it ran");
@@ -137,7 +137,7 @@ fn the_fair_tree_ranks_level_by_level() {
 }
 
 #[test]
-fn the_classic_way_halves_for_every_share_too_much() {
+fn classic_factor_falls_exponentially_with_usage() {
     let mut kit = accounted(TREE, 0);
     runs(&mut kit, 100, None);
     let alice = of(&kit, "a", "alice");
@@ -145,14 +145,14 @@ fn the_classic_way_halves_for_every_share_too_much() {
     assert_eq!((alice.usage_norm, alice.usage_effective), (1.0, 1.0));
     assert!((alice.factor - 0.25).abs() < 1e-9, "2 to the power of minus 2: {}", alice.factor);
     let bob = of(&kit, "a", "bob");
-    // Of what the account has used beyond Bob's, a third is his by his shares.
+    // Bob has a third of the shares, so he is charged a third of the account's other usage.
     assert!((bob.usage_effective - 1.0 / 3.0).abs() < 1e-9);
     assert!((bob.factor - 2f64.powf(-(1.0 / 3.0) / 0.25)).abs() < 1e-9);
     assert_eq!(of(&kit, "b", "bob").factor, 1.0);
 }
 
 #[test]
-fn who_takes_the_parents_shares_stands_as_the_parent() {
+fn fairshare_parent_inherits_the_parents_factor() {
     let text = TREE.replace("User - alice:Fairshare=2", "User - alice:Fairshare=parent");
     let mut kit = accounted(&text, 0);
     runs(&mut kit, 100, None);
@@ -163,13 +163,13 @@ fn who_takes_the_parents_shares_stands_as_the_parent() {
 }
 
 #[test]
-fn a_file_with_mistakes_says_where() {
+fn parse_errors_report_their_lines() {
     let bad = "Parent - none\nAccount - a:MaxJobs=x\nUser - u:QOS=high\nsomething\n\
                Account - a\nAccount - b:MaxJobsPerUser=1:Frobs=2";
     let load = |_: &str| Ok(bad.to_owned());
-    let told = parse(&load, "f").expect_err("it is bad");
-    let lines: Vec<u32> = told.iter().map(|one| one.place.line).collect();
-    assert_eq!(lines.len(), 7, "{told:?}");
+    let actual = parse(&load, "f").expect_err("it is bad");
+    let lines: Vec<u32> = actual.iter().map(|one| one.place.line).collect();
+    assert_eq!(lines.len(), 7, "{actual:?}");
     assert_eq!(std::collections::BTreeSet::from_iter(lines), (1..=6).collect());
 }
 
@@ -197,7 +197,7 @@ fn coordinators_have_the_accounts_below_too() {
 }
 
 #[test]
-fn use_counts_anew_every_day() {
+fn daily_reset_clears_usage() {
     let mut kit = accounted(TREE, 0);
     let mut config = config(2);
     config.settings = kit.cluster.settings().clone();
@@ -220,8 +220,8 @@ fn use_counts_anew_every_day() {
     assert_eq!(of(&kit, "a", "alice").usage.raw_s(), 0.0);
 }
 
-/// Accounts and users with what they have used, and what Slurm's multifactor plugin makes of them, as its
-/// testsuite has it: account, user, shares, shares as a part, use, use as a part, effective use, factor, level.
+/// Fair Tree results that Slurm's testsuite expects. Columns: account, user, raw shares, normalized
+/// shares, raw usage, normalized usage, effective usage, factor, level fair-share.
 const FAIR_TREE: &str = "\
 root|u1|10|0.048077|0|0.000000|0.000000|1.000000|inf
 root|u2|10|0.048077|10|0.041667|0.041667|0.666667|1.153846
@@ -258,7 +258,7 @@ aGA<aG||10|0.500000|10|0.041667|0.500000||1.000000
 aGA|uGA1|20|0.500000|4|0.016667|0.400000|0.190476|1.250000
 aGA|uGA2|20|0.500000|6|0.025000|0.600000|0.095238|0.833333";
 
-/// The same without the fair tree (`NO_FAIR_TREE`); the last column is missing there.
+/// Expected results with `NO_FAIR_TREE`, which has no level fair-share column.
 const CLASSIC: &str = "\
 AccountA<root||40|0.400000|45|0.450000|0.450000|0.458502
 AccountB<AccountA||30|0.300000|20|0.200000|0.387500|0.408479
@@ -273,7 +273,7 @@ AccountF<AccountD||35|0.350000|0|0.000000|0.145833|0.749154
 AccountF|User5|1|0.350000|0|0.000000|0.145833|0.749154
 AccountG<root||0|0.000000|30|0.300000|0.300000|0.000000";
 
-/// That with users and an account that have the shares of what is above them.
+/// Expected results with `NO_FAIR_TREE` and `Fairshare=parent` on users and an account.
 const PARENTS: &str = "\
 AccountA<root||40|0.266667|45|0.214286|0.214286|0.572929
 AccountB<AccountA||30|0.200000|20|0.095238|0.184524|0.527550
@@ -297,7 +297,7 @@ AccountHTA|UHTAStd1|parent|0.333333|10|0.047619|0.523810|0.336475
 AccountHTA|UHTAStd2|30|0.058824|10|0.047619|0.131653|0.211966
 AccountHTA|UHTAStd3|50|0.098039|25|0.119048|0.238095|0.185749";
 
-/// What differs from such a table.
+/// Lists the computed values that differ from `table`.
 fn differences(table: &str, flags: u16) -> Vec<String> {
     let rows: Vec<Vec<&str>> = table.lines().map(|line| line.split('|').collect()).collect();
     let mut text = String::new();
@@ -324,14 +324,14 @@ fn differences(table: &str, flags: u16) -> Vec<String> {
     for row in &rows {
         let account = row[0].split('<').next().unwrap().to_lowercase();
         let standing = of(&kit, &account, &row[1].to_lowercase());
-        let told = [
+        let actual = [
             (3, standing.shares_norm),
             (5, standing.usage_norm),
             (6, standing.usage_effective),
             (7, standing.factor),
             (8, standing.level),
         ];
-        for (at, value) in told {
+        for (at, value) in actual {
             let wanted = row.get(at).copied().unwrap_or("");
             if !wanted.is_empty() && format!("{value:.6}") != wanted {
                 found.push(format!("{} column {at}: {value:.6}", row.join("|")));

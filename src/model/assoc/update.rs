@@ -40,7 +40,7 @@ impl Cluster {
                     == self.association_of(job)
             };
             let keeps_qos = spec.qos == job.spec.qos && partitions.iter().all(same_association);
-            self.settle_association(&mut spec, &partitions, by.privileged || keeps_qos)?;
+            self.resolve_association(&mut spec, &partitions, by.privileged || keeps_qos)?;
             if !by.privileged {
                 self.check_reservation(&spec)?;
             }

@@ -1,8 +1,8 @@
-//! What associations have used, as it fades.
+//! Accumulated usage with exponential decay.
 //!
-//! Usage halves within `PriorityDecayHalfLife`. It is exact at any time: what has ended is kept with the
-//! time that it is good for, what runs is counted up to the moment of the look. Whole numbers only, so
-//! that every replica has the same.
+//! Usage halves every `PriorityDecayHalfLife`. There is no periodic decay pass: usage of finished
+//! jobs is stored with a timestamp, and running jobs are added at query time. The arithmetic is
+//! fixed-point, so every replica computes the same value.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use crate::Amounts;
 
 /// One, as a fixed-point number.
 const ONE: u64 = 1 << 62;
-/// The logarithm of two.
+/// The natural logarithm of two, in fixed point.
 const LN_2: u64 = 0xb172_17f7_d1cf_79ab >> 2;
-/// Terms of the exponential series: the next one is below the last digit.
+/// Terms of the exponential series; further terms are below the fixed-point precision.
 const TERMS: u64 = 24;
 
 fn times(one: u64, other: u64) -> u64 {
@@ -23,7 +23,7 @@ fn times(one: u64, other: u64) -> u64 {
     u64::try_from(product).expect("both are at most one")
 }
 
-/// Two to the power of minus `exponent`, which is below one.
+/// `2^-exponent` in fixed point, for an exponent below one.
 fn halved_by(exponent: u64) -> u64 {
     let power = times(exponent, LN_2);
     let mut sum = ONE;
@@ -33,8 +33,8 @@ fn halved_by(exponent: u64) -> u64 {
     sum
 }
 
-/// What is left of one after so long.
-fn left_after(elapsed: Span, half_life: Span) -> u64 {
+/// The fixed-point fraction of usage that remains after `elapsed`.
+fn decay_factor(elapsed: Span, half_life: Span) -> u64 {
     if half_life.0 == 0 {
         return ONE;
     }
@@ -43,20 +43,20 @@ fn left_after(elapsed: Span, half_life: Span) -> u64 {
         return 0;
     }
     let rest = (u128::from(elapsed.0 % half_life.0) << 62) / u128::from(half_life.0);
-    halved_by(u64::try_from(rest).expect("it is below one")) >> halves
+    halved_by(u64::try_from(rest).expect("the remainder is below one")) >> halves
 }
 
-/// Microseconds that are left of a span when it ends, its beginning having faded already.
-fn left_of(elapsed: Span, half_life: Span) -> u64 {
+/// The decayed length of an interval at its end, in microseconds.
+fn decayed_micros(elapsed: Span, half_life: Span) -> u64 {
     if half_life.0 == 0 {
         return elapsed.0;
     }
-    let gone = u128::from(ONE - left_after(elapsed, half_life));
+    let gone = u128::from(ONE - decay_factor(elapsed, half_life));
     let left = gone * u128::from(half_life.0) / u128::from(LN_2);
     u64::try_from(left).unwrap_or(u64::MAX)
 }
 
-/// Two to the power of minus a number that is not negative.
+/// `2^-exponent` for a non-negative exponent.
 pub(crate) fn power_of_half(exponent: f64) -> f64 {
     if exponent.is_nan() || exponent >= 1_000.0 {
         return 0.0;
@@ -70,15 +70,15 @@ pub(crate) fn power_of_half(exponent: f64) -> f64 {
     power
 }
 
-/// How much of each resource is used in a second.
+/// TRES usage per second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rates {
     pub(crate) amounts: Amounts,
-    /// `UsageFactor` of the quality of service, thousandths.
+    /// `UsageFactor` of the QOS, in thousandths.
     pub(crate) factor: u64,
 }
 
-/// Thousandths of a second of each resource, as they were at a time.
+/// Usage in TRES-milliseconds, decayed up to a timestamp.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     at: Time,
@@ -87,21 +87,21 @@ pub struct Usage {
     memory_mb: u64,
     nodes: u64,
     wall: u64,
-    /// Devices and licences.
+    /// GRES and licenses.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     others: BTreeMap<String, u64>,
 }
 
 impl Usage {
-    /// The same later.
-    pub(crate) fn faded(&self, at: Time, half_life: Span) -> Self {
+    /// This usage decayed to `at`.
+    pub(crate) fn decayed(&self, at: Time, half_life: Span) -> Self {
         if at <= self.at {
             return self.clone();
         }
-        let left = left_after(at.since(self.at), half_life);
+        let left = decay_factor(at.since(self.at), half_life);
         let fade = |amount: u64| {
-            let faded = (u128::from(amount) * u128::from(left)) >> 62;
-            u64::try_from(faded).expect("it does not grow")
+            let decayed = (u128::from(amount) * u128::from(left)) >> 62;
+            u64::try_from(decayed).expect("decay never increases usage")
         };
         Self {
             at,
@@ -114,10 +114,10 @@ impl Usage {
         }
     }
 
-    /// What a run from `start` to `end` leaves when it ends.
+    /// The usage of a run from `start` to `end`, decayed to `end`.
     pub(crate) fn of_run(start: Time, end: Time, rates: &Rates, half_life: Span) -> Self {
-        let micros = u128::from(left_of(end.since(start), half_life));
-        // Thousandths of a second, by the factor's thousandths.
+        let micros = u128::from(decayed_micros(end.since(start), half_life));
+        // Convert to milliseconds and scale by the factor, which is in thousandths.
         let millis = |rate: u64| {
             let amount = u128::from(rate) * micros / 1_000 * u128::from(rates.factor) / 1_000;
             u64::try_from(amount).unwrap_or(u64::MAX)
@@ -135,10 +135,10 @@ impl Usage {
         }
     }
 
-    /// Both together, at the later time.
+    /// The sum, decayed to the later of the two timestamps.
     pub(crate) fn plus(&self, other: &Self, half_life: Span) -> Self {
         let at = self.at.max(other.at);
-        let (one, other) = (self.faded(at, half_life), other.faded(at, half_life));
+        let (one, other) = (self.decayed(at, half_life), other.decayed(at, half_life));
         let mut others = one.others;
         for (name, used) in other.others {
             let sum = others.entry(name).or_default();
@@ -155,12 +155,12 @@ impl Usage {
         }
     }
 
-    /// Nothing, if the last of it is from before a time.
+    /// This usage, or zero if its timestamp is before `first`.
     pub(crate) fn since(&self, first: Time) -> Self {
         if self.at < first { Self::default() } else { self.clone() }
     }
 
-    /// Whether nothing of it is left.
+    /// Whether the usage has decayed to zero.
     pub(crate) fn is_gone(&self) -> bool {
         self.billing == 0 && self.cpus == 0 && self.wall == 0
     }
@@ -170,7 +170,7 @@ impl Usage {
         self.billing as f64 / 1_000.0
     }
 
-    /// Seconds of a resource by its name; zero for those that are not counted.
+    /// TRES-seconds of `name`; zero for an untracked TRES.
     pub fn seconds(&self, name: &str) -> f64 {
         let millis = match name {
             "cpu" => self.cpus,
@@ -182,7 +182,7 @@ impl Usage {
         millis as f64 / 1_000.0
     }
 
-    /// Seconds of running.
+    /// Wall time in seconds.
     pub fn wall_s(&self) -> f64 {
         self.wall as f64 / 1_000.0
     }
@@ -211,14 +211,14 @@ mod tests {
     fn half_is_left_after_a_half_life() {
         let run = Usage::of_run(at(0), at(1_000), &one_cpu(), Span(0));
         close(run.raw_s(), 1_000.0);
-        close(run.faded(at(1_000 + 86_400), DAY).raw_s(), 500.0);
-        close(run.faded(at(1_000 + 43_200), DAY).raw_s(), 707.106_781);
-        assert!(run.faded(at(100 * 86_400), DAY).is_gone());
-        close(run.faded(at(100 * 86_400), Span(0)).raw_s(), 1_000.0);
+        close(run.decayed(at(1_000 + 86_400), DAY).raw_s(), 500.0);
+        close(run.decayed(at(1_000 + 43_200), DAY).raw_s(), 707.106_781);
+        assert!(run.decayed(at(100 * 86_400), DAY).is_gone());
+        close(run.decayed(at(100 * 86_400), Span(0)).raw_s(), 1_000.0);
     }
 
     #[test]
-    fn a_run_leaves_the_same_whole_or_in_parts() {
+    fn splitting_a_run_preserves_its_usage() {
         let whole = Usage::of_run(at(0), at(200_000), &one_cpu(), DAY);
         let first = Usage::of_run(at(0), at(77_777), &one_cpu(), DAY);
         let second = Usage::of_run(at(77_777), at(200_000), &one_cpu(), DAY);

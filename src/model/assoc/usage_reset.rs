@@ -1,26 +1,26 @@
-//! When use begins to count anew (slurm.conf(5), `PriorityUsageResetPeriod`).
+//! Periodic reset of usage (slurm.conf(5), `PriorityUsageResetPeriod`).
 
 use flurm_base::calendar::{DAY_S, date, days, weekday};
 use flurm_base::{Time, Zone};
 use serde::{Deserialize, Serialize};
 
-/// How often use is forgotten, by the clocks on the walls.
+/// How often usage is reset, in local time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UsageReset {
     /// Every midnight.
     Daily,
     /// At the beginning of every Sunday.
     Weekly,
-    /// With every month.
+    /// On the first of every month.
     Monthly,
-    /// With January, April, July and October.
+    /// On the first of January, April, July and October.
     Quarterly,
-    /// With every year.
+    /// On the first of January.
     Yearly,
 }
 
 impl UsageReset {
-    /// The period's name by its number in slurm.h (`PRIORITY_RESET_*`); others reset nothing again.
+    /// Converts from `PRIORITY_RESET_*` in slurm.h; `None` for values that are not periodic.
     pub const fn numbered(number: u64) -> Option<Self> {
         match number {
             2 => Some(Self::Daily),
@@ -32,7 +32,7 @@ impl UsageReset {
         }
     }
 
-    /// When the period began that a time is in (`_next_reset`).
+    /// The start of the period that contains `at` (`_next_reset`).
     pub fn began(self, at: Time, zone: &Zone) -> Time {
         let today = zone.local(at).div_euclid(DAY_S);
         let (year, month, _) = date(today);

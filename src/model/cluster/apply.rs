@@ -1,7 +1,7 @@
-//! Commands take effect.
+//! The state machine's `apply`: command dispatch and the primitives that mutate the state.
 //!
-//! Applying is total: a command that cannot be done is answered with a refusal and changes nothing
-//! but the time. Reports of nodes that come late or twice are answered with `Reply::Stale`.
+//! `apply` is total: an invalid command gets a refusal and changes nothing but timestamps. Late or
+//! duplicate node reports get [`Reply::Stale`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,31 +13,32 @@ use crate::{
     Refusal, Reply,
 };
 
-/// The answer to a command before it is wrapped: refusals travel as errors.
+/// The result of a command handler; `apply` turns an error into [`Reply::Refused`].
 pub(crate) type Outcome = Result<Reply, Refusal>;
-/// Where events go.
+/// Events emitted by the current command.
 pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
 pub(crate) type Nodes = BTreeMap<NodeName, Node>;
 
 impl Cluster {
-    /// Changes the cluster as a committed command says. Never fails: what cannot be done is
-    /// answered with a refusal and changes nothing.
+    /// Applies a committed command. Never fails: an invalid command gets a refusal and changes
+    /// nothing.
     pub fn apply(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
         let outcome = self.dispatch(command, &mut events);
         let reply = outcome.unwrap_or_else(Reply::Refused);
-        // Whoever waits for a job learns of its start and its end, and so on from job to job.
-        let mut judged = 0;
-        while let Some(event) = events.get(judged) {
-            judged += 1;
+        // Re-evaluate the dependents of each job that started or ended. This can append events, so
+        // the effect propagates along dependency chains.
+        let mut next = 0;
+        while let Some(event) = events.get(next) {
+            next += 1;
             if let Event::JobStarted(id, _)
             | Event::JobEnded(id, _)
             | Event::JobRequeued(id, _)
             | Event::BurstOver(id) = *event
             {
-                self.settle_dependents(self.updated.jobs, id, &mut events);
+                self.evaluate_dependents(self.updated.jobs, id, &mut events);
             }
         }
         self.note_nodes(&events);
@@ -116,7 +117,7 @@ impl Cluster {
         }
     }
 
-    /// What nodes say of jobs, and what their silence says.
+    /// Dispatches job reports from nodes, and node failures.
     fn dispatch_reports(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::LaunchConfirmed { at, job, attempt, node } => {
@@ -134,17 +135,18 @@ impl Cluster {
             }
             Command::NodeNotResponding { at, node } => self.node_not_responding(*at, node, events),
             Command::NodeDown { at, node, cause } => self.node_down(*at, node, *cause, events),
-            _ => unreachable!("only reports are handed on"),
+            _ => unreachable!("not a node report"),
         }
     }
 
-    /// Commands about arrays, heterogeneous jobs, signals and mail.
+    /// Dispatches commands for arrays, hetjobs, signals, mail, crontabs, burst buffers and
+    /// controller programs.
     fn dispatch_groups(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::SubmitHet { at, key, by, specs, client } => {
                 self.submit_het(*at, *key, *by, specs, client.as_deref(), events)
             }
-            Command::OfBurst { at, job, act } => self.of_burst(*at, *job, act, events),
+            Command::OfBurst { at, job, act } => self.act_on_burst(*at, *job, act, events),
             Command::ProgramRan { at, job, attempt, program, failed } => {
                 Ok(self.program_ran(*at, *job, *attempt, (*program, *failed), events))
             }
@@ -155,22 +157,24 @@ impl Cluster {
             Command::MailSent { at, job, kind, written } => {
                 Ok(self.mail_sent(*at, *job, *kind, *written, events))
             }
-            Command::OfHet { at, by, leader, act } => self.of_het(*at, *by, *leader, act, events),
+            Command::OfHet { at, by, leader, act } => {
+                self.act_on_het(*at, *by, *leader, act, events)
+            }
             Command::Warn { at, job, attempt } => Ok(self.warn(*at, *job, *attempt, events)),
             Command::OfTasks { at, by, array, tasks, act } => {
-                self.of_tasks(*at, *by, *array, tasks.as_ref(), act, events)
+                self.act_on_tasks(*at, *by, *array, tasks.as_ref(), act, events)
             }
             Command::SignalDelivered { job, attempt, sequence } => {
                 Ok(self.signal_delivered(*job, *attempt, *sequence, events))
             }
-            _ => unreachable!("only commands of these kinds are handed on"),
+            _ => unreachable!("command routed to the wrong dispatcher"),
         }
     }
 
-    /// Commands about suspended jobs, the queue, reservations and ends that time brings.
+    /// Dispatches administrative commands, preemption and time limits.
     fn dispatch_operators(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
-            // Components stand still together, or not at all.
+            // A hetjob can only be suspended as a whole.
             Command::Suspend { job, .. }
                 if self.jobs.get(job).is_some_and(|job| job.het.is_some()) =>
             {
@@ -178,7 +182,7 @@ impl Cluster {
             }
             Command::Suspend { at, job, by: _, resume } => self.suspend(*at, *job, *resume, events),
             Command::SuspensionTold { at, job, attempt, node, sequence } => {
-                Ok(self.suspension_told(*at, *job, *attempt, node, *sequence, events))
+                Ok(self.suspension_confirmed(*at, *job, *attempt, node, *sequence, events))
             }
             Command::UpdatePartition { at, by: _, create, partition } => {
                 self.update_partition(*at, *create, partition, events)
@@ -192,7 +196,9 @@ impl Cluster {
             Command::DeleteReservation { at, by: _, name } => {
                 self.delete_reservation(*at, name, events)
             }
-            Command::JudgeReservation { at, name } => Ok(self.judge_reservation(*at, name, events)),
+            Command::JudgeReservation { at, name } => {
+                Ok(self.evaluate_reservation(*at, name, events))
+            }
             Command::ReservationOver { at, name } => Ok(self.reservation_over(*at, name, events)),
             Command::Preempt { at, job, attempt, partition, victims } => {
                 Ok(self.preempt(*at, (*job, *attempt), partition, victims, events))
@@ -201,14 +207,14 @@ impl Cluster {
             Command::TimeLimitReached { at, job, attempt } => {
                 Ok(self.time_limit_reached(*at, *job, *attempt, events))
             }
-            Command::OfTriggers { at, act } => self.of_triggers(*at, act),
+            Command::OfTriggers { at, act } => self.act_on_triggers(*at, act),
             Command::Tune { at, tune } => self.tune(*at, *tune),
             Command::Top { at, by, jobs } => self.top(*at, *by, jobs, events),
-            _ => unreachable!("only commands of operators are handed on"),
+            _ => unreachable!("not an administrative command"),
         }
     }
 
-    /// Commands about allocations and steps.
+    /// Dispatches commands for allocations and steps.
     fn dispatch_steps(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::Allocate { at, key, by, spec, client } => {
@@ -221,7 +227,7 @@ impl Cluster {
                 Ok(self.client_silent(*at, *job, *attempt, events))
             }
             Command::NewsTold { at, job, attempt, news } => {
-                Ok(self.news_told(*at, *job, *attempt, *news))
+                Ok(self.notice_delivered(*at, *job, *attempt, *news))
             }
             Command::CreateStep { at, job, key, spec } => {
                 self.create_step(*at, *job, *key, spec, events)
@@ -242,22 +248,22 @@ impl Cluster {
             Command::StepTimeLimitReached { at, job, attempt, step } => {
                 Ok(self.step_limit_reached(*at, *job, *attempt, *step, events))
             }
-            _ => unreachable!("only commands about steps are handed on"),
+            _ => unreachable!("not an allocation or step command"),
         }
     }
 
-    /// Changes a job with the indexes kept in step. The job must exist.
+    /// Mutates a job and updates the indexes. The job must exist.
     pub(crate) fn change_job<R>(
         &mut self,
         at: Time,
         id: JobId,
         change: impl FnOnce(&mut Job, &Nodes) -> R,
     ) -> R {
-        let job = self.jobs.get_mut(&id).expect("callers change jobs that they found");
+        let job = self.jobs.get_mut(&id).expect("the job to change exists");
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
         self.index.remove(job, over);
         let result = change(job, &self.nodes);
-        settle_completing(job);
+        update_completing(job);
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
         self.index.insert(job, over);
@@ -265,24 +271,24 @@ impl Cluster {
         result
     }
 
-    /// Adds a job. Its number must be new.
+    /// Adds a job. Its ID must be unused.
     pub(crate) fn add_job(&mut self, at: Time, job: Job) {
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);
         self.index.insert(&job, over);
         self.touched.0.push(job.id);
         let earlier = self.jobs.insert(job);
-        assert!(earlier.is_none(), "a job's number was given twice");
+        assert!(earlier.is_none(), "job ID assigned twice");
         self.updated.jobs = self.updated.jobs.max(at);
     }
 
-    /// Forgets a job.
+    /// Removes a job and its steps. The job must exist.
     pub(crate) fn remove_job(&mut self, at: Time, id: JobId) {
-        let job = self.jobs.remove(&id).expect("callers remove jobs that they found");
+        let job = self.jobs.remove(&id).expect("the job to remove exists");
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);
         self.index.remove(&job, over);
         if let Some(steps) = self.steps.remove(&id) {
-            self.index.place_steps(id, &steps, false);
+            self.index.update_steps(id, &steps, false);
         }
         self.updated.jobs = self.updated.jobs.max(at);
     }
@@ -295,7 +301,7 @@ impl Cluster {
         events: &mut Events,
         change: impl FnOnce(&mut Node) -> R,
     ) -> R {
-        let node = self.nodes.get_mut(name).expect("callers change nodes that they found");
+        let node = self.nodes.get_mut(name).expect("the node to change exists");
         let before = node.clone();
         let result = change(node);
         if *node != before {
@@ -304,17 +310,17 @@ impl Cluster {
         result
     }
 
-    /// Says that a node looks different.
+    /// Records that a node changed: updates its index entries and emits an event.
     pub(crate) fn touch_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         self.updated.nodes = self.updated.nodes.max(at);
         if let Some(node) = self.nodes.get(name) {
-            self.index.know(node);
+            self.index.update_node(node);
         }
         events.push(Event::NodeChanged(name.clone()));
     }
 
-    /// A new attempt's id, larger than any before: cluster, milliseconds and a counter, as Slurm
-    /// builds its own.
+    /// Allocates a strictly increasing attempt ID. As in Slurm, it consists of the cluster ID, a
+    /// millisecond timestamp and a counter.
     pub(crate) fn next_attempt(&mut self, at: Time) -> AttemptId {
         let millis = u64::try_from(at.0 / 1_000).unwrap_or(0) & ((1 << ATTEMPT_MILLIS_BITS) - 1);
         let fresh = millis << ATTEMPT_COUNT_BITS;
@@ -323,36 +329,37 @@ impl Cluster {
         AttemptId(self.attempt_last)
     }
 
-    /// The priority of a job that enters the queue: each one less than the one before.
+    /// The FIFO priority of a newly queued job: one less than the previous job's, minus `nice`.
     pub(crate) fn next_priority(&mut self, nice: i32) -> u32 {
         self.priority_next = self.priority_next.saturating_sub(1).max(1);
         let wanted = i64::from(self.priority_next) - i64::from(nice);
         let priority = wanted.clamp(1, i64::from(PRIORITY_MAX));
-        u32::try_from(priority).expect("clamped to what fits")
+        u32::try_from(priority).expect("clamped to the u32 range")
     }
 
-    /// A job that exists, or Slurm's refusal.
+    /// Looks up a job, refusing with [`Errno::InvalidJobId`].
     pub(crate) fn find_job(&self, id: JobId) -> Result<&Job, Refusal> {
         self.jobs.get(&id).ok_or_else(|| Refusal::from(Errno::InvalidJobId))
     }
 
-    /// A node that exists, or Slurm's refusal.
+    /// Looks up a node, refusing with [`Errno::InvalidNodeName`].
     pub(crate) fn find_node(&self, name: &NodeName) -> Result<&Node, Refusal> {
         self.nodes.get(name).ok_or_else(|| Refusal::from(Errno::InvalidNodeName))
     }
 }
 
-/// Bits of an attempt's id that hold milliseconds.
+/// Width of the millisecond timestamp in an attempt ID.
 const ATTEMPT_MILLIS_BITS: u32 = 42;
-/// Bits of an attempt's id that count within a millisecond.
+/// Width of the per-millisecond counter in an attempt ID.
 const ATTEMPT_COUNT_BITS: u32 = 10;
-/// The first job's priority is one less.
+/// Initial value of the FIFO priority counter; the first job gets one less.
 pub(crate) const PRIORITY_FIRST: u32 = 0xffff_0000;
 /// The highest priority: above it lie Slurm's NO_VAL and INFINITE.
 pub(crate) const PRIORITY_MAX: u32 = 0xffff_fffd;
 
-/// COMPLETING is on exactly while a job that does not run still holds resources or has an epilog to come.
-fn settle_completing(job: &mut Job) {
+/// Sets COMPLETING if and only if the job is neither running nor suspended but still holds
+/// resources or awaits `EpilogSlurmctld`.
+fn update_completing(job: &mut Job) {
     let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
     let holds = job.allocation.as_deref().is_some_and(Allocation::is_open);
     let cleans = holds || job.programs.epilog.is_some();

@@ -1,4 +1,4 @@
-//! Derived indexes: rebuilt on restore, kept in step by every change, never stored.
+//! Derived indexes: updated with every change, rebuilt on restore, never serialized.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,14 +13,14 @@ use crate::{
     NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
 };
 
-/// How many jobs of one user wait and run.
+/// Pending and running job counts of one user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UserCounts {
     pub(crate) pending: u32,
     pub(crate) running: u32,
 }
 
-/// Everything that can be looked up without a walk over all jobs.
+/// Secondary indexes that avoid scanning all jobs or nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
     pub(crate) pending: BTreeSet<(Reverse<u32>, Time, JobId)>,
@@ -33,32 +33,34 @@ pub(crate) struct Index {
     pub(crate) suspending: BTreeSet<JobId>,
     /// Jobs with mail to send.
     pub(crate) mailing: BTreeSet<JobId>,
-    /// When jobs pass the next mark of their time limit that their users want to hear of.
+    /// Each job's next time limit threshold that triggers mail (`--mail-type=TIME_LIMIT*`).
     pub(crate) marks: BTreeSet<(Time, JobId)>,
-    /// Licences in use.
+    /// Licenses in use.
     pub(crate) licenses: BTreeMap<String, u32>,
     pub(crate) holding: BTreeSet<JobId>,
     pub(crate) finished: BTreeSet<(Time, JobId)>,
     pub(crate) users: BTreeMap<u32, UserCounts>,
     pub(crate) node_jobs: BTreeMap<NodeName, BTreeSet<JobId>>,
     pub(crate) node_use: BTreeMap<NodeName, NodeUse>,
-    /// Jobs of each user on a node that are not suspended, and how many of those keep others off.
+    /// Per node and tenant: the number of jobs that are not suspended, and how many of those are
+    /// exclusive to the tenant.
     pub(crate) tenants: BTreeMap<NodeName, BTreeMap<u64, (u32, u32)>>,
-    /// Cores that jobs have, but for suspended ones.
+    /// Allocated cores, excluding those of manually suspended jobs.
     pub(crate) core_use: BTreeMap<NodeName, CoreUse>,
-    /// Those of them that jobs have to themselves.
+    /// The subset of `core_use` that cannot be oversubscribed.
     pub(crate) cores_alone: BTreeMap<NodeName, CoreUse>,
-    /// Generic resources that jobs have, of nodes where they have some.
+    /// Allocated GRES, for nodes that have any allocated.
     pub(crate) gres_use: BTreeMap<NodeName, GresUses>,
-    /// Generic resources of nodes that have some.
+    /// Total GRES, for nodes that have any.
     pub(crate) gres_parts: BTreeMap<NodeName, Arc<[GresPart]>>,
-    /// Jobs whose steps or client are to be told something.
+    /// Jobs with outstanding orders for their steps or client.
     pub(crate) step_orders: BTreeSet<JobId>,
-    /// Nodes that have something that nobody wants.
+    /// Nodes with orphaned attempts.
     pub(crate) orphaned: BTreeSet<NodeName>,
-    /// Nodes that return to service by themselves, and when.
+    /// Nodes with `ResumeAfter`, and when it expires.
     pub(crate) resuming: BTreeMap<NodeName, Time>,
-    /// Nodes that are not simply on, or about which a program is to be run.
+    /// Nodes that are off, have a power transition requested or in progress, or await a power
+    /// program.
     pub(crate) powered: BTreeSet<NodeName>,
     /// Earliest end of a step's time limit, by job.
     pub(crate) step_limits: BTreeSet<(Time, JobId)>,
@@ -66,38 +68,38 @@ pub(crate) struct Index {
     pub(crate) node_order: Vec<NodeName>,
     pub(crate) partition_order: Vec<PartitionName>,
     pub(crate) members: BTreeMap<PartitionName, BTreeSet<NodeName>>,
-    /// The same by their places in the configuration, in order.
+    /// `members` as sorted node indexes.
     pub(crate) places: BTreeMap<PartitionName, Vec<u32>>,
     pub(crate) arrays: BTreeMap<JobId, ArrayUse>,
     pub(crate) dependents: Dependents,
     pub(crate) directory: crate::assoc::association::Directory,
-    /// Jobs whose burst buffer is not over.
+    /// Jobs whose burst buffer is not yet torn down.
     pub(crate) bursting: BTreeSet<JobId>,
-    /// Jobs about which a controller is to run a program.
+    /// Jobs that await `PrologSlurmctld` or `EpilogSlurmctld`.
     pub(crate) programs: BTreeSet<JobId>,
-    /// Jobs with nodes that are still to be made ready.
+    /// Jobs that await node prologs.
     pub(crate) unready: BTreeSet<JobId>,
-    /// Jobs that are not over, by the reservation that they ask for.
+    /// Number of unfinished jobs by requested reservation.
     pub(crate) reserved_jobs: BTreeMap<String, u32>,
-    /// States of nodes that event triggers may wait for, while there are any triggers.
+    /// Node states as trigger event bits; maintained only while triggers exist.
     pub(crate) node_marks: BTreeMap<NodeName, u32>,
-    /// Jobs, each task of an array that has no record of its own counted too.
+    /// Number of jobs, counting every task of an array meta record.
     pub(crate) jobs_with_tasks: u64,
 }
 
 impl Index {
-    /// Computed from nothing but the state.
+    /// Builds all indexes from the state.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let mut index = Self::default();
         index.order_tables(cluster);
         index.directory = crate::assoc::association::Directory::of(&cluster.settings.accounting);
-        cluster.nodes.values().for_each(|node| index.know(node));
+        cluster.nodes.values().for_each(|node| index.update_node(node));
         for job in cluster.jobs.values() {
             let over = over_time_limit_of(&cluster.partitions, &cluster.settings, job);
             index.insert(job, over);
         }
         for (id, steps) in &cluster.steps {
-            index.place_steps(*id, steps, true);
+            index.update_steps(*id, steps, true);
         }
         for (key, accepted) in &cluster.requests {
             index.requests_by_age.insert((accepted.at, *key));
@@ -113,7 +115,7 @@ impl Index {
         index
     }
 
-    /// The orders of nodes and partitions, after a change of either table.
+    /// Rebuilds node order, partition order and partition membership.
     fn order_tables(&mut self, cluster: &Cluster) {
         let mut nodes: Vec<_> = cluster.nodes.values().map(|n| (n.index, &n.conf.name)).collect();
         nodes.sort();
@@ -135,8 +137,8 @@ impl Index {
         self.places = cluster.partitions.values().map(places).collect();
     }
 
-    /// What a node has of generic resources, and what nobody wants there, after it changed.
-    pub(crate) fn know(&mut self, node: &Node) {
+    /// Refreshes the entries of a node after it changed.
+    pub(crate) fn update_node(&mut self, node: &Node) {
         let name = &node.conf.name;
         match node.orphans.is_empty() {
             true => _ = self.orphaned.remove(name),
@@ -160,7 +162,7 @@ impl Index {
         }
     }
 
-    /// Takes a share's generic resources in or out.
+    /// Adds or subtracts the GRES of a node allocation.
     fn count_gres(&mut self, share: &NodeAllocation, add: bool) {
         if share.gres.is_empty() {
             return;
@@ -176,20 +178,20 @@ impl Index {
         }
     }
 
-    /// Takes a job in.
+    /// Indexes a job.
     pub(crate) fn insert(&mut self, job: &Job, over_time: Limit) {
-        self.place(job, over_time, true);
+        self.update_sets(job, over_time, true);
         self.count(job, true);
     }
 
-    /// Takes a job out; `job` and `over_time` must be as they were when it was taken in.
+    /// Removes a job; `job` and `over_time` must be unchanged since it was inserted.
     pub(crate) fn remove(&mut self, job: &Job, over_time: Limit) {
-        self.place(job, over_time, false);
+        self.update_sets(job, over_time, false);
         self.count(job, false);
     }
 
-    /// Takes a job's steps in or out.
-    pub(crate) fn place_steps(&mut self, id: JobId, steps: &JobSteps, add: bool) {
+    /// Adds or removes the entries for a job's steps.
+    pub(crate) fn update_steps(&mut self, id: JobId, steps: &JobSteps, add: bool) {
         if steps.has_orders() {
             put(&mut self.step_orders, id, add);
         }
@@ -198,7 +200,7 @@ impl Index {
         }
     }
 
-    fn place(&mut self, job: &Job, over_time: Limit, add: bool) {
+    fn update_sets(&mut self, job: &Job, over_time: Limit, add: bool) {
         let id = job.id;
         crate::job::array::count(&mut self.arrays, job, add);
         self.dependents.count(job, add);
@@ -285,8 +287,8 @@ impl Index {
         }
         for share in allocation.all().filter(|share| share.is_open()) {
             let used = self.node_use.entry(share.node.clone()).or_default();
-            // What somebody suspended keeps its memory and nothing else. Who stands aside has a claim to
-            // its cores, which others may have meanwhile: they count once.
+            // A manually suspended job keeps its memory but not its CPUs. A job suspended by the
+            // scheduler keeps a claim on its cores, which count once even if another job uses them.
             if !job.gives_cpus_away() || share.state != NodeAllocationState::Held {
                 let claims = job.stands_aside() && !share.is_shared();
                 step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
@@ -325,7 +327,7 @@ impl Index {
     }
 }
 
-/// Takes the cores of a share in or out. How many are taken on its node then.
+/// Adds or subtracts the cores of a node allocation. Returns the node's allocated core count.
 fn count_cores(
     nodes: &mut BTreeMap<NodeName, CoreUse>,
     share: &crate::NodeAllocation,
@@ -340,10 +342,10 @@ fn count_cores(
     count
 }
 
-/// When the passing of time ends a job: at its limit with what it may run over, or its deadline,
-/// or when it has to make room, or to leave a reservation.
+/// The earliest of a job's time limit (plus `over_time`), deadline, end of preemption grace time
+/// and end of reservation.
 pub(crate) fn end_due(job: &Job, over_time: Limit) -> Option<Time> {
-    // What waits for its nodes to boot has not begun.
+    // The time limit does not apply while the job is CONFIGURING.
     let begun = !job.flags.has(crate::JobFlags::CONFIGURING);
     let limit = match (job.time_limit_end().filter(|_| begun), over_time) {
         (Some(end), Limit::Max(minutes)) => Some(end + Span::secs(u64::from(minutes) * 60)),
@@ -353,7 +355,7 @@ pub(crate) fn end_due(job: &Job, over_time: Limit) -> Option<Time> {
     [limit, job.deadline_due(), room, job.leaves_by].into_iter().flatten().min()
 }
 
-/// Minutes a job may run over its limit.
+/// A job's effective `OverTimeLimit` in minutes.
 pub(crate) fn over_time_limit_of(
     partitions: &BTreeMap<PartitionName, Partition>,
     settings: &Settings,

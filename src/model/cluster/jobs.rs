@@ -1,4 +1,4 @@
-//! All jobs by number, each in a place of its own: a map leaves nearly half of the places of its leaves free.
+//! The job table. Jobs are boxed because a `BTreeMap` leaves nearly half of its leaf slots empty.
 
 use std::collections::BTreeMap;
 use std::ops::Index;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Job;
 
-/// Jobs by number. Travels like a map.
+/// Jobs by ID. Serialized as a map.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Jobs(BTreeMap<JobId, Box<Job>>);
 
@@ -41,7 +41,7 @@ impl Jobs {
         self.0.last_key_value().map(|(id, _)| *id)
     }
 
-    /// The job that had the number.
+    /// Inserts a job and returns the previous one with the same ID.
     pub(crate) fn insert(&mut self, job: Job) -> Option<Box<Job>> {
         self.0.insert(job.id, Box::new(job))
     }
@@ -58,7 +58,7 @@ impl Index<&JobId> for Jobs {
     }
 }
 
-/// Jobs that the last command touched. No part of the state: it tells an onlooker where to look.
+/// Jobs that the last command touched, for observers. Not part of the replicated state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Touched(pub(crate) Vec<JobId>);
 

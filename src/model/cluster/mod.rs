@@ -1,4 +1,4 @@
-//! The cluster's state, and what can be asked of it.
+//! The replicated [`Cluster`] state and its queries.
 
 pub(crate) mod apply;
 pub(crate) mod check;
@@ -22,7 +22,7 @@ use crate::{
     NodeFlags, NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
 };
 
-/// When each table last changed: lets a client that has seen it be told "no change".
+/// When each table last changed, for answering clients with "no change".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updated {
     /// Jobs.
@@ -35,7 +35,7 @@ pub struct Updated {
     pub config: Time,
 }
 
-/// What became of an earlier request.
+/// The result of an accepted submission, kept to deduplicate retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Accepted {
     pub(crate) job: JobId,
@@ -61,19 +61,19 @@ pub struct Cluster {
     pub(crate) steps: BTreeMap<JobId, JobSteps>,
     #[serde(deserialize_with = "crate::codec::since::<9, _, _>")]
     pub(crate) reservations: BTreeMap<String, crate::Reservation>,
-    /// What associations have used, by account, user and partition.
+    /// Association usage by account, user and partition.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub(crate) usage: BTreeMap<crate::assoc::association::Key, crate::Usage>,
-    /// By user.
+    /// Crontabs by UID.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) crontabs: BTreeMap<u32, crate::Crontab>,
-    /// Programs that wait for an event.
+    /// Event triggers (strigger(1)).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) triggers: crate::services::trigger::Triggers,
-    /// What qualities of service have used, by name.
+    /// QOS usage by name.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) qos_usage: BTreeMap<String, crate::Usage>,
-    /// What administrators have set by hand.
+    /// Runtime overrides set with scontrol.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) tuning: crate::Tuning,
     #[serde(skip)]
@@ -95,7 +95,7 @@ impl Cluster {
         self.cluster_id != 0
     }
 
-    /// The cluster's number within job attempts' ids.
+    /// The cluster ID embedded in attempt IDs.
     pub fn cluster_id(&self) -> u16 {
         self.cluster_id
     }
@@ -105,56 +105,55 @@ impl Cluster {
         self.updated
     }
 
-    /// Starts that were decided and refused, since the cluster exists.
+    /// Total number of scheduler starts that `apply` has refused.
     pub fn starts_refused(&self) -> u64 {
         self.starts_refused
     }
 
-    /// All jobs, by number.
+    /// All jobs, ordered by ID.
     pub fn jobs(&self) -> impl Iterator<Item = &Job> {
         self.jobs.values()
     }
 
-    /// Every job that the last command added, changed or forgot, in no order, some more than once. A job that
-    /// is not among them is what it was before.
+    /// Jobs that the last command added, changed or purged, unordered and possibly repeated. All
+    /// other jobs are unchanged.
     pub fn touched(&self) -> &[JobId] {
         &self.touched.0
     }
 
-    /// How many jobs there are, ended ones included.
+    /// Number of job records, including finished jobs.
     pub fn jobs_count(&self) -> usize {
         self.jobs.len()
     }
 
-    /// A job.
+    /// Looks up a job by ID.
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.jobs.get(&id)
     }
 
-    /// The records of a job array: the tasks that have one of their own, and the one that stands
-    /// for all others.
+    /// The records of a job array: its split-off tasks and its meta record.
     pub fn array(&self, array: JobId) -> Option<&crate::ArrayUse> {
         self.index.arrays.get(&array)
     }
 
-    /// The number that the next submission gets.
+    /// The first job ID to try for the next submission.
     pub fn job_id_next(&self) -> u32 {
         self.job_id_next
     }
 
-    /// The job an earlier submission with this key became.
+    /// The job created by an earlier submission with this key.
     pub fn submitted(&self, key: &RequestKey) -> Option<JobId> {
         self.requests.get(key).map(|accepted| accepted.job)
     }
 
     /// All nodes, in the configuration's order.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        let node = |name| self.nodes.get(name).expect("the order names existing nodes");
+        let node = |name| self.nodes.get(name).expect("indexed nodes exist");
         self.index.node_order.iter().map(node)
     }
 
-    /// Nodes in service where something is left for a job that shares CPUs with nobody, and some others,
-    /// in the configuration's order.
+    /// Usable nodes with CPUs free for a job that does not oversubscribe, plus the nodes in
+    /// `others`, in configuration order.
     pub fn nodes_with_room(&self, others: &BTreeSet<NodeName>) -> Vec<&Node> {
         let mut used = self.index.node_use.iter().peekable();
         let has_room = |node: &&Node| {
@@ -177,43 +176,43 @@ impl Cluster {
         places.is_some_and(|places| places.binary_search(&node.index).is_ok())
     }
 
-    /// A node.
+    /// Looks up a node by name.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.get(name)
     }
 
-    /// What jobs take of a node.
+    /// The resources allocated on a node.
     pub fn node_use(&self, name: &str) -> NodeUse {
         self.index.node_use.get(name).copied().unwrap_or_default()
     }
 
-    /// Whose jobs a node has.
+    /// The users or MCS labels with jobs on a node.
     pub fn tenants(&self, name: &str) -> Tenants {
         let users = self.index.tenants.get(name).into_iter().flatten();
         users.fold(Tenants::Nobody, |all, (uid, (_, closed))| all.with(*uid, *closed > 0))
     }
 
-    /// What a node has of generic resources.
+    /// The GRES of a node.
     pub fn gres_of(&self, name: &str) -> &[crate::GresPart] {
         self.index.gres_parts.get(name).map_or(&[], |parts| &parts[..])
     }
 
-    /// What a node has of generic resources, to be kept; `None` where it has none.
+    /// Like [`Self::gres_of`], as a shared handle; `None` if the node has no GRES.
     pub fn gres_shared(&self, name: &str) -> Option<std::sync::Arc<[crate::GresPart]>> {
         self.index.gres_parts.get(name).cloned()
     }
 
-    /// What jobs have of a node's generic resources, suspended ones included.
+    /// The GRES allocated on a node, including those of suspended jobs.
     pub fn gres_use(&self, name: &str) -> Option<&crate::GresUses> {
         self.index.gres_use.get(name)
     }
 
-    /// Whether it matters which cores and devices of a node a job has.
+    /// Whether selection on a node must consider individual cores and devices.
     pub fn has_places(&self, name: &str) -> bool {
         self.gres_of(name).iter().any(crate::GresPart::has_places)
     }
 
-    /// What of a node is free, core by core and device by device, where it matters which it is.
+    /// The free cores and devices of a node; `None` unless [`Self::has_places`].
     pub fn room_of(&self, name: &str) -> Option<crate::NodeRoom> {
         let parts = self.gres_shared(name).filter(|_| self.has_places(name))?;
         let taken = self.index.core_use.get(name).map(|used| &used.taken);
@@ -233,7 +232,7 @@ impl Cluster {
         room
     }
 
-    /// The room of a node whose cores are all free.
+    /// The free resources of a node with all cores free and the GRES in `uses` allocated.
     pub(crate) fn vacant_room(
         &self,
         conf: &crate::NodeConf,
@@ -250,18 +249,18 @@ impl Cluster {
         crate::resources::gres_select::CoreRules { unit, in_blocks: self.settings.cores_in_blocks }
     }
 
-    /// Whether no job has anything of a node, suspended ones included.
+    /// Whether a node has no jobs, not even suspended ones.
     pub(crate) fn is_vacant(&self, name: &NodeName) -> bool {
         !self.index.node_jobs.contains_key(name)
     }
 
-    /// Jobs with a share on a node that is not confirmed ended.
+    /// Jobs whose allocation on a node has not been freed.
     pub fn jobs_on(&self, name: &str) -> impl Iterator<Item = &Job> {
         let ids = self.index.node_jobs.get(name).into_iter().flatten();
-        ids.map(|id| self.jobs.get(id).expect("the index names existing jobs"))
+        ids.map(|id| self.jobs.get(id).expect("indexed jobs exist"))
     }
 
-    /// CPUs that the jobs of a partition have on a node.
+    /// CPUs allocated on a node to the jobs of a partition.
     pub fn partition_cpus(&self, partition: &PartitionName, node: &str) -> u32 {
         let jobs = self.jobs_on(node);
         let jobs = jobs.filter(|job| job.partition == *partition && !job.gives_cpus_away());
@@ -288,44 +287,44 @@ impl Cluster {
 
     /// All partitions, in the configuration's order.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
-        let partition = |name| self.partitions.get(name).expect("the order names existing ones");
+        let partition = |name| self.partitions.get(name).expect("indexed partitions exist");
         self.index.partition_order.iter().map(partition)
     }
 
-    /// A partition.
+    /// Looks up a partition by name.
     pub fn partition(&self, name: &str) -> Option<&Partition> {
         self.partitions.get(name)
     }
 
-    /// The partition for jobs that name none.
+    /// The default partition.
     pub fn partition_default(&self) -> Option<&Partition> {
         self.partitions().find(|partition| partition.conf.is_default)
     }
 
-    /// Jobs that wait, held ones included, higher priority first, then older first. Jobs whose
-    /// earlier attempt is still being cleaned up are left out.
+    /// Pending jobs, including held ones, by descending priority and then submit time. Excludes
+    /// requeued jobs that are still completing.
     pub fn pending(&self) -> impl Iterator<Item = &Job> {
         let ids = self.index.pending.iter().map(|(_, _, id)| id);
-        ids.map(|id| self.jobs.get(id).expect("the index names existing jobs"))
+        ids.map(|id| self.jobs.get(id).expect("indexed jobs exist"))
     }
 
-    /// How many jobs wait.
+    /// Number of jobs in [`Self::pending`].
     pub fn pending_count(&self) -> usize {
         self.index.pending.len()
     }
 
-    /// Jobs that hold resources: running, suspended, or being cleaned up.
+    /// Jobs that hold resources: running, suspended or completing.
     pub fn holding(&self) -> impl Iterator<Item = &Job> {
-        let job = |id| self.jobs.get(id).expect("the index names existing jobs");
+        let job = |id| self.jobs.get(id).expect("indexed jobs exist");
         self.index.holding.iter().map(job)
     }
 
-    /// Jobs of a user that wait, and that run.
+    /// A user's pending and running job counts.
     pub fn user_counts(&self, uid: u32) -> (u32, u32) {
         self.index.users.get(&uid).map_or((0, 0), |counts| (counts.pending, counts.running))
     }
 
-    /// When a running job ends at the latest; `None` when nothing ends it.
+    /// The latest time at which a running job ends; `None` if unlimited.
     pub fn ends_by(&self, job: &Job) -> Option<Time> {
         let over = crate::cluster::index::over_time_limit_of(&self.partitions, &self.settings, job);
         crate::cluster::index::end_due(job, over)
@@ -336,7 +335,7 @@ impl Cluster {
         self.index.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// Attempts whose limit or deadline has passed: each deserves `Command::TimeLimitReached`.
+    /// Attempts past their time limit or deadline, for [`Command::TimeLimitReached`].
     pub fn time_limits_reached(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.deadlines.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
@@ -347,21 +346,21 @@ impl Cluster {
         self.index.warnings.first().map(|(at, _)| *at)
     }
 
-    /// Running attempts to be warned: each deserves `Command::Warn`.
+    /// Attempts whose `--signal` warning is due, for [`Command::Warn`].
     pub fn warnings_due(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.warnings.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
     }
 
-    /// The earliest time at which `Command::Purge` would forget a job.
+    /// The earliest time at which [`Command::Purge`] would remove a job.
     pub fn purge_next(&self) -> Option<Time> {
         let age = self.settings.job_age_min;
-        let (ended, _) = self.index.finished.iter().find(|(_, id)| self.may_forget(*id))?;
+        let (ended, _) = self.index.finished.iter().find(|(_, id)| self.may_purge(*id))?;
         (age.0 > 0).then(|| *ended + age)
     }
 
-    /// The earliest begin time, or time after another job's start, that a waiting job has and that
-    /// is later than `now`: planning again then can make a difference.
+    /// The next time after `now` at which scheduling again can make a difference: a begin time, a
+    /// delayed `after` dependency or a reservation boundary.
     pub fn begin_next(&self, now: Time) -> Option<Time> {
         let later = (now, JobId(u32::MAX));
         let next = |times: &std::collections::BTreeSet<(Time, JobId)>| {
@@ -372,7 +371,7 @@ impl Cluster {
         begin.into_iter().chain(others.into_iter().flatten()).min()
     }
 
-    /// Everything that nodes are still to be told, in a fixed order: launches, terminations,
+    /// All unconfirmed orders, in a fixed sequence that starts with launches, terminations and
     /// signals.
     pub fn outstanding(&self) -> impl Iterator<Item = Order> {
         let launches = self.index.launching.iter().filter_map(|id| self.launch_order(*id));
@@ -388,7 +387,7 @@ impl Cluster {
         nodes.chain(mail).chain(others)
     }
 
-    /// A node that does not answer is told once it does.
+    /// Orders to terminate a node's orphans; deferred while the node is not responding.
     fn orphan_orders(&self, name: &NodeName) -> Vec<Order> {
         let node = self.nodes.get(name).filter(|node| node.is_responding());
         let orphans = node.into_iter().flat_map(|node| &node.orphans);
@@ -429,7 +428,7 @@ impl Cluster {
         if job.launch_failures > 0 && flurm_base::planted::is("model_leaks_failed_launches") {
             return Vec::new();
         }
-        // A job that goes on without a failed node has no cause of its own yet.
+        // A job that continues without a failed node has no end cause yet.
         let cause = job.end_cause.unwrap_or(EndCause::Killed);
         let order = |share: &crate::NodeAllocation| match share.state {
             NodeAllocationState::Ending { since } => Some(Order::Terminate {
@@ -461,15 +460,15 @@ impl Cluster {
         job.signals.iter().map(order).collect()
     }
 
-    /// The state as bytes, for a snapshot.
+    /// Serializes the state as a snapshot.
     pub fn snapshot(&self) -> Vec<u8> {
         codec::encode(KIND_SNAPSHOT, self)
     }
 
-    /// The state from a snapshot's bytes.
+    /// Restores the state from a snapshot and rebuilds the indexes.
     pub fn restore(bytes: &[u8]) -> Result<Self, CodecError> {
         let mut cluster: Self = codec::decode(KIND_SNAPSHOT, bytes)?;
-        cluster.spoil();
+        cluster.apply_planted_bugs();
         for job in cluster.jobs.values_mut() {
             cluster.pool.share(Arc::make_mut(&mut job.spec));
         }
@@ -477,8 +476,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Bugs that may be planted into restoring a snapshot.
-    fn spoil(&mut self) {
+    /// Applies the planted bugs that affect snapshot restore.
+    fn apply_planted_bugs(&mut self) {
         if flurm_base::planted::is("model_reuses_job_numbers") {
             let last = self.jobs.last().map(|id| id.0);
             self.job_id_next = last.map_or(self.settings.job_id_first.max(1), |last| last + 1);
@@ -499,7 +498,7 @@ impl Cluster {
         self.index = Index::of(self);
     }
 
-    /// Jobs that run or are suspended.
+    /// Number of running and suspended jobs.
     pub fn running_count(&self) -> usize {
         let runs =
             |id: &&JobId| matches!(self.jobs[id].base, JobBase::Running | JobBase::Suspended);
@@ -508,13 +507,13 @@ impl Cluster {
 }
 
 impl Command {
-    /// As bytes, for the replicated log.
+    /// Serializes the command for the Raft log.
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(KIND_COMMAND, self)
     }
 
-    /// From the replicated log's bytes. An unknown kind is an error that must stop the process: to
-    /// skip it would make replicas differ.
+    /// Deserializes a command from the Raft log. An unknown command is an error that must stop the
+    /// process: skipping it would make replicas diverge.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         codec::decode(KIND_COMMAND, bytes)
     }

@@ -1,146 +1,146 @@
-//! Orders: what the world should be told, derived from the state alone.
+//! Orders: outstanding side effects, derived from the state alone.
 //!
-//! The launcher compares these with what nodes confirm and repeats until they agree, so a new
-//! leader needs nothing but the state.
+//! The leader retries each order until a command confirms it, so a new leader needs only the state.
 
 use flurm_base::{AttemptId, JobId, Time};
 
 use crate::{AllocationNotice, EndCause, JobProgram, NodeName, PowerProgram};
 
-/// Something a node must be told until it confirms.
+/// A side effect that the leader retries until it is confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Order {
     /// Start the batch step.
     Launch {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
         /// The batch host.
         node: NodeName,
     },
-    /// Make a node ready for an attempt; confirmed with `Command::NodePrepared`.
+    /// Run a node's prolog for an attempt; confirmed with `Command::NodePrepared`.
     Prepare {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
         /// One of its nodes.
         node: NodeName,
     },
-    /// End whatever is left of an attempt.
+    /// Terminate an attempt on a node.
     Terminate {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
         /// One of its nodes.
         node: NodeName,
-        /// Why: decides which message the node is sent.
+        /// Selects the RPC sent to the node.
         cause: EndCause,
-        /// Since when.
+        /// When termination began.
         since: Time,
     },
-    /// End an attempt that nobody wants; `Command::EpilogComplete` confirms it.
+    /// Terminate an orphaned attempt; confirmed with `Command::EpilogComplete`.
     EndOrphan {
-        /// The job, if there ever was one.
+        /// Job ID, which may be unknown to the controller.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// Where it may be.
+        /// The node where it may be running.
         node: NodeName,
     },
     /// Send a signal.
     Signal {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
         /// Its nodes.
         nodes: Vec<NodeName>,
-        /// The signal.
+        /// Signal number.
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
         /// To be confirmed with `Command::SignalDelivered`.
         sequence: u32,
     },
-    /// Tell the client of an allocation; confirmed with `Command::NewsTold`.
+    /// Notify the client of an allocation; confirmed with `Command::NewsTold`.
     Tell {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// What.
+        /// The notice to send.
         news: AllocationNotice,
     },
-    /// Hand a letter to `MailProg`; confirmed with `Command::MailSent`.
+    /// Run `MailProg`; confirmed with `Command::MailSent`.
     Mail {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// What it tells of.
+        /// One of [`crate::mail_types`].
         kind: u16,
-        /// When it was written.
+        /// When the mail was queued.
         written: Time,
     },
     /// Run the functions of a stage of a job's burst buffer; confirmed with `BurstAct::Done`.
     Burst {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// Which of its stages.
+        /// Sequence number of the stage.
         turn: u32,
     },
     /// Run the program of a trigger; confirmed with `TriggerAct::Ran`.
     Trigger {
-        /// Which of those that are due.
+        /// ID of the [`crate::TriggerRun`].
         run: u32,
     },
-    /// Run a program of the site about nodes; confirmed with `Command::PowerTold`.
+    /// Run a power saving or reboot program; confirmed with `Command::PowerTold`.
     Power {
-        /// Which.
+        /// The program.
         program: PowerProgram,
-        /// Since when it is due.
+        /// When it became due.
         since: Time,
-        /// For these.
+        /// The affected nodes.
         nodes: Vec<NodeName>,
     },
-    /// Run a program of the site about a job; confirmed with `Command::ProgramRan`.
+    /// Run `PrologSlurmctld` or `EpilogSlurmctld`; confirmed with `Command::ProgramRan`.
     Program {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// Which.
+        /// The program.
         program: JobProgram,
     },
     /// Send a signal to a step.
     SignalStep {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The step.
+        /// Step ID.
         step: u32,
-        /// Nodes that may still have something of it.
+        /// Nodes where the step may still be running.
         nodes: Vec<NodeName>,
-        /// The signal.
+        /// Signal number.
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
         /// To be confirmed with `Command::StepSignalDelivered`.
         sequence: u32,
     },
-    /// Stop everything of an attempt on a node, or let it go on.
+    /// Suspend or resume an attempt on a node.
     Suspend {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
         /// One of its nodes.
         node: NodeName,
-        /// Let it go on.
+        /// Resume instead of suspend.
         resume: bool,
-        /// To be confirmed with `Command::SuspensionTold`; nodes obey the highest of an attempt.
+        /// To be confirmed with `Command::SuspensionTold`. Nodes apply only an attempt's highest
+        /// sequence number.
         sequence: u32,
     },
 }

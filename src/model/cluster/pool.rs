@@ -1,7 +1,7 @@
-//! What jobs have in common is kept once.
+//! In-memory deduplication of job spec data.
 //!
-//! Jobs that a user submits one after the other mostly come with the same environment and the same
-//! requests, often with the same script. In the log and in snapshots each has its own.
+//! Consecutive submissions usually have the same environment and requests, and often the same
+//! script. The log and snapshots still store one copy per job.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use flurm_base::Shared;
 
 use crate::{Batch, JobSpec, Mail, Requests, Streams};
 
-/// So many different values are remembered of each kind.
+/// Distinct values cached of each kind.
 const REMEMBERED_MAX: usize = 16;
 
-/// Values of the last submissions. No part of the state: it changes nothing but where values are kept.
+/// Values from recent submissions. Not part of the replicated state: it affects only memory use.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
     requests: VecDeque<Shared<Requests>>,
@@ -30,7 +30,7 @@ impl PartialEq for Pool {
 }
 
 impl Pool {
-    /// Lets a job have what an earlier one brought already.
+    /// Replaces parts of `spec` with references to equal cached values.
     pub(crate) fn share(&mut self, spec: &mut JobSpec) {
         join(&mut self.requests, &mut spec.requests);
         join(&mut self.streams, &mut spec.streams);

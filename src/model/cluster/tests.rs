@@ -1,4 +1,4 @@
-//! Random histories: whatever is committed, in whatever order, every promise holds.
+//! Property tests: the invariants hold for random command sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::{
 
 const NODES: u32 = 3;
 
-/// One random step: what to do, and numbers that choose on what.
+/// One random step: a command kind and the numbers that select its arguments.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     kind: u8,
@@ -35,7 +35,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 impl Step {
     fn node(self) -> NodeName {
-        // One more than there are, so that unknown nodes are spoken of too.
+        // One more than exist, to cover unknown nodes.
         name(&format!("n{}", 1 + u32::from(self.node) % (NODES + 1)))
     }
 
@@ -43,7 +43,8 @@ impl Step {
         if self.x.is_multiple_of(2) { ALICE } else { ROOT }
     }
 
-    /// A job that exists, mostly, with its current attempt, mostly.
+    /// Usually an existing job and its current attempt; sometimes an unknown job or a stale
+    /// attempt.
     fn job(self, cluster: &Cluster) -> (JobId, AttemptId) {
         let jobs: Vec<&Job> = cluster.jobs().collect();
         if jobs.is_empty() || self.job == 255 {
@@ -181,7 +182,7 @@ impl Step {
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, kit),
-            46..=49 => self.turns_command(at, (job, attempt), kit),
+            46..=49 => self.preemption_command(at, (job, attempt), kit),
             37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
             34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },
             36 => {
@@ -200,8 +201,8 @@ impl Step {
         }
     }
 
-    /// Jobs make room for another, or change turns.
-    fn turns_command(self, at: Time, one: (JobId, AttemptId), kit: &Kit) -> Command {
+    /// A preemption or gang scheduling command.
+    fn preemption_command(self, at: Time, one: (JobId, AttemptId), kit: &Kit) -> Command {
         let holding = kit.cluster.holding().map(|job| (job.id, job.attempt));
         let (odd, even): (Vec<_>, Vec<_>) =
             holding.partition(|(job, _)| (job.0 + u32::from(self.node)) % 2 == 1);
@@ -218,7 +219,7 @@ impl Step {
         }
     }
 
-    /// Something about nodes that restart or are powered down: mostly what is due.
+    /// A reboot or power saving command, usually one that is due.
     fn power_command(self, at: Time, node: NodeName, kit: &Kit) -> Command {
         let due = kit.cluster.power_due(at);
         let told = kit.cluster.power_orders();
@@ -251,7 +252,7 @@ impl Step {
         }
     }
 
-    /// Something about allocations and steps.
+    /// An allocation or step command.
     fn step_command(self, at: Time, job: JobId, attempt: AttemptId) -> Command {
         let step = u32::from(self.node % 4);
         match self.kind {
@@ -300,7 +301,7 @@ impl Step {
         }
     }
 
-    /// A program waits for something.
+    /// A trigger, burst buffer, prolog or epilog command.
     fn trigger_command(self, at: Time, job: JobId, node: NodeName, cluster: &Cluster) -> Command {
         if self.job.is_multiple_of(5) {
             let done = crate::BurstAct::Done {
@@ -430,41 +431,41 @@ impl Step {
     }
 }
 
-/// What an outsider remembers of a history, to judge it.
+/// Checks properties that depend on the command history.
 #[derive(Default)]
-struct Witness {
+struct Oracle {
     confirmed: BTreeSet<(JobId, AttemptId, NodeName)>,
     attempts: BTreeMap<JobId, AttemptId>,
 }
 
-impl Witness {
-    /// Judges one step, given the state on both sides.
-    fn judge(&mut self, before: &Cluster, command: &Command, applied: &Applied, after: &Cluster) {
+impl Oracle {
+    /// Checks one command, given the states before and after.
+    fn check(&mut self, before: &Cluster, command: &Command, applied: &Applied, after: &Cluster) {
         if matches!(applied.reply, Reply::Refused(_) | Reply::Stale) {
             assert!(before == after, "{:?} changed something: {command:?}", applied.reply);
-            assert_eq!(applied.events, [], "an event of nothing");
+            assert_eq!(applied.events, [], "a no-op emitted events");
         }
         self.learn(command, before, after);
         for job in after.jobs() {
-            self.judge_attempt(before.job(job.id), job);
-            judge_terminal(before.job(job.id), job, command);
+            self.check_attempt(before.job(job.id), job);
+            check_terminal(before.job(job.id), job, command);
         }
-        judge_events(before, after, &applied.events);
-        judge_licenses(before, after, command);
-        judge_devices(after);
+        check_events(before, after, &applied.events);
+        check_licenses(before, after, command);
+        check_devices(after);
     }
 
     fn learn(&mut self, command: &Command, before: &Cluster, after: &Cluster) {
         if let Command::EpilogComplete { job, attempt, node, .. } = command {
             self.confirmed.insert((*job, *attempt, node.clone()));
         }
-        // What waits for its nodes to boot was never launched.
+        // A CONFIGURING job was never launched.
         for job in before.jobs().filter(|job| job.flags.has(crate::JobFlags::CONFIGURING)) {
             let shares = job.allocation.iter().flat_map(|all| &all.shares);
             let shares = shares.map(|share| (job.id, job.attempt, share.node.clone()));
             self.confirmed.extend(shares);
         }
-        // An operator's word for a node that does not answer.
+        // An operator's DOWN counts as confirmation for a node that is not responding.
         for cluster in [before, after] {
             for node in cluster.nodes().filter(|node| node.is_answered_for()) {
                 for job in before.jobs_on(&node.conf.name).chain(after.jobs_on(&node.conf.name)) {
@@ -474,10 +475,10 @@ impl Witness {
         }
     }
 
-    /// A new attempt exists, and a share is free, only when the nodes have confirmed.
-    fn judge_attempt(&mut self, before: Option<&Job>, after: &Job) {
+    /// Checks that nodes are freed, and a new attempt begins, only after confirmation.
+    fn check_attempt(&mut self, before: Option<&Job>, after: &Job) {
         let last = self.attempts.insert(after.id, after.attempt);
-        assert!(last.is_none_or(|last| last <= after.attempt), "attempts grow");
+        assert!(last.is_none_or(|last| last <= after.attempt), "attempt ID decreased");
         let Some(before) = before else { return };
         let Some(allocation) = &before.allocation else { return };
         for share in &allocation.shares {
@@ -491,9 +492,8 @@ impl Witness {
     }
 }
 
-/// Only a configuration makes more of a licence used than there is.
-/// No device is held twice, and never more of them than are counted.
-fn judge_devices(cluster: &Cluster) {
+/// Checks that no device is allocated twice and that no job has more devices than its GRES count.
+fn check_devices(cluster: &Cluster) {
     let mut held = BTreeSet::new();
     let shares = cluster.jobs().filter_map(|job| job.allocation.as_ref());
     for share in shares.flat_map(|all| &all.shares).filter(|share| share.is_open()) {
@@ -507,7 +507,7 @@ fn judge_devices(cluster: &Cluster) {
     }
 }
 
-fn judge_licenses(before: &Cluster, after: &Cluster, command: &Command) {
+fn check_licenses(before: &Cluster, after: &Cluster, command: &Command) {
     if matches!(command, Command::Configure { .. }) {
         return;
     }
@@ -516,8 +516,8 @@ fn judge_licenses(before: &Cluster, after: &Cluster, command: &Command) {
     }
 }
 
-/// An ended job stays ended as it did, unless somebody asks for another run.
-fn judge_terminal(before: Option<&Job>, after: &Job, command: &Command) {
+/// Checks that a terminal state changes only through a requeue.
+fn check_terminal(before: Option<&Job>, after: &Job, command: &Command) {
     let Some(before) = before.filter(|before| before.base.is_terminal()) else { return };
     if matches!(command, Command::Requeue { .. }) {
         return;
@@ -525,8 +525,8 @@ fn judge_terminal(before: Option<&Job>, after: &Job, command: &Command) {
     assert_eq!((before.base, before.end), (after.base, after.end), "an end was changed");
 }
 
-/// Whatever looks different is named by an event.
-fn judge_events(before: &Cluster, after: &Cluster, events: &[Event]) {
+/// Checks that every changed job and node is named by an event.
+fn check_events(before: &Cluster, after: &Cluster, events: &[Event]) {
     let ids: BTreeSet<JobId> = before.jobs().chain(after.jobs()).map(|job| job.id).collect();
     for id in ids {
         if before.job(id) != after.job(id) {
@@ -557,14 +557,14 @@ proptest! {
     })]
 
     #[test]
-    fn every_promise_holds_in_every_history(steps in steps()) {
+    fn invariants_hold_for_random_commands(steps in steps()) {
         let mut kit = Kit::new(NODES);
-        let mut witness = Witness::default();
+        let mut oracle = Oracle::default();
         for step in steps {
             let before = kit.cluster.clone();
             let command = step.command(&kit);
             let applied = kit.apply(&command);
-            witness.judge(&before, &command, &applied, &kit.cluster);
+            oracle.check(&before, &command, &applied, &kit.cluster);
             kit.passes(u64::from(step.x));
         }
     }
@@ -588,7 +588,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cluster_left_alone_by_faults_ends_every_job(steps in steps()) {
+    fn confirming_all_orders_frees_all_resources(steps in steps()) {
         let mut kit = Kit::new(NODES);
         for step in steps {
             let command = step.command(&kit);
@@ -619,10 +619,10 @@ proptest! {
     }
 }
 
-/// Nodes obey every order until there is none, and running jobs end. A job's letters are ordered one
-/// after the other.
+/// Confirms all orders and cancels running jobs until none remain. A job's mail takes one round per
+/// message.
 fn drain(kit: &mut Kit) {
-    for _round in 0..4 + crate::services::mail::LETTERS_MAX {
+    for _round in 0..4 + crate::services::mail::MAIL_QUEUE_MAX {
         let orders: Vec<crate::Order> = kit.cluster.outstanding().collect();
         let at = kit.now;
         for order in orders {

@@ -1,9 +1,8 @@
-//! Formats of commands and snapshots: a kind byte, a format version, then the value in the stored
+//! Serialization of commands and snapshots: a kind byte, a format version, then the value in the
 //! encoding of `flurm_base::codec`.
 //!
-//! Formats that were ever released stay readable: `FORMAT_VERSION` grows with every change of a
-//! stored type. New variants and new fields go at the end, and a new field says with [`since`] in
-//! which version it came.
+//! Every released format stays readable. Increment `FORMAT_VERSION` whenever a stored type changes.
+//! Append new variants and fields, and mark a new field with [`since`].
 
 #[cfg(test)]
 mod tests;
@@ -14,18 +13,18 @@ use flurm_base::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The version of the bytes that this release writes.
+/// The format version that this release writes.
 pub const FORMAT_VERSION: u8 = 12;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
 
 thread_local! {
-    /// The version of the bytes that are being decoded: a field that came later asks for it.
+    /// The format version being decoded, read by [`since`].
     static READING: Cell<u8> = const { Cell::new(FORMAT_VERSION) };
 }
 
-/// A field that exists since format `SINCE`; older bytes hold nothing of it and give its default.
-/// `#[serde(deserialize_with = "crate::codec::since::<2, _, _>")]`, at the end of its struct.
+/// Deserializes a field added in format `SINCE`; older formats yield the default. Use
+/// `#[serde(deserialize_with = "crate::codec::since::<2, _, _>")]` at the end of the struct.
 pub(crate) fn since<'de, const SINCE: u8, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -34,15 +33,15 @@ where
     if READING.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
 }
 
-/// Begins a command.
+/// First byte of a command.
 pub(crate) const KIND_COMMAND: u8 = 0xC1;
-/// Begins a snapshot.
+/// First byte of a snapshot.
 pub(crate) const KIND_SNAPSHOT: u8 = 0xC2;
 
-/// Why bytes could not be read. A stored command or snapshot that fails must stop the process.
+/// A decoding failure. For a stored command or snapshot it must stop the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CodecError {
-    /// Not of this kind at all.
+    /// The header is missing or has the wrong kind byte.
     Kind {
         /// The kind byte found; `None` for no bytes.
         found: Option<u8>,
@@ -52,7 +51,7 @@ pub enum CodecError {
         /// The version found.
         found: u8,
     },
-    /// Damaged, or a kind of command that this release does not know.
+    /// Corrupt data, or a command that this release does not know.
     Content(String),
 }
 
@@ -71,14 +70,14 @@ impl std::fmt::Display for CodecError {
 
 impl std::error::Error for CodecError {}
 
-/// Kind, version, value.
+/// Encodes `value` after the kind byte and format version.
 pub(crate) fn encode<T: Serialize>(kind: u8, value: &T) -> Vec<u8> {
     let mut bytes = vec![kind, FORMAT_VERSION];
     bytes.append(&mut codec::encode(value));
     bytes
 }
 
-/// The reverse of `encode`; trailing bytes are damage.
+/// The inverse of [`encode`]; trailing bytes are an error.
 pub(crate) fn decode<T: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Result<T, CodecError> {
     let (found, version, body) = match bytes {
         [found, version, body @ ..] => (*found, *version, body),

@@ -1,8 +1,8 @@
-//! Stored bytes: what a release wrote, every later one reads.
+//! Golden-file tests: every release reads what earlier releases wrote.
 //!
-//! `golden/v1.txt` and its successors hold a name and the bytes, in hexadecimal, of a command of
-//! every kind and of a snapshot. When a stored type changes, `FORMAT_VERSION` grows, a new file is
-//! added, and the old ones must still be read.
+//! Each line of `golden/vN.txt` holds a name and the hex encoding of a command or a snapshot. When
+//! a stored type changes, increment `FORMAT_VERSION` and add a file; the old files must still
+//! decode.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     StepSpec, TaskAct, TaskSet,
 };
 
-/// What each version wrote, oldest first; the last one is written today.
+/// Golden files, oldest first; the last is the current format.
 const GOLDEN: [&str; 12] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
@@ -43,7 +43,7 @@ fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
 /// One command of every kind.
 fn commands() -> Vec<(&'static str, Command)> {
     let (at, job, attempt, node) = (Time(1_234_567), JobId(7), AttemptId(300), name("n1"));
-    let mut all = people(at, job);
+    let mut all = user_commands(at, job);
     all.extend(nodes(at, job, attempt));
     let part = Placement {
         node: node.clone(),
@@ -209,7 +209,7 @@ fn step_spec() -> StepSpec {
     }
 }
 
-fn people(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
+fn user_commands(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
     let key = Some(RequestKey([9; 16]));
     let changes = JobChanges {
         priority: Some(PriorityChange::Hold { as_user: true }),
@@ -232,7 +232,7 @@ fn people(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// A configuration that weighs jobs and knows accounts.
+/// A configuration with multifactor priority and associations.
 fn accounts() -> crate::Config {
     let text = "QOS - high:Priority=5:Preempt=normal:GraceTime=9:MaxTRESPerUser=cpu=4,mem=2G\n\
                 Parent - root\nAccount - a:Fairshare=3:GrpTRES=cpu=10:MaxWall=60\n\
@@ -316,7 +316,7 @@ fn cluster() -> Cluster {
     kit.cluster
 }
 
-/// The same without anything that formats before 6 did not know.
+/// Like `cluster`, limited to what formats before 6 can represent.
 fn cluster_before_suspensions() -> Cluster {
     kit_before_suspensions().cluster
 }
@@ -339,7 +339,7 @@ fn kit_before_suspensions() -> Kit {
     kit
 }
 
-/// The same without anything that formats before 4 did not know.
+/// Like `cluster`, limited to what formats before 4 can represent.
 fn cluster_before_steps() -> Cluster {
     kit_before_steps().cluster
 }
@@ -387,7 +387,7 @@ fn a_snapshot_keeps_its_bytes() {
     assert_eq!(restored.outstanding().count(), 4);
 }
 
-/// Before version 12 nothing told whether a job's memory was its own wish.
+/// Formats before 12 do not record whether memory was requested explicitly.
 fn without_memory_set(mut cluster: Cluster) -> Cluster {
     cluster.jobs.values_mut().for_each(|job| {
         let mut spec = (*job.spec).clone();
@@ -397,7 +397,7 @@ fn without_memory_set(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-/// Before version 12 CPUs were counted only.
+/// Formats before 12 record CPU counts but not cores.
 fn without_cores(mut cluster: Cluster) -> Cluster {
     let allocations = cluster.jobs.values_mut().filter_map(|job| job.allocation.as_mut());
     allocations.flat_map(|all| &mut all.shares).for_each(|share| share.cores.clear());
@@ -408,7 +408,7 @@ fn without_cores(mut cluster: Cluster) -> Cluster {
 }
 
 #[test]
-fn what_older_versions_wrote_is_read() {
+fn older_formats_decode() {
     let today: BTreeMap<&str, Command> = commands().into_iter().collect();
     for version in 1..GOLDEN.len() {
         for (name, bytes) in golden(version) {
@@ -442,7 +442,7 @@ fn an_unknown_kind_of_command_is_an_error_and_not_skipped() {
 }
 
 #[test]
-fn a_newer_format_and_foreign_bytes_are_told_apart() {
+fn version_kind_and_content_errors_are_distinct() {
     let bytes = Command::Purge { at: Time(0) }.encode();
     let mut newer = bytes.clone();
     newer[1] = FORMAT_VERSION + 1;

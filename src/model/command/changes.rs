@@ -1,5 +1,5 @@
-//! What users and operators change of jobs and nodes. Fields and variants are stored: new ones go at
-//! the end.
+//! Job and node updates (`scontrol update`). These types are stored: append new fields and
+//! variants.
 
 use flurm_base::{Span, Time};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,11 @@ pub enum PriorityChange {
     },
     /// `scontrol release` (priority INFINITE).
     Release,
-    /// A number above 0. A held job keeps its hold and refuses this.
+    /// An explicit priority above 0. Refused for a held job.
     Set(u32),
 }
 
-/// Fields of a job to change. `None` leaves one alone; an empty text clears one.
+/// Job fields to update. `None` leaves a field unchanged; an empty string clears it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobChanges {
     /// `Priority`, hold and release.
@@ -66,9 +66,9 @@ pub struct JobChanges {
     pub nodes_required: Option<Vec<NodeName>>,
     /// `ExcNodeList`, expanded.
     pub nodes_excluded: Option<Vec<NodeName>>,
-    /// `NumNodes`: least and most.
+    /// `NumNodes`: minimum and maximum.
     pub nodes: Option<(u32, Option<u32>)>,
-    /// `NumCPUs`: least and most.
+    /// `NumCPUs`: minimum and maximum.
     pub cpus: Option<(u32, Option<u32>)>,
     /// `NumTasks`.
     pub tasks: Option<u32>,
@@ -127,15 +127,16 @@ pub struct JobChanges {
     /// `Reboot`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reboot: Option<bool>,
-    /// `Gres`, `TresPerJob` and kin.
+    /// `Gres`, `TresPerJob` and related fields.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub tres: TresChanges,
-    /// `ReqSockets`, `ReqCores`, `ReqThreads`: sockets of a node, cores of each, threads of those, at least.
+    /// `ReqSockets`, `ReqCores`, `ReqThreads`: minimum sockets per node, cores per socket and
+    /// threads per core.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub shape: [Option<u16>; 3],
 }
 
-/// Texts about generic resources to change.
+/// TRES request strings to update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TresChanges {
     /// `TresBind`.
@@ -156,36 +157,36 @@ pub struct TresChanges {
     pub memory_each: Option<String>,
 }
 
-/// What an operator does to a node's state.
+/// A node state change, as in `scontrol update State=`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeStateChange {
-    /// DOWN: jobs there end.
+    /// DOWN: terminates the node's jobs.
     Down,
     /// DRAIN: no new work.
     Drain,
-    /// RESUME: usable again; ends DRAIN, DOWN and FAIL.
+    /// RESUME: clears DRAIN, DOWN and FAIL.
     Resume,
-    /// UNDRAIN: ends DRAIN only.
+    /// UNDRAIN: clears DRAIN only.
     Undrain,
     /// FAIL: no new work, expected to fail.
     Fail,
-    /// IDLE, ALLOCATED, MIXED by hand: like RESUME for a DOWN node.
+    /// IDLE, ALLOCATED or MIXED: like RESUME for a DOWN node.
     Idle,
-    /// NORESP: marks it as not answering.
+    /// NORESP: marks the node as not responding.
     NoRespond,
     /// FUTURE.
     Future,
-    /// CANCEL_REBOOT: it is not to restart any more.
+    /// CANCEL_REBOOT: cancels a requested reboot.
     RebootCancel,
     /// POWER_UP.
     PowerUp,
-    /// POWER_DOWN: when its jobs have ended.
+    /// POWER_DOWN: powers down once the node is idle.
     PowerDown,
-    /// POWER_DOWN_ASAP: it takes no more of them until then.
+    /// POWER_DOWN_ASAP: drains the node, then powers down.
     PowerDownAsap,
-    /// POWER_DOWN_FORCE: its jobs end.
+    /// POWER_DOWN_FORCE: terminates the node's jobs, then powers down.
     PowerDownForce,
-    /// What `ResumeAfter` set is due: like RESUME, if it still is.
+    /// `ResumeAfter` expired: like RESUME, if the timer is still set and due.
     ResumeDue,
 }
 
@@ -212,19 +213,19 @@ pub struct NodeChanges {
     /// `Extra`.
     #[serde(deserialize_with = "crate::codec::since::<5, _, _>")]
     pub extra: Option<String>,
-    /// `CpuBind` as Slurm's bits; 0 takes it away.
+    /// `CpuBind` as Slurm's bits; 0 clears it.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cpu_bind: Option<u32>,
     /// `Gres`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub gres: Option<String>,
-    /// `ResumeAfter`, with DOWN and DRAIN: `Some(None)` takes it back.
+    /// `ResumeAfter`, with DOWN or DRAIN; `Some(None)` cancels it.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub resume_after: Option<Option<Span>>,
     /// `InstanceId` and `InstanceType`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub instance: [Option<String>; 2],
-    /// `Topology`; an empty text leaves it nowhere.
+    /// `Topology`; an empty string removes the node from the topology.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub topology: Option<String>,
 }

@@ -1,6 +1,6 @@
-//! Commands: everything that can change the cluster. They are what the replicated log holds.
+//! Commands: the entries of the Raft log, and the only way to change the cluster.
 //!
-//! New kinds and new variants go at the end: a stored log names them by position.
+//! Append new variants: the log identifies them by position.
 
 pub(crate) mod changes;
 pub(crate) mod reply;
@@ -13,49 +13,49 @@ use crate::{
     NodeName, PartitionConf, PartitionName, PowerProgram, PowerStep, Reason, StepSpec, TaskSet,
 };
 
-/// Who asks. Whether they may is decided before a command is proposed; who they are decides what
-/// it does (a user's hold, an administrator's hold).
+/// The user behind a command. Authorization precedes the proposal, but the actor can still affect
+/// the result (user hold or administrator hold, for example).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
-    /// Their uid.
+    /// User ID.
     pub uid: u32,
     /// Operator, SlurmUser or root.
     pub privileged: bool,
 }
 
-/// A start that the planner decided.
+/// A scheduler decision to start a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// The job.
+    /// Job ID.
     pub job: JobId,
     /// The attempt that was pending when the decision was taken.
     pub attempt: AttemptId,
-    /// Where.
+    /// The partition to run in.
     pub partition: PartitionName,
-    /// What it gets, in the nodes' order; the first runs the batch script.
+    /// Resources per node, in node order; the first node is the default batch host.
     pub placements: Vec<Placement>,
-    /// Minutes that it may run instead of its time limit, but no less than it asks for at least.
+    /// A reduced time limit in minutes, no less than `--time-min`.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub time_limit: Option<u32>,
 }
 
-/// A part of a node given to a job.
+/// The resources that the scheduler assigns to a job on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
-    /// The node.
+    /// Node name.
     pub node: NodeName,
-    /// CPUs taken.
+    /// Allocated CPUs.
     pub cpus: u32,
-    /// Memory taken, MB.
+    /// Allocated memory in MB.
     pub memory_mb: u64,
-    /// Tasks placed.
+    /// Number of tasks.
     pub tasks: u32,
-    /// Keep other jobs off the node.
+    /// Whether the node is allocated exclusively.
     pub whole_node: bool,
     /// Generic resources.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres: Vec<crate::GresGrant>,
-    /// Other jobs may have the same CPUs.
+    /// Whether the CPUs may be oversubscribed.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub shared: bool,
 }
@@ -63,9 +63,9 @@ pub struct Placement {
 /// Why the controller itself takes a node out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DownCause {
-    /// It was silent for `SlurmdTimeout`.
+    /// It did not respond for `SlurmdTimeout`.
     Silence,
-    /// It restarted unexpectedly.
+    /// It rebooted unexpectedly.
     Reboot,
 }
 
@@ -74,116 +74,116 @@ pub enum DownCause {
 pub struct RequeueFlags {
     /// Hold it afterwards: `scontrol requeuehold`.
     pub hold: bool,
-    /// And mark it: `State=SpecialExit`.
+    /// Hold it in SPECIAL_EXIT: `State=SpecialExit`.
     pub special_exit: bool,
-    /// Only when it has not succeeded (`Incomplete`).
+    /// Requeue only a running or suspended job (`Incomplete`).
     pub incomplete_only: bool,
 }
 
-/// A batch script's end, as its node reports it.
+/// A node's report that a batch script has finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchEnd {
-    /// The job.
+    /// Job ID.
     pub job: JobId,
-    /// The attempt.
+    /// Attempt ID.
     pub attempt: AttemptId,
     /// The node that ran it.
     pub node: NodeName,
-    /// The script's status, as `wait` gives it.
+    /// The script's wait status.
     pub status: u32,
     /// Slurm's error when the script could not be run; 0 otherwise.
     pub errno: u32,
-    /// The kernel ended something of it for lack of memory.
+    /// The OOM killer killed one of its processes.
     pub out_of_memory: bool,
-    /// The node restarted while it ran: its record had no process left.
+    /// The node restarted during the run and found a job record without a process.
     pub node_restarted: bool,
 }
 
-/// A change of the cluster, as the replicated log holds it.
+/// A state change, as stored in the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// The configuration was read. Idempotent.
+    /// Applies a configuration. Idempotent.
     Configure {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The whole of it.
+        /// The complete configuration.
         config: Box<Config>,
     },
-    /// A job is submitted.
+    /// Submits a job.
     Submit {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Ties retries together.
+        /// Idempotency key that deduplicates retries.
         key: Option<RequestKey>,
-        /// Who submits.
+        /// The requesting user.
         by: Actor,
-        /// What.
+        /// The request.
         spec: Box<JobSpec>,
     },
-    /// A job is changed, held or released.
+    /// Updates, holds or releases a job.
     Update {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Job ID.
         job: JobId,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// What.
+        /// The fields to update.
         changes: Box<JobChanges>,
     },
-    /// A job is to run again.
+    /// Requeues a job.
     Requeue {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Job ID.
         job: JobId,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// How.
+        /// Requeue options.
         flags: RequeueFlags,
     },
-    /// A job is signalled; SIGKILL without flags ends it.
+    /// Signals a job; SIGKILL without flags cancels it.
     Kill {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Job ID.
         job: JobId,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// The signal.
+        /// Signal number.
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
     },
-    /// The planner's decisions.
+    /// Applies the result of a scheduling pass.
     Schedule {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
         /// Jobs to start, in order.
         starts: Vec<Start>,
-        /// Why others wait.
+        /// Reasons for jobs that stay pending.
         reasons: Vec<(JobId, Reason)>,
     },
-    /// A node has taken an attempt's batch step.
+    /// A node accepted an attempt's batch step.
     LaunchConfirmed {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The node.
+        /// Node name.
         node: NodeName,
     },
     /// A node refused an attempt's batch step.
     LaunchFailed {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The node.
+        /// Node name.
         node: NodeName,
         /// Slurm's error.
         errno: u32,
@@ -192,523 +192,524 @@ pub enum Command {
     BatchComplete {
         /// When it was reported.
         at: Time,
-        /// How.
+        /// The node's report.
         end: BatchEnd,
     },
-    /// A node holds nothing of an attempt any more: its epilog ran, or it answered a termination
-    /// with "already complete" and remembers to refuse a late launch.
+    /// A node has cleaned up an attempt: its epilog ran, or it answered a termination with "already
+    /// complete" and will refuse a late launch.
     EpilogComplete {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// The epilog's own result; other than 0 drains the node.
+        /// The epilog's return code; non-zero drains the node.
         rc: u32,
     },
-    /// A signal was handed to a job's nodes.
+    /// A signal was delivered to a job's nodes.
     SignalDelivered {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// Which of its signals.
+        /// Sequence number of the signal.
         sequence: u32,
     },
-    /// The leader saw a job pass its time limit or its deadline.
+    /// A job passed its time limit or deadline.
     TimeLimitReached {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
     },
     /// A node registered.
     NodeRegistered {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// What it said of itself.
+        /// The reported hardware and software.
         facts: Box<NodeFacts>,
-        /// Attempts that it still has something of.
+        /// Attempts still present on the node.
         running: Vec<(JobId, AttemptId)>,
     },
-    /// A node has not answered of late.
+    /// A node stopped responding.
     NodeNotResponding {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The node.
+        /// Node name.
         node: NodeName,
     },
-    /// A node answers again (a ping) without having to register.
+    /// A node answered a ping.
     NodeResponding {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// Load times 100, where told.
+        /// Load average times 100, if reported.
         cpu_load: Option<u32>,
-        /// Free memory in MB, where told.
+        /// Free memory in MB, if reported.
         free_memory_mb: Option<u64>,
     },
-    /// The leader takes a node out of service.
+    /// The leader sets a node DOWN.
     NodeDown {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// Why.
+        /// The cause, which selects the node's reason.
         cause: DownCause,
     },
     /// An operator changes a node.
     UpdateNode {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// Who.
+        /// The requesting user.
         by: Actor,
-        /// What.
+        /// The fields to update.
         changes: Box<NodeChanges>,
     },
     /// An operator changes or creates a partition.
     UpdatePartition {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Who.
+        /// The requesting user.
         by: Actor,
         /// Create it rather than change it.
         create: bool,
-        /// The partition as it shall be.
+        /// The complete new definition.
         partition: Box<PartitionConf>,
     },
     /// An operator deletes a partition.
     DeletePartition {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Who.
+        /// The requesting user.
         by: Actor,
-        /// Which.
+        /// Partition name.
         partition: PartitionName,
     },
-    /// Jobs that ended long ago, and old request keys, may be forgotten.
+    /// Purges jobs that finished `MinJobAge` ago, and expired request keys.
     Purge {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
     },
-    /// The leader saw that a running attempt is due the signal that announces its end.
+    /// A running attempt's `--signal` warning is due.
     Warn {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
     },
-    /// Tasks of a job array are changed, requeued or signalled.
+    /// Updates, requeues, signals or suspends tasks of a job array.
     OfTasks {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
         /// The array.
         array: JobId,
         /// Which of its tasks; `None` is the whole array.
         tasks: Option<TaskSet>,
-        /// What.
+        /// The action to apply.
         act: TaskAct,
     },
-    /// An allocation is asked for: a job without a script, for a client that waits.
+    /// Requests an allocation for salloc or srun: a job without a batch script.
     Allocate {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Ties retries together.
+        /// Idempotency key that deduplicates retries.
         key: Option<RequestKey>,
-        /// Who asks.
+        /// The requesting user.
         by: Actor,
-        /// What.
+        /// The request.
         spec: Box<JobSpec>,
         /// Where the client listens.
         client: Box<AllocClient>,
     },
-    /// The client of an allocation gives it back.
+    /// The client releases its allocation.
     AllocationOver {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// The status the client ends with, as `wait` gives it.
+        /// The client's wait status.
         status: u32,
     },
-    /// The client of an allocation was told, or cannot be.
+    /// An allocation notice was delivered, or is undeliverable.
     NewsTold {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// What.
+        /// The notice.
         news: AllocationNotice,
     },
-    /// A step is asked for.
+    /// Creates a step.
     CreateStep {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// Ties retries together.
+        /// Idempotency key that deduplicates retries.
         key: Option<RequestKey>,
-        /// What.
+        /// The request.
         spec: Box<StepSpec>,
     },
-    /// Nothing is left of a step on some of its nodes.
+    /// A step completed on a range of its nodes.
     StepPartEnded {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The step.
+        /// Step ID.
         step: u32,
-        /// The first and the last of the nodes, counted within the step.
+        /// Inclusive range of node indexes within the step.
         range: (u32, u32),
-        /// The highest status of its tasks there, as `wait` gives it.
+        /// The highest wait status of the tasks on those nodes.
         status: u32,
     },
-    /// A step is signalled.
+    /// Signals a step.
     SignalStep {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The step.
+        /// Step ID.
         step: u32,
-        /// The signal.
+        /// Signal number.
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
     },
-    /// A signal was handed to a step's nodes.
+    /// A signal was delivered to a step's nodes.
     StepSignalDelivered {
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The step.
+        /// Step ID.
         step: u32,
-        /// Which of its signals.
+        /// Sequence number of the signal.
         sequence: u32,
     },
-    /// The leader saw a step pass its time limit.
+    /// A step passed its time limit.
     StepTimeLimitReached {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The step.
+        /// Step ID.
         step: u32,
     },
-    /// A job is suspended, or goes on.
+    /// Suspends or resumes a job.
     Suspend {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Let it go on.
+        /// Resume instead of suspend.
         resume: bool,
     },
-    /// A node has stopped what it has of an attempt, or lets it go on.
+    /// A node confirmed a suspend or resume order.
     SuspensionTold {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// Which of the attempt's orders to suspend or go on.
+        /// Sequence number of the order.
         sequence: u32,
     },
-    /// Jobs go before the others of their user.
+    /// Moves jobs ahead of their user's other jobs (`scontrol top`).
     Top {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Which, the first one first.
+        /// The jobs, highest priority first.
         jobs: Vec<JobId>,
     },
-    /// A reservation is made or changed.
+    /// Creates or updates a reservation.
     PutReservation {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Make it rather than change it.
+        /// Create instead of update.
         create: bool,
-        /// The reservation as it shall be.
+        /// The complete new definition.
         reservation: Box<crate::Reservation>,
     },
-    /// A reservation is deleted.
+    /// Deletes a reservation.
     DeleteReservation {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Which.
+        /// Reservation name.
         name: String,
     },
-    /// The leader saw the time of a reservation pass.
+    /// A reservation reached its end time.
     ReservationOver {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Reservation name.
         name: String,
     },
-    /// Jobs that run make room for one that waits: all of them or, where one no longer has to, none.
+    /// Preempts running jobs for a pending one. If any victim is no longer preemptable, none is
+    /// preempted.
     Preempt {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job that waits.
+        /// The pending job.
         job: JobId,
         /// Its attempt.
         attempt: AttemptId,
-        /// Where it is to start.
+        /// The partition it will start in.
         partition: PartitionName,
-        /// Who makes room.
+        /// The attempts to preempt.
         victims: Vec<(JobId, AttemptId)>,
     },
-    /// A heterogeneous job is submitted, or asked for by a client that waits.
+    /// Submits a hetjob, as a batch job or an allocation.
     SubmitHet {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Ties retries together.
+        /// Idempotency key that deduplicates retries.
         key: Option<RequestKey>,
-        /// Who submits.
+        /// The requesting user.
         by: Actor,
-        /// What, component by component; only the first may have a batch script.
+        /// One spec per component; only the first may have a batch script.
         specs: Vec<JobSpec>,
-        /// Where a client that waits listens.
+        /// Where the client listens; `None` for a batch job.
         client: Option<Box<AllocClient>>,
     },
-    /// All components of a heterogeneous job are changed, requeued, signalled or suspended.
+    /// Updates, requeues, signals or suspends all components of a hetjob.
     OfHet {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
         /// The first component.
         leader: JobId,
-        /// What.
+        /// The action to apply.
         act: TaskAct,
     },
-    /// Steps of a job get another time limit.
+    /// Changes the time limit of a job's steps.
     UpdateStep {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// Which; `None` for all that run.
+        /// Step ID; `None` for all running steps.
         step: Option<u32>,
         /// The limit, counted from each step's start.
         time_limit: Limit,
     },
-    /// The leader saw an attempt pass a mark of its time limit that its user wants to hear of.
+    /// An attempt passed a time limit threshold that triggers mail (`--mail-type=TIME_LIMIT*`).
     MarkPassed {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
     },
-    /// A letter was handed to `MailProg`.
+    /// `MailProg` was run for a mail event.
     MailSent {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// What it told of.
+        /// One of [`crate::mail_types`].
         kind: u16,
-        /// When it was written.
+        /// When the mail was queued.
         written: Time,
     },
-    /// Event triggers are set, cleared, judged or done.
+    /// Sets, clears, evaluates or completes event triggers.
     OfTriggers {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// What.
+        /// The action to apply.
         act: Box<crate::TriggerAct>,
     },
-    /// A user's crontab is replaced, with all its jobs.
+    /// Replaces a user's crontab and all its jobs.
     SetCrontab {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Whose it is.
+        /// The crontab's owner.
         uid: u32,
-        /// Its text; `None` takes it away.
+        /// The new text; `None` removes the crontab.
         text: Option<String>,
         /// Its jobs, in the order of their lines.
         specs: Vec<JobSpec>,
     },
     /// A stage of a job's burst buffer begins or has ended.
     OfBurst {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// What.
+        /// The action to apply.
         act: Box<crate::BurstAct>,
     },
-    /// A reservation has been idle for too long, or gets other nodes.
+    /// Re-evaluates a reservation: purges it if idle for too long, or replaces nodes.
     JudgeReservation {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Reservation name.
         name: String,
     },
-    /// A node is to restart once its jobs have ended.
+    /// Requests a reboot of a node once it is idle.
     Reboot {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Node name.
         node: NodeName,
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// It takes no new jobs until then.
+        /// Drain the node until it reboots.
         asap: bool,
-        /// Its state afterwards, one of [`crate::next_states`]; `None` for what it was.
+        /// State after the reboot, from [`crate::next_states`]; `None` keeps the state.
         next_state: Option<u32>,
-        /// Why.
+        /// The reason to set on the node.
         reason: Option<String>,
     },
-    /// The leader saw that something is due of nodes' power.
+    /// A power state transition is due for some nodes.
     Power {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// What.
+        /// The transition.
         step: PowerStep,
-        /// Which.
+        /// The affected nodes.
         nodes: Vec<NodeName>,
     },
-    /// A program of the site about nodes was run.
+    /// A power saving or reboot program was run.
     PowerTold {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// The program.
         program: PowerProgram,
-        /// Since when it was due.
+        /// When it became due.
         since: Time,
         /// The nodes.
         nodes: Vec<NodeName>,
     },
-    /// Nodes are made that no configuration names.
+    /// Creates dynamic nodes.
     CreateNodes {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// The affected nodes.
         nodes: Vec<crate::NodeConf>,
     },
-    /// Such a node is taken away.
+    /// Deletes a dynamic node.
     DeleteNode {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Which.
+        /// Node name.
         node: NodeName,
     },
-    /// Jobs that share CPUs change turns, and those that made room go on.
+    /// Rotates gang time slices and resumes jobs suspended by preemption.
     TakeTurns {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Who stops.
+        /// Attempts to suspend.
         stop: Vec<(JobId, AttemptId)>,
-        /// Who goes on.
+        /// Attempts to resume.
         go: Vec<(JobId, AttemptId)>,
     },
-    /// A controller has run a program of the site about a job.
+    /// `PrologSlurmctld` or `EpilogSlurmctld` finished.
     ProgramRan {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// Which.
+        /// The program.
         program: crate::JobProgram,
-        /// It ended with an error, or took too long.
+        /// It failed or timed out.
         failed: bool,
     },
-    /// A node is ready for an attempt, or could not be made so.
+    /// A node finished or failed an attempt's prolog.
     NodePrepared {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
-        /// The node.
+        /// Node name.
         node: NodeName,
-        /// Slurm's error; 0 where it is ready.
+        /// Slurm errno; 0 on success.
         errno: u32,
     },
-    /// The leader has heard nothing of the client of an allocation for too long.
+    /// The client of an allocation stopped responding.
     ClientSilent {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// The job.
+        /// Job ID.
         job: JobId,
-        /// The attempt.
+        /// Attempt ID.
         attempt: AttemptId,
     },
-    /// An administrator sets something of the running cluster by hand.
+    /// Sets a runtime override, such as the log level.
     Tune {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// What.
+        /// The override.
         tune: crate::Tune,
     },
-    /// Nodes have told what energy they use.
+    /// Nodes reported their energy use.
     EnergyUsed {
-        /// When.
+        /// Timestamp assigned by the leader.
         at: Time,
-        /// Of each.
+        /// One reading per node.
         readings: Vec<(NodeName, crate::PowerUse)>,
     },
 }
 
-/// What is done to tasks of an array.
+/// An action on array tasks or hetjob components.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskAct {
-    /// Changed, held or released.
+    /// Update, hold or release.
     Update(Box<JobChanges>),
-    /// Queued to run again.
+    /// Requeue.
     Requeue(RequeueFlags),
-    /// Signalled; SIGKILL without flags ends them.
+    /// Signal; SIGKILL without flags cancels.
     Kill {
-        /// The signal.
+        /// Signal number.
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
     },
-    /// Suspended, or allowed to go on.
+    /// Suspend or resume.
     Suspend {
-        /// Let them go on.
+        /// Resume instead of suspend.
         resume: bool,
     },
 }

@@ -1,20 +1,20 @@
-//! What commands answer, and what they change.
+//! Replies and events produced by commands.
 
 use flurm_base::{AttemptId, JobId};
 use serde::{Deserialize, Serialize};
 
 use crate::{NodeName, PartitionName, Refusal, TaskSet};
 
-/// What became of some tasks of an array.
+/// The result of an action on some tasks of an array.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskOutcome {
     /// The tasks.
     pub tasks: TaskSet,
-    /// Why not; `None` where it was done.
+    /// `None` on success.
     pub refusal: Option<Refusal>,
 }
 
-/// Why a start was not done.
+/// Why a start was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StartRefusal {
     /// The job is gone, not pending, held, before its begin time, or another attempt is current.
@@ -23,116 +23,116 @@ pub enum StartRefusal {
     Partition,
     /// A node is gone, not usable, or not in the partition.
     Node,
-    /// A node has not enough left.
+    /// A node has too few free resources.
     Resources,
-    /// The placement is not one the job could have: too few CPUs, or a node twice.
+    /// The placement does not match the request: too few CPUs or a duplicate node, for example.
     Shape,
-    /// A licence is not free.
+    /// A license is unavailable.
     Licenses,
 }
 
-/// The answer to a command.
+/// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done.
+    /// Success.
     Done,
     /// A job was accepted.
     Submitted {
-        /// Its number.
+        /// Job ID.
         job: JobId,
         /// The first attempt.
         attempt: AttemptId,
         /// The same request had been accepted earlier: nothing was changed.
         repeated: bool,
     },
-    /// Decisions were taken over.
+    /// A scheduling pass was applied.
     Scheduled {
         /// Jobs that started.
         started: Vec<JobId>,
-        /// Starts that no longer held.
+        /// Starts that were no longer valid.
         refused: Vec<(JobId, StartRefusal)>,
     },
     /// A node is registered.
     Registered {
-        /// Attempts it has that nobody wants: to be terminated there.
+        /// Reported attempts that are not allocated to the node and must be terminated.
         orphans: Vec<(JobId, AttemptId)>,
     },
-    /// A late or repeated report: nothing was changed, and there is no reason to repeat it.
+    /// A late or duplicate report: nothing changed, and it need not be retried.
     Stale,
-    /// Not done.
+    /// The command was refused.
     Refused(Refusal),
-    /// What became of the tasks of an array.
+    /// Per-task results of an action on an array.
     Tasks {
         /// The array.
         array: JobId,
         /// In order of the tasks.
         outcomes: Vec<TaskOutcome>,
     },
-    /// A step was made.
+    /// A step was created.
     StepCreated {
         /// The job.
         job: JobId,
-        /// Its number.
+        /// Step ID.
         step: u32,
     },
-    /// A crontab was taken.
+    /// A crontab was installed.
     Crontab {
         /// Its jobs.
         jobs: Vec<JobId>,
     },
-    /// A crontab was not taken: nothing was changed.
+    /// A crontab was refused; nothing changed.
     CrontabRefused {
-        /// The first and the last line of the job that cannot be.
+        /// First and last line of the invalid entry.
         lines: (u32, u32),
-        /// Why.
+        /// The refusal of that entry.
         refusal: Refusal,
     },
 }
 
-/// What changed. Whoever waits is told; the state itself says what to do.
+/// A change notification. Events only wake observers, which read the details from the state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
-    /// The configuration.
+    /// The configuration changed.
     Configured,
-    /// A job exists.
+    /// A job was submitted.
     JobSubmitted(JobId),
     /// A job's fields changed.
     JobChanged(JobId),
-    /// An attempt has resources.
+    /// An attempt was allocated resources.
     JobStarted(JobId, AttemptId),
-    /// An attempt is over and its nodes clean up.
+    /// An attempt ended and its nodes are cleaning up.
     JobEnding(JobId, AttemptId),
-    /// A job has ended and nothing of it is left.
+    /// A job ended and all its nodes have cleaned up.
     JobEnded(JobId, AttemptId),
-    /// A job waits again, with this new attempt.
+    /// A job is pending again, with this new attempt.
     JobRequeued(JobId, AttemptId),
-    /// A job is forgotten.
+    /// A job was purged.
     JobPurged(JobId),
     /// A node changed.
     NodeChanged(NodeName),
-    /// A node is forgotten.
+    /// A node was removed.
     NodeRemoved(NodeName),
     /// A partition changed.
     PartitionChanged(PartitionName),
-    /// A partition is gone.
+    /// A partition was removed.
     PartitionRemoved(PartitionName),
-    /// Nothing is left of a step.
+    /// A step completed on all its nodes.
     StepEnded(JobId, u32),
-    /// A step was made, changed, or lost a part.
+    /// A step was created, changed, or completed on some nodes.
     StepChanged(JobId, u32),
     /// An attempt was suspended.
     JobSuspended(JobId, AttemptId),
-    /// An attempt goes on after it was suspended.
+    /// An attempt was resumed.
     JobResumed(JobId, AttemptId),
-    /// Nothing is left of a job's burst buffer.
+    /// A job's burst buffer was torn down.
     BurstOver(JobId),
 }
 
-/// What a command did.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer.
+    /// The reply for the proposer.
     pub reply: Reply,
-    /// What changed, in order.
+    /// The changes, in order and without duplicates.
     pub events: Vec<Event>,
 }

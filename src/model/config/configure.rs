@@ -1,9 +1,9 @@
-//! Configuration: nodes and partitions appear, change and vanish under live jobs.
+//! Reconfiguration: adding, changing and removing nodes and partitions while jobs exist.
 //!
-//! Idempotent: what was changed by hand since stays changed unless the configuration itself says
-//! something new, or an operator asks for it anew. What vanished under a waiting job makes it a held job
-//! with a reason; a node that vanished under a live attempt stays in the table, out of service, until its
-//! end is confirmed.
+//! Applying a configuration is idempotent. Runtime changes survive unless the entry changed in the
+//! configuration or an operator requested the reconfiguration. A pending job that loses its
+//! partition or a required node is held. A removed node stays in the table, DOWN, until its
+//! attempts are confirmed terminated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::{
     NodeFlags, NodeName, Partition, PartitionConf, PartitionName, Reason, Refusal, Reply,
 };
 
-/// How many ended jobs one purge forgets.
+/// Maximum number of jobs removed by one purge.
 pub(crate) const PURGE_MAX: usize = 10_000;
 
 impl Cluster {
@@ -33,7 +33,7 @@ impl Cluster {
         if config.by_order {
             self.undo_changes();
         }
-        self.obey_tuning();
+        self.apply_tuning();
         self.configure_nodes(at, &config.nodes, events);
         self.place_nodes();
         self.configure_partitions(&config.partitions, events);
@@ -51,8 +51,8 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Takes back what was set by hand, what operators changed of nodes' features, and of partitions but
-    /// for what `ReconfigFlags` keeps (scontrol(1), slurm.conf(5)).
+    /// Reverts runtime overrides, node feature updates, and the partition updates that
+    /// `ReconfigFlags` does not keep (scontrol(1), slurm.conf(5)).
     fn undo_changes(&mut self) {
         self.tuning = crate::Tuning::default();
         for node in self.nodes.values_mut() {
@@ -75,7 +75,7 @@ impl Cluster {
 
     fn configure_nodes(&mut self, at: Time, confs: &[NodeConf], events: &mut Events) {
         let named: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
-        let gone: Vec<NodeName> = self.unnamed(&named);
+        let gone: Vec<NodeName> = self.unconfigured(&named);
         for name in gone {
             if self.is_vacant(&name) {
                 self.nodes.remove(&name);
@@ -95,7 +95,7 @@ impl Cluster {
             });
         }
         for (index, conf) in confs.iter().enumerate() {
-            let index = u32::try_from(index).expect("a configuration has fewer nodes");
+            let index = u32::try_from(index).expect("the node count fits in u32");
             let used = self.node_use(&conf.name);
             match self.nodes.get_mut(&conf.name) {
                 Some(node) => {
@@ -114,15 +114,15 @@ impl Cluster {
         }
     }
 
-    /// Nodes that are not configured any more. Those that were made while the cluster runs come after
-    /// the configured ones.
-    fn unnamed(&mut self, named: &BTreeSet<&NodeName>) -> Vec<NodeName> {
-        let unnamed = self.nodes.values_mut().filter(|node| !named.contains(&node.conf.name));
-        let (made, gone): (Vec<&mut Node>, Vec<&mut Node>) =
-            unnamed.partition(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
+    /// Returns the static nodes missing from `named`, and renumbers dynamic nodes to follow the
+    /// configured ones.
+    fn unconfigured(&mut self, named: &BTreeSet<&NodeName>) -> Vec<NodeName> {
+        let unconfigured = self.nodes.values_mut().filter(|node| !named.contains(&node.conf.name));
+        let (dynamic, gone): (Vec<&mut Node>, Vec<&mut Node>) =
+            unconfigured.partition(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
         let first = u32::try_from(named.len()).unwrap_or(u32::MAX);
         let gone = gone.into_iter().map(|node| node.conf.name.clone()).collect();
-        for (index, node) in (first..).zip(made) {
+        for (index, node) in (first..).zip(dynamic) {
             node.index = index;
         }
         gone
@@ -131,7 +131,7 @@ impl Cluster {
     fn configure_partitions(&mut self, confs: &[PartitionConf], events: &mut Events) {
         let mut kept: BTreeMap<PartitionName, Partition> = BTreeMap::new();
         for (index, conf) in confs.iter().enumerate() {
-            let index = u32::try_from(index).expect("a configuration has fewer partitions");
+            let index = u32::try_from(index).expect("the partition count fits in u32");
             let earlier = self.partitions.remove(&conf.name);
             let changed = earlier.filter(|old| !old.by_hand && old.configured == *conf);
             let now = changed.map_or_else(|| Arc::new(conf.clone()), |old| old.conf);
@@ -162,23 +162,23 @@ impl Cluster {
         }
     }
 
-    /// Waiting jobs that ask for what no longer exists are held with a reason.
+    /// Holds pending jobs whose partitions or required nodes no longer exist.
     pub(crate) fn hold_homeless(&mut self, at: Time, events: &mut Events) {
-        let mut homeless: Vec<(JobId, Reason, String)> = Vec::new();
+        let mut unrunnable: Vec<(JobId, Reason, String)> = Vec::new();
         for job in self.pending() {
             let gone = |name: &&PartitionName| !self.partitions.contains_key(*name);
             if job.partitions.iter().all(|name| gone(&name)) {
                 let text = format!("partition {} was removed", job.partition);
-                homeless.push((job.id, Reason::FailDownPartition, text));
+                unrunnable.push((job.id, Reason::FailDownPartition, text));
                 continue;
             }
             let lost = |name: &&NodeName| self.nodes.get(*name).is_none_or(|node| node.removed);
             if let Some(name) = job.spec.nodes_required.iter().find(lost) {
                 let text = format!("node {name} was removed");
-                homeless.push((job.id, Reason::BadConstraints, text));
+                unrunnable.push((job.id, Reason::BadConstraints, text));
             }
         }
-        for (id, reason, text) in homeless {
+        for (id, reason, text) in unrunnable {
             if self.jobs[&id].reason == reason && self.jobs[&id].reason_text == text {
                 continue;
             }
@@ -188,8 +188,8 @@ impl Cluster {
         }
     }
 
-    /// A node that left the configuration is forgotten once nothing of any job is there.
-    pub(crate) fn forget_removed_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    /// Deletes a node that was removed from the configuration, once it has no jobs.
+    pub(crate) fn purge_removed_node(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         let removed = self.nodes.get(name).is_some_and(|node| node.removed);
         if removed && self.is_vacant(name) {
             self.nodes.remove(name);
@@ -212,12 +212,11 @@ impl Cluster {
     ) -> Outcome {
         let known = self.partitions.contains_key(&conf.name);
         if conf.name.is_empty() || known == create {
-            let text =
-                if known { "there is such a partition" } else { "there is no such partition" };
+            let text = if known { "partition already exists" } else { "no such partition" };
             return Err(Refusal::new(Errno::InvalidPartitionName, text));
         }
         if let Some(name) = conf.nodes.iter().find(|name| !self.nodes.contains_key(*name)) {
-            return Err(Refusal::new(Errno::InvalidNodeName, format!("there is no node {name}")));
+            return Err(Refusal::new(Errno::InvalidNodeName, format!("unknown node {name}")));
         }
         if conf.is_default {
             for partition in self.partitions.values_mut() {
@@ -250,7 +249,7 @@ impl Cluster {
         if !self.partitions.contains_key(name) {
             return Err(Refusal::from(Errno::InvalidPartitionName));
         }
-        // A job that ended and is only tidied up does not keep it (source: `partition_in_use`).
+        // A completing job does not block deletion (`partition_in_use`).
         let uses = |job: &crate::Job| {
             let live = !job.base.is_terminal();
             live && (job.partition == *name || job.partitions.contains(name))
@@ -266,14 +265,14 @@ impl Cluster {
     }
 
     pub(crate) fn purge(&mut self, at: Time, events: &mut Events) -> Reply {
-        self.forget_requests(at);
-        self.forget_faded(at);
+        self.purge_requests(at);
+        self.purge_decayed_usage(at);
         let age = self.settings.job_age_min;
         if age.0 == 0 {
             return Reply::Done;
         }
         let due = self.index.finished.iter().take_while(|(ended, _)| *ended + age <= at);
-        let due = due.map(|(_, id)| *id).filter(|id| self.may_forget(*id));
+        let due = due.map(|(_, id)| *id).filter(|id| self.may_purge(*id));
         let ids: Vec<JobId> = due.take(PURGE_MAX).collect();
         for id in ids {
             self.remove_job(at, id);
@@ -328,7 +327,7 @@ pub(crate) fn new_node(at: Time, conf: &NodeConf, index: u32) -> Node {
         InitialState::Drain => (NodeBase::Unknown, NodeFlags::DRAIN),
         InitialState::Fail => (NodeBase::Unknown, NodeFlags::FAIL),
         InitialState::Future => (NodeBase::Future, 0),
-        // There once it is powered up.
+        // A cloud node starts powered down.
         InitialState::Cloud => (NodeBase::Up, NodeFlags::CLOUD | NodeFlags::POWERED_DOWN),
     };
     Node {
@@ -357,7 +356,7 @@ pub(crate) fn new_node(at: Time, conf: &NodeConf, index: u32) -> Node {
     }
 }
 
-/// The cluster's number in attempts' ids, 2 to 4095 as in Slurm: a digest (FNV-1a) of its name.
+/// The cluster ID for attempt IDs: an FNV-1a hash of the name, in 2 to 4095 as in Slurm.
 fn cluster_id_of(name: &str) -> u16 {
     u16::try_from(fnv1a(name.bytes()) % 4_094).expect("a remainder of 4094 fits") + 2
 }

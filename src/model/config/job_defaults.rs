@@ -1,9 +1,9 @@
-//! What jobs with GPUs get that do not say (slurm.conf(5), `DefCpuPerGPU`, `DefMemPerGPU`; scontrol(1),
-//! `JobDefaults` of a partition).
+//! Default CPUs and memory per GPU (slurm.conf(5), `DefCpuPerGPU`, `DefMemPerGPU`; scontrol(1),
+//! `JobDefaults`).
 
 use crate::{Cluster, GresRequest, JobSpec, PartitionConf};
 
-/// Slurm's name of the resource that these defaults are about.
+/// The GRES that these defaults apply to.
 const GPU: &str = "gpu";
 
 /// Defaults for jobs with GPUs.
@@ -16,7 +16,7 @@ pub struct JobDefaults {
 }
 
 impl JobDefaults {
-    /// Reads `DefCpuPerGPU=2,DefMemPerGPU=1000`; names in any case (`job_defaults_list`).
+    /// Parses `DefCpuPerGPU=2,DefMemPerGPU=1000`, ignoring case (`job_defaults_list`).
     pub fn parse(text: &str) -> Option<Self> {
         let mut defaults = Self::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
@@ -31,7 +31,7 @@ impl JobDefaults {
         Some(defaults)
     }
 
-    /// The same as text; `None` where there are none.
+    /// The inverse of [`Self::parse`]; `None` if no default is set.
     pub fn text(&self) -> Option<String> {
         let part = |name: &str, value: Option<u64>| value.map(|value| format!("{name}={value}"));
         let parts =
@@ -46,9 +46,9 @@ impl JobDefaults {
 }
 
 impl Cluster {
-    /// Gives a job with GPUs what it does not ask for itself: what its partition says, or the cluster
-    /// (`gres_select_util_job_set_defs`).
-    pub(crate) fn settle_gpu_defaults(&self, spec: &mut JobSpec, conf: &PartitionConf) {
+    /// Fills in a GPU job's unset CPUs and memory from the partition's defaults, or else the
+    /// cluster's (`gres_select_util_job_set_defs`).
+    pub(crate) fn apply_gpu_defaults(&self, spec: &mut JobSpec, conf: &PartitionConf) {
         let own = JobDefaults::of(conf.job_defaults.as_ref());
         let all = JobDefaults::of(self.settings.job_defaults.as_ref());
         let cpus = own.cpus_per_gpu.or(all.cpus_per_gpu);
@@ -56,8 +56,8 @@ impl Cluster {
         if cpus.is_none() && memory_mb.is_none() {
             return;
         }
-        let wishes = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
-        if !wishes.iter().any(|wish| wish.name == GPU) {
+        let requested = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
+        if !requested.iter().any(|request| request.name == GPU) {
             return;
         }
         let requests = &mut spec.requests;

@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Limit, Memory, NodeName, PartitionName};
 
-/// Whether a partition takes and starts jobs. Slurm's numbers in `number`.
+/// Whether a partition accepts and starts jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartitionState {
-    /// Takes and starts jobs.
+    /// Accepts and starts jobs.
     #[default]
     Up,
-    /// Takes jobs, starts none.
+    /// Accepts jobs but starts none.
     Down,
-    /// Takes none, starts those it has.
+    /// Starts queued jobs but accepts none.
     Drain,
-    /// Neither.
+    /// Neither accepts nor starts jobs.
     Inactive,
 }
 
 impl PartitionState {
-    /// Slurm's number.
+    /// The numeric value in Slurm's protocol.
     pub const fn number(self) -> u16 {
         match self {
             Self::Up => 3,
@@ -31,7 +31,7 @@ impl PartitionState {
         }
     }
 
-    /// Whether it takes new jobs.
+    /// Whether it accepts new jobs.
     pub const fn takes(self) -> bool {
         matches!(self, Self::Up | Self::Down)
     }
@@ -56,7 +56,7 @@ pub enum OverSubscribe {
     Force(u16),
 }
 
-/// A partition as configured, and as changed since.
+/// The parameters of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionConf {
     /// `PartitionName`.
@@ -85,7 +85,7 @@ pub struct PartitionConf {
     pub time_max: Limit,
     /// `DefaultTime`, minutes; `None` takes `MaxTime`.
     pub time_default: Option<Limit>,
-    /// `OverTimeLimit`, minutes; `None` takes the cluster's.
+    /// `OverTimeLimit`, minutes; `None` uses the cluster's.
     pub over_time_limit: Option<Limit>,
     /// `MinNodes`.
     pub nodes_min: u32,
@@ -93,9 +93,9 @@ pub struct PartitionConf {
     pub nodes_max: Limit,
     /// `MaxCPUsPerNode`.
     pub cpus_per_node_max: Limit,
-    /// `DefMemPerCPU`, `DefMemPerNode`; `None` takes the cluster's.
+    /// `DefMemPerCPU`, `DefMemPerNode`; `None` uses the cluster's.
     pub memory_default: Option<Memory>,
-    /// `MaxMemPerCPU`, `MaxMemPerNode`; `None` takes the cluster's.
+    /// `MaxMemPerCPU`, `MaxMemPerNode`; `None` uses the cluster's.
     pub memory_max: Option<Memory>,
     /// `PriorityTier`: higher tiers are served first.
     pub priority_tier: u16,
@@ -105,7 +105,7 @@ pub struct PartitionConf {
     pub over_subscribe: OverSubscribe,
     /// `GraceTime`, seconds.
     pub grace_time_s: u32,
-    /// `PreemptMode`, Slurm's number; `None` takes the cluster's.
+    /// `PreemptMode`, Slurm's number; `None` uses the cluster's.
     pub preempt_mode: Option<u16>,
     /// `AllowAccounts`; empty allows all.
     pub allow_accounts: Vec<String>,
@@ -127,7 +127,7 @@ pub struct PartitionConf {
     pub billing_weights: Option<String>,
     /// `JobDefaults`.
     pub job_defaults: Option<String>,
-    /// `CpuBind`: how tasks are bound that do not say, as Slurm's bits; 0 leaves it to the cluster.
+    /// `CpuBind`: default task binding as Slurm's bits; 0 uses the cluster's.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cpu_bind: u32,
     /// `SuspendTime` of its nodes, seconds.
@@ -148,7 +148,8 @@ pub struct PartitionConf {
 }
 
 impl PartitionConf {
-    /// How many jobs may have the same CPUs where this one runs (slurm.conf(5), `OverSubscribe`).
+    /// The oversubscription factor for a job: how many jobs may share each of its CPUs
+    /// (slurm.conf(5), `OverSubscribe`).
     pub fn rows(&self, spec: &crate::JobSpec) -> u16 {
         match self.over_subscribe {
             OverSubscribe::Force(rows) => rows.max(1),
@@ -159,7 +160,7 @@ impl PartitionConf {
         }
     }
 
-    /// The most jobs that may have the same CPUs of its nodes.
+    /// The highest oversubscription factor for any job in the partition.
     pub fn rows_max(&self) -> u16 {
         match self.over_subscribe {
             OverSubscribe::Force(rows) | OverSubscribe::Yes(rows) => rows.max(1),
@@ -215,15 +216,15 @@ impl Default for PartitionConf {
     }
 }
 
-/// A partition and everything the cluster knows of it.
+/// The state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
-    /// As configured, with later changes by hand.
+    /// Current parameters, including runtime updates.
     pub conf: Arc<PartitionConf>,
-    /// As last configured: tells a reconfiguration what was changed by hand.
+    /// Parameters as last configured, to detect changes on reconfiguration.
     pub configured: PartitionConf,
-    /// Place in the configuration.
+    /// Position in the configuration.
     pub index: u32,
-    /// Created by hand: a reconfiguration that does not name it keeps it.
+    /// Created with scontrol; kept by a configuration that does not list it.
     pub by_hand: bool,
 }

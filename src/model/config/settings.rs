@@ -8,7 +8,7 @@ use crate::{Accounting, Limit, Memory, Multifactor, NodeConf, PartitionConf, Pre
 /// `EnforcePartLimits`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnforcePartLimits {
-    /// A job over a partition's limits waits.
+    /// A job that exceeds a partition's limits stays pending.
     #[default]
     No,
     /// It is refused unless one partition's limits allow it.
@@ -17,16 +17,16 @@ pub enum EnforcePartLimits {
     All,
 }
 
-/// What the planner hands out, `SelectType` and `SelectTypeParameters`.
+/// Consumable resources: `SelectType` and `SelectTypeParameters`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Select {
-    /// The smallest part of a node that a job can have.
+    /// The unit of CPU allocation.
     pub unit: SelectUnit,
-    /// Whether memory is handed out too.
+    /// Whether memory is a consumable resource.
     pub memory: bool,
 }
 
-/// The smallest part of a node that a job can have.
+/// The unit of CPU allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SelectUnit {
     /// Whole nodes: `select/linear`.
@@ -45,7 +45,7 @@ pub enum ReturnToService {
     /// An operator must resume a DOWN node.
     #[default]
     ByHand,
-    /// A node that is DOWN for silence returns when it registers.
+    /// A node set DOWN for not responding returns when it registers.
     AfterSilence,
     /// Any DOWN node returns when it registers.
     Always,
@@ -64,7 +64,7 @@ pub struct Settings {
     pub job_id_max: u32,
     /// `MaxJobCount`.
     pub job_count_max: u32,
-    /// `MinJobAge`: how long an ended job is shown; zero keeps it.
+    /// `MinJobAge`: how long a finished job is kept; zero disables purging.
     pub job_age_min: Span,
     /// `EnforcePartLimits`.
     pub enforce_part_limits: EnforcePartLimits,
@@ -80,12 +80,12 @@ pub struct Settings {
     pub return_to_service: ReturnToService,
     /// `SelectType`.
     pub select: Select,
-    /// `SlurmdParameters=config_overrides`: the configuration outranks what nodes report.
+    /// `SlurmdParameters=config_overrides`: the configuration overrides reported hardware.
     pub config_overrides: bool,
     /// Launch failures in a row after which a job is held (`max_batch_requeue`).
     pub batch_requeue_max: u16,
-    /// `MaxArraySize`: array tasks are numbered below it; 0 takes no arrays. `None` where an older
-    /// log did not say: Slurm's 1001.
+    /// `MaxArraySize`: exclusive upper bound of task IDs; 0 disables arrays. `None` (older formats)
+    /// means Slurm's default of 1001.
     #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
     pub array_size_max: Option<u32>,
     /// `SchedulerParameters=max_array_tasks`.
@@ -100,12 +100,11 @@ pub struct Settings {
     /// `Licenses`: names and counts.
     #[serde(deserialize_with = "crate::codec::since::<8, _, _>")]
     pub licenses: Vec<(String, u32)>,
-    /// For how many waiting jobs a start is planned ahead, `SchedulerParameters=bf_max_job_test`.
-    /// Zero under `SchedulerType=sched/builtin`: jobs start in their order only.
+    /// `SchedulerParameters=bf_max_job_test`: pending jobs that backfill plans for. Zero with
+    /// `SchedulerType=sched/builtin`, which starts jobs strictly in order.
     #[serde(deserialize_with = "crate::codec::since::<10, _, _>")]
     pub jobs_planned_max: u32,
-    /// How jobs are weighed; `None` under `PriorityType=priority/basic`: each one comes after those
-    /// before it.
+    /// Multifactor priority settings; `None` with `PriorityType=priority/basic` (FIFO).
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub priority: Option<Multifactor>,
     /// Accounts and limits.
@@ -120,26 +119,25 @@ pub struct Settings {
     /// `MaxTasksPerNode`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub tasks_per_node_max: Option<u32>,
-    /// What jobs with GPUs get that do not say, as `JobDefaults` of a partition.
+    /// `DefCpuPerGPU` and `DefMemPerGPU`, in the format of a partition's `JobDefaults`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub job_defaults: Option<String>,
-    /// `RequeueExit`: exit codes after which a batch job is queued again.
+    /// `RequeueExit`: exit codes that requeue a batch job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub requeue_exit: BitSet,
-    /// `RequeueExitHold`: the same, and held.
+    /// `RequeueExitHold`: exit codes that requeue and hold a batch job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub requeue_exit_hold: BitSet,
-    /// `CR_CORE_DEFAULT_DIST_BLOCK`: a job that does not say how its cores spread gets one socket
-    /// after the other.
+    /// `CR_CORE_DEFAULT_DIST_BLOCK`: by default, fill one socket before using the next.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cores_in_blocks: bool,
-    /// Who makes room for whom.
+    /// Preemption settings.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub preemption: Preemption,
-    /// `MailDomain`: where users without an address of their own get mail.
+    /// `MailDomain`: appended to recipients without a domain.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub mail_domain: Option<String>,
-    /// `ScronParameters=enable`: users have crontabs.
+    /// `ScronParameters=enable`: scrontab is enabled.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub crontabs: bool,
     /// `ScronParameters=explicit_scancel`: jobs of crontabs are cancelled with `--cron` only.
@@ -148,40 +146,40 @@ pub struct Settings {
     /// `SlurmctldParameters=allow_user_triggers`: everybody may set event triggers.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub user_triggers: bool,
-    /// Labels by which jobs keep each other off.
+    /// Multi-category security (MCS) settings.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub mcs: crate::McsRules,
     /// `BurstBufferType=burst_buffer/lua`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub burst: Option<BurstRules>,
-    /// Local time, by which crontabs and weekdays go.
+    /// The local time zone, for crontabs and calendar rules.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub zone: flurm_base::Zone,
-    /// When nodes are powered down.
+    /// Power saving settings.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub power: crate::PowerRules,
-    /// Who replicates this state, and who did.
+    /// Current and former Raft members.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub controllers: Vec<ControllerConf>,
-    /// `MaxNodeCount`: 0 for any number.
+    /// `MaxNodeCount`; 0 means unlimited.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub nodes_max: u32,
     /// `NodeSet`s by feature: name and feature.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub node_sets: Vec<(String, String)>,
-    /// `SlurmdPort`, of nodes that have none of their own.
+    /// `SlurmdPort`: the default port of nodes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub slurmd_port: u16,
     /// `PrologSlurmctld` and `EpilogSlurmctld`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub programs: crate::ProgramRules,
-    /// How nodes are connected.
+    /// The network topology.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub topology: crate::Topology,
-    /// `AllowSpecResourcesUsage`: jobs say how many cores they leave to the system.
+    /// `AllowSpecResourcesUsage`: jobs may override core specialization.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub core_spec_by_jobs: bool,
-    /// `ResvOverRun`: how long a job may go on when its reservation is over.
+    /// `ResvOverRun`: how long a job may run past the end of its reservation.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservation_over_run: Span,
     /// `ResvProlog` and `ResvEpilog`: run when a reservation begins, and when it is over.
@@ -190,13 +188,13 @@ pub struct Settings {
     /// `ReconfigFlags`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub keep_partitions: KeepPartitions,
-    /// `MpiParams=ports=`: the first and the last port that steps may have for MPI.
+    /// `MpiParams=ports=`: inclusive range of ports that steps may reserve.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub mpi_ports: Option<(u16, u16)>,
-    /// `TaskPluginParam=OOMKillStep`: a task without memory ends its whole step.
+    /// `TaskPluginParam=OOMKillStep`: an OOM kill of one task terminates its step.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub oom_kills_step: bool,
-    /// `SelectTypeParameters=CR_ONE_TASK_PER_CORE`: a job that does not say has no two tasks on a core.
+    /// `SelectTypeParameters=CR_ONE_TASK_PER_CORE`: `--ntasks-per-core` defaults to 1.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub one_task_per_core: bool,
 }
@@ -204,36 +202,36 @@ pub struct Settings {
 /// A controller of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ControllerConf {
-    /// Its number, which never means another one.
+    /// Raft node ID; never reused.
     pub id: u64,
     /// Its name in `SlurmctldHost`.
     pub name: String,
-    /// Address and port where the others reach it.
+    /// Address and port for peer traffic.
     pub addr: String,
-    /// It was taken out of the configuration.
+    /// Whether it was removed from the configuration.
     pub left: bool,
 }
 
-/// How jobs ask for burst buffers, and what there is.
+/// Burst buffer settings (burst_buffer.conf(5)).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BurstRules {
-    /// What stands behind `#` in a script's lines about them.
+    /// `Directive`: the keyword after `#` in a batch script's burst buffer lines.
     pub directive: String,
-    /// What they are made of.
+    /// Storage pools.
     pub pools: Vec<crate::BurstPool>,
-    /// Who may have them, by name or number; nobody named means all.
+    /// `AllowUsers`, by name or UID; empty allows all.
     pub allow_users: Vec<String>,
-    /// Who may not.
+    /// `DenyUsers`.
     pub deny_users: Vec<String>,
-    /// What could not be brought in or out is not kept.
+    /// `TeardownFailure`: tear a buffer down after a staging error.
     pub tears_down_failures: bool,
-    /// Users see their own only.
+    /// `PrivateData`: users see only their own buffers.
     pub is_private: bool,
-    /// How long data may be brought in, seconds.
+    /// `StageInTimeout`, seconds.
     pub stage_in_s: u32,
-    /// How long they may be brought out, seconds.
+    /// `StageOutTimeout`, seconds.
     pub stage_out_s: u32,
-    /// How long anything else about them may take, seconds.
+    /// `OtherTimeout`, seconds.
     pub other_s: u32,
 }
 
@@ -306,13 +304,13 @@ impl Default for Settings {
     }
 }
 
-/// What a reconfiguration keeps of partitions that operators changed, `ReconfigFlags`.
+/// `ReconfigFlags`: the runtime partition updates that survive a reconfiguration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeepPartitions {
-    /// Nothing: they are as slurm.conf says.
+    /// Partitions revert to slurm.conf.
     #[default]
     Nothing,
-    /// `KeepPartState`: whether they are up.
+    /// `KeepPartState`: only the state.
     State,
     /// `KeepPartInfo`: everything.
     All,
@@ -323,11 +321,11 @@ pub enum KeepPartitions {
 pub struct Config {
     /// Settings.
     pub settings: Settings,
-    /// Nodes in their order.
+    /// Nodes in configuration order.
     pub nodes: Vec<NodeConf>,
-    /// Partitions in their order.
+    /// Partitions in configuration order.
     pub partitions: Vec<PartitionConf>,
-    /// An operator asked for it (`scontrol reconfigure`): what was changed by hand is changed back.
+    /// Requested with `scontrol reconfigure`, which reverts runtime changes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub by_order: bool,
 }

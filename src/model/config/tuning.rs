@@ -1,6 +1,5 @@
-//! What administrators set of the running cluster by hand (scontrol(1): `setdebug`, `setdebugflags`,
-//! `schedloglevel`, `fsdampeningfactor`). It holds until slurm.conf is read again by order, under every
-//! leader.
+//! Runtime overrides (scontrol(1): `setdebug`, `setdebugflags`, `schedloglevel`,
+//! `fsdampeningfactor`). They survive leader changes and last until `scontrol reconfigure`.
 
 use flurm_base::Time;
 use serde::{Deserialize, Serialize};
@@ -8,31 +7,31 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::apply::Outcome;
 use crate::{Cluster, Reply};
 
-/// What was set by hand. Nothing, at first.
+/// Runtime overrides of slurm.conf; empty by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tuning {
-    /// Instead of `SlurmctldDebug`: 0 quiet to 9 debug5.
+    /// Overrides `SlurmctldDebug`: 0 (quiet) to 9 (debug5).
     pub log_level: Option<u8>,
-    /// `DebugFlags` that were turned on, by the bits that slurm.conf's words have in the newest release.
+    /// `DebugFlags` turned on, with the bit values of the newest Slurm release.
     pub flags_on: u64,
-    /// Those that were turned off.
+    /// `DebugFlags` turned off.
     pub flags_off: u64,
-    /// Instead of `SlurmSchedLogLevel`.
+    /// Overrides `SlurmSchedLogLevel`.
     pub scheduler_log: Option<bool>,
-    /// Instead of `FairShareDampeningFactor`; at least 1.
+    /// Overrides `FairShareDampeningFactor`; at least 1.
     pub dampening: Option<u16>,
 }
 
-/// One change by hand.
+/// One change to the [`Tuning`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tune {
     /// `scontrol setdebug`.
     LogLevel(u8),
     /// `scontrol setdebugflags`.
     DebugFlags {
-        /// What to turn on.
+        /// Flags to turn on.
         on: u64,
-        /// What to turn off.
+        /// Flags to turn off.
         off: u64,
     },
     /// `scontrol schedloglevel`.
@@ -42,7 +41,7 @@ pub enum Tune {
 }
 
 impl Tuning {
-    /// With one more change.
+    /// Returns the overrides with `tune` applied.
     #[must_use]
     pub fn with(self, tune: Tune) -> Self {
         match tune {
@@ -57,27 +56,27 @@ impl Tuning {
         }
     }
 
-    /// What `DebugFlags` come to.
+    /// The effective `DebugFlags`.
     pub fn flags(&self, configured: u64) -> u64 {
         (configured | self.flags_on) & !self.flags_off
     }
 }
 
 impl Cluster {
-    /// What administrators have set by hand.
+    /// The current runtime overrides.
     pub fn tuning(&self) -> &Tuning {
         &self.tuning
     }
 
     pub(crate) fn tune(&mut self, at: Time, tune: Tune) -> Outcome {
         self.tuning = self.tuning.with(tune);
-        self.obey_tuning();
+        self.apply_tuning();
         self.updated.config = self.updated.config.max(at);
         Ok(Reply::Done)
     }
 
-    /// Puts what was set by hand in the place of what the configuration says.
-    pub(crate) fn obey_tuning(&mut self) {
+    /// Writes the overrides into the settings.
+    pub(crate) fn apply_tuning(&mut self) {
         if let (Some(factor), Some(rules)) = (self.tuning.dampening, &mut self.settings.priority) {
             rules.dampening = factor;
         }
@@ -91,7 +90,7 @@ mod tests {
     use crate::test_support::{Kit, config};
 
     #[test]
-    fn the_last_word_on_a_flag_counts() {
+    fn the_last_change_of_a_flag_wins() {
         let tuning = Tuning::default().with(Tune::DebugFlags { on: 0b011, off: 0b100 });
         assert_eq!(tuning.flags(0b1100), 0b1011);
         let tuning = tuning.with(Tune::DebugFlags { on: 0b100, off: 0b001 });
@@ -99,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_by_hand_outlives_leaders_but_no_reconfiguration() {
+    fn overrides_survive_failover_but_not_reconfigure() {
         let mut kit = Kit::new(1);
         let mut config = config(1);
         config.settings.priority = Some(crate::Multifactor { dampening: 1, ..<_>::default() });

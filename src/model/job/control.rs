@@ -1,4 +1,4 @@
-//! What people do to a job: end it, signal it, run it again.
+//! Cancelling, signalling and requeueing jobs.
 
 use flurm_base::{AttemptId, JobId, Time};
 
@@ -14,12 +14,12 @@ use crate::{
 const KILL_JOB_BATCH: u16 = 1 << 0;
 /// `KILL_STEPS_ONLY`: everything but the batch script.
 const KILL_STEPS_ONLY: u16 = 1 << 2;
-/// `KILL_HURRY`: the data in its burst buffer are not wanted.
+/// `KILL_HURRY`: skip burst buffer stage-out.
 pub(crate) const KILL_HURRY: u16 = 1 << 5;
 /// How many undelivered signals a job keeps; more are refused.
 pub(crate) const SIGNALS_MAX: usize = 16;
 
-/// Whether a signal is for everything of a job.
+/// Whether a signal targets both the batch script and the steps.
 pub(crate) fn is_whole(flags: u16) -> bool {
     flags & (KILL_STEPS_ONLY | KILL_JOB_BATCH) == 0
 }
@@ -47,7 +47,7 @@ impl Cluster {
         }
         let job = self.find_job(id)?;
         match job.base {
-            // What waits does so as a whole.
+            // A pending hetjob can only be cancelled as a whole.
             JobBase::Pending if job.is_led() => Err(Refusal::from(Errno::NotWholeHetJob)),
             JobBase::Pending if kills => {
                 self.change_job(at, id, |job, _| job.ended_by = Some(by.uid));
@@ -68,7 +68,8 @@ impl Cluster {
         }
     }
 
-    /// A waiting job is over at once; one that is being cleaned up stays so, but does not return.
+    /// Ends a pending job with state `base`. A requeued job that is still completing finishes its
+    /// cleanup but does not run again.
     pub(crate) fn cancel_pending(
         &mut self,
         at: Time,
@@ -88,13 +89,13 @@ impl Cluster {
             }
         });
         events.push(Event::JobChanged(id));
-        self.tell_of_end(at, id);
+        self.queue_end_mail(at, id);
         self.settle_end(at, id, events);
         self.cancel_companions(at, id, events);
         Reply::Done
     }
 
-    /// A job that waited so long that it could not end before its deadline.
+    /// Ends a pending job that can no longer finish before its deadline.
     pub(crate) fn miss_deadline(&mut self, at: Time, id: JobId, events: &mut Events) -> Reply {
         let reply = self.cancel_pending(at, id, JobBase::Deadline, events);
         self.change_job(at, id, |job, _| job.reason = Reason::Deadline);
@@ -114,7 +115,7 @@ impl Cluster {
         };
         self.change_job(at, id, |job, _| job.warned = true);
         events.push(Event::JobChanged(id));
-        // A refusal means that the job has no batch script to warn: then nobody is to be told.
+        // The warning is dropped if it is refused, as for a job without a batch script.
         let _ = self.send_signal(at, id, warning.signal, warning.flags, events);
         Reply::Done
     }

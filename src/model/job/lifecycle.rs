@@ -1,8 +1,8 @@
-//! The life of a started attempt: launch, end, clean-up, another attempt.
+//! Lifecycle of a started attempt: launch, termination, cleanup and requeue.
 //!
-//! Invariant: resources of a node are free only after that node has confirmed that nothing of the
-//! attempt is left, or an operator has answered for a silent node. A job gets a new attempt only
-//! when all its nodes have confirmed, so at most one attempt can be alive.
+//! Invariant: a node's resources are freed only after the node confirms that the attempt is gone,
+//! or an operator sets the node DOWN while it is not responding. A job gets a new attempt only once
+//! all its nodes are freed, so at most one attempt is alive.
 
 use flurm_base::{AttemptId, JobId, Time};
 
@@ -13,16 +13,15 @@ use crate::{
     NodeFlags, NodeName, Reason, Reply,
 };
 
-/// Slurm's errors that a node gives when a request came too late, not when it is broken:
-/// ESLURM_ALREADY_DONE, ESLURMD_KILL_JOB_ALREADY_COMPLETE, ESLURMD_CREDENTIAL_REVOKED,
-/// ESLURMD_STEP_NOTRUNNING.
+/// Errnos that indicate a late request rather than a faulty node: ESLURM_ALREADY_DONE,
+/// ESLURMD_KILL_JOB_ALREADY_COMPLETE, ESLURMD_CREDENTIAL_REVOKED, ESLURMD_STEP_NOTRUNNING.
 const ERRNOS_OF_RACES: [u32; 4] = [2021, 4002, 4008, 4027];
 /// Slurm's errors that are not the node's fault: ESLURM_USER_ID_MISSING,
 /// ESLURMD_INVALID_ACCT_FREQ, ESLURM_AUTH_EXPIRED and a credential that expired on its way.
 const ERRNOS_OF_REQUESTS: [u32; 4] = [2010, 4003, 4007, 6001];
 /// ESLURMD_PROLOG_FAILED.
 const ERRNO_PROLOG_FAILED: u32 = 4022;
-/// Low byte of a status that stands for a lack of memory.
+/// Low byte of the wait status after an OOM kill.
 const SIG_OOM: u32 = 253;
 
 /// How an attempt ends.
@@ -41,25 +40,25 @@ impl Ending {
 }
 
 impl Cluster {
-    /// The attempt, if it is the job's current one.
+    /// The job, if `attempt` is its current attempt.
     fn current(&self, id: JobId, attempt: AttemptId) -> Option<&Job> {
         self.jobs.get(&id).filter(|job| {
             job.attempt == attempt || flurm_base::planted::is("model_takes_stale_reports")
         })
     }
 
-    /// Ends the attempt of a job that holds resources: its nodes are to clean up.
+    /// Ends the attempt of a job that holds resources, and starts termination on its nodes.
     pub(crate) fn end_attempt(&mut self, at: Time, id: JobId, ending: Ending, events: &mut Events) {
         let open = open_nodes(&self.jobs[&id]);
         let epilog = self.settings.programs.epilog;
         self.change_job(at, id, |job, nodes| {
-            assert!(!job.base.is_terminal(), "an ended attempt does not end again");
+            assert!(!job.base.is_terminal(), "attempt ended twice");
             let waited = job.flags.has(JobFlags::CONFIGURING);
             job.flags.set(JobFlags::SIGNALING | JobFlags::STOPPED | JobFlags::CONFIGURING, false);
             job.reason = ending.reason;
             job.reason_text = ending.reason_text;
             job.exit_status = ending.exit_status;
-            // What was suspended ended then: it has done nothing since (`job_signal`).
+            // A suspended job's end time is the time of its suspension (`job_signal`).
             let last = job.suspend.filter(|_| job.base == JobBase::Suspended).unwrap_or(at);
             job.end = Some(job.start.map_or(last, |start| start.max(last)));
             if let Some(suspension) = &mut job.suspension {
@@ -76,16 +75,16 @@ impl Cluster {
             job.signals.clear();
             job.unready.clear();
             end_shares(job, nodes, at, |_| true);
-            // Nothing was launched while its nodes were booting.
+            // A CONFIGURING job launched nothing, so no confirmation is needed.
             if waited && let Some(allocation) = &mut job.allocation {
                 allocation.all_mut().for_each(|share| share.state = NodeAllocationState::Freed);
             }
         });
         self.doubt_words(at, id, &open, events);
-        self.account_for(id);
-        self.tell_of_end(at, id);
+        self.charge_usage(id);
+        self.queue_end_mail(at, id);
         self.end_steps(at, id);
-        self.settle_steps(at, id, events);
+        self.complete_freed_steps(at, id, events);
         let attempt = self.jobs[&id].attempt;
         events.push(Event::JobEnding(id, attempt));
         self.touch_nodes_of(at, id, events);
@@ -93,7 +92,7 @@ impl Cluster {
         self.end_companions(at, id, events);
     }
 
-    /// Ends the attempt and queues the job again once its nodes have confirmed.
+    /// Ends the attempt and requeues the job once its nodes have confirmed.
     pub(crate) fn requeue_attempt(
         &mut self,
         at: Time,
@@ -114,7 +113,7 @@ impl Cluster {
         }
     }
 
-    /// Once nothing is held any more: the job is over, or waits again with a new attempt.
+    /// If cleanup is complete, finishes the job or requeues it with a new attempt.
     pub(crate) fn settle_end(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let open = job.allocation.as_deref().is_some_and(crate::Allocation::is_open);
@@ -127,27 +126,27 @@ impl Cluster {
             JobBase::Running | JobBase::Suspended => {}
             JobBase::Pending => {
                 self.end_burst(at, id, false, events);
-                self.forget_steps(at, id);
+                self.clear_steps(at, id);
                 self.queue_again(at, id, events);
             }
-            JobBase::Cancelled | JobBase::Deadline => self.end_for_good(at, id, events),
+            JobBase::Cancelled | JobBase::Deadline => self.finish_job(at, id, events),
             _ if job.is_cron() => {
                 self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
                 self.end_burst(at, id, true, events);
-                self.forget_steps(at, id);
+                self.clear_steps(at, id);
                 self.queue_again(at, id, events);
             }
-            _ => self.end_for_good(at, id, events),
+            _ => self.finish_job(at, id, events),
         }
     }
 
-    fn end_for_good(&mut self, at: Time, id: JobId, events: &mut Events) {
+    fn finish_job(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.end_burst(at, id, true, events);
-        self.forget_steps(at, id);
+        self.clear_steps(at, id);
         events.push(Event::JobEnded(id, self.jobs[&id].attempt));
     }
 
-    /// A fresh attempt for a job whose earlier one is gone everywhere.
+    /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_again(&mut self, at: Time, id: JobId, events: &mut Events) {
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
@@ -156,7 +155,7 @@ impl Cluster {
         let begins = self.begin_again(at, job);
         let priority = if keeps || lost { job.priority } else { self.next_priority(nice) };
         self.change_job(at, id, |job, _| {
-            assert!(attempt > job.attempt, "attempts grow");
+            assert!(attempt > job.attempt, "attempt IDs must increase");
             job.attempt = attempt;
             job.base = JobBase::Pending;
             job.flags.set(JobFlags::LAUNCH_FAILED, false);
@@ -235,7 +234,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// The batch script could not be run: another try elsewhere, a hold, or the end.
+    /// Handles a launch failure: requeues, holds or fails the job.
     pub(crate) fn fail_launch(
         &mut self,
         at: Time,
@@ -248,7 +247,7 @@ impl Cluster {
         let forced = self.settings.programs.has(crate::prolog_flags::FORCE_REQUEUE)
             && errno == ERRNO_PROLOG_FAILED
             && job.is_batch();
-        if !self.may_run_again(job) && !forced {
+        if !self.may_requeue(job) && !forced {
             let mut ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::Launch);
             ending.exit_status = if status == 0 { 1 << 8 } else { status };
             self.end_attempt(at, id, ending, events);
@@ -284,7 +283,7 @@ impl Cluster {
         });
     }
 
-    /// Takes a node out of service when an error shows that it cannot run jobs.
+    /// Drains a node if `errno` indicates that it cannot run jobs.
     pub(crate) fn drain_at_fault(
         &mut self,
         at: Time,
@@ -305,7 +304,7 @@ impl Cluster {
         self.drain(at, node, reason, events);
     }
 
-    /// Drains a node on the controller's own behalf; an earlier reason stays.
+    /// Drains a node as `SlurmUser`. A node that is already drained keeps its reason.
     pub(crate) fn drain(&mut self, at: Time, name: &NodeName, reason: &str, events: &mut Events) {
         if !self.nodes.contains_key(name) {
             return;
@@ -351,7 +350,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// Queues a job again whose script ended as the site says (`_set_job_requeue_exit_value`).
+    /// Applies `RequeueExit` and `RequeueExitHold` (`_set_job_requeue_exit_value`).
     fn requeue_by_exit(&mut self, at: Time, end: &BatchEnd, events: &mut Events) {
         let code = (end.status >> 8 & 0xff) as usize;
         let settings = &self.settings;
@@ -366,15 +365,14 @@ impl Cluster {
         _ = self.requeue_by_hand(at, end.job, flags, events);
     }
 
-    /// The script of an attempt that was told to end says how it ended: shown, and nothing more.
+    /// Records the script's exit status for an attempt that is already being terminated.
     fn late_end(&mut self, at: Time, end: &BatchEnd, events: &mut Events) -> Reply {
         let job = self.jobs.get(&end.job).expect("the caller found the job");
-        let is_news =
-            matches!(job.base, JobBase::Cancelled | JobBase::Timeout | JobBase::Preempted)
-                && job.flags.has(JobFlags::COMPLETING)
-                && job.exit_status == 0
-                && end.status != 0;
-        if !is_news {
+        let is_new = matches!(job.base, JobBase::Cancelled | JobBase::Timeout | JobBase::Preempted)
+            && job.flags.has(JobFlags::COMPLETING)
+            && job.exit_status == 0
+            && end.status != 0;
+        if !is_new {
             return Reply::Stale;
         }
         flurm_base::sometimes!("a cancelled script told how it ended");
@@ -393,7 +391,8 @@ impl Cluster {
         events: &mut Events,
     ) -> Reply {
         let reply = self.epilog_of_share(at, id, attempt, node, rc, events);
-        // After the share: an operator's word may just have made an orphan of it.
+        // Must come second: on a node that an operator set DOWN, the call above can orphan the
+        // attempt.
         let was_orphan = self.forget_orphan(at, node, (id, attempt), events);
         flurm_base::sometimes!(was_orphan, "a node has ended what nobody wanted");
         if was_orphan { Reply::Done } else { reply }
@@ -414,7 +413,7 @@ impl Cluster {
         let Some(state) = share.map(|share| share.state) else { return Reply::Stale };
         match state {
             NodeAllocationState::Freed => return Reply::Stale,
-            // The node has nothing of an attempt that should run there: it was lost.
+            // The attempt should be running on the node, so it was lost.
             NodeAllocationState::Held => self.fail_on_node(at, id, node, events),
             NodeAllocationState::Ending { .. } => {}
         }
@@ -425,7 +424,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// A node holds nothing of a job any more.
+    /// Frees a job's allocation on one node.
     pub(crate) fn free_share(&mut self, at: Time, id: JobId, node: &NodeName, events: &mut Events) {
         let freed = self.change_job(at, id, |job, _| {
             let shares = job.allocation.iter_mut().flat_map(|all| all.all_mut());
@@ -436,7 +435,7 @@ impl Cluster {
             return;
         }
         events.push(Event::JobChanged(id));
-        self.settle_steps(at, id, events);
+        self.complete_freed_steps(at, id, events);
         if self.nodes.contains_key(node) {
             let partition = self.partitions.get(&self.jobs[&id].partition);
             let off = partition.is_some_and(|partition| partition.conf.power_down_on_idle)
@@ -450,10 +449,11 @@ impl Cluster {
             self.touch_node(at, node, events);
         }
         self.settle_end(at, id, events);
-        self.forget_removed_node(at, node, events);
+        self.purge_removed_node(at, node, events);
     }
 
-    /// A node under a running attempt failed: the attempt ends, or goes on without it.
+    /// Handles the failure of a node of a running job: the attempt ends, or continues without the
+    /// node (`--no-kill`).
     pub(crate) fn fail_on_node(
         &mut self,
         at: Time,
@@ -471,7 +471,7 @@ impl Cluster {
         if gone || (survives && batch_host(job) != Some(node)) {
             return self.go_on_without(at, id, std::slice::from_ref(node), events);
         }
-        let again = self.may_run_again(job);
+        let again = self.may_requeue(job);
         self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
         if again {
             flurm_base::sometimes!("a job was requeued because its node failed");
@@ -511,10 +511,10 @@ impl Cluster {
             false => (JobBase::Timeout, Reason::TimeLimit),
         };
         flurm_base::sometimes!("a job ran out of time");
-        // Nobody may have said yet that this mark is passed.
+        // `Command::MarkPassed` may not have been committed yet.
         if !late && job.marks_told & crate::mail_types::TIME_LIMIT == 0 {
             self.change_job(at, id, |job, _| job.marks_told |= crate::mail_types::TIME_LIMIT);
-            self.write_letter(at, id, crate::mail_types::TIME_LIMIT);
+            self.queue_mail(at, id, crate::mail_types::TIME_LIMIT);
         }
         let ending = Ending::new(base, EndCause::TimeLimit, reason);
         self.end_attempt(at, id, ending, events);
@@ -527,8 +527,8 @@ pub(crate) fn batch_host(job: &Job) -> Option<&NodeName> {
     job.allocation.as_deref().map(crate::Allocation::batch_host)
 }
 
-/// Asks the nodes that `which` names to end what is there. A node that an operator answers for and
-/// that does not answer itself is taken at the operator's word.
+/// Starts termination on the nodes selected by `which`. A node that an operator set DOWN while it
+/// was not responding is freed without confirmation.
 pub(crate) fn end_shares(
     job: &mut Job,
     nodes: &Nodes,
@@ -547,13 +547,13 @@ pub(crate) fn end_shares(
     }
 }
 
-/// Nodes where something is held for a job, or being ended.
+/// Nodes on which the job's allocation has not been freed.
 pub(crate) fn open_nodes(job: &Job) -> Vec<NodeName> {
     let shares = job.allocation.iter().flat_map(|all| all.all());
     shares.filter(|share| share.is_open()).map(|share| share.node.clone()).collect()
 }
 
-/// Holds a waiting job for a reason that an operator has to look at.
+/// Puts an administrator hold on a pending job.
 pub(crate) fn hold_for(job: &mut Job, reason: Reason, text: &str) {
     job.priority = 0;
     job.priority_fixed = false;
@@ -563,12 +563,12 @@ pub(crate) fn hold_for(job: &mut Job, reason: Reason, text: &str) {
     job.eligible = None;
 }
 
-/// What a batch script's own end makes of its job.
+/// The job state that results from a batch script's completion.
 fn ending_of(end: &BatchEnd) -> Ending {
     ending_of_status(end.status, end.out_of_memory)
 }
 
-/// What the status of a script, or of the client of an allocation, makes of its job.
+/// The job state that results from the wait status of a batch script or allocation client.
 pub(crate) fn ending_of_status(status: u32, out_of_memory: bool) -> Ending {
     let signal = status & 0x7f;
     let code = (status >> 8) & 0xff;

@@ -1,4 +1,4 @@
-//! A job: its state, its current attempt, and what it holds.
+//! The job record: state, current attempt and allocation.
 
 pub(crate) mod array;
 pub(crate) mod control;
@@ -25,42 +25,42 @@ use crate::{
     Suspension,
 };
 
-/// A job's base state. Slurm's numbers in `number`.
+/// A job's base state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum JobBase {
-    /// Waits to start.
+    /// Queued.
     Pending,
-    /// Has resources and runs.
+    /// Running on its allocation.
     Running,
-    /// Has resources and is stopped.
+    /// Allocated but suspended.
     Suspended,
     /// Ended with status zero.
     Completed,
     /// Ended by its user or an administrator.
     Cancelled,
-    /// Ended with another status.
+    /// Ended with a non-zero status.
     Failed,
     /// Ended at its time limit.
     Timeout,
     /// Ended because a node failed.
     NodeFail,
-    /// Ended to make room.
+    /// Ended by preemption.
     Preempted,
     /// Ended because a node did not boot.
     BootFail,
     /// Ended because its deadline passed.
     Deadline,
-    /// Ended for lack of memory.
+    /// Ended by an OOM kill.
     OutOfMemory,
 }
 
 impl JobBase {
-    /// Slurm's number.
+    /// The numeric value in Slurm's protocol.
     pub const fn number(self) -> u32 {
         self as u32
     }
 
-    /// Whether nothing follows this state (but a requeue by hand).
+    /// Whether the state is final, barring an explicit requeue.
     pub const fn is_terminal(self) -> bool {
         match self {
             Self::Pending | Self::Running | Self::Suspended => false,
@@ -71,28 +71,28 @@ impl JobBase {
     }
 }
 
-/// Slurm's job state flags, at Slurm's bits.
+/// Job state flags, with Slurm's bit values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobFlags(pub u32);
 
 impl JobFlags {
     /// The launch failed.
     pub const LAUNCH_FAILED: u32 = 1 << 8;
-    /// To be queued again when its nodes are free.
+    /// To be requeued once its nodes are free.
     pub const REQUEUE: u32 = 1 << 10;
-    /// To be queued again and held.
+    /// Requeued and held.
     pub const REQUEUE_HOLD: u32 = 1 << 11;
-    /// Queued again in special exit state.
+    /// Requeued in special exit state.
     pub const SPECIAL_EXIT: u32 = 1 << 12;
-    /// Nodes are being made ready.
+    /// Waiting for nodes to boot or for `PrologSlurmctld`.
     pub const CONFIGURING: u32 = 1 << 14;
     /// Nodes are still cleaning up.
     pub const COMPLETING: u32 = 1 << 15;
     /// Stopped by a signal.
     pub const STOPPED: u32 = 1 << 16;
-    /// Data are brought out of its burst buffer.
+    /// Burst buffer stage-out is in progress.
     pub const STAGE_OUT: u32 = 1 << 23;
-    /// A signal is on its way.
+    /// A signal is being delivered.
     pub const SIGNALING: u32 = 1 << 22;
 
     /// Whether all bits of `flag` are set.
@@ -105,67 +105,67 @@ impl JobFlags {
     }
 }
 
-/// Where a job's part of a node stands.
+/// The state of a job's allocation on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeAllocationState {
     /// The job may run there.
     Held,
-    /// The node is asked to end whatever runs there, since this time.
+    /// Termination is ordered but not yet confirmed.
     Ending {
-        /// When that began.
+        /// When termination began.
         since: Time,
     },
-    /// The node has confirmed that nothing is left, or an operator answered for it.
+    /// The node confirmed termination, or an operator set it DOWN while it was not responding.
     Freed,
 }
 
-/// A job's part of one node.
+/// A job's allocation on one node, also called its share of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAllocation {
     /// The node.
     pub node: NodeName,
-    /// CPUs taken, after rounding to whole cores or nodes.
+    /// Allocated CPUs, after rounding to whole cores or nodes.
     pub cpus: u32,
-    /// Memory taken in MB.
+    /// Allocated memory in MB.
     pub memory_mb: u64,
-    /// Tasks placed there.
+    /// Number of tasks.
     pub tasks: u32,
-    /// Whether other jobs are kept off the node.
+    /// Whether the node is allocated exclusively.
     pub whole_node: bool,
-    /// Where it stands.
+    /// Whether the resources are in use, being released or free.
     pub state: NodeAllocationState,
-    /// Whether jobs of other users are kept off the node.
+    /// Whether the node is exclusive to the job's user or MCS label.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub user_only: bool,
     /// Generic resources.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres: Vec<crate::GresHeld>,
-    /// Which of the node's cores, numbered socket after socket; none where an older log did not say.
+    /// Allocated cores, numbered socket by socket; empty in older formats.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cores: BitSet,
-    /// Jobs that may have each of its cores, this one included; less than two for a job alone.
+    /// Oversubscription factor: jobs allowed per core. Below 2 if the cores are not shared.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub rows: u16,
 }
 
 impl NodeAllocation {
-    /// Whether the share still takes resources.
+    /// Whether the resources are still allocated.
     pub fn is_open(&self) -> bool {
         self.state != NodeAllocationState::Freed
     }
 
-    /// Whether other jobs may have the same CPUs.
+    /// Whether the CPUs may be oversubscribed.
     pub fn is_shared(&self) -> bool {
         self.rows > 1
     }
 }
 
-/// What an attempt was given.
+/// The resources allocated to an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allocation {
-    /// One share for each node, in the nodes' order; the first is the batch host. Never empty.
+    /// One entry per node, in node order; the first is the default batch host. Never empty.
     pub shares: Vec<NodeAllocation>,
-    /// Shares of nodes that the attempt goes on without: being ended, or free again.
+    /// Nodes removed by a resize or node failure: terminating or freed.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub left: Vec<NodeAllocation>,
     /// The node that runs the batch script, where it is not the first (`--batch`).
@@ -180,7 +180,7 @@ impl Allocation {
         self.batch_on.as_ref().unwrap_or_else(first)
     }
 
-    /// All shares, those of nodes that the attempt goes on without last.
+    /// All node allocations, those of removed nodes last.
     pub fn all(&self) -> impl Iterator<Item = &NodeAllocation> + Clone {
         self.shares.iter().chain(&self.left)
     }
@@ -189,14 +189,14 @@ impl Allocation {
         self.shares.iter_mut().chain(&mut self.left)
     }
 
-    /// The attempt goes on without these nodes.
+    /// Removes the nodes selected by `goes` from the running attempt.
     pub(crate) fn leave(&mut self, goes: impl Fn(&NodeName) -> bool) {
         let (left, shares) = self.shares.drain(..).partition(|share| goes(&share.node));
         self.shares = shares;
         self.left.extend::<Vec<NodeAllocation>>(left);
     }
 
-    /// The share on `node`.
+    /// The allocation on `node`.
     pub fn share(&self, node: &str) -> Option<&NodeAllocation> {
         self.all().find(|share| share.node.as_str() == node)
     }
@@ -206,7 +206,7 @@ impl Allocation {
         self.shares.iter().fold(0, |sum, share| sum.saturating_add(share.cpus))
     }
 
-    /// Whether any share still takes resources.
+    /// Whether any node's resources are still allocated.
     pub fn is_open(&self) -> bool {
         self.all().any(NodeAllocation::is_open)
     }
@@ -217,91 +217,91 @@ impl Allocation {
 pub enum Launch {
     /// Nothing to launch: not running, or an allocation without script.
     None,
-    /// The batch host must be asked, again and again, since this time.
+    /// The launch is retried until the batch host confirms it.
     Needed {
         /// When the attempt started.
         since: Time,
     },
-    /// The batch host has it.
+    /// The batch host accepted the launch.
     Confirmed {
-        /// When that was learned.
+        /// When it was confirmed.
         at: Time,
     },
 }
 
-/// Who holds a job back.
+/// The kind of hold on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hold {
-    /// Nobody.
+    /// Not held.
     None,
-    /// Its user: the user may release it.
+    /// User hold: the owner may release it.
     User,
-    /// An administrator: only an operator may release it.
+    /// Administrator hold: only an operator may release it.
     Admin,
 }
 
-/// A signal that nodes are still to be told of.
+/// A signal not yet delivered to the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignalRequest {
-    /// Counts up within the job.
+    /// Sequence number within the job.
     pub sequence: u32,
     /// The signal.
     pub signal: u16,
     /// Slurm's `KILL_*` flags.
     pub flags: u16,
-    /// When it was asked for.
+    /// When it was requested.
     pub at: Time,
 }
 
-/// Why an attempt is being ended on its nodes: decides which message the node is sent.
+/// Why an attempt is being terminated; selects the RPC sent to its nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum EndCause {
     /// Its batch script ended by itself.
     Finished,
-    /// Somebody cancelled or requeued it, or its launch or a node failed.
+    /// It was cancelled or requeued, or its launch or a node failed.
     Killed,
     /// It reached its time limit.
     TimeLimit,
-    /// It made room for another job.
+    /// It was preempted.
     Preempted,
 }
 
-/// A job and everything the cluster knows of it.
+/// The state of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Its number.
+    /// Job ID.
     pub id: JobId,
-    /// The attempt to run it that is current; a requeue makes a new one.
+    /// The current attempt; a requeue starts a new one.
     pub attempt: AttemptId,
-    /// What was asked for, updates included.
+    /// The request, including later updates.
     pub spec: Arc<JobSpec>,
     /// Base state.
     pub base: JobBase,
     /// State flags.
     pub flags: JobFlags,
-    /// Why it waits or how it ended.
+    /// Why it is pending, or how it ended.
     pub reason: Reason,
-    /// Text beside the reason; empty where there is none.
+    /// Description of the reason; may be empty.
     pub reason_text: String,
     /// Scheduling priority; 0 while held.
     pub priority: u32,
-    /// An operator set the priority to a number: nothing else changes it.
+    /// An operator set the priority explicitly, so it is not recalculated.
     pub priority_fixed: bool,
-    /// Who holds it.
+    /// The hold on the job, if any.
     pub hold: Hold,
-    /// Partition it runs or ran in; while it waits, the first of those asked for.
+    /// The partition it runs or ran in; while pending, the first one requested.
     pub partition: PartitionName,
     /// All partitions it may start in. Never empty.
     pub partitions: Vec<PartitionName>,
-    /// Minutes it may run; settled at submission.
+    /// Effective time limit in minutes.
     pub time_limit: Limit,
-    /// An operator set the time limit: partitions' limits do not bound it.
+    /// An operator set the time limit, so partition limits do not apply.
     pub time_limit_fixed: bool,
     /// When it was submitted.
     pub submit: Time,
-    /// When it could first be considered; `None` while its begin time or a hold keeps it back.
+    /// `EligibleTime`; `None` while a hold or a dependency blocks the job.
     pub eligible: Option<Time>,
-    /// When its age began to count.
+    /// When it began to accrue age priority.
     pub accrue: Option<Time>,
     /// When the current attempt started.
     pub start: Option<Time>,
@@ -309,71 +309,72 @@ pub struct Job {
     pub end: Option<Time>,
     /// When it was last suspended or resumed.
     pub suspend: Option<Time>,
-    /// When it was told to make room.
+    /// When it was selected for preemption.
     pub preempt: Option<Time>,
-    /// When the planner last looked at it.
+    /// When the scheduler last started it or changed its reason.
     pub last_sched: Option<Time>,
-    /// What the current attempt was given; kept after the end to be shown.
+    /// The current attempt's allocation; kept for display after the job ends.
     pub allocation: Option<Box<Allocation>>,
     /// Whether the batch step has been started.
     pub launch: Launch,
-    /// Why the attempt is being ended, once it is.
+    /// Why the attempt is being terminated; `None` until then.
     pub end_cause: Option<EndCause>,
-    /// Status of the batch script, as `wait` gives it.
+    /// Wait status of the batch script.
     pub exit_status: u32,
-    /// Highest status of its steps, as `wait` gives it.
+    /// Highest wait status of its steps.
     pub derived_exit_status: u32,
     /// Times it was requeued.
     pub restarts: u16,
     /// Launch failures in a row; too many of them hold the job.
     pub launch_failures: u16,
-    /// Who ended it by hand.
+    /// UID of the user who cancelled it.
     pub ended_by: Option<u32>,
-    /// The signal that announces the end (`--signal`) was sent to the current attempt.
+    /// The `--signal` warning was sent to the current attempt.
     pub warned: bool,
     /// Node whose failure ended or requeued it.
     pub failed_node: Option<NodeName>,
-    /// Signals its nodes are still to be told of.
+    /// Signals not yet delivered.
     pub signals: Vec<SignalRequest>,
-    /// Next signal's number.
+    /// Sequence number of the next signal.
     pub signal_next: u32,
     /// The array it belongs to.
     #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
     pub array: Option<Box<JobArray>>,
-    /// What it still waits for of other jobs.
+    /// Its dependencies; `None` once satisfied.
     #[serde(deserialize_with = "crate::codec::since::<3, _, _>")]
     pub depends: Option<Box<Dependencies>>,
-    /// That the current attempt was suspended.
+    /// Set if the current attempt has ever been suspended.
     #[serde(deserialize_with = "crate::codec::since::<6, _, _>")]
     pub suspension: Option<Box<Suspension>>,
-    /// Licences that the current attempt was given; kept after the end to be shown.
+    /// Licenses allocated to the current attempt; kept for display after the job ends.
     #[serde(deserialize_with = "crate::codec::since::<8, _, _>")]
     pub licenses: Vec<(String, u32)>,
-    /// That the current attempt was told to make room.
+    /// Set during the preemption grace time.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub making_room: Option<PreemptGrace>,
-    /// Its place among the components of a heterogeneous job.
+    /// The hetjob it belongs to.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub het: Option<Box<crate::Het>>,
-    /// Mail that is to be sent.
+    /// Mail not yet sent.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub letters: Vec<crate::MailEvent>,
-    /// Marks of the time limit that the current attempt has told of.
+    /// Time limit thresholds already reported for the current attempt, as [`crate::mail_types`]
+    /// bits.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub marks_told: u16,
     /// Its burst buffer.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub burst: Option<Box<crate::Burst>>,
-    /// Programs that a controller is to run about the current attempt.
+    /// Outstanding `PrologSlurmctld` and `EpilogSlurmctld` runs.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub programs: crate::ProgramsDue,
-    /// Nodes of the current attempt that are still to be made ready.
+    /// Nodes whose prolog has not finished for the current attempt.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub unready: Vec<NodeName>,
-    /// When the current attempt has to be gone because the reservation that it ran in is over.
+    /// When the current attempt must end because its reservation has ended.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub leaves_by: Option<Time>,
-    /// When it last gave nodes back.
+    /// When it last shrank.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub resized: Option<Time>,
 }
@@ -384,14 +385,14 @@ impl Job {
         self.base.number() | self.flags.0
     }
 
-    /// Whether it waits and could start: no earlier attempt is being cleaned up.
+    /// Whether it is pending, with no earlier attempt still completing.
     pub fn is_startable(&self) -> bool {
         let cleaned = !self.flags.has(JobFlags::COMPLETING)
             || flurm_base::planted::is("model_starts_before_clean_up");
         self.base == JobBase::Pending && cleaned
     }
 
-    /// Whether it has ended for good and nothing of it is left on any node.
+    /// Whether it is in a terminal state and cleanup is complete.
     pub fn is_finished(&self) -> bool {
         self.base.is_terminal() && !self.flags.has(JobFlags::COMPLETING)
     }
@@ -413,15 +414,15 @@ impl Job {
         }
     }
 
-    /// When the signal that announces the end is due; `None` when none is, or it was sent.
+    /// When the `--signal` warning is due; `None` if there is none or it was sent.
     pub fn warning_due(&self) -> Option<Time> {
         let warning = self.spec.warning.filter(|warning| warning.signal > 0 && !self.warned)?;
         let end = self.time_limit_end()?;
         Some(end - Span::secs(u64::from(warning.before_s)))
     }
 
-    /// The time limit of an attempt that starts then: a deadline may leave it less
-    /// (`deadline_time_limit` in job_scheduler.c). What an operator set stays.
+    /// The time limit for a start at `at`, shortened to meet the deadline unless an operator set it
+    /// (`deadline_time_limit` in job_scheduler.c).
     pub fn time_limit_from(&self, at: Time) -> Limit {
         let left = self.spec.deadline.map(|deadline| deadline.since(at).as_secs() / 60);
         let left = left.and_then(|minutes| u32::try_from(minutes).ok()).filter(|left| *left > 0);
@@ -431,7 +432,7 @@ impl Job {
         }
     }
 
-    /// When its deadline ends it: while it waits, once it could not end in time any more.
+    /// When the deadline ends the job. A pending job ends as soon as it cannot finish in time.
     pub fn deadline_due(&self) -> Option<Time> {
         let deadline = self.spec.deadline?;
         match self.base {

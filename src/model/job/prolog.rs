@@ -1,8 +1,8 @@
-//! Nodes that are made ready for a job as soon as it starts (slurm.conf(5), `PrologFlags=Alloc`).
+//! Node prologs at allocation time (slurm.conf(5), `PrologFlags=Alloc`).
 //!
-//! Each of them is told to run its prolog, and to open the step that holds what is started there
-//! outside of steps (`Contain`). A job waits for `Prolog` until all have said that they are ready; its
-//! script starts when its own node is, or, with `DeferBatch`, when all are.
+//! Each node runs its prolog and, with `Contain`, creates the extern step. The job shows reason
+//! `Prolog` until all nodes have confirmed. The batch script starts once the batch host is ready
+//! or, with `DeferBatch`, once all nodes are.
 
 use flurm_base::{AttemptId, JobId, Time};
 
@@ -13,19 +13,19 @@ use crate::{Cluster, Event, Job, JobBase, JobFlags, NodeName, Order, ProgramRule
 pub mod prolog_flags {
     /// Prologs run as soon as a job starts.
     pub const ALLOC: u16 = 1 << 0;
-    /// The job's client does not wait for them.
+    /// The job's client does not wait for prologs.
     pub const NO_HOLD: u16 = 1 << 1;
-    /// Each node opens a step for what is started there outside of steps.
+    /// Each node creates an extern step.
     pub const CONTAIN: u16 = 1 << 2;
-    /// One program of the site runs on a node at a time.
+    /// A node runs one prolog or epilog at a time.
     pub const SERIAL: u16 = 1 << 3;
-    /// Windows of the job's programs are shown where its client runs.
+    /// X11 forwarding is enabled.
     pub const X11: u16 = 1 << 4;
-    /// A script waits for all nodes of its job.
+    /// The batch script waits for the prologs of all nodes.
     pub const DEFER_BATCH: u16 = 1 << 5;
-    /// A job that is not to be requeued is, where a prolog failed.
+    /// A prolog failure requeues even a `--no-requeue` job.
     pub const FORCE_REQUEUE: u16 = 1 << 6;
-    /// Prologs and epilogs run among the processes of their job.
+    /// Prologs and epilogs run inside the job's container.
     pub const RUN_IN_JOB: u16 = 1 << 7;
     /// A job whose prolog failed may try other nodes at once. Not one of Slurm's `PrologFlags`, but
     /// `SchedulerParameters=nohold_on_prolog_fail`.
@@ -41,18 +41,18 @@ impl ProgramRules {
 }
 
 impl Job {
-    /// Its nodes are to be made ready, once they have booted.
-    pub(crate) fn needs_nodes_ready(&mut self, rules: ProgramRules) {
+    /// Records the nodes that must run a prolog once they have booted.
+    pub(crate) fn queue_node_prologs(&mut self, rules: ProgramRules) {
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
         let nodes = shares
             .map(|share| share.node.clone())
             .filter(|_| rules.has(flags::ALLOC) && !self.spec.is_external());
         self.unready = nodes.collect();
-        self.show_waiting(rules);
+        self.update_prolog_reason(rules);
     }
 
-    /// Says whether it waits for its nodes.
-    pub(crate) fn show_waiting(&mut self, rules: ProgramRules) {
+    /// Sets or clears the `Prolog` reason.
+    pub(crate) fn update_prolog_reason(&mut self, rules: ProgramRules) {
         let begun = self.base == JobBase::Running && !self.flags.has(JobFlags::CONFIGURING);
         let waits = begun && !self.unready.is_empty() && !rules.has(flags::NO_HOLD);
         match (waits, self.reason) {
@@ -62,20 +62,20 @@ impl Job {
         }
     }
 
-    /// Its script waits for other nodes than its own.
+    /// Whether `DeferBatch` is delaying the batch launch.
     pub(crate) fn defers_batch(&self, rules: ProgramRules) -> bool {
         rules.has(flags::DEFER_BATCH) && !self.unready.is_empty()
     }
 }
 
 impl Cluster {
-    /// Whether the client of a job waits for its nodes.
+    /// Whether the job's client must still wait for prologs.
     pub fn awaits_prolog(&self, job: &Job) -> bool {
         let holds = !self.settings.programs.has(flags::NO_HOLD);
         holds && job.base == JobBase::Running && !job.unready.is_empty()
     }
 
-    /// Nodes that are to be made ready.
+    /// Orders for outstanding node prologs.
     pub(crate) fn prepare_orders(&self) -> impl Iterator<Item = Order> {
         let jobs = self.index.unready.iter().map(|id| &self.jobs[id]);
         let begun = jobs.filter(|job| !job.flags.has(JobFlags::CONFIGURING));
@@ -86,7 +86,7 @@ impl Cluster {
         })
     }
 
-    /// A node is ready for a job, or could not be made so.
+    /// Handles the result of a node's prolog.
     pub(crate) fn node_prepared(
         &mut self,
         at: Time,
@@ -108,7 +108,7 @@ impl Cluster {
         let rules = self.settings.programs;
         self.change_job(at, id, |job, _| {
             job.unready.retain(|name| name != node);
-            job.show_waiting(rules);
+            job.update_prolog_reason(rules);
         });
         events.push(Event::JobChanged(id));
         Reply::Done
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_may_wait_for_all_nodes_and_nobody_else() {
+    fn defer_batch_with_no_hold_delays_only_the_script() {
         let mut kit = kit(flags::ALLOC | flags::DEFER_BATCH | flags::NO_HOLD);
         let job = submits(&mut kit);
         kit.starts(job, &["n1", "n2"]);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_be_made_ready_is_drained_and_its_job_held() {
+    fn prolog_failure_drains_the_node_and_holds_the_job() {
         let mut kit = kit(flags::ALLOC);
         let job = submits(&mut kit);
         kit.starts(job, &["n1", "n2"]);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_may_not_run_again_does_so_where_the_site_wants_it() {
+    fn force_requeue_overrides_no_requeue() {
         for (flags, state) in
             [(flags::ALLOC, "Failed"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
         {

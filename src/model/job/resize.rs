@@ -1,4 +1,4 @@
-//! A running job goes on with fewer nodes: because its user gives some back, or because one failed.
+//! Shrinking a running job, on request or after a node failure.
 
 use flurm_base::{JobId, Time};
 
@@ -6,9 +6,9 @@ use crate::cluster::apply::{Events, Outcome};
 use crate::job::lifecycle::{end_shares, open_nodes};
 use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal};
 
-/// The nodes that an update of a running job gives back (`_update_job`, `permit_job_shrink`): `NodeList`
-/// names those that stay, `NumNodes` says how many. The batch host always stays.
-fn given_back(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
+/// The nodes that an update releases from a running job (`_update_job`, `permit_job_shrink`).
+/// `NodeList` names the nodes to keep and `NumNodes` their count. The batch host is always kept.
+fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<NodeName>, Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let names: Vec<&NodeName> = shares.map(|share| &share.node).collect();
     let mut stay = names.clone();
@@ -45,7 +45,7 @@ impl Cluster {
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
             return self.update_fields(at, id, by, changes, events);
         }
-        let gone = given_back(job, changes)?;
+        let gone = released_nodes(job, changes)?;
         let others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
         let reply = self.update_fields(at, id, by, &others, events)?;
         if !gone.is_empty() {
@@ -55,7 +55,7 @@ impl Cluster {
         Ok(reply)
     }
 
-    /// A running attempt goes on without some of its nodes, which end what they have of it.
+    /// Removes `nodes` from a running attempt and terminates the attempt on them.
     pub(crate) fn go_on_without(
         &mut self,
         at: Time,
@@ -74,11 +74,11 @@ impl Cluster {
                 suspension.untold.retain(|untold| !nodes.contains(untold));
             }
             job.unready.retain(|unready| !nodes.contains(unready));
-            job.show_waiting(rules);
+            job.update_prolog_reason(rules);
             job.resized = Some(at);
         });
         self.doubt_words(at, id, &open, events);
-        self.settle_steps(at, id, events);
+        self.complete_freed_steps(at, id, events);
         self.touch_nodes_of(at, id, events);
         events.push(Event::JobChanged(id));
     }

@@ -1,4 +1,4 @@
-//! What a user asked of a job: the submission in the cluster's own words.
+//! The job request, independent of the wire format.
 
 use std::sync::Arc;
 
@@ -10,9 +10,9 @@ use crate::{ArrayRequest, Limit, Memory, NodeName, PartitionName};
 /// How output files are opened, `--open-mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OpenMode {
-    /// Add at the end: Slurm's 1.
+    /// Append; 1 in Slurm's protocol.
     Append,
-    /// Empty first: Slurm's 2.
+    /// Truncate; 2 in Slurm's protocol.
     Truncate,
 }
 
@@ -32,8 +32,7 @@ pub enum Sharing {
 }
 
 impl Sharing {
-    /// Whether jobs of other users are kept off the nodes. With `MCSPlugin=mcs/user`, the only one there
-    /// is, a label is a user.
+    /// Whether nodes are exclusive to the job's user or MCS label.
     pub const fn keeps_others_off(self) -> bool {
         matches!(self, Self::User | Self::Mcs)
     }
@@ -52,7 +51,7 @@ pub struct Streams {
     pub open_mode: Option<OpenMode>,
 }
 
-/// What the batch step runs: script, arguments and environment. Shared by all copies of a job.
+/// The batch step's script, arguments and environment. Shared by all copies of a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// The script's text.
@@ -66,16 +65,16 @@ pub struct Batch {
     pub spank_environment: Vec<String>,
 }
 
-/// How many resources a job needs. `None` and zero as documented per field.
+/// The resource counts that a job requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// CPUs over all nodes, at least. Never 0 in a submitted job.
+    /// Minimum total CPUs. Never 0 in a submitted job.
     pub cpus_min: u32,
-    /// CPUs over all nodes, at most.
+    /// Maximum total CPUs.
     pub cpus_max: Option<u32>,
-    /// Nodes, at least. Never 0 in a submitted job.
+    /// Minimum nodes. Never 0 in a submitted job.
     pub nodes_min: u32,
-    /// Nodes, at most.
+    /// Maximum nodes.
     pub nodes_max: Option<u32>,
     /// `--ntasks`; `None` when the user gave none.
     pub tasks: Option<u32>,
@@ -142,26 +141,26 @@ impl Default for Size {
 }
 
 impl Size {
-    /// Tasks the job starts: what was asked, or one per node.
+    /// The task count: `--ntasks`, or else the tasks per node (default 1) times the minimum nodes.
     pub fn tasks_or_default(&self) -> u32 {
         let per_node = u32::from(self.tasks_per_node.unwrap_or(1)).max(1);
         self.tasks.unwrap_or_else(|| self.nodes_min.saturating_mul(per_node))
     }
 
-    /// CPUs that the job wants at least, on all nodes together.
+    /// Minimum total CPUs, including those that the tasks need.
     pub fn cpus_asked(&self) -> u32 {
         let by_tasks = self.tasks_or_default().saturating_mul(self.cpus_per_task_or_default());
         if self.overcommit { self.cpus_min } else { self.cpus_min.max(by_tasks) }
     }
 
-    /// Tasks on each node where the number of all follows from that of the nodes.
+    /// Tasks per node; `None` if `--ntasks` fixes the total.
     pub fn tasks_each(&self) -> Option<u32> {
         let per_node = u32::from(self.tasks_per_node.unwrap_or(1)).max(1);
         self.tasks.is_none().then_some(per_node)
     }
 
-    /// Tasks of a job that has so many nodes, as Slurm shows them: `--ntasks-per-node` decides, if it is
-    /// given (source: `build_node_details`).
+    /// The task count that Slurm shows for an allocation of `nodes`. `--ntasks-per-node` takes
+    /// precedence (`build_node_details`).
     pub fn tasks_on(&self, nodes: u32) -> u32 {
         match (self.tasks, self.tasks_per_node) {
             (Some(tasks), None | Some(0)) => tasks,
@@ -174,8 +173,8 @@ impl Size {
         self.threads_per_core.map(u32::from).filter(|threads| *threads > 0)
     }
 
-    /// CPUs that the job gets of every node at least: `--mincpus`, and room for as many tasks as
-    /// `--ntasks-per-node` says (`_copy_job_desc_to_job_record`).
+    /// Minimum CPUs per node, from `--mincpus` and `--ntasks-per-node`
+    /// (`_copy_job_desc_to_job_record`).
     pub fn cpus_on_each_node(&self) -> u32 {
         let counts = !self.overcommit && self.tasks_or_default() > 1;
         let tasks = self.tasks_per_node.filter(|_| counts).map_or(0, u32::from);
@@ -183,12 +182,12 @@ impl Size {
         least.max(tasks.saturating_mul(self.cpus_per_task_or_default())).max(1)
     }
 
-    /// `--core-spec`: cores of each node that are kept for the system. `--thread-spec` keeps no core.
+    /// `--core-spec`: cores per node reserved for the system; 0 with `--thread-spec`.
     pub fn cores_kept(&self) -> Option<u16> {
         self.core_spec.map(|spec| if spec & CORE_SPEC_THREADS == 0 { spec } else { 0 })
     }
 
-    /// `--thread-spec`: threads of each node that are kept for the system.
+    /// `--thread-spec`: threads per node reserved for the system.
     pub fn threads_kept(&self) -> u32 {
         let threads = self.core_spec.filter(|spec| spec & CORE_SPEC_THREADS != 0);
         threads.map_or(0, |spec| u32::from(spec & !CORE_SPEC_THREADS))
@@ -200,8 +199,8 @@ impl Size {
     }
 }
 
-/// CPUs that count where memory is asked for by CPU: those that a job does not use although it has their cores
-/// do not (source: `job_resources_get_node_cpu_cnt`).
+/// The CPU count that `--mem-per-cpu` is multiplied by. Unused threads of allocated cores do not
+/// count (`job_resources_get_node_cpu_cnt`).
 pub fn cpus_with_memory(cpus: u32, cpus_per_core: u32, threads_used: Option<u32>) -> u32 {
     match threads_used.filter(|used| *used < cpus_per_core) {
         Some(used) => cpus.div_ceil(cpus_per_core).saturating_mul(used),
@@ -217,7 +216,7 @@ const CORE_SPEC_THREADS: u16 = 0x8000;
 pub struct Requests {
     /// `--licenses`.
     pub licenses: Option<String>,
-    /// `--reservation`; of several the one that it is in, or tries first.
+    /// `--reservation`; with a list, the one in use or tried first.
     pub reservation: Option<String>,
     /// `--wckey`.
     pub wckey: Option<String>,
@@ -241,9 +240,9 @@ pub struct Requests {
     pub container: Option<String>,
     /// `--container-id`.
     pub container_id: Option<String>,
-    /// `--cpus-per-gpu` and kin.
+    /// `--cpus-per-gpu`, as a TRES string.
     pub cpus_per_tres: Option<String>,
-    /// `--mem-per-gpu` and kin.
+    /// `--mem-per-gpu`, as a TRES string.
     pub mem_per_tres: Option<String>,
     /// `--tres-bind`, `--gpu-bind`.
     pub tres_bind: Option<String>,
@@ -267,7 +266,7 @@ pub struct Requests {
     pub mem_bind: Option<String>,
     /// `--mem-bind`, Slurm's bits.
     pub mem_bind_type: Option<u16>,
-    /// `--cpu-freq`, Slurm's encoding: least, most, governor.
+    /// `--cpu-freq` in Slurm's encoding: minimum, maximum, governor.
     pub cpu_freq: [Option<u32>; 3],
     /// `--distribution`, Slurm's encoding.
     pub task_dist: Option<u32>,
@@ -283,27 +282,27 @@ pub struct Requests {
     pub selinux_context: Option<String>,
     /// `--x11`, Slurm's bits.
     pub x11: u16,
-    /// Which step manager and such: Slurm's `bitflags`, numbered as in 26.05.
+    /// Slurm's job `bitflags`, with the values of 26.05.
     pub bitflags: u64,
-    /// Where windows are shown, with `--x11`.
+    /// The X11 forwarding target (`--x11`).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub display: Option<Display>,
     /// `--segment`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub segment: u16,
-    /// `--oom-kill-step`; `None` takes what the site says.
+    /// `--oom-kill-step`; `None` uses the cluster's default.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub oom_kill_step: Option<bool>,
-    /// `--mem-update`: percents beside what is used, and minutes until then.
+    /// `--mem-update`: margin over actual use in percent, and delay in minutes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub mem_update: Option<(u16, u16)>,
     /// `--container-type`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub container_type: Option<String>,
-    /// `SiteFactor`: what an operator adds to its priority.
+    /// `SiteFactor`: a priority adjustment set by an operator.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub site_factor: i32,
-    /// All reservations of which it takes any; empty where it names one, or none.
+    /// All reservations of a `--reservation` list; empty unless there are several.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservations_any: Vec<String>,
 }
@@ -311,7 +310,7 @@ pub struct Requests {
 /// The X11 display of a job's client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Display {
-    /// Who may show something there: `MIT-MAGIC-COOKIE-1`, in hexadecimal.
+    /// The `MIT-MAGIC-COOKIE-1` authorization, in hexadecimal.
     pub cookie: String,
     /// Its host, or the path of its socket.
     pub target: String,
@@ -324,7 +323,7 @@ pub struct Display {
 pub struct Mail {
     /// Slurm's `MAIL_JOB_*` bits.
     pub types: u16,
-    /// Receiver.
+    /// Recipient.
     pub user: Option<String>,
 }
 
@@ -340,14 +339,14 @@ pub struct Warning {
 }
 
 /// Slurm's flag of a `Warning` whose job may borrow nodes of reservations (slurm.h, `KILL_JOB_RESV`).
-const OF_RESERVATIONS: u16 = 1 << 8;
+const KILL_JOB_RESV: u16 = 1 << 8;
 
-/// The job itself says how much memory it wants, among `Requests::bitflags` (slurm.h, `JOB_MEM_SET`).
+/// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).
 pub const MEMORY_SET: u64 = 1 << 23;
 /// `--external` among `Requests::bitflags` (slurm.h, `EXTERNAL_JOB`).
 const EXTERNAL: u64 = 1 << 24;
 
-/// What a user asked of a job.
+/// A job request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
     /// `--job-name`.
@@ -396,7 +395,7 @@ pub struct JobSpec {
     pub nodes_excluded: Vec<NodeName>,
     /// `--constraint` as written; [`crate::Constraint`] reads it.
     pub features: Option<String>,
-    /// `--exclusive`, `--oversubscribe`; `None` takes the partition's way.
+    /// `--exclusive`, `--oversubscribe`; `None` uses the partition's setting.
     pub sharing: Option<Sharing>,
     /// `--contiguous`.
     pub contiguous: bool,
@@ -429,21 +428,21 @@ pub struct JobSpec {
     /// `--array`.
     #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
     pub array: Option<Box<ArrayRequest>>,
-    /// When it runs again, as a line of its user's crontab says.
+    /// The schedule of a scrontab job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cron: Option<Box<crate::Cron>>,
 }
 
 impl JobSpec {
-    /// Whether something outside of the cluster uses its nodes: nothing is started there for it.
+    /// Whether this is an `--external` job, for which nothing is launched on the nodes.
     pub fn is_external(&self) -> bool {
         self.requests.bitflags & EXTERNAL != 0
     }
 
-    /// How long it takes to leave nodes that it borrowed of a reservation; `None` where it borrows none
-    /// (sbatch(1), `--signal=R:`).
+    /// The notice that the job needs to vacate reserved nodes; `None` if it may not overlap
+    /// reservations (sbatch(1), `--signal=R:`).
     pub fn borrows(&self) -> Option<Span> {
-        let warning = self.warning.filter(|warning| warning.flags & OF_RESERVATIONS != 0);
+        let warning = self.warning.filter(|warning| warning.flags & KILL_JOB_RESV != 0);
         warning.map(|warning| Span::secs(u64::from(warning.before_s)))
     }
 }

@@ -1,12 +1,12 @@
-//! Starts: the planner's decisions, validated once more against the state they meet.
+//! Starting jobs: the scheduler's decisions, revalidated against the current state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{BitSet, JobId, Time, planted};
 
 use crate::cluster::apply::Events;
-use crate::priority::gang::Aside;
-use crate::resources::cores::CoreWish;
+use crate::priority::gang::Preempted;
+use crate::resources::cores::CoreRequest;
 use crate::{
     Allocation, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences, GresPart, GresRequest,
     Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
@@ -14,26 +14,26 @@ use crate::{
     PartitionConf, PartitionName, Placement, Reason, Reply, Sharing, Start, StartRefusal,
 };
 
-/// What is around a job on a node that it is to get.
-struct Around<'c> {
-    /// Who stands aside for it.
-    aside: Aside<'c>,
-    /// What reservations leave to it of a node on which they have parts.
-    fence: Option<&'c NodeAvailability>,
+/// The circumstances of one node that affect a starting job.
+struct NodeContext<'c> {
+    /// Suspended jobs whose CPUs the job may use.
+    preempted: Preempted<'c>,
+    /// The resources that partial-node reservations leave available.
+    availability: Option<&'c NodeAvailability>,
 }
 
-impl Around<'_> {
+impl NodeContext<'_> {
     fn cpus(&self, conf: &NodeConf, free: u32) -> u32 {
         let each = u32::from(CoreMap::of(conf).cpus_per_core);
-        self.fence.map_or(free, |fence| fence.cpus(free, each))
+        self.availability.map_or(free, |availability| availability.cpus(free, each))
     }
 
     fn gres(&self, part: &GresPart, free: u64) -> u64 {
-        self.fence.map_or(free, |fence| fence.gres(part, free))
+        self.availability.map_or(free, |availability| availability.gres(part, free))
     }
 
     fn bound(&self, free: &mut BitSet) {
-        self.fence.iter().for_each(|fence| fence.bound(free));
+        self.availability.iter().for_each(|availability| availability.bound(free));
     }
 }
 
@@ -78,12 +78,12 @@ impl Cluster {
             }
         }
         for (id, reason) in reasons {
-            self.explain(at, *id, *reason, events);
+            self.set_pending_reason(at, *id, *reason, events);
         }
         Reply::Scheduled { started, refused }
     }
 
-    fn explain(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
+    fn set_pending_reason(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
         let Some(job) = self.jobs.get(&id) else { return };
         if !job.is_startable() || job.hold != Hold::None || job.reason == reason {
             return;
@@ -120,7 +120,7 @@ impl Cluster {
             return Err(StartRefusal::Shape);
         }
         let bounds = self.bounds_of(at, start, &job.spec).map_err(|_| StartRefusal::NotPending)?;
-        let fences = self.fences_of(&bounds, &start.partition);
+        let fences = self.availability_for(&bounds, &start.partition);
         let members = &self.index.members[&start.partition];
         for placement in &start.placements {
             let node = self.nodes.get(&placement.node).ok_or(StartRefusal::Node)?;
@@ -129,9 +129,9 @@ impl Cluster {
             if !serves || !may || !members.contains(&placement.node) {
                 return Err(StartRefusal::Node);
             }
-            let around = self.around(&placement.node, job, &start.partition, &fences);
-            self.check_room(job, node, placement, rows, &around)?;
-            let tenants = self.tenants_but(&placement.node, &around.aside);
+            let context = self.context(&placement.node, job, &start.partition, &fences);
+            self.check_room(job, node, placement, rows, &context)?;
+            let tenants = self.tenants_except(&placement.node, &context.preempted);
             if !tenants.admit(job.spec.tenant(), closed) {
                 return Err(StartRefusal::Resources);
             }
@@ -142,7 +142,7 @@ impl Cluster {
         self.check_features(job, start)
     }
 
-    /// What reservations leave to the job of a start.
+    /// The node restrictions that reservations impose on a start.
     pub(crate) fn bounds_of(
         &self,
         at: Time,
@@ -159,8 +159,8 @@ impl Cluster {
         crate::node_bounds(self.reservations.values(), spec, limit, at)
     }
 
-    /// What reservations and the partition's own limit leave of nodes.
-    fn fences_of(&self, bounds: &NodeBounds, partition: &PartitionName) -> Fences {
+    /// Per-node availability under reservations and the partition's `MaxCPUsPerSocket`.
+    fn availability_for(&self, bounds: &NodeBounds, partition: &PartitionName) -> Fences {
         let mut fences = match bounds.has_parts() {
             true => bounds.fences(&self.reserved_parts(), None),
             false => Fences::new(),
@@ -169,30 +169,33 @@ impl Cluster {
         fences
     }
 
-    fn around<'c>(
+    fn context<'c>(
         &'c self,
         node: &'c NodeName,
         job: &Job,
         partition: &PartitionName,
         fences: &'c Fences,
-    ) -> Around<'c> {
-        Around { aside: self.aside_for(node, job, partition), fence: fences.get(node) }
+    ) -> NodeContext<'c> {
+        NodeContext {
+            preempted: self.preempted_on(node, job, partition),
+            availability: fences.get(node),
+        }
     }
 
     /// Whether the nodes have the features that the job asks for, or would prefer.
     fn check_features(&self, job: &Job, start: &Start) -> Result<(), StartRefusal> {
-        let wishes = [&job.spec.features, &job.spec.requests.prefer];
+        let requested = [&job.spec.features, &job.spec.requests.prefer];
         let asked = job.spec.features.is_some();
         if !asked || planted::is("model_ignores_constraints") {
             return Ok(());
         }
         let nodes = start.placements.iter().map(|part| self.nodes[&part.node].features_active());
         let nodes: Vec<&[String]> = nodes.collect();
-        let meets = |wish: &&Option<String>| {
-            let constraint = wish.as_deref().and_then(Constraint::parse);
+        let meets = |request: &&Option<String>| {
+            let constraint = request.as_deref().and_then(Constraint::parse);
             constraint.is_some_and(|constraint| constraint.met_by(&nodes))
         };
-        if wishes.iter().any(meets) { Ok(()) } else { Err(StartRefusal::Node) }
+        if requested.iter().any(meets) { Ok(()) } else { Err(StartRefusal::Node) }
     }
 
     /// Whether the partition's limits forbid the start.
@@ -210,16 +213,16 @@ impl Cluster {
         node: &Node,
         part: &Placement,
         rows: u16,
-        around: &Around<'_>,
+        context: &NodeContext<'_>,
     ) -> Result<(), StartRefusal> {
         if planted::is("model_grants_more_than_a_node_has") {
             return Ok(());
         }
-        let used = self.node_use_but(&node.conf.name, &around.aside);
+        let used = self.node_use_except(&node.conf.name, &context.preempted);
         let memory = self.settings.select.memory;
         let cpus_used = used.cpus_of(&node.conf);
         let cpus = node.conf.cpus_beside(node.conf.kept_cores(&job.spec.size));
-        let free = around.cpus(&node.conf, NodeUse::free(cpus, cpus_used, used.shared, rows));
+        let free = context.cpus(&node.conf, NodeUse::free(cpus, cpus_used, used.shared, rows));
         let fits_cpus = part.cpus <= free;
         let free_mb = node.conf.usable_memory_mb().saturating_sub(used.memory_mb);
         let fits_memory = !memory
@@ -228,8 +231,8 @@ impl Cluster {
         let alone = used.jobs == 0
             || (used.whole_node_jobs == 0 && !part.whole_node)
             || planted::is("model_shares_whole_nodes");
-        // Who wants all of a node cannot have one that somebody has reserved a part of.
-        let is_whole = !part.whole_node || around.fence.is_none();
+        // A partly reserved node cannot be allocated exclusively.
+        let is_whole = !part.whole_node || context.availability.is_none();
         if !fits_cpus || !fits_memory || !alone || !is_whole {
             return Err(StartRefusal::Resources);
         }
@@ -242,12 +245,12 @@ impl Cluster {
         if memory && part.memory_mb < wanted && !blind {
             return Err(StartRefusal::Shape);
         }
-        self.check_gres(part, around)?;
-        let chosen = self.choose(job, part, around);
+        self.check_gres(part, context)?;
+        let chosen = self.choose(job, part, context);
         chosen.map(|_| ()).ok_or(StartRefusal::Resources)
     }
 
-    /// The node that has the features which the batch script asks for, if it is not the first
+    /// The first node with the `--batch` features; `None` selects the job's first node
     /// (`pick_batch_host`).
     fn batch_host_for(&self, job: &Job, shares: &[NodeAllocation]) -> Option<NodeName> {
         let wanted = job.spec.requests.batch_features.as_deref()?;
@@ -261,8 +264,8 @@ impl Cluster {
         Some(shares[found].node.clone())
     }
 
-    /// Whether a node has the generic resources of a placement.
-    fn check_gres(&self, part: &Placement, around: &Around<'_>) -> Result<(), StartRefusal> {
+    /// Checks that a placement's GRES are free on its node.
+    fn check_gres(&self, part: &Placement, context: &NodeContext<'_>) -> Result<(), StartRefusal> {
         let names: BTreeSet<_> = part.gres.iter().map(|take| (&take.name, &take.kind)).collect();
         if names.len() < part.gres.len() {
             return Err(StartRefusal::Shape);
@@ -273,19 +276,19 @@ impl Cluster {
             let has = parts.iter().find(|has| has.name == take.name && has.kind == take.kind);
             let in_use = used.and_then(|used| used.get(&(take.name.clone(), take.kind.clone())));
             let in_use = in_use.map_or(0, |used| used.count);
-            has.is_some_and(|has| take.count <= around.gres(has, has.count.saturating_sub(in_use)))
+            has.is_some_and(|has| take.count <= context.gres(has, has.count.saturating_sub(in_use)))
         };
         if part.gres.iter().all(fits) { Ok(()) } else { Err(StartRefusal::Resources) }
     }
 
-    /// The cores that a job gets that shares them with others: those with the fewest jobs first.
-    fn shared_cores_for(&self, job: &Job, part: &Placement, around: &Around<'_>) -> BitSet {
+    /// Selects cores for an oversubscribing job, least loaded first.
+    fn shared_cores_for(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> BitSet {
         let conf = &self.nodes[&part.node].conf;
         let map = CoreMap::of(conf);
         let mut open = conf.cores_beside(conf.kept_cores(&job.spec.size));
-        around.bound(&mut open);
+        context.bound(&mut open);
         let mut jobs: BTreeMap<usize, usize> = BTreeMap::new();
-        for (_, share) in self.shares_but(&part.node, &around.aside) {
+        for (_, share) in self.shares_except(&part.node, &context.preempted) {
             match share.is_shared() {
                 true => share.cores.iter().for_each(|core| *jobs.entry(core).or_default() += 1),
                 false => open.subtract(&share.cores),
@@ -300,49 +303,49 @@ impl Cluster {
             open.iter().filter(fits).for_each(|core| _ = alike.insert(core));
             if left > 0 {
                 let cpus = u32::try_from(left).unwrap_or(u32::MAX) * u32::from(map.cpus_per_core);
-                chosen.union_with(&map.choose(&alike, &self.core_wish(job, cpus)));
+                chosen.union_with(&map.choose(&alike, &self.core_request(job, cpus)));
             }
         }
         chosen
     }
 
-    /// The cores that a job gets of a node, of those that are free.
-    fn cores_for(&self, job: &Job, part: &Placement, around: &Around<'_>) -> BitSet {
+    /// Selects free cores for a job on one node.
+    fn cores_for(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> BitSet {
         let conf = &self.nodes[&part.node].conf;
         let map = CoreMap::of(conf);
         let mut free = conf.cores_beside(conf.kept_cores(&job.spec.size));
-        free.subtract(&self.cores_taken_but(&part.node, &around.aside));
-        around.bound(&mut free);
+        free.subtract(&self.cores_taken_except(&part.node, &context.preempted));
+        context.bound(&mut free);
         if part.whole_node {
             return free;
         }
-        let wish = self.core_wish(job, part.cpus);
-        // Where that suffices, nobody who stands aside has to wait for this job too.
+        let request = self.core_request(job, part.cpus);
+        // Prefer cores that no suspended job claims, so as not to delay its resumption.
         let mut unclaimed = free.clone();
-        around.aside.iter().for_each(|(_, share)| unclaimed.subtract(&share.cores));
+        context.preempted.iter().for_each(|(_, share)| unclaimed.subtract(&share.cores));
         let suffices = unclaimed.len() >= map.cores_of(part.cpus) as usize;
-        map.choose(if suffices { &unclaimed } else { &free }, &wish)
+        map.choose(if suffices { &unclaimed } else { &free }, &request)
     }
 
-    fn core_wish(&self, job: &Job, cpus: u32) -> CoreWish {
-        Layout::of(&job.spec).core_wish(self.core_rules(), cpus)
+    fn core_request(&self, job: &Job, cpus: u32) -> CoreRequest {
+        Layout::of(&job.spec).core_request(self.core_rules(), cpus)
     }
 
-    /// The cores and devices that a job gets of a node; `None` where those that are free will not do.
-    fn choose(&self, job: &Job, part: &Placement, around: &Around<'_>) -> Option<Chosen> {
+    /// Selects a job's cores and devices on one node; `None` if the free ones do not suffice.
+    fn choose(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> Option<Chosen> {
         let cores = || match part.shared {
-            true => self.shared_cores_for(job, part, around),
-            false => self.cores_for(job, part, around),
+            true => self.shared_cores_for(job, part, context),
+            false => self.cores_for(job, part, context),
         };
         let parts = self.gres_shared(&part.node).filter(|_| !part.gres.is_empty());
         let Some(parts) = parts else {
             return Some(Chosen { cores: cores(), gres: Vec::new() });
         };
-        let taken = self.cores_taken_but(&part.node, &around.aside);
+        let taken = self.cores_taken_except(&part.node, &context.preempted);
         let mut room = self.room_with(&part.node, parts, Some(&taken));
-        around.fence.iter().for_each(|fence| fence.close(&mut room));
-        let wishes = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
-        let wanted = NodeRoom::wanted(&wishes, &part.gres, part.whole_node);
+        context.availability.iter().for_each(|availability| availability.close(&mut room));
+        let requested = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
+        let wanted = NodeRoom::wanted(&requested, &part.gres, part.whole_node);
         let layout = Layout::of(&job.spec);
         if part.whole_node || part.shared {
             return room.choose(&layout, Cores::These(&cores()), &wanted);
@@ -350,7 +353,7 @@ impl Cluster {
         room.choose(&layout, Cores::Free(part.cpus), &wanted)
     }
 
-    /// A part of a node, with the cores and devices that it gets.
+    /// Turns a placement into an allocation of specific cores and devices.
     fn share_of(
         &self,
         job: &Job,
@@ -359,9 +362,9 @@ impl Cluster {
         fences: &Fences,
     ) -> NodeAllocation {
         let rows = conf.rows(&job.spec);
-        // Checked with all that a start is checked for.
-        let around = self.around(&part.node, job, &conf.name, fences);
-        let chosen = self.choose(job, part, &around).unwrap_or_default();
+        // `check_start` has verified that the selection succeeds.
+        let context = self.context(&part.node, job, &conf.name, fences);
+        let chosen = self.choose(job, part, &context).unwrap_or_default();
         NodeAllocation {
             node: part.node.clone(),
             cpus: part.cpus,
@@ -376,13 +379,13 @@ impl Cluster {
         }
     }
 
-    /// Gives a job its resources. Validated before.
+    /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, at: Time, start: &Start, events: &mut Events) {
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
         let time_max = conf.time_max;
         let bounds = self.bounds_of(at, start, &job.spec).unwrap_or_default();
-        let fences = self.fences_of(&bounds, &start.partition);
+        let fences = self.availability_for(&bounds, &start.partition);
         let shares = start.placements.iter().map(|part| self.share_of(job, part, conf, &fences));
         let shares: Vec<NodeAllocation> = shares.collect();
         let batch_on = self.batch_host_for(job, &shares);
@@ -422,13 +425,13 @@ impl Cluster {
             job.warned = false;
             job.marks_told = 0;
             job.launch = if job.is_batch() { Launch::Needed { since: at } } else { Launch::None };
-            job.needs_nodes_ready(programs);
+            job.queue_node_prologs(programs);
         });
         self.begin_steps(at, start.job);
-        if self.meets_others(&self.jobs[&start.job]) {
+        if self.needs_time_slice(&self.jobs[&start.job]) {
             self.begin_aside(at, start.job, events);
         }
-        self.write_letter(at, start.job, crate::mail_types::BEGIN);
+        self.queue_mail(at, start.job, crate::mail_types::BEGIN);
         for placement in &start.placements {
             self.change_node(at, &placement.node, events, |node| {
                 node.last_busy = Some(at);
@@ -442,20 +445,21 @@ impl Cluster {
     }
 }
 
-/// Whether the parts hold the generic resources that the job asked for.
+/// Whether the placements satisfy the job's GRES request.
 fn has_gres(spec: &crate::JobSpec, parts: &[Placement]) -> bool {
-    let Ok(wishes) = GresRequest::of(&spec.requests, &spec.size) else { return false };
-    wishes.iter().all(|wish| {
+    let Ok(requested) = GresRequest::of(&spec.requests, &spec.size) else { return false };
+    requested.iter().all(|request| {
         let on = |part: &Placement| {
-            let like = |take: &&crate::GresGrant| wish.is_met_by(&take.name, take.kind.as_deref());
+            let like =
+                |take: &&crate::GresGrant| request.is_met_by(&take.name, take.kind.as_deref());
             part.gres.iter().filter(like).map(|take| take.count).fold(0, u64::saturating_add)
         };
         let total = parts.iter().map(on).fold(0, u64::saturating_add);
-        total >= wish.per_job && parts.iter().all(|part| on(part) >= wish.on_node(0))
+        total >= request.per_job && parts.iter().all(|part| on(part) >= request.on_node(0))
     })
 }
 
-/// Whether the parts together are something the job asked for.
+/// Checks that the placements together satisfy the job's request.
 fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> {
     let spec = &job.spec;
     let names: BTreeSet<&str> = parts.iter().map(|part| part.node.as_str()).collect();
@@ -475,13 +479,13 @@ fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> 
     if right && names.len() == parts.len() { Ok(()) } else { Err(StartRefusal::Shape) }
 }
 
-/// Whether a job may be given so many minutes only.
+/// Whether `minutes` lies between the job's `--time-min` and its time limit.
 fn may_run(job: &Job, minutes: u32) -> bool {
     let enough = job.spec.time_min.is_some_and(|least| least <= minutes);
     enough && job.time_limit.allows(Limit::Max(minutes))
 }
 
-/// Whether a job shares its nodes with jobs of its own user only: it or its partition says so.
+/// Whether the job or its partition requires nodes exclusive to the user or MCS label.
 fn keeps_others_off(job: &Job, conf: &PartitionConf) -> bool {
     job.spec.sharing.is_some_and(Sharing::keeps_others_off) || conf.exclusive_user
 }

@@ -1,4 +1,4 @@
-//! Submission: defaults and limits of the partition, a number, a place in the queue.
+//! Job submission: defaults, validation, job ID assignment and queueing.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     Refusal, Reply,
 };
 
-/// How many request keys are remembered; older ones go first.
+/// Maximum request keys kept for deduplication; the oldest are evicted first.
 pub(crate) const REQUESTS_MAX: usize = 100_000;
 /// How long a request key is remembered: no client retries longer.
 pub(crate) const REQUEST_AGE_MAX: Span = Span::secs(3_600);
@@ -35,7 +35,7 @@ impl Cluster {
         }
         self.check_job_count(spec)?;
         let partitions = self.partitions_for(spec)?;
-        let spec = self.settle(at, spec, &partitions)?;
+        let spec = self.resolve_spec(at, spec, &partitions)?;
         let depends =
             self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
         let id = self.next_job_id()?;
@@ -46,7 +46,7 @@ impl Cluster {
         events.push(Event::JobSubmitted(id));
         self.judge_dependencies(at, id, events);
         if self.jobs[&id].burst.is_some() {
-            self.divide(at, id, events);
+            self.split_all_tasks(at, id, events);
         }
         if let Some(key) = key.filter(|_| repeats) {
             self.remember(key, Accepted { job: id, attempt, at });
@@ -54,20 +54,20 @@ impl Cluster {
         Ok(Reply::Submitted { job: id, attempt, repeated: false })
     }
 
-    /// What a submission would become, as [`crate::Command::Submit`] would take it.
+    /// Dry run of [`crate::Command::Submit`]: returns the spec with defaults resolved.
     ///
     /// # Errors
-    /// What the submission would be refused with.
+    /// The refusal that the submission would get.
     pub fn would_accept(&self, at: Time, spec: &JobSpec) -> Result<JobSpec, Refusal> {
         self.check_job_count(spec)?;
         let partitions = self.partitions_for(spec)?;
-        let spec = self.settle(at, spec, &partitions)?;
+        let spec = self.resolve_spec(at, spec, &partitions)?;
         self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
         Ok(spec)
     }
 
-    /// What a component of a heterogeneous job becomes, where it may start, and what it waits for.
-    pub(crate) fn settle_component(
+    /// Validates a hetjob component and returns its resolved spec, partitions and dependencies.
+    pub(crate) fn resolve_component(
         &self,
         at: Time,
         spec: &JobSpec,
@@ -76,7 +76,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::InvalidArray));
         }
         let partitions = self.partitions_for(spec)?;
-        let spec = self.settle(at, spec, &partitions)?;
+        let spec = self.resolve_spec(at, spec, &partitions)?;
         let depends =
             self.read_dependencies(None, spec.requests.dependency.as_deref().unwrap_or(""))?;
         Ok((spec, partitions, depends))
@@ -84,14 +84,15 @@ impl Cluster {
 
     fn check_job_count(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let tasks = spec.array.as_ref().map_or(1, |array| u64::from(array.tasks.count()));
-        self.check_room_for_jobs(tasks)
+        self.check_max_job_count(tasks)
     }
 
-    /// Whether the cluster may keep so many more jobs.
-    pub(crate) fn check_room_for_jobs(&self, more: u64) -> Result<(), Refusal> {
+    /// Checks that `more` additional jobs stay within `MaxJobCount`.
+    pub(crate) fn check_max_job_count(&self, more: u64) -> Result<(), Refusal> {
         let most = u64::from(self.settings.job_count_max);
         if self.index.jobs_with_tasks.saturating_add(more) > most {
-            let text = format!("the cluster keeps {} jobs at most", self.settings.job_count_max);
+            let text =
+                format!("job count would exceed MaxJobCount ({})", self.settings.job_count_max);
             return Err(Refusal::new(Errno::MaxJobCount, text));
         }
         Ok(())
@@ -181,8 +182,8 @@ impl Cluster {
         self.known_partitions(&names)
     }
 
-    /// A partition, or where that takes no jobs the first of its alternates that does (`Alternate`,
-    /// `_alt_part_test`).
+    /// The partition `name` or, if it accepts no jobs, its first `Alternate` that does
+    /// (`_alt_part_test`).
     fn open_partition(&self, name: &PartitionName) -> PartitionName {
         let mut next = Some(name);
         for _ in 0..self.partitions.len() {
@@ -195,10 +196,10 @@ impl Cluster {
         name.clone()
     }
 
-    /// Checks that all exist; a name given twice counts once.
+    /// Validates and deduplicates a partition list.
     ///
     /// # Errors
-    /// Which one does not.
+    /// If the list is empty or names an unknown partition.
     pub fn known_partitions(
         &self,
         wanted: &[PartitionName],
@@ -219,8 +220,8 @@ impl Cluster {
         Ok(names)
     }
 
-    /// Fills in what the user left open, and refuses what can never be.
-    fn settle(
+    /// Fills in defaults and validates the result.
+    fn resolve_spec(
         &self,
         at: Time,
         spec: &JobSpec,
@@ -230,8 +231,8 @@ impl Cluster {
         let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
         self.check_submittable(&spec, &partitions)?;
         spec.partitions = names.to_vec();
-        self.settle_association(&mut spec, names, false)?;
-        self.settle_label(&mut spec)?;
+        self.resolve_association(&mut spec, names, false)?;
+        self.resolve_mcs_label(&mut spec)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
         spec.size.nodes_min = spec.size.nodes_min.max(1);
         spec.size.cpus_min = spec.size.cpus_min.max(1);
@@ -249,7 +250,7 @@ impl Cluster {
             let most = self.wall_max(&spec, &names[0]).map_or(Limit::Unlimited, Limit::Max);
             spec.time_limit = Some(first.time_default.unwrap_or(first.time_max.min(most)));
         }
-        self.settle_gpu_defaults(&mut spec, first);
+        self.apply_gpu_defaults(&mut spec, first);
         let beside_gres = spec.requests.mem_per_tres.is_some();
         if spec.size.memory.is_some() {
             spec.requests.bitflags |= crate::MEMORY_SET;
@@ -271,33 +272,32 @@ impl Cluster {
 
     fn check_submittable(&self, spec: &JobSpec, partitions: &[&Partition]) -> Result<(), Refusal> {
         if let Some(partition) = partitions.iter().find(|partition| !partition.conf.state.takes()) {
-            let text = format!("partition {} takes no jobs", partition.conf.name);
+            let text = format!("partition {} is not accepting jobs", partition.conf.name);
             return Err(Refusal::new(Errno::PartitionNotAvail, text));
         }
         if spec.sharing == Some(crate::Sharing::Topology) && !self.settings.topology.is_flat() {
-            let text = "--exclusive=topo is not supported where nodes are on several switches";
+            let text = "--exclusive=topo is not supported in a topology with several switches";
             return Err(Refusal::new(Errno::NotSupported, text));
         }
         self.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))
     }
 
-    /// Refuses nodes that do not exist.
+    /// Checks that all nodes exist.
     ///
     /// # Errors
-    /// Which one.
+    /// Names the first unknown or removed node.
     pub fn check_nodes_exist<'n>(
         &self,
         mut names: impl Iterator<Item = &'n NodeName>,
     ) -> Result<(), Refusal> {
         match names.find(|name| self.nodes.get(*name).is_none_or(|node| node.removed)) {
             None => Ok(()),
-            Some(name) => {
-                Err(Refusal::new(Errno::InvalidNodeName, format!("there is no node {name}")))
-            }
+            Some(name) => Err(Refusal::new(Errno::InvalidNodeName, format!("unknown node {name}"))),
         }
     }
 
-    /// Limits that refuse a job only where the site says so; otherwise it waits with a reason.
+    /// Checks partition limits according to `EnforcePartLimits`. A job over a limit that is not
+    /// enforced here stays pending.
     fn check_limits(&self, spec: &JobSpec, partitions: &[&Partition]) -> Result<(), Refusal> {
         let broken = |partition: &&Partition| self.limit_broken(spec, &partition.conf);
         match self.settings.enforce_part_limits {
@@ -312,7 +312,7 @@ impl Cluster {
         }
     }
 
-    /// What a site that enforces limits (`EnforcePartLimits`) says of a job that is larger than its partition
+    /// With `EnforcePartLimits`, the refusal of a job that is larger than its partition
     /// (`_part_access_check`).
     pub fn exceeds_partition(&self, spec: &JobSpec, name: &PartitionName) -> Option<Refusal> {
         if self.settings.enforce_part_limits == EnforcePartLimits::No {
@@ -332,42 +332,42 @@ impl Cluster {
         (size.nodes_min > nodes).then(|| Refusal::new(Errno::InvalidNodeCount, text))
     }
 
-    /// The first of a partition's limits that a job breaks.
+    /// The refusal for the first partition limit that a job violates.
     pub(crate) fn limit_broken(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Refusal> {
         let name = &conf.name;
         let wanted = spec.time_min.map_or(spec.time_limit, |min| Some(Limit::Max(min)));
         if let (Some(wanted), Limit::Max(max)) = (wanted, conf.time_max)
             && !conf.time_max.allows(wanted)
         {
-            let text = format!("partition {name} gives {max} minutes at most");
+            let text = format!("partition {name} allows at most {max} minutes");
             return Some(Refusal::new(Errno::InvalidTimeLimit, text));
         }
         if let Limit::Max(max) = conf.nodes_max
             && spec.size.nodes_min > max
         {
-            let text = format!("partition {name} gives {max} nodes at most");
+            let text = format!("partition {name} allows at most {max} nodes");
             return Some(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let most = spec.size.nodes_max.unwrap_or(u32::MAX);
         if most < conf.nodes_min {
-            let text = format!("partition {name} gives {} nodes at least", conf.nodes_min);
+            let text = format!("partition {name} requires at least {} nodes", conf.nodes_min);
             return Some(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let max = conf.memory_max.or(self.settings.memory_max);
         match (spec.size.memory, max) {
             (Some(Memory::PerNode(want)), Some(Memory::PerNode(max))) if want > max && max > 0 => {
-                let text = format!("partition {name} gives {max} MB per node at most");
+                let text = format!("partition {name} allows at most {max} MB per node");
                 Some(Refusal::new(Errno::InvalidTaskMemory, text))
             }
             (Some(Memory::PerCpu(want)), Some(Memory::PerCpu(max))) if want > max && max > 0 => {
-                let text = format!("partition {name} gives {max} MB per CPU at most");
+                let text = format!("partition {name} allows at most {max} MB per CPU");
                 Some(Refusal::new(Errno::InvalidTaskMemory, text))
             }
             _ => None,
         }
     }
 
-    /// The next free number. Numbers start again at the first one when the last one is used.
+    /// Allocates the next free job ID, wrapping from `MaxJobId` to `FirstJobId`.
     pub(crate) fn next_job_id(&mut self) -> Result<JobId, Refusal> {
         let (first, last) = (self.settings.job_id_first.max(1), self.settings.job_id_max);
         let mut candidate = self.job_id_next;
@@ -382,7 +382,7 @@ impl Cluster {
             }
             candidate = candidate.saturating_add(1);
         }
-        Err(Refusal::new(Errno::MaxJobCount, "no job number is free"))
+        Err(Refusal::new(Errno::MaxJobCount, "no free job ID"))
     }
 
     pub(crate) fn remember(&mut self, key: RequestKey, accepted: Accepted) {
@@ -390,13 +390,13 @@ impl Cluster {
         self.requests.insert(key, accepted);
         while self.requests.len() > REQUESTS_MAX {
             let (_, oldest) =
-                self.index.requests_by_age.pop_first().expect("as many as there are requests");
+                self.index.requests_by_age.pop_first().expect("every request is indexed");
             self.requests.remove(&oldest);
         }
-        assert_eq!(self.requests.len(), self.index.requests_by_age.len(), "one age for each key");
+        assert_eq!(self.requests.len(), self.index.requests_by_age.len(), "stale request index");
     }
 
-    pub(crate) fn forget_requests(&mut self, at: Time) {
+    pub(crate) fn purge_requests(&mut self, at: Time) {
         while let Some((stored, key)) = self.index.requests_by_age.first().copied() {
             if stored + REQUEST_AGE_MAX > at {
                 break;
@@ -407,19 +407,19 @@ impl Cluster {
     }
 }
 
-/// Sizes that contradict themselves.
+/// Refuses contradictory node and CPU requests.
 pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
     let size = &spec.size;
     if let Some(most) = size.nodes_max
         && most < size.nodes_min
     {
-        let text = format!("{most} nodes at most and {} at least", size.nodes_min);
+        let text = format!("maximum node count {most} is below the minimum {}", size.nodes_min);
         return Err(Refusal::new(Errno::InvalidNodeCount, text));
     }
     if let Some(most) = size.cpus_max
         && most < size.cpus_min
     {
-        let text = format!("{most} CPUs at most and {} at least", size.cpus_min);
+        let text = format!("maximum CPU count {most} is below the minimum {}", size.cpus_min);
         return Err(Refusal::new(Errno::InvalidCpuCount, text));
     }
     let required = spec.nodes_required.len();
@@ -435,7 +435,7 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Times that contradict themselves.
+/// Refuses contradictory time limits and deadlines.
 fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
     if spec.time_limit == Some(Limit::Max(0)) {
         return Err(Refusal::new(Errno::InvalidTimeLimit, "the time limit is zero"));
@@ -443,7 +443,7 @@ fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
     if let (Some(min), Some(Limit::Max(max))) = (spec.time_min, spec.time_limit)
         && min > max
     {
-        let text = format!("{min} minutes at least and {max} at most");
+        let text = format!("--time-min ({min} minutes) exceeds the time limit ({max} minutes)");
         return Err(Refusal::new(Errno::InvalidTimeMinLimit, text));
     }
     let Some(deadline) = spec.deadline else { return Ok(()) };
@@ -458,7 +458,7 @@ fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
         Some(_) | None => Errno::InvalidTimeLimit,
     };
     if end > deadline {
-        return Err(Refusal::new(errno, "it cannot end before its deadline"));
+        return Err(Refusal::new(errno, "the job cannot finish before its deadline"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The life of a job, from its submission to its end.
+//! Tests of the job lifecycle, from submission to purge.
 
 use flurm_base::{JobId, RequestKey, Time};
 
@@ -43,7 +43,7 @@ fn a_job_runs_from_submission_to_its_end() {
 }
 
 #[test]
-fn job_numbers_count_up_and_priorities_count_down() {
+fn job_ids_increase_and_priorities_decrease() {
     let mut kit = Kit::new(1);
     let jobs: Vec<JobId> = (0..3).map(|_| kit.submits()).collect();
     assert_eq!(jobs, [JobId(1), JobId(2), JobId(3)]);
@@ -79,7 +79,7 @@ fn a_repeated_submission_is_the_same_job() {
 }
 
 #[test]
-fn a_request_key_is_forgotten_after_an_hour() {
+fn a_request_key_expires_after_an_hour() {
     let mut kit = Kit::new(1);
     let key = RequestKey([7; 16]);
     kit.submit_with(Some(key), ALICE, spec()).expect("accepted");
@@ -92,7 +92,7 @@ fn a_request_key_is_forgotten_after_an_hour() {
 }
 
 #[test]
-fn submissions_that_can_never_be_are_refused_with_slurms_error() {
+fn invalid_submissions_get_slurms_errno() {
     let mut kit = Kit::new(2);
     let with = |change: fn(&mut JobSpec)| {
         let mut spec = spec();
@@ -116,7 +116,7 @@ fn submissions_that_can_never_be_are_refused_with_slurms_error() {
 }
 
 #[test]
-fn limits_of_a_partition_refuse_only_where_the_site_says_so() {
+fn partition_limits_follow_enforce_part_limits() {
     let mut kit = Kit::new(2);
     let long = JobSpec {
         partitions: vec![PartitionName::from("short")],
@@ -150,7 +150,7 @@ fn the_cluster_takes_no_more_jobs_than_configured() {
 }
 
 #[test]
-fn job_numbers_start_again_and_skip_those_in_use() {
+fn job_ids_wrap_and_skip_those_in_use() {
     let mut kit = Kit::new(1);
     let mut small = config(1);
     small.settings.job_id_max = 3;
@@ -221,7 +221,7 @@ fn a_whole_node_job_is_alone_on_its_node() {
 }
 
 #[test]
-fn users_that_want_to_be_apart_do_not_meet() {
+fn exclusive_user_excludes_other_users() {
     let mut kit = Kit::new(1);
     let apart = |uid| JobSpec { uid, sharing: Some(crate::Sharing::User), ..spec() };
     let first = kit.try_submit(apart(1000)).expect("accepted");
@@ -293,7 +293,7 @@ fn a_repeated_or_late_report_changes_nothing() {
 }
 
 #[test]
-fn a_report_for_a_forgotten_job_is_answered_harmlessly() {
+fn a_report_for_a_purged_job_is_stale() {
     let mut kit = Kit::new(1);
     let job = kit.runs("n1");
     let (attempt, end) = (kit.attempt(job), kit.end_of(job, "n1", 0));
@@ -326,7 +326,7 @@ fn a_time_limit_ends_a_job_when_it_is_reached_and_not_before() {
     assert_eq!(kit.job(job).reason, Reason::TimeLimit);
     assert_eq!(kit.orders(), ["terminate 1 n1 TimeLimit"]);
     assert_eq!(limit(&mut kit), Reply::Stale);
-    assert_eq!(kit.ends(job, "n1", 9), Reply::Done, "the end is decided; its status is news");
+    assert_eq!(kit.ends(job, "n1", 9), Reply::Done, "the late exit status is recorded");
     assert_eq!(kit.job(job).exit_status, 9);
     assert_eq!(kit.state(job), "Timeout+COMPLETING");
     assert_eq!(kit.ends(job, "n1", 15), Reply::Stale, "and only the first one");
@@ -346,7 +346,7 @@ fn a_site_may_let_jobs_run_over_their_limit() {
 }
 
 #[test]
-fn cancelling_a_waiting_job_ends_it_at_once() {
+fn cancelling_a_pending_job_ends_it_at_once() {
     let mut kit = Kit::new(1);
     let job = kit.submits();
     assert_eq!(kit.cancels(job, ALICE), Reply::Done);
@@ -494,7 +494,7 @@ fn a_refused_change_leaves_every_field_alone() {
 }
 
 #[test]
-fn what_a_job_asks_for_can_change_only_while_it_waits() {
+fn resource_requests_change_only_while_pending() {
     let mut kit = Kit::new(2);
     let job = kit.submits();
     let size = JobChanges { nodes: Some((2, Some(2))), ..JobChanges::default() };
@@ -673,7 +673,7 @@ fn a_job_is_warned_of_its_end_once_in_each_attempt() {
 }
 
 #[test]
-fn it_is_remembered_who_ended_a_job() {
+fn the_cancelling_user_is_recorded() {
     let mut kit = Kit::new(1);
     let (first, second) = (kit.runs("n1"), kit.submits());
     kit.cancels(first, ROOT);
@@ -734,13 +734,13 @@ fn queue(kit: &Kit) -> Vec<u32> {
 }
 
 #[test]
-fn jobs_at_the_top_trade_places_with_others_of_their_user() {
+fn top_reorders_jobs_of_the_same_user() {
     let mut kit = Kit::new(2);
     let jobs: Vec<JobId> = (0..4).map(|_| kit.submits()).collect();
     let bobs = kit.submit_with(None, ROOT, JobSpec { uid: 2_000, ..spec() }).expect("accepted");
     assert_eq!(kit.tops(ALICE, &[jobs[2], jobs[1]]), Reply::Done);
     assert_eq!(queue(&kit), [3, 2, 1, 4, 5]);
-    assert_eq!(kit.job(jobs[2]).spec.nice, 0, "what was not nice stays so");
+    assert_eq!(kit.job(jobs[2]).spec.nice, 0, "nice stays 0");
     assert!(kit.job(jobs[0]).spec.nice > 0);
     let denied = Reply::Refused(Errno::AccessDenied.into());
     assert_eq!(kit.tops(ALICE, &[bobs]), denied);

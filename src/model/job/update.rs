@@ -1,6 +1,6 @@
-//! Changes of a job by hand: its fields, hold and release.
+//! Job updates (`scontrol update`, `hold`, `release`).
 //!
-//! A change is checked as a whole before anything of it takes effect.
+//! An update is validated in full before any of it takes effect.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Everything but the nodes of a running job.
+    /// Applies an update, except for resizing a running job.
     pub(crate) fn update_fields(
         &mut self,
         at: Time,
@@ -65,7 +65,7 @@ impl Cluster {
             if let (Some(most), Some(array)) = (changes.array_running_max, &mut job.array) {
                 array.running_max = Some(most).filter(|most| *most > 0);
             }
-            reconsider(job, at);
+            reset_pending_reason(job, at);
         });
         if redepends {
             self.judge_dependencies(at, id, events);
@@ -77,14 +77,14 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// What the job would ask for, if there can be such a job.
+    /// Builds and validates the updated spec.
     fn checked_spec(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
         let mut spec = changed_spec(job, changes);
         if changes.core_spec.is_some() && !self.settings.core_spec_by_jobs {
             return Err(Refusal::from(Errno::AccessDenied));
         }
         if changes.mcs_label.is_some() {
-            self.settle_label(&mut spec)?;
+            self.resolve_mcs_label(&mut spec)?;
         }
         if job.base == JobBase::Pending {
             check_shape(&spec)?;
@@ -111,7 +111,7 @@ impl Cluster {
         if job.is_cron() {
             return Err(Refusal::from(Errno::CannotModifyCronJob));
         }
-        if job.is_finished() && !changes_remarks_only(changes) {
+        if job.is_finished() && !changes_comments_only(changes) {
             return Err(Refusal::from(Errno::JobFinished));
         }
         if job.base != JobBase::Pending && changes_request(changes) {
@@ -140,19 +140,20 @@ impl Cluster {
         self.check_priority(at, job, by, changes.priority)
     }
 
-    /// Whether a job asks for generic resources that there are.
+    /// Checks that every requested GRES is in `GresTypes`.
     fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
-        let wishes =
+        let requested =
             GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?;
-        let known = |wish: &&GresRequest| self.settings.gres_types.contains(&wish.name);
-        match wishes.iter().find(|wish| !known(wish)) {
+        let known = |request: &&GresRequest| self.settings.gres_types.contains(&request.name);
+        match requested.iter().find(|request| !known(request)) {
             None => Ok(()),
-            Some(wish) => Err(refuse(format!("{} is not among GresTypes", wish.name))),
+            Some(request) => Err(refuse(format!("{} is not among GresTypes", request.name))),
         }
     }
 
-    /// A job's user may lower its limit, and raise it while it waits as far as the partition goes.
+    /// Whether the owner may set `limit`: lowering is always allowed, raising only while pending
+    /// and up to the partition's `MaxTime`.
     fn may_set_time_limit(&self, job: &Job, limit: Limit) -> bool {
         let partition = self.partitions.get(&job.partition);
         let allowed = partition.is_some_and(|partition| partition.conf.time_max.allows(limit));
@@ -245,7 +246,7 @@ impl Cluster {
             }
             PriorityChange::Set(priority) => self.change_job(at, id, |job, _| {
                 job.priority = priority.clamp(1, PRIORITY_MAX);
-                // It is what was said, whatever the user added before (`_update_job`).
+                // An explicit priority resets the nice value (`_update_job`).
                 if job.spec.nice != 0 {
                     Arc::make_mut(&mut job.spec).nice = 0;
                 }
@@ -255,7 +256,7 @@ impl Cluster {
     }
 }
 
-/// What an ordinary user may not raise.
+/// Refuses changes that need operator privileges.
 fn check_rights(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
     let raised = changes.nice.is_some_and(|nice| nice < job.spec.nice.min(0));
     let reserved = changes.admin_comment.is_some()
@@ -269,8 +270,8 @@ fn check_rights(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether only words about the job change, which is possible after its end too.
-fn changes_remarks_only(changes: &JobChanges) -> bool {
+/// Whether only comments, `Extra` or `WCKey` change, which is allowed for finished jobs too.
+fn changes_comments_only(changes: &JobChanges) -> bool {
     let remarks = JobChanges {
         comment: changes.comment.clone(),
         admin_comment: changes.admin_comment.clone(),
@@ -281,7 +282,7 @@ fn changes_remarks_only(changes: &JobChanges) -> bool {
     *changes == remarks
 }
 
-/// Whether what the job asks for changes, which is possible only while it waits.
+/// Whether a field changes that can be updated only while the job is pending.
 fn changes_request(changes: &JobChanges) -> bool {
     let others = JobChanges {
         priority: changes.priority,
@@ -311,11 +312,11 @@ fn change_nice(job: &mut Job, before: i32, nice: i32) {
     }
     let moved = i64::from(job.priority) + i64::from(before) - i64::from(nice);
     let priority = moved.clamp(2, i64::from(PRIORITY_MAX));
-    job.priority = u32::try_from(priority).expect("clamped to what fits");
+    job.priority = u32::try_from(priority).expect("clamped to the u32 range");
 }
 
-/// After a change the planner's last word about a waiting job no longer counts.
-fn reconsider(job: &mut Job, at: Time) {
+/// Recomputes a pending job's reason and eligible time after an update.
+fn reset_pending_reason(job: &mut Job, at: Time) {
     if !job.is_startable() || job.hold != Hold::None {
         return;
     }
@@ -345,7 +346,7 @@ fn option<T: Clone>(target: &mut Option<T>, change: &Option<T>) {
     }
 }
 
-/// The spec with the changes in it.
+/// The job's spec with `changes` applied.
 pub(crate) fn changed_spec(job: &Job, changes: &JobChanges) -> JobSpec {
     let mut spec = (*job.spec).clone();
     value(&mut spec.nice, &changes.nice);
@@ -438,7 +439,7 @@ fn change_size(spec: &mut JobSpec, changes: &JobChanges) {
     }
 }
 
-/// `EndTime` of a running job is a time limit in other words.
+/// Converts an `EndTime` update of a running job to a time limit.
 fn change_end(job: &Job, spec: &mut JobSpec, changes: &JobChanges) {
     if let (Some(end), Some(start)) = (changes.end, job.start) {
         let seconds = end.since(start).as_secs();

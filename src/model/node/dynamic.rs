@@ -1,7 +1,7 @@
-//! Nodes that are made while the cluster runs: by an operator, or by their own daemons (`slurmd -Z`).
+//! Dynamic nodes, created by an operator or by self-registration (`slurmd -Z`).
 //!
-//! They belong to every partition of all nodes, and to those that name a set which their features are
-//! in. A reconfiguration keeps them; one that names them makes them ordinary nodes.
+//! They join partitions with `Nodes=ALL` or with a `NodeSet` that matches one of their features.
+//! They survive reconfiguration, and become static once slurm.conf lists them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,16 +23,16 @@ impl Cluster {
     ) -> Outcome {
         let names: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         if let Some(known) = names.iter().find(|name| self.nodes.contains_key(**name)) {
-            let text = format!("there is a node {known} already");
+            let text = format!("node {known} already exists");
             return Err(Refusal::new(Errno::InvalidNodeName, text));
         }
         if confs.is_empty() || names.len() < confs.len() {
-            return Err(Refusal::new(Errno::InvalidNodeName, "each node needs a name of its own"));
+            return Err(Refusal::new(Errno::InvalidNodeName, "each node needs a unique name"));
         }
         let most = self.settings.nodes_max;
         if most > 0 && self.nodes.len() + confs.len() > usize::try_from(most).unwrap_or(usize::MAX)
         {
-            let text = format!("there may be {most} nodes at most (MaxNodeCount)");
+            let text = format!("node count would exceed MaxNodeCount ({most})");
             return Err(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let last = self.nodes.values().map(|node| node.index).max();
@@ -58,7 +58,7 @@ impl Cluster {
     ) -> Outcome {
         let node = self.find_node(name)?;
         if !node.flags.has(NodeFlags::DYNAMIC_NORM) {
-            let text = format!("{name} is in slurm.conf: take it out there, and reconfigure");
+            let text = format!("{name} is in slurm.conf: remove it there and reconfigure");
             return Err(Refusal::new(Errno::InvalidNodeName, text));
         }
         let reserved = self.reservations.values().any(|all| all.nodes.contains(name));
@@ -80,13 +80,13 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Dynamic nodes are members of the partitions that they belong to.
+    /// Adds dynamic nodes to the partitions that match them.
     pub(crate) fn join_partitions(&mut self) {
-        let made = self.nodes.values().filter(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
-        let made: Vec<&Node> = made.filter(|node| !node.removed).collect();
+        let dynamic = self.nodes.values().filter(|node| node.flags.has(NodeFlags::DYNAMIC_NORM));
+        let dynamic: Vec<&Node> = dynamic.filter(|node| !node.removed).collect();
         let sets = &self.settings.node_sets;
         for partition in self.partitions.values_mut() {
-            for node in &made {
+            for node in &dynamic {
                 let name = &node.conf.name;
                 let joins = belongs(node, &partition.conf, sets);
                 if joins && !partition.conf.nodes.contains(name) {
@@ -97,7 +97,7 @@ impl Cluster {
     }
 }
 
-/// Whether a partition is for all nodes, or for a set that a feature of this one is in.
+/// Whether a partition's `Nodes` has `ALL` or a `NodeSet` that matches a feature of the node.
 fn belongs(node: &Node, partition: &PartitionConf, sets: &[(String, String)]) -> bool {
     let Ok(words) = Hostlist::parse(&partition.nodes_text) else { return false };
     words.iter().any(|word| {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_made_joins_its_partitions_and_outlives_a_reconfiguration() {
+    fn a_dynamic_node_joins_partitions_and_survives_reconfiguration() {
         let mut kit = Kit::new(2);
         kit.configure(sets(2));
         assert_eq!(creates(&mut kit, "d1", &[]), Reply::Done);

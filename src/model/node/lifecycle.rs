@@ -1,4 +1,4 @@
-//! The life of a node: it registers, falls silent, is taken out of service and put back.
+//! Node lifecycle: registration, failure, state updates and return to service.
 
 use flurm_base::{AttemptId, JobId, Span, Time};
 
@@ -10,14 +10,14 @@ use crate::{
     Reply, ReturnToService,
 };
 
-/// A registration that was written before a launch was confirmed may arrive this much later and
-/// still not name the attempt.
+/// How long after a launch confirmation an older registration, which lacks the attempt, may still
+/// arrive.
 pub(crate) const REGISTRATION_DELAY_MAX: Span = Span::secs(60);
-/// A machine's boot time is computed from its clock; below this a difference is clock adjustment.
+/// Boot times derive from the node's clock; smaller differences are treated as clock adjustments.
 pub(crate) const BOOT_TIME_JITTER: Span = Span::secs(60);
-/// The reason of a node that was silent for too long.
+/// The reason of a node that exceeded `SlurmdTimeout`.
 pub(crate) const NOT_RESPONDING: &str = "Not responding";
-/// The reason of a node that restarted on its own.
+/// The reason of a node that rebooted unexpectedly.
 const REBOOTED: &str = "Node unexpectedly rebooted";
 
 impl Cluster {
@@ -30,15 +30,15 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         let node = self.find_node(name)?;
-        if node.is_not_back(facts) {
+        if node.is_stale_registration(facts) {
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
         let awaited = NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED;
         let awaited = node.flags.0 & awaited != 0;
         let rebooted = !awaited && has_rebooted(node, facts);
-        let began_anew = rebooted || !awaited && has_restarted(node, facts);
+        let restarted = rebooted || !awaited && has_restarted(node, facts);
         if node.is_away() {
-            self.is_back(at, name, events);
+            self.finish_boot(at, name, events);
         }
         let node = &self.nodes[name];
         let shortage = self.shortage(&node.conf, facts);
@@ -54,25 +54,27 @@ impl Cluster {
                 return;
             }
             if shortage.is_empty() {
-                welcome(at, node, returns, rebooted, slurm_uid);
+                accept_registration(at, node, returns, rebooted, slurm_uid);
             } else {
-                bar_short(at, node, &shortage, slurm_uid);
+                drain_for_shortage(at, node, &shortage, slurm_uid);
             }
         });
         if rebooted && self.nodes[name].base == NodeBase::Down {
             self.fail_jobs_on(at, name, events);
         }
-        self.miss_attempts(at, name, running, rebooted, began_anew, events);
+        self.miss_attempts(at, name, running, rebooted, restarted, events);
         let leaves = flurm_base::planted::is("model_leaves_orphans_alone");
-        let orphan =
-            |(job, attempt): &(JobId, AttemptId)| !leaves && !self.wants(*job, *attempt, name);
+        let orphan = |(job, attempt): &(JobId, AttemptId)| {
+            !leaves && !self.is_allocated_on(*job, *attempt, name)
+        };
         let orphans: Vec<_> = running.iter().copied().filter(orphan).collect();
         self.note_orphans(at, name, &orphans, events);
         self.configure_jobs_on(at, name, events);
         Ok(Reply::Registered { orphans })
     }
 
-    /// Attempts that may be alive on a node and that nobody wants: it gets no new work meanwhile.
+    /// Records attempts that may be alive on a node without an allocation. The node gets no new
+    /// jobs until they are terminated.
     pub(crate) fn note_orphans(
         &mut self,
         at: Time,
@@ -87,7 +89,7 @@ impl Cluster {
         self.change_node(at, name, events, |node| node.orphans.extend(orphans));
     }
 
-    /// A node has nothing of an attempt any more; whether it had counted as an orphan there.
+    /// Removes an attempt from a node's orphans and returns whether it was one.
     pub(crate) fn forget_orphan(
         &mut self,
         at: Time,
@@ -102,8 +104,9 @@ impl Cluster {
         known
     }
 
-    /// What an operator's word has just freed may be alive all the same: the node is asked when it
-    /// answers. `open` had a share of the job before.
+    /// Records the attempt as an orphan on nodes that were just freed without confirmation, so that
+    /// it is terminated when they respond again. `open` lists the nodes allocated before the
+    /// change.
     pub(crate) fn doubt_words(
         &mut self,
         at: Time,
@@ -123,21 +126,22 @@ impl Cluster {
         }
     }
 
-    /// Whether an attempt belongs on a node, alive or being ended.
-    fn wants(&self, id: JobId, attempt: AttemptId, node: &NodeName) -> bool {
+    /// Whether an attempt is allocated on a node, running or terminating.
+    fn is_allocated_on(&self, id: JobId, attempt: AttemptId, node: &NodeName) -> bool {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         let share = job.and_then(|job| job.allocation.as_ref()).and_then(|all| all.share(node));
         share.is_some_and(crate::NodeAllocation::is_open)
     }
 
-    /// Attempts that should run on a node and are not there, and attempts whose launch it has.
+    /// Compares a registration with the node's allocations: fails lost attempts and confirms
+    /// launches that the node reports.
     fn miss_attempts(
         &mut self,
         at: Time,
         name: &NodeName,
         running: &[(JobId, AttemptId)],
         rebooted: bool,
-        began_anew: bool,
+        restarted: bool,
         events: &mut Events,
     ) {
         let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
@@ -161,7 +165,7 @@ impl Cluster {
                     events.push(Event::JobChanged(id));
                 }
                 Launch::Confirmed { at: confirmed } if !there => {
-                    let anew = began_anew
+                    let anew = restarted
                         && !flurm_base::planted::is("model_trusts_daemons_that_restarted");
                     let early = flurm_base::planted::is("model_believes_early_registrations");
                     if anew || confirmed + REGISTRATION_DELAY_MAX < at || early {
@@ -174,7 +178,8 @@ impl Cluster {
         }
     }
 
-    /// What a node has less of than the configuration promises, in Slurm's words.
+    /// Describes, with Slurm's texts, the resources reported below the configuration; empty if
+    /// none.
     fn shortage(&self, conf: &NodeConf, facts: &NodeFacts) -> String {
         if self.settings.config_overrides {
             return String::new();
@@ -184,10 +189,10 @@ impl Cluster {
             u64::from(sockets) * u64::from(cores) * u64::from(threads)
         };
         let has = threads(facts.sockets, facts.cores_per_socket, facts.threads_per_core);
-        let promised = threads(conf.sockets, conf.cores_per_socket, conf.threads_per_core);
-        if has < promised {
+        let configured = threads(conf.sockets, conf.cores_per_socket, conf.threads_per_core);
+        if has < configured {
             found.push(format!(
-                "Low socket*core*thread count (reported:{has} < configured:{promised})"
+                "Low socket*core*thread count (reported:{has} < configured:{configured})"
             ));
         }
         if facts.cpus < conf.cpus {
@@ -202,11 +207,11 @@ impl Cluster {
         if facts.tmp_disk_mb < conf.tmp_disk_mb {
             found.push(String::from("Low TmpDisk"));
         }
-        // A node that says nothing of its generic resources has them as they are configured.
+        // A node that does not report GRES is assumed to match the configuration.
         if let Some(has) = &facts.gres {
             let has = crate::found_counts(has);
-            let promised = crate::found_counts(conf.gres.as_deref().unwrap_or_default());
-            for (name, count) in promised {
+            let configured = crate::found_counts(conf.gres.as_deref().unwrap_or_default());
+            for (name, count) in configured {
                 let has = has.get(&name).copied().unwrap_or(0);
                 if has < count {
                     found.push(format!(
@@ -263,7 +268,7 @@ impl Cluster {
         events: &mut Events,
     ) -> Reply {
         for (name, used) in readings {
-            // It may have been taken away meanwhile.
+            // The node may have been deleted since the reading.
             if self.nodes.contains_key(name) {
                 self.change_node(at, name, events, |node| node.energy = Some(*used));
             }
@@ -302,7 +307,7 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// All attempts that run on a node end; their shares there stay until somebody confirms.
+    /// Fails all attempts on a node. Their resources stay allocated until termination is confirmed.
     pub(crate) fn fail_jobs_on(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         let ids: Vec<JobId> = self.jobs_on(name).map(|job| job.id).collect();
         for id in ids {
@@ -310,7 +315,8 @@ impl Cluster {
         }
     }
 
-    /// A silent node that an operator answers for holds nothing any more.
+    /// Frees the terminating allocations of a node that an operator set DOWN while it was not
+    /// responding.
     pub(crate) fn free_answered_for(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         if !self.nodes.get(name).is_some_and(Node::is_answered_for) {
             return;
@@ -407,15 +413,15 @@ impl Cluster {
     }
 }
 
-/// Whether this is a later run of the node's daemon than the last one that registered. A daemon takes
-/// no launch before its first registration was taken, so what a later run does not list is not there.
+/// Whether the node daemon restarted since its last registration. A daemon accepts no launch before
+/// its first registration is accepted, so that registration's list of attempts is complete.
 fn has_restarted(node: &Node, facts: &NodeFacts) -> bool {
     let before = node.facts.as_ref().and_then(|before| before.daemon_start);
     before.is_some_and(|before| facts.daemon_start.is_some_and(|start| before < start))
 }
 
-/// Whether the machine restarted between its last registration and this one, by its own clock. A
-/// step of that clock alone moves the boot time, but its daemon is then still the same.
+/// Whether the node rebooted since its last registration. A clock step also moves the boot time,
+/// but leaves the daemon's start time unchanged.
 fn has_rebooted(node: &Node, facts: &NodeFacts) -> bool {
     let Some(before) = &node.facts else { return false };
     if before.daemon_start.is_some() && before.daemon_start == facts.daemon_start {
@@ -428,13 +434,19 @@ fn has_rebooted(node: &Node, facts: &NodeFacts) -> bool {
     }
 }
 
-/// A node with what it should have: decides whether it may be used.
-fn welcome(at: Time, node: &mut Node, returns: ReturnToService, rebooted: bool, uid: u32) {
+/// Updates the node state after a valid registration, according to `ReturnToService`.
+fn accept_registration(
+    at: Time,
+    node: &mut Node,
+    returns: ReturnToService,
+    rebooted: bool,
+    uid: u32,
+) {
     let down = node.base == NodeBase::Down;
-    let silent = node.reason == NOT_RESPONDING;
+    let not_responding = node.reason == NOT_RESPONDING;
     let back = match returns {
         ReturnToService::Always => true,
-        ReturnToService::AfterSilence => silent && !rebooted,
+        ReturnToService::AfterSilence => not_responding && !rebooted,
         ReturnToService::ByHand => false,
     };
     if matches!(node.base, NodeBase::Unknown | NodeBase::Future) || (down && back) {
@@ -449,14 +461,14 @@ fn welcome(at: Time, node: &mut Node, returns: ReturnToService, rebooted: bool, 
     let barred = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::MAINT);
     if rebooted && !barred && returns != ReturnToService::Always {
         node.base = NodeBase::Down;
-        if node.reason.is_empty() || silent {
+        if node.reason.is_empty() || not_responding {
             node.set_reason(at, uid, REBOOTED);
         }
     }
 }
 
-/// A node with less than it should have takes no work until it registers with enough.
-fn bar_short(at: Time, node: &mut Node, shortage: &str, uid: u32) {
+/// Drains a node that registered with fewer resources than configured.
+fn drain_for_shortage(at: Time, node: &mut Node, shortage: &str, uid: u32) {
     let barred = node.flags.has(NodeFlags::DRAIN) || node.flags.has(NodeFlags::FAIL);
     if node.base == NodeBase::Unknown {
         node.base = NodeBase::Up;
@@ -471,7 +483,7 @@ fn bar_short(at: Time, node: &mut Node, shortage: &str, uid: u32) {
     node.set_reason(at, uid, shortage);
 }
 
-/// Only what is available can be active.
+/// Checks that the active features are a subset of the available ones.
 fn check_features(node: &Node, changes: &NodeChanges) -> Result<(), Refusal> {
     if changes.features.is_none() && changes.features_active.is_none() {
         return Ok(());
@@ -527,9 +539,9 @@ fn change_fields(node: &mut Node, changes: &NodeChanges) {
     }
 }
 
-/// Whether an operator who takes a node out of service answers for what runs there: only for a node
-/// that does not answer itself. Of another one nobody has said anything when it falls silent later.
-fn vouches_for(node: &Node) -> bool {
+/// Whether an operator's DOWN counts as confirmation that the node's jobs are dead. It does only if
+/// the node is not responding at that time; it says nothing about a later outage.
+fn down_confirms_termination(node: &Node) -> bool {
     !node.is_responding()
         || flurm_base::planted::is("model_takes_a_word_for_nodes_that_answer")
         || flurm_base::planted::is("model_frees_on_nodes_that_answer")
@@ -544,7 +556,7 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
         | NodeStateChange::PowerDownForce => crate::node::power::change_power(at, node, by, state),
         NodeStateChange::Down => {
             node.base = NodeBase::Down;
-            node.operator_down = vouches_for(node);
+            node.operator_down = down_confirms_termination(node);
         }
         NodeStateChange::Drain => {
             node.flags.set(NodeFlags::FAIL, false);
@@ -574,7 +586,7 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
         NodeStateChange::Future => {
             assert!(idle || node.base == NodeBase::Down, "checked before");
             node.base = NodeBase::Future;
-            node.operator_down = vouches_for(node);
+            node.operator_down = down_confirms_termination(node);
             node.flags = NodeFlags(node.flags.0 & NodeFlags::DYNAMIC_NORM);
         }
     }

@@ -1,4 +1,4 @@
-//! A node: what the configuration says, what it reported, and whether it may be used.
+//! The node record: configuration, reported hardware and state.
 
 pub(crate) mod dynamic;
 pub(crate) mod lifecycle;
@@ -39,13 +39,13 @@ pub struct NodeConf {
     pub threads_per_core: u16,
     /// `RealMemory`, MB.
     pub real_memory_mb: u64,
-    /// `MemSpecLimit`, MB kept from jobs.
+    /// `MemSpecLimit`: MB reserved for the system.
     pub spec_memory_mb: u64,
     /// `CoreSpecCount`.
     pub spec_cores: u16,
     /// `TmpDisk`, MB.
     pub tmp_disk_mb: u32,
-    /// `Weight`: lighter nodes are taken first.
+    /// `Weight`: nodes with lower weight are allocated first.
     pub weight: u32,
     /// `Features`.
     pub features: Vec<String>,
@@ -55,13 +55,13 @@ pub struct NodeConf {
     pub initial: InitialState,
     /// `Reason` of the configuration.
     pub reason: Option<String>,
-    /// `CpuBind`: how tasks are bound that do not say, as Slurm's bits; 0 leaves it to the partition.
+    /// `CpuBind`: default task binding as Slurm's bits; 0 uses the partition's.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cpu_bind: u32,
-    /// `CPUSpecList` as cores: those that are kept for the system; empty where only their number is said.
+    /// `CPUSpecList` as cores reserved for the system; empty if only a count is configured.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub spec_core_list: BitSet,
-    /// `Topology`: where it is among switches or blocks, if not where topology.conf has it.
+    /// `Topology`: the node's switch or block, overriding topology.conf.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub topology: String,
 }
@@ -95,24 +95,24 @@ impl Default for NodeConf {
 }
 
 impl NodeConf {
-    /// Memory that jobs may take, MB.
+    /// Memory available to jobs, in MB.
     pub fn usable_memory_mb(&self) -> u64 {
         self.real_memory_mb.saturating_sub(self.spec_memory_mb)
     }
 
-    /// CPUs that jobs may take.
+    /// CPUs available to jobs.
     pub fn usable_cpus(&self) -> u32 {
         self.cpus_beside(self.spec_cores)
     }
 
-    /// CPUs that are left where so many cores are kept for the system.
+    /// CPUs available to jobs with `kept` specialized cores.
     pub fn cpus_beside(&self, kept: u16) -> u32 {
         let each = crate::CoreMap::of(self).cpus_per_core;
         self.cpus.saturating_sub(u32::from(kept) * u32::from(each))
     }
 
-    /// Cores that jobs may take where so many are kept for the system: those that the configuration names,
-    /// where it does and the number is its own.
+    /// Cores available to jobs with `kept` specialized cores. `CPUSpecList` applies only if `kept`
+    /// equals the configured count.
     pub(crate) fn cores_beside(&self, kept: u16) -> BitSet {
         let map = crate::CoreMap::of(self);
         if self.spec_core_list.is_empty() || kept != self.spec_cores {
@@ -123,14 +123,14 @@ impl NodeConf {
         cores
     }
 
-    /// Cores that are kept for the system while a job has the node: `--core-spec` overrides
-    /// `CoreSpecCount` (slurm.conf(5), `AllowSpecResourcesUsage`).
+    /// The specialized core count for a job: `--core-spec` overrides `CoreSpecCount`
+    /// (slurm.conf(5), `AllowSpecResourcesUsage`).
     pub fn kept_cores(&self, size: &crate::Size) -> u16 {
         size.cores_kept().unwrap_or(self.spec_cores)
     }
 }
 
-/// `State=` of a node's configuration line: where it starts the first time it is seen.
+/// `State=` in a node's configuration; applies only when the node is first added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InitialState {
     /// Usable once it registers.
@@ -142,61 +142,61 @@ pub enum InitialState {
     Drain,
     /// Failing until an operator resumes it.
     Fail,
-    /// Not there yet.
+    /// Defined for future use.
     Future,
-    /// Comes from a cloud.
+    /// A cloud node, initially powered down.
     Cloud,
 }
 
-/// A node's base state. IDLE, ALLOCATED and MIXED all are `Up`: what runs there decides.
+/// A node's base state. IDLE, ALLOCATED and MIXED are derived from `Up` and the node's jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeBase {
-    /// Never heard of.
+    /// Never registered.
     Unknown,
-    /// May be used.
+    /// In service.
     Up,
-    /// May not be used.
+    /// Out of service.
     Down,
-    /// Not there yet.
+    /// Defined for future use.
     Future,
 }
 
-/// Slurm's node state flags, at Slurm's bits. COMPLETING is derived and never stored.
+/// Node state flags, with Slurm's bit values. COMPLETING is derived and never stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFlags(pub u32);
 
 impl NodeFlags {
     /// In a reservation.
     pub const RESERVED: u32 = 1 << 5;
-    /// Comes from a cloud.
+    /// A cloud node.
     pub const CLOUD: u32 = 1 << 7;
-    /// Takes no new work.
+    /// Accepts no new jobs.
     pub const DRAIN: u32 = 1 << 9;
-    /// Ends some job's work.
+    /// A job is terminating on the node.
     pub const COMPLETING: u32 = 1 << 10;
-    /// Does not answer.
+    /// Not responding.
     pub const NO_RESPOND: u32 = 1 << 11;
-    /// Is failing: takes no new work.
+    /// Expected to fail; accepts no new jobs.
     pub const FAIL: u32 = 1 << 13;
-    /// Off.
+    /// Powered down.
     pub const POWERED_DOWN: u32 = 1 << 12;
     /// In a maintenance reservation.
     pub const MAINT: u32 = 1 << 15;
     /// Is being powered up.
     pub const POWERING_UP: u32 = 1 << 14;
-    /// Is to restart when its jobs have ended.
+    /// Reboots once idle.
     pub const REBOOT_REQUESTED: u32 = 1 << 16;
     /// Is being powered down.
     pub const POWERING_DOWN: u32 = 1 << 18;
-    /// Restarts.
+    /// Rebooting.
     pub const REBOOT_ISSUED: u32 = 1 << 20;
-    /// Is to be powered down when its jobs have ended.
+    /// Powers down once idle.
     pub const POWER_DOWN: u32 = 1 << 23;
-    /// Is to be powered up.
+    /// Power-up requested.
     pub const POWER_UP: u32 = 1 << 24;
-    /// Made while the cluster runs, and not in slurm.conf.
+    /// A dynamic node, not in slurm.conf.
     pub const DYNAMIC_NORM: u32 = 1 << 26;
-    /// Registered with less than the configuration says.
+    /// Registered with fewer resources than configured.
     pub const INVALID_REG: u32 = 1 << 22;
 
     /// Whether all bits of `flag` are set.
@@ -209,7 +209,7 @@ impl NodeFlags {
     }
 }
 
-/// What a node reported of itself when it registered.
+/// The hardware and software that a node reports at registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFacts {
     /// Logical processors.
@@ -240,13 +240,13 @@ pub struct NodeFacts {
     pub os: Option<String>,
     /// Release of its daemon.
     pub version: Option<String>,
-    /// Generic resources it found.
+    /// Detected GRES.
     pub gres: Option<String>,
     /// Text the node sets about itself (`--extra`).
     pub extra: Option<String>,
 }
 
-/// The energy that a node uses, as it says itself.
+/// An energy reading reported by a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PowerUse {
     /// Joules since its daemon began to count.
@@ -259,17 +259,17 @@ pub struct PowerUse {
     pub measured: Time,
 }
 
-/// A node and everything the cluster knows of it.
+/// The state of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// What the configuration says, with later changes by hand.
+    /// Current parameters, including runtime updates.
     pub conf: NodeConf,
-    /// As last configured: tells a reconfiguration what was changed by hand.
+    /// Parameters as last configured, to detect changes on reconfiguration.
     pub configured: NodeConf,
     /// CPUs and MB that jobs held when the node's size last changed: they may exceed a smaller
     /// size until they end.
     pub overhang: (u32, u64),
-    /// Place in the configuration: Slurm's node index.
+    /// Slurm's node index: the position in the configuration.
     pub index: u32,
     /// Base state.
     pub base: NodeBase,
@@ -277,49 +277,49 @@ pub struct Node {
     pub flags: NodeFlags,
     /// Why it is DOWN, drained or failing; empty where there is none.
     pub reason: String,
-    /// Who set the reason.
+    /// UID that set the reason.
     pub reason_uid: u32,
     /// When the reason was set.
     pub reason_at: Option<Time>,
-    /// Set by hand, `scontrol update node … comment`.
+    /// `Comment`, set with `scontrol update`.
     pub comment: String,
-    /// An operator answers for it: set DOWN by hand while it did not answer, and silent since. What
-    /// ran there counts as ended.
+    /// An operator set the node DOWN while it was not responding, and it has not responded since.
+    /// Its jobs count as terminated.
     pub operator_down: bool,
     /// Removed from the configuration, kept while jobs may still run there.
     pub removed: bool,
-    /// What it reported at its last registration.
+    /// The report from its last registration.
     pub facts: Option<NodeFacts>,
     /// When it last registered.
     pub registered: Option<Time>,
-    /// When it last began to do something after having been idle, or was last idle.
+    /// `LastBusyTime`: when a job last started or ended here, or the node entered service.
     pub last_busy: Option<Time>,
-    /// Features that are active, set by hand; `None` where all available ones are.
+    /// `ActiveFeatures`, set with `scontrol update`; `None` if all available features are active.
     #[serde(deserialize_with = "crate::codec::since::<5, _, _>")]
     pub features_active: Option<Vec<String>>,
-    /// Set by hand, `scontrol update node … extra`: outranks what the node says of itself.
+    /// `Extra`, set with `scontrol update`; overrides the reported value.
     #[serde(deserialize_with = "crate::codec::since::<5, _, _>")]
     pub extra: Option<String>,
-    /// Attempts that may still be alive here although nobody wants them: an operator answered for
-    /// them, or the node named them. Each is to be ended, and stays until the node confirmed that.
+    /// Attempts that may be alive here without an allocation: freed by an operator's DOWN, or
+    /// reported at registration. Each stays until the node confirms its termination.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub orphans: BTreeSet<(JobId, AttemptId)>,
-    /// Where it stands between on and off.
+    /// Power saving and reboot state.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub power: crate::NodePower,
     /// When it returns to service by itself (`ResumeAfter`).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub resume_at: Option<Time>,
-    /// What a cloud calls it, and what kind it is there; set by hand (`InstanceId`, `InstanceType`).
+    /// The cloud `InstanceId` and `InstanceType`, set with `scontrol update`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub instance: [String; 2],
-    /// The energy that it uses, where that is measured.
+    /// The latest energy reading, if any.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub energy: Option<PowerUse>,
 }
 
 impl Node {
-    /// Whether new work may be placed here: what is left of others would run beside it.
+    /// Whether new jobs may start here. Orphans prevent it, because they may still use resources.
     pub fn is_usable(&self) -> bool {
         let careless = flurm_base::planted::is("model_starts_beside_orphans");
         if !self.orphans.is_empty() && !careless {
@@ -328,25 +328,25 @@ impl Node {
         let blind = flurm_base::planted::is("model_starts_on_drained_nodes");
         let drained = if blind { 0 } else { NodeFlags::DRAIN };
         let deaf = flurm_base::planted::is("model_starts_on_silent_nodes");
-        // Of a node that boots nobody expects an answer: its jobs wait for it.
+        // A booting node is not expected to respond; its jobs wait for it.
         let silent = if deaf || self.boots_for_jobs() { 0 } else { NodeFlags::NO_RESPOND };
         let leaves = NodeFlags::POWERING_DOWN | NodeFlags::REBOOT_ISSUED;
         let barred = drained | silent | leaves | NodeFlags::FAIL;
         self.base == NodeBase::Up && self.flags.0 & barred == 0 && !self.removed
     }
 
-    /// Features that are active: jobs are placed by them.
+    /// The active features, which constraints are matched against.
     pub fn features_active(&self) -> &[String] {
         self.features_active.as_deref().unwrap_or(&self.conf.features)
     }
 
-    /// Whether it is out of service, or to go out of it: only then a reason is kept.
+    /// Whether it is DOWN, FUTURE, DRAIN or FAIL: the states that keep a reason.
     pub fn is_barred(&self) -> bool {
         let barred = NodeFlags::DRAIN | NodeFlags::FAIL;
         self.is_down() || self.flags.0 & barred != 0
     }
 
-    /// Whether an operator's word stands for a node that cannot say itself that its jobs ended.
+    /// Whether its jobs count as terminated without confirmation; see [`Self::operator_down`].
     pub fn is_answered_for(&self) -> bool {
         let word = self.operator_down || flurm_base::planted::is("model_needs_no_operators_word");
         let silent =
@@ -354,7 +354,7 @@ impl Node {
         word && silent
     }
 
-    /// Whether its jobs would be ended rather than left alone.
+    /// Whether it is DOWN or FUTURE, the states that terminate jobs.
     pub fn is_down(&self) -> bool {
         matches!(self.base, NodeBase::Down | NodeBase::Future)
     }
@@ -371,41 +371,41 @@ impl Node {
         self.reason_at = None;
     }
 
-    /// The run of its daemon that registered last: the start stamp.
+    /// The start time of the daemon instance that registered last.
     pub fn run(&self) -> Option<Time> {
         self.facts.as_ref().and_then(|facts| facts.daemon_start)
     }
 
-    /// Whether it answers, as far as known.
+    /// Whether it has registered and is not flagged as not responding.
     pub fn is_responding(&self) -> bool {
         self.registered.is_some() && !self.flags.has(NodeFlags::NO_RESPOND)
     }
 }
 
-/// What a node's jobs take of it.
+/// The resources allocated on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeUse {
-    /// CPUs taken; a suspended job takes none.
+    /// Allocated CPUs, excluding those of suspended jobs.
     pub cpus: u32,
-    /// Cores of which a job has something.
+    /// Fully or partly allocated cores.
     pub cores: u32,
-    /// CPUs of jobs that share them.
+    /// CPUs of oversubscribing jobs.
     pub shared: u32,
-    /// Cores of jobs that share none, those included that stand aside.
+    /// Cores of jobs that do not oversubscribe, including jobs suspended by the scheduler.
     pub alone: u32,
-    /// Memory taken, MB.
+    /// Allocated memory in MB.
     pub memory_mb: u64,
-    /// Jobs with a share here that are not suspended.
+    /// Number of jobs, excluding manually suspended ones.
     pub jobs: u32,
-    /// Jobs that keep others off.
+    /// Number of exclusive jobs.
     pub whole_node_jobs: u32,
-    /// Shares that are being ended.
+    /// Number of terminating jobs.
     pub ending: u32,
 }
 
 impl NodeUse {
-    /// CPUs that are left to a job that shares each of them with so many jobs, itself included; less than
-    /// two for one that shares none. `used` is what [`Self::cpus_of`] says.
+    /// CPUs available to a job with oversubscription factor `rows` (below 2: none). `used` comes
+    /// from [`Self::cpus_of`].
     pub fn free(total: u32, used: u32, shared: u32, rows: u16) -> u32 {
         if rows < 2 {
             return total.saturating_sub(used);
@@ -414,10 +414,10 @@ impl NodeUse {
         open.min(open.saturating_mul(u32::from(rows)).saturating_sub(shared))
     }
 
-    /// CPUs that nobody else can have: all of every core of which a job has something.
+    /// CPUs unavailable to other jobs, counting all threads of partly allocated cores.
     pub fn cpus_of(&self, conf: &NodeConf) -> u32 {
         let each = u32::from(crate::CoreMap::of(conf).cpus_per_core);
-        // Who stands aside takes no CPUs, and comes back to his cores.
+        // A job suspended by the scheduler is not in `cpus`, but will return to its cores.
         let apart = self.shared.saturating_add(self.alone.saturating_mul(each));
         self.cpus.max(self.cores.saturating_mul(each)).max(apart)
     }

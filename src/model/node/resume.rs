@@ -1,5 +1,4 @@
-//! Nodes that return to service by themselves, and changes of what they have (scontrol(1), `ResumeAfter`
-//! and `Gres` of `update NodeName=`).
+//! `ResumeAfter` and `Gres` in `scontrol update NodeName=` (scontrol(1)).
 
 use flurm_base::{Span, Time};
 
@@ -7,8 +6,8 @@ use crate::{
     Cluster, Errno, GresPart, Node, NodeBase, NodeFlags, NodeName, NodeStateChange, Refusal,
 };
 
-/// When a node returns to service by itself after a change of its state (`update_node`): the change says
-/// so, or it is the same state once more.
+/// A node's automatic resume time after a state change (`update_node`). Setting the same state
+/// again keeps the timer; any other change without `ResumeAfter` cancels it.
 pub(crate) fn resume_at(
     at: Time,
     node: &Node,
@@ -24,19 +23,19 @@ pub(crate) fn resume_at(
 }
 
 impl Cluster {
-    /// Nodes that are to return to service: each deserves `NodeStateChange::ResumeDue`.
+    /// Nodes whose `ResumeAfter` has expired, for [`NodeStateChange::ResumeDue`].
     pub fn nodes_to_resume(&self, now: Time) -> Vec<NodeName> {
         let due = self.index.resuming.iter().filter(|(_, due)| **due <= now);
         due.map(|(name, _)| name.clone()).collect()
     }
 
-    /// When the next node returns to service by itself.
+    /// The earliest `ResumeAfter` expiry.
     pub fn node_resume_next(&self) -> Option<Time> {
         self.index.resuming.values().min().copied()
     }
 
-    /// Refuses to change what a node has of generic resources: of devices that are files there are as many as
-    /// before, or none (`_node_reconfig_test`).
+    /// Validates a `Gres` update. The count of a GRES with device files must stay the same or
+    /// become zero (`_node_reconfig_test`).
     pub(crate) fn check_gres_change(&self, node: &Node, text: &str) -> Result<(), Refusal> {
         let refuse = |text: String| Err(Refusal::new(Errno::InvalidGres, text));
         let wanted = match GresPart::read(text) {
@@ -55,7 +54,7 @@ impl Cluster {
             let (before, after) = (count(has, &part.name), count(&wanted, &part.name));
             if after != 0 && after != before {
                 let name = &part.name;
-                return refuse(format!("{name}: there are devices for {before}, not {after}"));
+                return refuse(format!("{name}: count {after} does not match {before} devices"));
             }
         }
         Ok(())

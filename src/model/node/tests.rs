@@ -1,4 +1,4 @@
-//! The life of a node, and configurations that change under live jobs.
+//! Tests of the node lifecycle and of reconfiguration with active jobs.
 
 use crate::test_support::{ALICE, Kit, ROOT, config, facts, name, spec};
 use crate::{
@@ -35,7 +35,7 @@ fn a_node_is_unknown_until_it_registers() {
 }
 
 #[test]
-fn a_nodes_state_tells_what_runs_there() {
+fn node_state_reflects_its_jobs() {
     let mut kit = Kit::new(1);
     let jobs: Vec<_> = (0..4).map(|_| kit.runs("n1")).collect();
     assert_eq!(state(&kit, "n1"), 3, "ALLOCATED");
@@ -54,7 +54,7 @@ fn a_lost_nodes_job_waits_until_the_node_has_confirmed() {
     let mut kit = Kit::new(2);
     let job = kit.runs("n1");
     let first = kit.attempt(job);
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     assert_eq!(kit.state(job), "Pending+COMPLETING");
     assert_eq!(kit.job(job).reason, Reason::NodeDown);
     assert_eq!(kit.orders(), ["terminate 1 n1 Killed"]);
@@ -63,7 +63,7 @@ fn a_lost_nodes_job_waits_until_the_node_has_confirmed() {
     kit.registers("n1", &[(job, first)]);
     assert_eq!(kit.state(job), "Pending+COMPLETING", "it still runs there");
     kit.registers("n1", &[]);
-    assert_eq!(kit.state(job), "Pending+COMPLETING", "a list is no confirmation");
+    assert_eq!(kit.state(job), "Pending+COMPLETING", "a registration does not confirm");
     kit.epilog(job, "n1");
     assert_eq!(kit.state(job), "Pending");
     assert!(kit.attempt(job) > first);
@@ -74,7 +74,7 @@ fn a_job_that_may_not_be_requeued_fails_with_its_node() {
     let mut kit = Kit::new(1);
     let job = kit.try_submit(JobSpec { requeue: Some(false), ..spec() }).expect("accepted");
     kit.starts(job, &["n1"]);
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     assert_eq!(kit.state(job), "NodeFail+COMPLETING");
     assert_eq!(kit.job(job).failed_node, Some(name("n1")));
     kit.epilog(job, "n1");
@@ -82,10 +82,10 @@ fn a_job_that_may_not_be_requeued_fails_with_its_node() {
 }
 
 #[test]
-fn an_operators_word_frees_a_silent_node() {
+fn operator_down_frees_an_unresponsive_node() {
     let mut kit = Kit::new(2);
     let job = kit.runs("n1");
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     assert_eq!(kit.operator("n1", NodeStateChange::Down), Reply::Done);
     assert_eq!(kit.state(job), "Pending");
     assert_eq!(kit.cluster.node_use("n1").cpus, 0);
@@ -93,11 +93,11 @@ fn an_operators_word_frees_a_silent_node() {
 }
 
 #[test]
-fn what_a_word_freed_is_ended_before_anything_starts_beside_it() {
+fn orphans_are_terminated_before_new_jobs_start() {
     let mut kit = Kit::new(2);
     let job = kit.runs("n1");
     let attempt = kit.attempt(job);
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     kit.operator("n1", NodeStateChange::Down);
     assert_eq!(kit.state(job), "Pending", "the operator was wrong: it runs");
     kit.registers("n1", &[(job, attempt)]);
@@ -106,7 +106,7 @@ fn what_a_word_freed_is_ended_before_anything_starts_beside_it() {
     assert_eq!(state(&kit, "n1"), 2 | NodeFlags::COMPLETING);
     assert!(!kit.cluster.node("n1").is_some_and(|node| node.is_usable()));
     kit.registers("n1", &[]);
-    assert_eq!(kit.orders(), ["end orphan 1 n1"], "a list is no confirmation");
+    assert_eq!(kit.orders(), ["end orphan 1 n1"], "a registration does not confirm");
     assert_eq!(kit.epilog_of(job, attempt, "n1").reply, Reply::Done);
     assert_eq!(kit.epilog_of(job, attempt, "n1").reply, Reply::Stale);
     assert!(kit.cluster.node("n1").is_some_and(|node| node.is_usable()));
@@ -121,15 +121,15 @@ fn a_node_that_answers_confirms_even_when_an_operator_sets_it_down() {
     assert_eq!(kit.state(job), "Pending+COMPLETING");
     let (at, node) = (kit.now, name("n1"));
     kit.apply(&Command::NodeNotResponding { at, node });
-    assert_eq!(kit.state(job), "Pending+COMPLETING", "it was DOWN, and nobody looked since");
+    assert_eq!(kit.state(job), "Pending+COMPLETING", "it was set DOWN while still responding");
     kit.operator("n1", NodeStateChange::Down);
-    assert_eq!(kit.state(job), "Pending", "an operator answers for what is silent");
+    assert_eq!(kit.state(job), "Pending", "DOWN frees a node that is not responding");
 }
 
 #[test]
-fn an_operators_word_ends_when_the_node_answers() {
+fn operator_down_is_cleared_when_the_node_responds() {
     let mut kit = Kit::new(2);
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     kit.operator("n1", NodeStateChange::Down);
     assert!(kit.cluster.node("n1").is_some_and(|node| node.is_answered_for()));
     kit.registers("n1", &[]);
@@ -146,12 +146,12 @@ fn a_job_may_go_on_without_a_failed_node() {
     let job = kit.try_submit(spec).expect("accepted");
     kit.starts(job, &["n1", "n2"]);
     kit.launches(job, "n1");
-    kit.falls_silent("n2");
+    kit.times_out("n2");
     assert_eq!(kit.state(job), "Running");
     assert_eq!(kit.orders(), ["terminate 1 n2 Killed"]);
     kit.epilog(job, "n2");
     assert_eq!(kit.state(job), "Running");
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     assert_eq!(kit.state(job), "Pending+COMPLETING", "the batch host cannot be spared");
 }
 
@@ -177,13 +177,13 @@ fn a_running_job_gives_nodes_back_for_good() {
     assert_eq!(update(&mut kit, keep(None, Some(&["n1", "n3"]))), Reply::Done);
     assert_eq!(kit.state(job), "Running");
     assert_eq!(kit.orders(), ["terminate 1 n2 Killed"]);
-    kit.falls_silent("n2");
+    kit.times_out("n2");
     assert_eq!(kit.state(job), "Running", "it has nothing to do with that node any more");
     assert_eq!(update(&mut kit, keep(Some(1), None)), Reply::Done);
     kit.epilog(job, "n3");
     let shares = |kit: &Kit| kit.job(job).allocation.as_ref().map(|all| all.shares.len());
     assert_eq!((kit.state(job).as_str(), shares(&kit)), ("Running", Some(1)));
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     assert_eq!(kit.state(job), "Pending+COMPLETING");
 }
 
@@ -213,7 +213,7 @@ fn a_registration_confirms_a_launch_whose_answer_was_lost() {
 }
 
 #[test]
-fn a_registration_names_attempts_that_nobody_wants() {
+fn registration_reports_orphans() {
     let mut kit = Kit::new(2);
     let job = kit.runs("n1");
     let old = kit.attempt(job);
@@ -229,7 +229,7 @@ fn a_registration_names_attempts_that_nobody_wants() {
 }
 
 #[test]
-fn a_silent_node_returns_as_the_site_wishes() {
+fn down_node_follows_return_to_service() {
     let cases = [
         (ReturnToService::ByHand, NodeBase::Down),
         (ReturnToService::AfterSilence, NodeBase::Up),
@@ -238,7 +238,7 @@ fn a_silent_node_returns_as_the_site_wishes() {
     for (returns, base) in cases {
         let mut kit = Kit::new(1);
         kit.configure(returning(config(1), returns));
-        kit.falls_silent("n1");
+        kit.times_out("n1");
         let node = kit.cluster.node("n1").expect("exists");
         assert_eq!((node.base, node.reason.as_str()), (NodeBase::Down, "Not responding"));
         kit.registers("n1", &[]);
@@ -277,7 +277,7 @@ fn a_rebooted_node_is_down_and_its_jobs_are_ended() {
 }
 
 #[test]
-fn a_node_with_less_than_promised_takes_no_work() {
+fn a_node_with_low_resources_is_drained() {
     let mut kit = Kit::new(1);
     let poor = NodeFacts { real_memory_mb: 3_999, ..facts() };
     kit.registers_with("n1", poor, &[]);
@@ -318,7 +318,7 @@ fn an_epilog_that_fails_drains_its_node() {
 }
 
 #[test]
-fn a_silent_node_is_marked_before_it_is_down() {
+fn a_node_is_not_responding_before_it_is_down() {
     let mut kit = Kit::new(1);
     let (at, node) = (kit.now, name("n1"));
     kit.apply(&Command::NodeNotResponding { at, node: node.clone() });
@@ -343,7 +343,7 @@ fn the_same_configuration_again_changes_nothing() {
     kit.passes(5);
     let again = Command::Configure { at: kit.now, config: Box::new(config(2)) };
     assert_eq!(kit.apply(&again).events, []);
-    assert!(kit.cluster == before, "what was changed by hand stays");
+    assert!(kit.cluster == before, "runtime updates are kept");
 }
 
 #[test]
@@ -423,7 +423,7 @@ fn a_running_job_survives_the_loss_of_its_partition() {
     kit.configure(fewer);
     assert_eq!(kit.state(job), "Running");
     assert_eq!(refused(kit.requeues(job)), Errno::Disabled);
-    kit.falls_silent("n1");
+    kit.times_out("n1");
     kit.epilog(job, "n1");
     assert_eq!(kit.state(job), "Pending");
     assert_eq!(kit.job(job).reason, Reason::FailDownPartition);
@@ -490,7 +490,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
     assert_eq!(refusal.errno, Errno::PartitionNotAvail);
     kit.configure(config(2));
     let state = kit.cluster.partition("main").expect("exists").conf.state;
-    assert_eq!(state, PartitionState::Drain, "what was changed by hand stays");
+    assert_eq!(state, PartitionState::Drain, "runtime updates are kept");
 }
 
 #[test]

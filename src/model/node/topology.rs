@@ -1,4 +1,4 @@
-//! How nodes are connected (`TopologyPlugin=topology/tree`, topology.conf(5)).
+//! The network topology (`TopologyPlugin`, topology.conf(5)).
 
 use std::collections::BTreeMap;
 
@@ -11,58 +11,58 @@ use crate::NodeName;
 pub struct Switch {
     /// Its name.
     pub name: String,
-    /// Its speed, which is only shown.
+    /// `LinkSpeed`; informational only.
     pub link_speed: u32,
-    /// 0 where nodes are connected.
+    /// Height in the tree; 0 for a leaf switch.
     pub level: u16,
-    /// The switch above, by its place among all.
+    /// Index of the parent switch.
     pub parent: Option<u16>,
-    /// Those right below, as the site wrote them.
+    /// The child switches, as written in the configuration.
     pub children: String,
-    /// The nodes right there.
+    /// The directly connected nodes.
     pub nodes: Vec<NodeName>,
 }
 
-/// The switches of a cluster; none where all nodes are equally near.
+/// The switches or blocks of a cluster; none in a flat topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
-    /// In the site's order.
+    /// Switches in configuration order.
     pub switches: Vec<Switch>,
-    /// Only jobs that ask for few switches are placed by them (`TopologyParam=TopoOptional`).
+    /// `TopologyParam=TopoOptional`: only jobs with `--switches` are placed by topology.
     pub optional: bool,
-    /// The longest that a job waits for fewer switches, seconds (`max_switch_wait`).
+    /// `max_switch_wait`: the longest wait for a `--switches` count, in seconds.
     pub wait_max_s: u32,
-    /// Nodes of a block, where these are blocks (`topology/block`); 0 for switches.
+    /// Nodes per base block with `topology/block`; 0 for a switch tree.
     pub block_size: u32,
 }
 
 impl Topology {
-    /// Whether there are switches.
+    /// Whether there are no switches.
     pub fn is_flat(&self) -> bool {
         self.switches.is_empty()
     }
 
-    /// The switches between each node and the top, the nearest first. A node at several switches counts
-    /// as at the first.
+    /// Each node's path of switch indexes from leaf to root. A node on several leaves uses the
+    /// first.
     pub fn ways_up(&self) -> BTreeMap<&NodeName, Vec<u16>> {
-        let mut ways = BTreeMap::new();
+        let mut paths = BTreeMap::new();
         for (at, leaf) in self.switches.iter().enumerate().filter(|(_, one)| !one.nodes.is_empty())
         {
-            let mut way = vec![u16::try_from(at).unwrap_or(u16::MAX)];
+            let mut path = vec![u16::try_from(at).unwrap_or(u16::MAX)];
             let mut next = leaf.parent;
-            // What was written by another hand may hold a circle.
-            while let Some(above) = next.filter(|_| way.len() <= self.switches.len()) {
-                way.push(above);
+            // Bounded, because a stored topology is not guaranteed to be acyclic.
+            while let Some(above) = next.filter(|_| path.len() <= self.switches.len()) {
+                path.push(above);
                 next = self.switches.get(usize::from(above)).and_then(|switch| switch.parent);
             }
             for node in &leaf.nodes {
-                ways.entry(node).or_insert_with(|| way.clone());
+                paths.entry(node).or_insert_with(|| path.clone());
             }
         }
-        ways
+        paths
     }
 
-    /// How many of the lowest switches are below one, itself included.
+    /// Number of leaf switches at or below the switch with index `at`.
     pub fn blocks_below(&self, at: u16) -> u32 {
         let own = self.nodes_below(at);
         let leaves = self.switches.iter().filter(|leaf| !leaf.nodes.is_empty());
@@ -70,7 +70,7 @@ impl Topology {
         u32::try_from(below.count()).unwrap_or(u32::MAX)
     }
 
-    /// All nodes below a switch, by its place.
+    /// All nodes below the switch with index `at`.
     pub fn nodes_below(&self, at: u16) -> Vec<NodeName> {
         let mut below: Vec<NodeName> = Vec::new();
         for (leaf, switch) in self.switches.iter().enumerate() {
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ways_lead_from_nodes_to_the_top() {
+    fn paths_lead_from_nodes_to_the_root() {
         let leaf = |parent, node: &str| Switch {
             parent,
             nodes: vec![NodeName::from(node)],
@@ -106,8 +106,8 @@ mod tests {
         let top = Switch { level: 1, ..Switch::default() };
         let switches = vec![leaf(Some(1), "a"), top, leaf(Some(1), "b"), leaf(None, "c")];
         let topology = Topology { switches, ..Topology::default() };
-        let ways: Vec<_> = topology.ways_up().into_values().collect();
-        assert_eq!(ways, [vec![0, 1], vec![2, 1], vec![3]]);
+        let paths: Vec<_> = topology.ways_up().into_values().collect();
+        assert_eq!(paths, [vec![0, 1], vec![2, 1], vec![3]]);
         assert_eq!(topology.nodes_below(1), [NodeName::from("a"), NodeName::from("b")]);
         assert_eq!(topology.nodes_below(3), [NodeName::from("c")]);
     }

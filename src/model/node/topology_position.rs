@@ -1,19 +1,19 @@
-//! Where a node says itself that it is among the switches or blocks (`Topology=` of its line in slurm.conf,
-//! or by `scontrol update`), which counts instead of topology.conf.
+//! A node's own `Topology=` setting, from slurm.conf or `scontrol update`, which overrides
+//! topology.conf.
 //!
-//! Source of the rules: `topology_p_add_rm_node` of Slurm's topology plugins.
+//! The rules follow `topology_p_add_rm_node` of Slurm's topology plugins.
 
 use crate::{Cluster, Config, NodeName, Switch, Topology};
 
-/// The name of what topology.conf describes.
+/// The name of the topology that topology.conf defines.
 const NAME: &str = "default";
 
 impl Topology {
-    /// Puts a node where `place` says: `default:LEAF`, or `default:SWITCH:…:LEAF`, where switches below a
-    /// known one are made. Without a place it is nowhere.
+    /// Moves a node to `place`: `default:LEAF` or `default:SWITCH:…:LEAF`. Unknown switches below a
+    /// known one are created. An empty `place` removes the node.
     ///
     /// # Errors
-    /// What is not there; then nothing has changed.
+    /// If `place` is invalid; the topology is then unchanged.
     pub fn put(&mut self, node: &NodeName, place: &str) -> Result<(), String> {
         let mut after = self.clone();
         for switch in &mut after.switches {
@@ -22,11 +22,9 @@ impl Topology {
         for entry in place.split(',').filter(|entry| !entry.is_empty()) {
             let (name, units) = entry.split_once(':').unwrap_or((entry, ""));
             if name != NAME {
-                return Err(format!(
-                    "there is no topology {name}: that of topology.conf is {NAME}"
-                ));
+                return Err(format!("unknown topology {name}; topology.conf defines {NAME}"));
             }
-            // Where all nodes are equally near, every place is as good.
+            // A flat topology ignores the position.
             if !after.is_flat() && !units.is_empty() {
                 let leaf = after.leaf(units)?;
                 after.switches[leaf].nodes.push(node.clone());
@@ -36,7 +34,7 @@ impl Topology {
         Ok(())
     }
 
-    /// The leaf at the end of a way.
+    /// Resolves a colon-separated switch path to the index of its leaf.
     fn leaf(&mut self, units: &str) -> Result<usize, String> {
         let mut last: Option<usize> = None;
         for unit in units.split(':') {
@@ -44,21 +42,21 @@ impl Topology {
             last = match (known, last) {
                 (Some(at), _) => Some(at),
                 (None, Some(above)) if self.block_size == 0 => Some(self.add(unit, above)?),
-                (None, _) => return Err(format!("there is no {unit} in topology.conf")),
+                (None, _) => return Err(format!("{unit} is not defined in topology.conf")),
             };
         }
         let found = last.ok_or("no switch is named")?;
         match self.switches[found].level {
             0 => Ok(found),
-            _ => Err(format!("{} connects no nodes itself", self.switches[found].name)),
+            _ => Err(format!("{} is not a leaf switch or base block", self.switches[found].name)),
         }
     }
 
     fn add(&mut self, name: &str, above: usize) -> Result<usize, String> {
-        let parent = u16::try_from(above).map_err(|_| "there are too many switches")?;
+        let parent = u16::try_from(above).map_err(|_| "too many switches")?;
         let switch = &mut self.switches[above];
         if !switch.nodes.is_empty() {
-            return Err(format!("{} connects nodes: no switch can be below it", switch.name));
+            return Err(format!("cannot add a switch below leaf switch {}", switch.name));
         }
         switch.level = switch.level.max(1);
         let comma = if switch.children.is_empty() { "" } else { "," };
@@ -70,7 +68,8 @@ impl Topology {
 }
 
 impl Config {
-    /// Nodes whose place is not there, and what is wrong: they stay where topology.conf has them.
+    /// One message per node with an invalid `Topology=`. Such nodes keep their position from
+    /// topology.conf.
     pub fn misplaced(&self) -> Vec<String> {
         let placed = self.nodes.iter().filter(|node| !node.topology.is_empty());
         let tried = placed.filter_map(|node| {
@@ -82,11 +81,11 @@ impl Config {
 }
 
 impl Cluster {
-    /// Puts every node where it says itself that it is.
+    /// Applies each node's `Topology=` setting.
     pub(crate) fn place_nodes(&mut self) {
         let topology = &mut self.settings.topology;
         for node in self.nodes.values().filter(|node| !node.conf.topology.is_empty()) {
-            // Whoever reads the configuration says what is wrong with it.
+            // Errors are reported through `Config::misplaced` when the configuration is loaded.
             let _ = topology.put(&node.conf.name, &node.conf.topology);
         }
     }
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_moves_to_a_switch_that_is_there_or_made_below_one() {
+    fn a_node_moves_to_an_existing_or_new_leaf() {
         let mut topology = tree();
         let node = NodeName::from("a");
         assert_eq!(place(&topology, "a").as_deref(), Some("s0 top"));
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn places_that_are_not_there_change_nothing() {
+    fn invalid_positions_change_nothing() {
         let before = tree();
         for wrong in ["other:s1", "default:s7", "default:top", "default:s0:s9", "default:s7:s8"] {
             let mut topology = before.clone();

@@ -1,7 +1,7 @@
-//! Fair share: what associations may expect beside what they have used.
+//! Fair-share: the usage of associations relative to their shares.
 //!
-//! Two ways, as in Slurm's multifactor plugin: the fair tree ranks users level by level, the classic way
-//! halves a factor with every share that was used too much.
+//! Both algorithms of Slurm's multifactor plugin are implemented. Fair Tree ranks users level by
+//! level; the classic algorithm computes `2^(-usage / shares)`.
 
 use flurm_base::Time;
 use flurm_conf::associations::{Association, USE_PARENT};
@@ -9,24 +9,24 @@ use flurm_conf::associations::{Association, USE_PARENT};
 use crate::assoc::usage::{Usage, power_of_half};
 use crate::{Cluster, Multifactor, priority_flags};
 
-/// An association among the others.
+/// The fair-share values of one association, as sshare shows them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FairShare {
-    /// Shares as a part of the whole: of its level in the fair tree.
+    /// `NormShares`: fraction of all shares or, with Fair Tree, of the siblings' shares.
     pub shares_norm: f64,
-    /// Use.
+    /// Raw usage.
     pub usage: Usage,
-    /// Use as a part of all.
+    /// `NormUsage`: fraction of the cluster's usage.
     pub usage_norm: f64,
-    /// Use that counts against the shares.
+    /// `EffectvUsage`: the usage that is compared with the shares.
     pub usage_effective: f64,
-    /// The factor, 0 to 1; only users have it in the fair tree.
+    /// The fair-share factor, 0 to 1. With Fair Tree only users have one.
     pub factor: f64,
-    /// Shares by use within the level, in the fair tree.
+    /// `LevelFS` of Fair Tree: shares divided by usage, among siblings.
     pub level: f64,
 }
 
-/// All associations among each other at a time, in their list's order.
+/// The fair-share values at `now`, indexed like [`Cluster::associations`].
 pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<FairShare> {
     let list = cluster.associations();
     let usage = cluster.usage_at(now);
@@ -34,7 +34,7 @@ pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<FairS
     if list.is_empty() {
         return Vec::new();
     }
-    // The one at the top has all.
+    // The root accounts for all usage.
     tree.rows[0].usage_effective = 1.0;
     if rules.has(priority_flags::FAIR_TREE) {
         tree.set_shares_by_level();
@@ -51,15 +51,15 @@ pub fn standings(cluster: &Cluster, rules: &Multifactor, now: Time) -> Vec<FairS
     tree.rows
 }
 
-/// Levels that are followed.
+/// Maximum depth of the account hierarchy.
 const DEPTH_MAX: usize = 100;
 
 struct Tree<'a> {
     list: &'a [Association],
-    above: Vec<Option<usize>>,
-    /// The nearest association above whose shares are its own.
-    fair_above: Vec<Option<usize>>,
-    /// Those that have this one for `fair_above`.
+    parent: Vec<Option<usize>>,
+    /// The nearest ancestor without `Fairshare=parent`.
+    fair_parent: Vec<Option<usize>>,
+    /// The inverse of `fair_parent`.
     children: Vec<Vec<usize>>,
     level_shares: Vec<u64>,
     rows: Vec<FairShare>,
@@ -73,13 +73,13 @@ struct Ranks {
 
 impl<'a> Tree<'a> {
     fn new(cluster: &Cluster, list: &'a [Association], usage: &[Usage]) -> Self {
-        let above: Vec<Option<usize>> =
+        let parent: Vec<Option<usize>> =
             (0..list.len()).map(|at| cluster.association_above(at)).collect();
         let own = |at: &usize| list[*at].shares != USE_PARENT || *at == 0;
-        let fair_above: Vec<Option<usize>> =
+        let fair_parent: Vec<Option<usize>> =
             (0..list.len()).map(|at| cluster.associations_up(at).skip(1).find(own)).collect();
         let mut children: Vec<Vec<usize>> = vec![Vec::new(); list.len()];
-        for (at, fair) in fair_above.iter().enumerate() {
+        for (at, fair) in fair_parent.iter().enumerate() {
             if let Some(fair) = fair {
                 children[*fair].push(at);
             }
@@ -100,13 +100,13 @@ impl<'a> Tree<'a> {
         if let Some(top) = rows.first_mut() {
             top.usage_norm = 0.0;
         }
-        Self { list, above, fair_above, children, level_shares, rows }
+        Self { list, parent, fair_parent, children, level_shares, rows }
     }
 
-    /// The one whose shares count: itself, or where it takes its parent's, that.
+    /// The association whose shares apply: `at` itself, or an ancestor with `Fairshare=parent`.
     fn sharing(&self, at: usize) -> usize {
         match self.list[at].shares {
-            USE_PARENT => self.fair_above[at].unwrap_or(at),
+            USE_PARENT => self.fair_parent[at].unwrap_or(at),
             _ => at,
         }
     }
@@ -126,30 +126,30 @@ impl<'a> Tree<'a> {
 
     fn set_shares_of_all(&mut self) {
         self.rows[0].shares_norm = 1.0;
-        // An account comes before what is below it.
+        // Parents precede their children in the list.
         for at in 1..self.list.len() {
-            let up = std::iter::successors(Some(self.sharing(at)), |at| self.above[*at]);
-            let shared = up.take(DEPTH_MAX).filter(|at| self.above[*at].is_some());
+            let up = std::iter::successors(Some(self.sharing(at)), |at| self.parent[*at]);
+            let shared = up.take(DEPTH_MAX).filter(|at| self.parent[*at].is_some());
             let own = shared.filter(|at| self.list[*at].shares != USE_PARENT);
             self.rows[at].shares_norm = own.map(|at| self.part_of_level(at)).product();
         }
     }
 
-    /// The classic way (`_set_assoc_usage_efctv`, `priority_p_calc_fs_factor`).
+    /// The classic algorithm (`_set_assoc_usage_efctv`, `priority_p_calc_fs_factor`).
     fn set_usage(&mut self, at: usize, rules: &Multifactor) {
-        let Some(fair) = self.fair_above[at] else { return };
+        let Some(fair) = self.fair_parent[at] else { return };
         let own = self.rows[at].usage_norm;
-        let above = self.rows[fair].usage_effective;
+        let parent = self.rows[fair].usage_effective;
         self.rows[at].usage_effective = if fair == 0 {
             own
         } else if self.list[at].shares == USE_PARENT {
-            above
+            parent
         } else if rules.has(priority_flags::DEPTH_OBLIVIOUS) {
             self.depth_oblivious(at, fair)
         } else if self.level_shares[at] == 0 {
-            above
+            parent
         } else {
-            own + (above - own) * self.part_of_level(at)
+            own + (parent - own) * self.part_of_level(at)
         };
         let counted = self.sharing(at);
         let row = &self.rows[counted];
@@ -163,30 +163,30 @@ impl<'a> Tree<'a> {
         self.rows[at].factor = factor;
     }
 
-    /// `_depth_oblivious_set_usage_efctv`: the ratio of the account above is mended by the own one
-    /// where they lie on the same side of 1.
+    /// Scales the parent's usage ratio by the association's own, which is damped if the two lie on
+    /// opposite sides of 1 (`_depth_oblivious_set_usage_efctv`).
     fn depth_oblivious(&self, at: usize, fair: usize) -> f64 {
-        /// How much the account's own use matters when it is off.
+        /// How strongly the parent's deviation from its target damps the child's ratio.
         const IMPACT: f64 = 5.0;
-        let (row, above) = (&self.rows[at], &self.rows[fair]);
-        let parts = [row.shares_norm, above.shares_norm, above.usage_effective, row.usage_norm];
+        let (row, parent) = (&self.rows[at], &self.rows[fair]);
+        let parts = [row.shares_norm, parent.shares_norm, parent.usage_effective, row.usage_norm];
         if parts.contains(&0.0) {
             return row.usage_norm;
         }
-        let ratio_above = above.usage_effective / above.shares_norm;
+        let parent_ratio = parent.usage_effective / parent.shares_norm;
         let level = self.children[fair].iter().filter(|at| self.list[**at].shares != USE_PARENT);
         let used: f64 = level.map(|at| self.rows[*at].usage_norm).sum();
-        let ratio = (row.usage_norm / row.shares_norm) / (used / above.shares_norm);
-        let power = match ratio_above.ln() * ratio.ln() >= 0.0 {
+        let ratio = (row.usage_norm / row.shares_norm) / (used / parent.shares_norm);
+        let power = match parent_ratio.ln() * ratio.ln() >= 0.0 {
             true => 1.0,
-            false => 1.0 / (1.0 + (IMPACT * ratio_above.ln()).powi(2)),
+            false => 1.0 / (1.0 + (IMPACT * parent_ratio.ln()).powi(2)),
         };
-        ratio_above * ratio.powf(power) * row.shares_norm
+        parent_ratio * ratio.powf(power) * row.shares_norm
     }
 
-    /// The fair tree (`_calc_tree_fs`): each level in the order of shares by use, users getting lower
-    /// ranks one after the other. Accounts of one level that stand alike are not merged, as in Slurm;
-    /// what comes first in the later one shares the last rank of the one before.
+    /// Fair Tree (`_calc_tree_fs`): visits siblings by descending `LevelFS` and gives users
+    /// descending ranks. Tied sibling accounts are not merged, as in Slurm: the first user of the
+    /// later account shares the last rank of the earlier one.
     fn rank(&mut self, level: &[usize], begins_tied: bool, ranks: &mut Ranks, depth: usize) {
         if depth > DEPTH_MAX {
             return;
@@ -220,10 +220,10 @@ impl<'a> Tree<'a> {
     }
 
     fn set_level(&mut self, at: usize) {
-        let fair = self.fair_above[at].map_or(0.0, |fair| self.rows[fair].usage.raw_s());
+        let fair = self.fair_parent[at].map_or(0.0, |fair| self.rows[fair].usage.raw_s());
         let row = &mut self.rows[at];
         row.usage_effective = if fair > 0.0 { row.usage.raw_s() / fair } else { 0.0 };
-        /// slurm.h, `NO_VAL`: an account that takes its parent's shares has no level.
+        /// slurm.h, `NO_VAL`: an account with `Fairshare=parent` has no `LevelFS`.
         const NONE: f64 = 0xffff_fffe_u32 as f64;
         row.level = match (self.list[at].shares, self.list[at].user.is_empty()) {
             (USE_PARENT, true) => NONE,

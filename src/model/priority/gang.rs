@@ -1,10 +1,9 @@
-//! Jobs that the cluster itself stops for a while: some gave way to a job that comes before them, some
-//! share their CPUs with others and wait for their turn (`PreemptMode=SUSPEND,GANG`).
+//! Suspension by the scheduler: preemption and gang time slicing (`PreemptMode=SUSPEND,GANG`).
 //!
-//! They keep their memory, their generic resources and their claim to their CPUs: only jobs that come
-//! before them may have those meanwhile. The planner says who stops and who goes on; the cluster sees to
-//! it that no two of them run on the same core, not even while a node is still to be told: a job goes on
-//! when all that had its cores were confirmed to stand still.
+//! Such a job keeps its memory, its GRES and a claim on its CPUs, which only its preemptors may
+//! use. The scheduler decides what to suspend and resume. The state machine guarantees that no two
+//! of these jobs run on the same core: a job resumes only after the nodes have confirmed that all
+//! other users of its cores are suspended.
 
 use std::collections::BTreeSet;
 
@@ -16,37 +15,37 @@ use crate::{
     PartitionName, PreemptMode, Reply, StopCause, Suspension, Tenants,
 };
 
-/// Jobs that stand aside for another on one node, with their shares of it.
-pub(crate) type Aside<'c> = Vec<(&'c Job, &'c NodeAllocation)>;
+/// Suspended jobs on one node whose CPUs a preemptor may use, with their allocations.
+pub(crate) type Preempted<'c> = Vec<(&'c Job, &'c NodeAllocation)>;
 
 impl Job {
-    /// Whether the cluster stopped it, and lets it go on by itself.
+    /// Whether preemption or gang scheduling suspended the job, so it will resume automatically.
     pub fn stands_aside(&self) -> bool {
-        let aside = |last: &Suspension| last.cause != StopCause::Asked;
-        self.base == JobBase::Suspended && self.suspension.as_deref().is_some_and(aside)
+        let automatic = |last: &Suspension| last.cause != StopCause::Asked;
+        self.base == JobBase::Suspended && self.suspension.as_deref().is_some_and(automatic)
     }
 
-    /// Whether somebody suspended it: it has no CPUs until it goes on.
+    /// Whether the job was suspended manually, which releases its CPUs.
     pub fn gives_cpus_away(&self) -> bool {
         self.base == JobBase::Suspended && !self.stands_aside()
     }
 
-    /// Whether all its nodes have confirmed what they were last told.
+    /// Whether all its nodes have confirmed the latest suspend or resume order.
     pub fn is_told(&self) -> bool {
         self.suspension.as_ref().is_none_or(|last| last.untold.is_empty())
     }
 
-    /// Whether it has waited for its turn since it got its nodes.
+    /// Whether the job was allocated in the suspended state and has had no suspend or resume order.
     pub(crate) fn waits_to_begin(&self) -> bool {
         self.suspension.as_deref().is_some_and(|last| last.sequence == 0)
     }
 
-    /// How long it has had its turn, or stood aside.
+    /// Time since the job was last started, suspended or resumed.
     pub fn since_turn(&self, now: Time) -> Span {
         now.since(self.suspend.or(self.start).unwrap_or(now))
     }
 
-    /// Whether it runs on a node, or may do so until the node has confirmed that it does not.
+    /// Whether the job may be executing on a node, counting unconfirmed suspension and termination.
     fn may_run_on(&self, share: &NodeAllocation) -> bool {
         let untold = |last: &Suspension| last.untold.contains(&share.node);
         match (self.base, share.state) {
@@ -60,8 +59,7 @@ impl Job {
 }
 
 impl Cluster {
-    /// Whether a job takes turns with others that share its CPUs. Components of heterogeneous jobs do not,
-    /// as in Slurm.
+    /// Whether a job is gang scheduled. As in Slurm, hetjob components are not.
     pub fn takes_turns(&self, job: &Job) -> bool {
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         self.settings.preemption.gang
@@ -69,13 +67,17 @@ impl Cluster {
             && shares.into_iter().any(NodeAllocation::is_shared)
     }
 
-    /// Jobs that run on cores of this one, or may do so until their nodes have confirmed their end or
-    /// that they stand still. None of those that share CPUs with it at the same time.
+    /// Jobs that may be executing on this job's cores, including those with unconfirmed suspension
+    /// or termination. Excludes jobs that may oversubscribe the cores concurrently.
     pub fn in_the_way(&self, job: &Job) -> Vec<&Job> {
-        self.meeting(job, |other, theirs| other.may_run_on(theirs))
+        self.overlapping_jobs(job, |other, theirs| other.may_run_on(theirs))
     }
 
-    fn meeting(&self, job: &Job, counts: impl Fn(&Job, &NodeAllocation) -> bool) -> Vec<&Job> {
+    fn overlapping_jobs(
+        &self,
+        job: &Job,
+        counts: impl Fn(&Job, &NodeAllocation) -> bool,
+    ) -> Vec<&Job> {
         let held = job.allocation.iter().flat_map(|all| &all.shares).filter(|own| own.is_open());
         let mut found: BTreeSet<JobId> = BTreeSet::new();
         let turns = self.takes_turns(job);
@@ -93,9 +95,9 @@ impl Cluster {
         found.iter().map(|id| &self.jobs[id]).collect()
     }
 
-    /// Whether a job that has its nodes has to wait for its turn there: others run on its cores, or have
-    /// waited for them longer.
-    pub(crate) fn meets_others(&self, job: &Job) -> bool {
+    /// Whether an allocated job must wait for a time slice, because other jobs run on its cores or
+    /// have waited for them longer.
+    pub(crate) fn needs_time_slice(&self, job: &Job) -> bool {
         if !self.takes_turns(job) || flurm_base::planted::is("model_runs_all_at_once") {
             return false;
         }
@@ -107,11 +109,11 @@ impl Cluster {
                 && self.preempt_mode(other) == Some(PreemptMode::Suspend);
             other.may_run_on(theirs) || other.stands_aside() && !makes_way
         };
-        !self.meeting(job, counts).is_empty()
+        !self.overlapping_jobs(job, counts).is_empty()
     }
 
-    /// Whether somebody runs on a job's cores for whom it would stand aside.
-    pub(crate) fn is_below(&self, job: &Job) -> bool {
+    /// Whether a job that can preempt this one by suspension runs on its cores.
+    pub(crate) fn has_running_preemptor(&self, job: &Job) -> bool {
         if self.preempt_mode(job) != Some(PreemptMode::Suspend) {
             return false;
         }
@@ -121,16 +123,16 @@ impl Cluster {
         self.in_the_way(job).iter().any(above)
     }
 
-    /// Who stands aside on a node for a job that would start there.
-    pub(crate) fn aside_for(
+    /// The suspended jobs on a node whose CPUs `job` may use as their preemptor.
+    pub(crate) fn preempted_on(
         &self,
         node: &NodeName,
         job: &Job,
         partition: &PartitionName,
-    ) -> Aside<'_> {
-        let standing = self.jobs_on(node).filter(|other| other.stands_aside() && other.is_told());
-        let mut standing = standing.peekable();
-        if standing.peek().is_none() {
+    ) -> Preempted<'_> {
+        let suspended = self.jobs_on(node).filter(|other| other.stands_aside() && other.is_told());
+        let mut suspended = suspended.peekable();
+        if suspended.peek().is_none() {
             return Vec::new();
         }
         let ranks = self.ranks();
@@ -139,17 +141,17 @@ impl Cluster {
             ranks.yields(&self.rank(&ranks, other, &other.partition), &rank)
                 && self.preempt_mode(other) == Some(PreemptMode::Suspend)
         };
-        let standing = standing.filter(yields);
-        let shares = standing.filter_map(|other| {
+        let suspended = suspended.filter(yields);
+        let shares = suspended.filter_map(|other| {
             Some((other, other.allocation.as_ref()?.share(node).filter(|share| share.is_open())?))
         });
         shares.collect()
     }
 
-    /// What jobs take of a node, but for some that stand aside: these keep their memory.
-    pub(crate) fn node_use_but(&self, node: &NodeName, aside: &Aside<'_>) -> NodeUse {
+    /// The resources allocated on a node, ignoring all but the memory of the `preempted` jobs.
+    pub(crate) fn node_use_except(&self, node: &NodeName, preempted: &Preempted<'_>) -> NodeUse {
         let mut used = self.node_use(node);
-        for (_, share) in aside {
+        for (_, share) in preempted {
             used.jobs = used.jobs.saturating_sub(1);
             used.whole_node_jobs = used.whole_node_jobs.saturating_sub(u32::from(share.whole_node));
             if share.is_shared() {
@@ -157,37 +159,38 @@ impl Cluster {
                 used.shared = used.shared.saturating_sub(share.cpus);
             }
         }
-        if !aside.is_empty() {
-            let cores = self.cores_taken_but(node, aside).len();
+        if !preempted.is_empty() {
+            let cores = self.cores_taken_except(node, preempted).len();
             used.cores = u32::try_from(cores).unwrap_or(u32::MAX);
             let mut alone = BitSet::new();
-            let shares = self.shares_but(node, aside).filter(|(_, share)| !share.is_shared());
+            let shares =
+                self.shares_except(node, preempted).filter(|(_, share)| !share.is_shared());
             shares.for_each(|(_, share)| alone.union_with(&share.cores));
             used.alone = u32::try_from(alone.len()).unwrap_or(u32::MAX);
         }
         used
     }
 
-    /// The cores of a node that jobs have, but for some that stand aside.
-    pub(crate) fn cores_taken_but(&self, node: &NodeName, aside: &Aside<'_>) -> BitSet {
-        if aside.is_empty() {
+    /// The cores allocated on a node, ignoring the `preempted` jobs.
+    pub(crate) fn cores_taken_except(&self, node: &NodeName, preempted: &Preempted<'_>) -> BitSet {
+        if preempted.is_empty() {
             let used = self.index.core_use.get(node);
             return used.map_or_else(BitSet::new, |used| used.taken.clone());
         }
         let mut taken = BitSet::new();
-        for (_, share) in self.shares_but(node, aside) {
+        for (_, share) in self.shares_except(node, preempted) {
             taken.union_with(&share.cores);
         }
         taken
     }
 
-    /// Shares of a node that take CPUs, but for those of jobs that stand aside.
-    pub(crate) fn shares_but<'c>(
+    /// The allocations that hold CPUs on a node, ignoring the `preempted` jobs.
+    pub(crate) fn shares_except<'c>(
         &'c self,
         node: &'c NodeName,
-        aside: &Aside<'c>,
+        preempted: &Preempted<'c>,
     ) -> impl Iterator<Item = (&'c Job, &'c NodeAllocation)> {
-        let ids: BTreeSet<JobId> = aside.iter().map(|(job, _)| job.id).collect();
+        let ids: BTreeSet<JobId> = preempted.iter().map(|(job, _)| job.id).collect();
         let share = |job: &'c Job| {
             let share = job.allocation.as_ref()?.share(node).filter(|share| share.is_open())?;
             let has = !job.gives_cpus_away() || share.state != NodeAllocationState::Held;
@@ -196,17 +199,17 @@ impl Cluster {
         self.jobs_on(node).filter(move |job| !ids.contains(&job.id)).filter_map(share)
     }
 
-    /// Whose jobs a node has, but for some that stand aside.
-    pub(crate) fn tenants_but(&self, node: &NodeName, aside: &Aside<'_>) -> Tenants {
-        if aside.is_empty() {
+    /// The tenants of a node, ignoring the `preempted` jobs.
+    pub(crate) fn tenants_except(&self, node: &NodeName, preempted: &Preempted<'_>) -> Tenants {
+        if preempted.is_empty() {
             return self.tenants(node);
         }
-        let others = self.shares_but(node, aside);
+        let others = self.shares_except(node, preempted);
         others
             .fold(Tenants::Nobody, |all, (job, share)| all.with(job.spec.tenant(), share.user_only))
     }
 
-    /// A job that has just got its nodes waits for its turn there.
+    /// Suspends a newly allocated job until its first time slice.
     pub(crate) fn begin_aside(&mut self, at: Time, id: JobId, events: &mut Events) {
         flurm_base::sometimes!("a job got its nodes and waits for its turn");
         self.change_job(at, id, |job, _| {
@@ -220,7 +223,7 @@ impl Cluster {
         events.push(Event::JobSuspended(id, self.jobs[&id].attempt));
     }
 
-    /// Some jobs stop, and some that were stopped go on. Those for whom that no longer holds do not.
+    /// Suspends `stop` and resumes `go`, skipping entries that are no longer valid.
     pub(crate) fn take_turns(
         &mut self,
         at: Time,
@@ -242,14 +245,14 @@ impl Cluster {
             let stands = |job: &&Job| job.stands_aside() && job.is_told();
             if job.filter(stands).is_some_and(|job| self.in_the_way(job).is_empty()) {
                 flurm_base::sometimes!("a job that stood aside goes on");
-                self.go_on(at, *id, events);
+                self.resume_attempt(at, *id, events);
                 reply = Reply::Done;
             }
         }
         reply
     }
 
-    /// Whether a launch waits for the job's first turn.
+    /// Whether the batch launch is deferred until the job's first time slice.
     pub(crate) fn launches_later(job: &Job) -> bool {
         let needed = matches!(job.launch, Launch::Needed { .. });
         needed && job.base == JobBase::Suspended && job.waits_to_begin()

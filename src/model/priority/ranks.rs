@@ -1,37 +1,37 @@
-//! Who comes before whom among jobs that may have to make room for each other.
+//! The preemption order: which jobs may preempt which.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::priority::preempt::{MODE_PRIORITY, MODE_WITHIN, mode_bits};
 use crate::{Cluster, Job, JobSpec, PartitionConf, PartitionName, PreemptType};
 
-/// Where a job stands among those that may preempt each other.
+/// The properties of a job that determine preemption.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     /// `PriorityTier` of its partition.
     pub tier: u16,
-    /// Its quality of service.
+    /// Its QOS.
     pub qos: String,
-    /// Its priority; 0 where that decides nothing.
+    /// Its priority; 0 if no rule compares priorities.
     pub priority: u32,
-    /// Its partition has `PreemptMode=PRIORITY`: it takes no room from jobs of higher priority.
+    /// Its partition has `PreemptMode=PRIORITY`: it cannot preempt jobs of higher priority.
     pub by_priority: bool,
-    /// It runs where no job makes room (`PreemptMode=OFF`).
+    /// It runs under `PreemptMode=OFF`.
     pub stays: bool,
-    /// Reservations whose nodes it has until their own jobs need them.
+    /// Reservations whose nodes it borrows (`MaxStartDelay`).
     pub borrows: BTreeSet<String>,
-    /// Its reservation, where that lends nodes.
+    /// Its reservation, if that lends nodes.
     pub reclaims: Option<String>,
 }
 
-/// All qualities of service, or some of them.
+/// A set of QOS names, or every QOS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Among {
+struct QosSet {
     all: bool,
     some: BTreeSet<String>,
 }
 
-impl Among {
+impl QosSet {
     fn has(&self, qos: &str) -> bool {
         self.all || self.some.contains(qos)
     }
@@ -41,19 +41,19 @@ impl Among {
     }
 }
 
-/// Who comes before whom. Empty without preemption.
+/// The rules that compare two [`Rank`]s. The default allows no preemption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranks {
     kind: PreemptType,
-    /// Whose jobs make room for those of a quality of service: its `Preempt` list.
+    /// The `Preempt` list of each QOS.
     lists: BTreeMap<String, BTreeSet<String>>,
-    /// The same with all that those list in turn, but for circles.
+    /// The transitive closure of `lists`, without cycles.
     below: BTreeMap<String, BTreeSet<String>>,
-    /// Whose jobs make room for each other by priority (`WITHIN`).
-    within: Among,
-    /// Whose jobs take room only from those of lower priority (`PRIORITY`).
-    by_priority: Among,
-    /// A partition has a rule of priorities of its own.
+    /// QOS with `PreemptMode=WITHIN`.
+    within: QosSet,
+    /// QOS with `PreemptMode=PRIORITY`.
+    by_priority: QosSet,
+    /// Some partition has `PreemptMode=PRIORITY`.
     tiers_by_priority: bool,
     /// Some reservation lends its nodes.
     lends: bool,
@@ -65,7 +65,7 @@ impl Ranks {
         Self { kind: PreemptType::Partition, ..Self::default() }
     }
 
-    /// Ranks by the `Preempt` lists of qualities of service.
+    /// Ranks by the `Preempt` list of each QOS.
     pub fn by_qos(lists: BTreeMap<String, BTreeSet<String>>) -> Self {
         let reached = |from: &String| {
             let mut reached = BTreeSet::new();
@@ -79,48 +79,46 @@ impl Ranks {
         };
         let all: BTreeMap<String, BTreeSet<String>> =
             lists.keys().map(|name| (name.clone(), reached(name))).collect();
-        let circles = |name: &String, other: &String| {
+        let is_cycle = |name: &String, other: &String| {
             name == other || all.get(other).is_some_and(|back| back.contains(name))
         };
         let below = all.iter().map(|(name, reached)| {
-            let ordered = reached.iter().filter(|other| !circles(name, other)).cloned().collect();
+            let ordered = reached.iter().filter(|other| !is_cycle(name, other)).cloned().collect();
             (name.clone(), ordered)
         });
         let below = below.collect();
         Self { kind: PreemptType::Qos, lists, below, ..Self::default() }
     }
 
-    /// The same where jobs of one quality of service make room for each other, and where jobs take room
-    /// only from those of lower priority.
+    /// Sets the cluster-wide `PreemptMode=WITHIN` and `PreemptMode=PRIORITY`.
     #[must_use]
     pub fn with_priorities(mut self, within: bool, by_priority: bool) -> Self {
         (self.within.all, self.by_priority.all) = (within, by_priority);
         self
     }
 
-    /// Whether tiers of partitions decide.
+    /// Whether preemption is by partition tier.
     pub fn are_tiers(&self) -> bool {
         self.kind == PreemptType::Partition
     }
 
-    /// Whether qualities of service decide.
+    /// Whether preemption is by QOS.
     pub fn are_by_qos(&self) -> bool {
         self.kind == PreemptType::Qos
     }
 
-    /// Whether nobody makes room.
+    /// Whether no job can be preempted.
     pub fn is_off(&self) -> bool {
         self.kind == PreemptType::None && !self.lends
     }
 
-    /// Qualities of service whose jobs come after those of this one, directly or by way of others, and
-    /// whatever their priorities.
+    /// The QOS that rank below `qos`, directly or transitively, regardless of job priority.
     pub fn below(&self, qos: &str) -> Option<&BTreeSet<String>> {
         let below = self.below.get(qos).filter(|below| !below.is_empty());
         below.filter(|_| !self.by_priority.has(qos))
     }
 
-    /// Whether jobs of one rank make room for a job of the other. No circle of ranks does.
+    /// Whether `other` may preempt `victim`. The relation is acyclic.
     pub fn yields(&self, victim: &Rank, other: &Rank) -> bool {
         let lent = other.reclaims.as_ref().is_some_and(|name| victim.borrows.contains(name));
         if lent || victim.stays {
@@ -149,7 +147,7 @@ impl Ranks {
         }
     }
 
-    /// Where a job that waits stands in a partition. `lends` says whether its reservation lends nodes.
+    /// The rank of a pending job in a partition. `lends` is whether its reservation lends nodes.
     pub fn rank(&self, spec: &JobSpec, priority: u32, conf: &PartitionConf, lends: bool) -> Rank {
         let counts =
             self.tiers_by_priority || !self.within.is_empty() || !self.by_priority.is_empty();
@@ -169,7 +167,7 @@ fn has_priority_rule(conf: &PartitionConf) -> bool {
 }
 
 impl Cluster {
-    /// Who comes before whom.
+    /// The preemption order of the current configuration.
     pub fn ranks(&self) -> Ranks {
         let rules = &self.settings().preemption;
         let mut ranks = match rules.kind {
@@ -195,18 +193,18 @@ impl Cluster {
         ranks
     }
 
-    /// Where a job stands in a partition.
+    /// The rank of a job in a partition.
     pub fn rank(&self, ranks: &Ranks, job: &Job, partition: &PartitionName) -> Rank {
         let Some(partition) = self.partition(partition) else { return Rank::default() };
         let own = job.spec.requests.reservation.as_ref().and_then(|name| self.reservation(name));
         let lends = own.is_some_and(|own| own.lends_for.0 > 0);
         let mut rank = ranks.rank(&job.spec, job.priority, &partition.conf, lends);
-        rank.stays = job.allocation.is_some() && self.preempt_mode_set(job).is_none();
+        rank.stays = job.allocation.is_some() && self.configured_preempt_mode(job).is_none();
         rank.borrows = self.borrowed_from(job);
         rank
     }
 
-    /// Reservations of others that lend nodes to a job.
+    /// The reservations whose nodes a job borrows.
     fn borrowed_from(&self, job: &Job) -> BTreeSet<String> {
         if job.spec.borrows().is_none() {
             return BTreeSet::new();

@@ -1,4 +1,4 @@
-//! `scontrol top`: a user's jobs trade places in the queue.
+//! `scontrol top`: reordering one user's pending jobs.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,9 @@ impl Cluster {
         wanted: &[JobId],
         events: &mut Events,
     ) -> Outcome {
-        let (jobs, trouble) = self.to_be_topped(by, wanted)?;
+        let (jobs, skipped) = self.movable_jobs(by, wanted)?;
         let Some(first) = jobs.first().map(|id| &self.jobs[id]) else {
-            return Err(Refusal::from(trouble.unwrap_or(Errno::InvalidJobId)));
+            return Err(Refusal::from(skipped.unwrap_or(Errno::InvalidJobId)));
         };
         let beside = |job: &&Job| {
             let spec = &job.spec;
@@ -30,10 +30,10 @@ impl Cluster {
             mine && job.base == JobBase::Pending && job.priority > 1 && !jobs.contains(&job.id)
         };
         let mut others: Vec<&Job> = self.jobs.values().filter(beside).collect();
-        let weigher = crate::PriorityCalculator::new(self, at);
+        let calculator = crate::PriorityCalculator::new(self, at);
         let named = jobs.iter().map(|id| &self.jobs[id]).chain(others.iter().copied());
         let before: BTreeMap<JobId, u32> =
-            named.map(|job| (job.id, weigher.priority(job))).collect();
+            named.map(|job| (job.id, calculator.priority(job))).collect();
         others.sort_by_key(|job| (std::cmp::Reverse(before[&job.id]), job.submit));
         let others: Vec<JobId> = others.into_iter().map(|job| job.id).collect();
         let all = jobs.iter().chain(&others);
@@ -55,7 +55,7 @@ impl Cluster {
             let left = i64::try_from(others.len() - nth).unwrap_or(i64::MAX);
             let priority = i64::from(before[id]);
             let next = (priority - owed / left).min(last - 1).max(1);
-            // Slurm lets them share a priority; here each keeps its place.
+            // Slurm lets these jobs share a priority; distinct ones preserve their order.
             last = next;
             owed -= priority - next;
             let next = u32::try_from(next).unwrap_or(1);
@@ -64,29 +64,29 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Those that can be moved, and why others cannot.
-    fn to_be_topped(
+    /// The jobs that can be moved, and the errno of the last one skipped.
+    fn movable_jobs(
         &self,
         by: Actor,
         wanted: &[JobId],
     ) -> Result<(Vec<JobId>, Option<Errno>), Refusal> {
-        let (mut jobs, mut trouble) = (Vec::new(), None);
+        let (mut jobs, mut skipped) = (Vec::new(), None);
         for id in wanted {
             let job = self.find_job(*id)?;
             if !by.privileged && job.spec.uid != by.uid {
                 return Err(Refusal::from(Errno::AccessDenied));
             }
             if job.base != JobBase::Pending {
-                trouble = Some(Errno::JobNotPending);
+                skipped = Some(Errno::JobNotPending);
             } else if job.partitions.len() > 1 {
                 return Err(Refusal::from(Errno::RequestedPartConfigUnavailable));
             } else if job.hold != Hold::None {
-                trouble = Some(Errno::JobHeld);
+                skipped = Some(Errno::JobHeld);
             } else if !jobs.contains(id) {
                 jobs.push(*id);
             }
         }
-        Ok((jobs, trouble))
+        Ok((jobs, skipped))
     }
 
     fn move_in_queue(

@@ -1,8 +1,7 @@
-//! Parts of nodes that reservations have: cores and devices instead of whole nodes (scontrol(1),
+//! Availability of nodes on which reservations hold individual cores and devices (scontrol(1),
 //! `CoreCnt`, `TRES`).
 //!
-//! Others have what is left beside such a part, and the reservation's own jobs have nothing else of that
-//! node.
+//! A reservation's jobs are confined to its part of the node; other jobs may use the rest.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +9,22 @@ use flurm_base::{BitSet, Time};
 
 use crate::{Chosen, Cluster, GresHeld, GresPart, NodeBounds, NodeName, NodeRoom, Reservation};
 
-/// Parts of nodes, by the reservation that has them.
+/// Reserved cores and devices, by reservation and node.
 type Parts = BTreeMap<String, BTreeMap<NodeName, Chosen>>;
 
-/// What reservations have of nodes that they do not have as a whole.
+/// The cores and devices of all partial-node reservations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReservedParts {
     all: Parts,
-    /// What of that no job uses.
+    /// The subset of `all` that no job uses.
     spare: Parts,
-    /// When the first of a reservation's own jobs leaves at the latest.
+    /// The earliest expected end among each reservation's running jobs.
     until: BTreeMap<String, Time>,
 }
 
 impl ReservedParts {
-    /// What a reservation has to give at a time, or now: all once the first of its jobs has left.
+    /// A reservation's unused resources, currently (`None`) or at `at`. All count as unused once
+    /// the first of its jobs is expected to have ended.
     fn left(&self, name: &str, at: Option<Time>) -> Option<&BTreeMap<NodeName, Chosen>> {
         let leaves = self.until.get(name).copied();
         let is_left = at.is_some_and(|at| leaves.is_none_or(|leaves| leaves <= at));
@@ -32,30 +32,30 @@ impl ReservedParts {
     }
 }
 
-/// What reservations leave to a job of each node on which they have parts.
+/// The resources available to a job on each partly reserved node.
 pub type Fences = BTreeMap<NodeName, NodeAvailability>;
 
-/// What reservations leave to a job of one node.
+/// The resources of one node that reservations leave available to a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeAvailability {
-    /// What others have and do not use.
+    /// Resources that other reservations hold but do not use.
     kept: Chosen,
-    /// The part of its own reservation, if it has one.
+    /// Resources of the job's own reservation, if any.
     own: Option<Chosen>,
 }
 
 impl NodeAvailability {
-    /// Around cores that the job may not have.
-    pub(crate) fn around(cores: flurm_base::BitSet) -> Self {
+    /// Everything except `cores`.
+    pub(crate) fn excluding(cores: flurm_base::BitSet) -> Self {
         Self { kept: Chosen { cores, gres: Vec::new() }, own: None }
     }
 
-    /// Both together: `other` is around cores only.
+    /// Also excludes the cores that `other` excludes.
     fn and(&mut self, other: &Self) {
         self.kept.cores.union_with(&other.kept.cores);
     }
 
-    /// How many of a node's free CPUs are left, where each core counts for so many.
+    /// How many of the node's `free` CPUs are available, with `per_core` CPUs per core.
     pub fn cpus(&self, free: u32, per_core: u32) -> u32 {
         let cpus = |cores: &BitSet| {
             let cores = u32::try_from(cores.len()).unwrap_or(u32::MAX);
@@ -71,7 +71,7 @@ impl NodeAvailability {
         }
     }
 
-    /// How many of what is free of a generic resource are left.
+    /// How many of the `free` units of a GRES are available.
     pub fn gres(&self, part: &GresPart, free: u64) -> u64 {
         match &self.own {
             Some(own) => free.min(part_held(own, part).map_or(0, |held| held.count)),
@@ -79,7 +79,7 @@ impl NodeAvailability {
         }
     }
 
-    /// Leaves out of free cores what the job may not have.
+    /// Removes the unavailable cores from `free`.
     pub(crate) fn bound(&self, free: &mut BitSet) {
         if let Some(own) = &self.own {
             free.intersect_with(&own.cores);
@@ -87,7 +87,7 @@ impl NodeAvailability {
         free.subtract(&self.kept.cores);
     }
 
-    /// The same for cores and devices.
+    /// Removes the unavailable cores and devices from `room`.
     pub fn close(&self, room: &mut NodeRoom) {
         match &self.own {
             Some(own) => {
@@ -99,20 +99,20 @@ impl NodeAvailability {
     }
 }
 
-/// Closes `more` cores of nodes too.
+/// Adds the core exclusions in `more` to `fences`.
 pub fn close_too(fences: &mut Fences, more: &Fences) {
-    for (node, fence) in more {
-        fences.entry(node.clone()).or_default().and(fence);
+    for (node, availability) in more {
+        fences.entry(node.clone()).or_default().and(availability);
     }
 }
 
-/// What a part has of a node's generic resource.
+/// The entry in `part` for the GRES `of`.
 fn part_held<'p>(part: &'p Chosen, of: &GresPart) -> Option<&'p GresHeld> {
     part.gres.iter().find(|held| held.name == of.name && held.kind == of.kind)
 }
 
 impl NodeBounds {
-    /// What is left of nodes on which reservations have parts, now or at another time.
+    /// The availability of partly reserved nodes, currently (`None`) or at `at`.
     pub fn fences(&self, parts: &ReservedParts, at: Option<Time>) -> Fences {
         let mut fences = Fences::new();
         let others = self.parts_kept.iter().filter_map(|name| parts.left(name, at));
@@ -140,7 +140,7 @@ impl NodeBounds {
 }
 
 impl Cluster {
-    /// What reservations have of nodes that they do not have as a whole.
+    /// The cores and devices of all partial-node reservations.
     pub fn reserved_parts(&self) -> ReservedParts {
         let mut parts = ReservedParts::default();
         for one in self.reservations.values().filter(|one| !one.parts.is_empty()) {
@@ -184,7 +184,7 @@ impl Cluster {
         GresHeld { count: devices.len() as u64, devices, ..held.clone() }
     }
 
-    /// How much of what is only counted a reservation's own jobs have.
+    /// Units of a count-only GRES that the reservation's jobs use on a node.
     fn counted_within(&self, one: &Reservation, node: &NodeName, held: &GresHeld) -> u64 {
         let own = |job: &&crate::Job| job.spec.requests.reservation.as_ref() == Some(&one.name);
         let shares = self.jobs_on(node).filter(own).filter_map(|job| {

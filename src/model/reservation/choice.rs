@@ -1,4 +1,4 @@
-//! Jobs that name several reservations run in one of them (sbatch(1), `--reservation`).
+//! Jobs that list several reservations and run in any one of them (sbatch(1), `--reservation`).
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use flurm_base::Time;
 use crate::{Cluster, Job, JobBase, Requests, Start};
 
 impl Requests {
-    /// Names reservations as users do: `a`, or `a,b` for any one of them.
+    /// Sets the reservations from a `--reservation` value: `a`, or `a,b` for either.
     pub fn reserve(&mut self, text: Option<&str>) {
         let mut names: Vec<String> = Vec::new();
         for name in text.unwrap_or("").split(',').filter(|name| !name.is_empty()) {
@@ -19,7 +19,7 @@ impl Requests {
         self.reservations_any = if names.len() > 1 { names } else { Vec::new() };
     }
 
-    /// The same text again, whichever of them the job is in.
+    /// The `--reservation` value, regardless of which reservation was chosen.
     pub fn reservation_text(&self) -> Option<String> {
         match self.reservations_any.is_empty() {
             true => self.reservation.clone(),
@@ -27,13 +27,13 @@ impl Requests {
         }
     }
 
-    /// All reservations that it names.
+    /// All requested reservations.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = &String> {
         let one = self.reservation.iter().filter(|_| self.reservations_any.is_empty());
         self.reservations_any.iter().chain(one)
     }
 
-    /// Forgets a reservation that is gone. Whether another is left that was named.
+    /// Removes a deleted reservation from the request and returns whether another remains.
     pub(crate) fn leave_reservation(&mut self, name: &str) -> bool {
         self.reservations_any.retain(|other| other != name);
         if self.reservation.as_deref() == Some(name) {
@@ -47,7 +47,7 @@ impl Requests {
 }
 
 impl Job {
-    /// The reservations that it may yet run in, or the one where it does.
+    /// All requested reservations while pending; afterwards, the chosen one.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = &String> {
         let requests = &self.spec.requests;
         let waits = self.base == JobBase::Pending;
@@ -57,7 +57,7 @@ impl Job {
 }
 
 impl Cluster {
-    /// Puts a job that named several reservations into the first of them that has the nodes it is to get.
+    /// Chooses the first of a job's listed reservations that allows all nodes of `start`.
     pub(crate) fn enter_reservation(&mut self, at: Time, start: &Start) {
         let Some(job) = self.jobs.get(&start.job) else { return };
         if job.spec.requests.reservations_any.is_empty() || job.base != JobBase::Pending {

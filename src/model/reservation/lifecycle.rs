@@ -1,5 +1,5 @@
-//! What happens to reservations while they last: nodes are replaced, one without jobs ends early, one
-//! time is left out, and licences are kept.
+//! Maintenance of reservations: node replacement, `PURGE_COMP`, `SKIP`, prolog and epilog, and
+//! reserved licenses.
 
 use flurm_base::{Span, Time};
 
@@ -7,33 +7,34 @@ use crate::cluster::apply::{Events, Outcome};
 use crate::reservation_flags as flags;
 use crate::{Cluster, Errno, Event, JobSpec, Limit, NodeName, Refusal, Reply, Reservation};
 
-/// Nodes of such reservations stay the same.
+/// Flags that prevent node replacement.
 const FIXED: u64 =
     flags::STATIC | flags::SPEC_NODES | flags::MAINT | flags::ALL_NODES | flags::PART_NODES;
 
-/// Licences that a reservation keeps and its jobs do not use.
+/// Reservations with the licenses that they hold and their jobs do not use.
 pub type KeptLicenses = Vec<(Reservation, Vec<(String, u32)>)>;
 
 impl Cluster {
-    /// Reservations with something to be done: each deserves `Command::JudgeReservation`.
+    /// Reservations that need maintenance, for `Command::JudgeReservation`.
     pub fn reservations_to_judge(&self, now: Time) -> Vec<String> {
         let due = self.reservations.values().filter(|one| {
-            self.is_to_begin(one, now)
-                || self.idles(one, now).is_some()
-                || self.is_to_purge(one, now)
+            self.is_prolog_due(one, now)
+                || self.idle_change(one, now).is_some()
+                || self.is_purge_due(one, now)
                 || self.refilled(one).is_some()
         });
         due.map(|one| one.name.clone()).collect()
     }
 
-    /// Whether programs have to be told that a reservation has begun.
-    fn is_to_begin(&self, one: &Reservation, now: Time) -> bool {
-        let told = self.settings.reservation_programs.iter().any(|program| !program.is_empty());
-        told && !one.begun && one.is_active(now)
+    /// Whether a reservation's start is still to be recorded for `ResvProlog` and `ResvEpilog`.
+    fn is_prolog_due(&self, one: &Reservation, now: Time) -> bool {
+        let has_program =
+            self.settings.reservation_programs.iter().any(|program| !program.is_empty());
+        has_program && !one.begun && one.is_active(now)
     }
 
-    /// The site's programs hear that a reservation has begun, or is over.
-    pub(crate) fn tell_of_reservation(&mut self, name: &str, begun: bool) {
+    /// Queues `ResvProlog` (if `begun`) or `ResvEpilog`, once per transition.
+    pub(crate) fn queue_reservation_program(&mut self, name: &str, begun: bool) {
         let Some(one) = self.reservations.get_mut(name).filter(|one| one.begun != begun) else {
             return;
         };
@@ -42,19 +43,20 @@ impl Cluster {
         self.run_for_slurm_user(program, crate::TriggerArgument::Word(name.to_owned()));
     }
 
-    /// Whether a reservation that ends when it is idle has just become so, or is no longer.
-    fn idles(&self, one: &Reservation, now: Time) -> Option<bool> {
+    /// The new idle state of a `PURGE_COMP` reservation, if it has changed.
+    fn idle_change(&self, one: &Reservation, now: Time) -> Option<bool> {
         let counts = one.has(flags::PURGE_COMP) && one.is_active(now);
         let idle = !self.index.reserved_jobs.contains_key(&one.name);
         (counts && idle != one.idle_since.is_some()).then_some(idle)
     }
 
-    fn is_to_purge(&self, one: &Reservation, now: Time) -> bool {
+    fn is_purge_due(&self, one: &Reservation, now: Time) -> bool {
         let due = one.idle_since.is_some_and(|since| since + one.purge_after <= now);
         due && one.has(flags::PURGE_COMP) && one.is_active(now)
     }
 
-    /// Its nodes, when those that are of no use are replaced by others; `None` where nothing changes.
+    /// The node list after replacing unusable nodes and, with `REPLACE`, allocated ones; `None` if
+    /// unchanged.
     fn refilled(&self, one: &Reservation) -> Option<Vec<NodeName>> {
         if one.flags & FIXED != 0 || one.nodes_wanted == 0 || one.is_partial() {
             return None;
@@ -79,19 +81,24 @@ impl Cluster {
         Some(nodes)
     }
 
-    pub(crate) fn judge_reservation(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+    pub(crate) fn evaluate_reservation(
+        &mut self,
+        at: Time,
+        name: &str,
+        events: &mut Events,
+    ) -> Reply {
         let Some(one) = self.reservations.get(name) else { return Reply::Stale };
-        if self.is_to_begin(one, at) {
-            self.tell_of_reservation(name, true);
+        if self.is_prolog_due(one, at) {
+            self.queue_reservation_program(name, true);
             return Reply::Done;
         }
-        let idle = self.idles(one, at);
-        if idle.is_none() && self.is_to_purge(one, at) {
+        let idle = self.idle_change(one, at);
+        if idle.is_none() && self.is_purge_due(one, at) {
             flurm_base::sometimes!("a reservation without jobs ended early");
             return match one.has(flags::COMES_AGAIN) {
                 true => self.advance_reservation(at, name, events),
                 false => {
-                    self.tell_of_reservation(name, false);
+                    self.queue_reservation_program(name, false);
                     self.drop_reservation(at, name, events);
                     Reply::Done
                 }
@@ -102,7 +109,7 @@ impl Cluster {
             return Reply::Stale;
         }
         let before = one.nodes.clone();
-        let one = self.reservations.get_mut(name).expect("it was just read");
+        let one = self.reservations.get_mut(name).expect("looked up above");
         if let Some(idle) = idle {
             one.idle_since = idle.then_some(at);
         }
@@ -118,8 +125,8 @@ impl Cluster {
     }
 
     fn advance_reservation(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
-        self.tell_of_reservation(name, false);
-        let one = self.reservations.get_mut(name).expect("callers found it");
+        self.queue_reservation_program(name, false);
+        let one = self.reservations.get_mut(name).expect("the reservation exists");
         one.advance(&self.settings.zone);
         let nodes = one.nodes.clone();
         nodes.iter().for_each(|node| self.touch_node(at, node, events));
@@ -128,7 +135,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// `Flags=SKIP`: the present or next time of a reservation that comes again is left out.
+    /// `Flags=SKIP`: skips the current or next occurrence of a recurring reservation.
     pub(crate) fn skip_reservation(
         &mut self,
         at: Time,
@@ -164,13 +171,13 @@ impl Cluster {
         match wanted.licenses.iter().find(|one| !has(one)) {
             None => Ok(()),
             Some((name, count)) => {
-                let text = format!("there are not {count} licenses {name}");
+                let text = format!("fewer than {count} {name} licenses are configured");
                 Err(Refusal::new(Errno::InvalidLicenses, text))
             }
         }
     }
 
-    /// Licences that reservations keep for jobs of their own.
+    /// The reserved licenses that are not in use.
     pub fn kept_licenses(&self) -> KeptLicenses {
         let keeping = self.reservations.values().filter(|one| !one.licenses.is_empty());
         let unused = |one: &Reservation| {
@@ -187,14 +194,14 @@ impl Cluster {
     }
 }
 
-/// How many of a licence reservations keep from a job that starts now.
+/// How many licenses `name` other reservations withhold from a job that starts at `now`.
 pub fn licenses_kept_from(kept: &KeptLicenses, spec: &JobSpec, now: Time, name: &str) -> u32 {
     let until = match spec.time_limit {
         Some(Limit::Max(minutes)) => now + Span::secs(u64::from(minutes) * 60),
         Some(Limit::Unlimited) | None => now + Span::secs(365 * 24 * 3_600),
     };
     let others = kept.iter().filter(|(one, _)| {
-        spec.requests.reservation.as_ref() != Some(&one.name) && one.meets(now, until)
+        spec.requests.reservation.as_ref() != Some(&one.name) && one.overlaps(now, until)
     });
     let counts = others.flat_map(|(_, left)| left).filter(|(kept, _)| kept == name);
     counts.fold(0, |sum, (_, count)| sum.saturating_add(*count))

@@ -1,8 +1,7 @@
-//! Reservations: nodes kept for some users for some time.
+//! Advance reservations: nodes set aside for some users over a time range.
 //!
-//! A job without a reservation has no node of one while it could still run there. A job with one has
-//! its nodes, in its time. Both are looked at when the planner places a job, and again when a start
-//! is applied.
+//! A job outside a reservation cannot use its nodes if their times could overlap. A job inside one
+//! is confined to its nodes and time. The scheduler checks both, and `apply` checks them again.
 
 pub(crate) mod availability;
 pub(crate) mod choice;
@@ -23,71 +22,70 @@ use crate::{
     NodeName, PartitionName, Reason, Refusal, Reply,
 };
 
-/// Slurm's flags of reservations, at Slurm's bits (slurm.h, `RESERVE_FLAG_*`).
+/// Reservation flags, with Slurm's bit values (slurm.h, `RESERVE_FLAG_*`).
 pub mod reservation_flags {
-    /// For maintenance: may overlap others, which give way.
+    /// Maintenance: may overlap other reservations and takes precedence.
     pub const MAINT: u64 = 1 << 0;
-    /// Comes again each day.
+    /// Recurs daily.
     pub const DAILY: u64 = 1 << 2;
-    /// Comes again each week.
+    /// Recurs weekly.
     pub const WEEKLY: u64 = 1 << 4;
-    /// Jobs that run there do not matter.
+    /// Running jobs are ignored when reserving nodes.
     pub const IGNORE_JOBS: u64 = 1 << 6;
-    /// Its jobs may have any nodes: it keeps licences.
+    /// A license reservation: its jobs may use any nodes.
     pub const ANY_NODES: u64 = 1 << 8;
-    /// Its nodes stay the same.
+    /// Its nodes are never replaced.
     pub const STATIC: u64 = 1 << 10;
     /// All nodes of its partition.
     pub const PART_NODES: u64 = 1 << 12;
     /// May overlap others.
     pub const OVERLAP: u64 = 1 << 14;
-    /// Its nodes were named.
+    /// Its nodes were listed explicitly.
     pub const SPEC_NODES: u64 = 1 << 15;
-    /// Of its nodes the first cores only.
+    /// Uses only the lowest-numbered cores of its nodes.
     pub const FIRST_CORES: u64 = 1 << 16;
-    /// Always begins so long from now.
+    /// The start time is relative to the current time.
     pub const TIME_FLOAT: u64 = 1 << 17;
-    /// Nodes that its jobs have got, or that fail, are replaced by idle ones.
+    /// Allocated and failed nodes are replaced by idle ones.
     pub const REPLACE: u64 = 1 << 18;
     /// All nodes.
     pub const ALL_NODES: u64 = 1 << 19;
     /// Ends early when it has had no job for a while.
     pub const PURGE_COMP: u64 = 1 << 20;
-    /// Comes again from Monday to Friday.
+    /// Recurs Monday to Friday.
     pub const WEEKDAY: u64 = 1 << 21;
-    /// Comes again on Saturday and Sunday.
+    /// Recurs on Saturday and Sunday.
     pub const WEEKEND: u64 = 1 << 23;
     /// Its jobs may start earlier, end later, and have other nodes too.
     pub const FLEX: u64 = 1 << 25;
-    /// Jobs that still wait for it when it is over are not held.
+    /// Jobs still pending when it ends are not held.
     pub const NO_HOLD_JOBS: u64 = 1 << 29;
-    /// Nodes that fail are replaced, as they are anyway.
+    /// Failed nodes are replaced, which is also the default.
     pub const REPLACE_DOWN: u64 = 1 << 30;
-    /// Jobs that may use it need not ask for it.
+    /// Eligible jobs may use it without requesting it.
     pub const MAGNETIC: u64 = 1 << 32;
-    /// Leaves out one time; not kept.
+    /// Skips one occurrence; not stored.
     pub const SKIP: u64 = 1 << 34;
-    /// Comes again each hour.
+    /// Recurs hourly.
     pub const HOURLY: u64 = 1 << 35;
     /// It has generic resources.
     pub const GRES_REQ: u64 = 1 << 37;
-    /// So much of each node (`TRESPerNode`).
+    /// TRES counts are per node (`TRESPerNode`).
     pub const TRES_PER_NODE: u64 = 1 << 38;
-    /// Those who may use it may delete it.
+    /// Its users may delete it.
     pub const USER_DELETE: u64 = 1 << 39;
-    /// It may have begun in the past.
+    /// The start time may be in the past.
     pub const FORCE_START: u64 = 1 << 42;
-    /// Those that come again.
+    /// All recurrence flags.
     pub const COMES_AGAIN: u64 = DAILY | WEEKLY | WEEKDAY | WEEKEND | HOURLY;
 }
 use reservation_flags as flags;
 
-/// Reservations that there may be.
+/// Maximum number of reservations.
 pub(crate) const RESERVATIONS_MAX: usize = 1_000;
 const HOUR: Span = Span::secs(3_600);
 const YEAR: Span = Span::secs(365 * 24 * 3_600);
-/// Periods that one step of the time may pass over: about three years of days, more than a year of
-/// hours.
+/// Maximum occurrences of a recurring reservation to step through; over a year of hourly ones.
 const PERIODS_MAX: u32 = 10_000;
 
 /// A reservation.
@@ -95,7 +93,7 @@ const PERIODS_MAX: u32 = 10_000;
 pub struct Reservation {
     /// Its name.
     pub name: String,
-    /// When it begins; of one that comes again, the next time or the present one.
+    /// Start time; if recurring, of the current or next occurrence.
     pub start: Time,
     /// When it ends.
     pub end: Time,
@@ -103,60 +101,60 @@ pub struct Reservation {
     pub flags: u64,
     /// Its nodes, in the configuration's order.
     pub nodes: Vec<NodeName>,
-    /// How many nodes it shall have, where none are named.
+    /// `NodeCnt`: the number of nodes to select if none are listed.
     pub nodes_wanted: u32,
     /// `PartitionName`.
     pub partition: Option<PartitionName>,
-    /// `Users`: login names; each with `-` before it where others may use it.
+    /// `Users`: login names; a `-` prefix on each makes it a deny list.
     pub users: Vec<String>,
-    /// `Accounts`, in the same way.
+    /// `Accounts`, in the same format.
     pub accounts: Vec<String>,
     /// `Comment`.
     pub comment: Option<String>,
-    /// `Groups`, by name and number.
+    /// `Groups`, with their GIDs.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub groups: Vec<(String, u32)>,
-    /// `QOS`; each with `-` before it where others may use it.
+    /// `QOS`; a `-` prefix on each makes it a deny list.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub qos: Vec<String>,
-    /// `AllowedPartitions`, in the same way.
+    /// `AllowedPartitions`, in the same format.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub partitions_allowed: Vec<String>,
-    /// `Licenses` that it keeps for its jobs.
+    /// `Licenses` reserved for its jobs.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub licenses: Vec<(String, u32)>,
     /// `Features` of nodes that are chosen for it.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub features: Option<String>,
-    /// How long it may be without a job (`PURGE_COMP`).
+    /// Idle time after which `PURGE_COMP` ends it.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub purge_after: Span,
-    /// Since when it has been without one.
+    /// Since when it has had no jobs.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub idle_since: Option<Time>,
-    /// How far ahead it always begins, and how long it lasts then; without that it ends when it ends
-    /// (`TIME_FLOAT`).
+    /// `TIME_FLOAT`: the start's offset from the current time, and the duration. Without a duration
+    /// the end time is fixed.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub floats: Option<(Span, Option<Span>)>,
     /// Day of the week on which it begins by local time, 0 for Sunday.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub weekday: u8,
-    /// `CoreCnt`: cores that it wants over all its nodes, or on each of those that are named.
+    /// `CoreCnt`: a total, or one count per listed node.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cores_wanted: Vec<u32>,
-    /// `TRES=gres/…`: generic resources that it wants over all its nodes.
+    /// `TRES=gres/…`: total GRES requested.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub gres_wanted: Vec<GresGrant>,
-    /// What it has of its nodes, in their order; nothing where it has them as a whole.
+    /// Reserved cores and devices in node order; empty if it has whole nodes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub parts: Vec<(NodeName, Chosen)>,
     /// `BurstBuffer`, as it was written: kept and shown, as with `burst_buffer/lua`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub burst_buffer: Option<String>,
-    /// `MaxStartDelay`: jobs that go within this time when its own need their nodes may have them.
+    /// `MaxStartDelay`: other jobs may borrow its nodes if they can vacate them within this time.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub lends_for: Span,
-    /// `ResvProlog` was told that it has begun.
+    /// `ResvProlog` has been queued for the current occurrence.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub begun: bool,
 }
@@ -167,12 +165,12 @@ impl Reservation {
         self.flags & flag != 0
     }
 
-    /// Whether it holds at a time.
+    /// Whether it is active at `now`.
     pub fn is_active(&self, now: Time) -> bool {
         self.floats.is_none() && self.start <= now && now < self.end
     }
 
-    /// When it begins and ends, for somebody who asks now.
+    /// Start and end time, with `TIME_FLOAT` resolved relative to `now`.
     pub fn times(&self, now: Time) -> (Time, Time) {
         let Some((ahead, lasts)) = self.floats else { return (self.start, self.end) };
         let start = now + ahead;
@@ -194,7 +192,7 @@ impl Reservation {
         }
         let users_count = self.users.len() + self.groups.len();
         if users_count + self.accounts.len() == 0 {
-            // Only its qualities of service or partitions say for whom it is.
+            // Access is restricted by QOS or partition only.
             return !self.qos.is_empty() || !self.partitions_allowed.is_empty();
         }
         match (users_count == 0, self.accounts.is_empty()) {
@@ -204,28 +202,28 @@ impl Reservation {
         }
     }
 
-    /// Whether a job that asks for no reservation may run in it all the same.
-    fn draws(&self, spec: &JobSpec, from: Time, until: Time) -> bool {
+    /// Whether `MAGNETIC` admits a job that requested no reservation.
+    fn attracts(&self, spec: &JobSpec, from: Time, until: Time) -> bool {
         let in_time = self.is_active(from) && until <= self.end;
         self.has(flags::MAGNETIC) && in_time && self.lets_in(spec)
     }
 
-    /// Whether a job that is not its own may have its nodes until its own need them (`--signal=R:`).
+    /// Whether an outside job may borrow its nodes until they are needed (`--signal=R:`).
     pub(crate) fn lends_to(&self, spec: &JobSpec) -> bool {
         let leaves_in = spec.borrows().filter(|_| self.lends_for.0 > 0);
         leaves_in.is_some_and(|leaves_in| leaves_in <= self.lends_for)
     }
 
-    /// Whether a job that runs, and is not one of its own, may still be there when it begins.
-    pub(crate) fn is_met_by(&self, job: &Job) -> bool {
+    /// Whether a running outside job may still be running when the reservation starts.
+    pub(crate) fn conflicts_with(&self, job: &Job) -> bool {
         let is_its = job.spec.requests.reservation.as_ref() == Some(&self.name);
-        // Slurm too gives a job without a limit a year (`YEAR_SECONDS`).
+        // As in Slurm, a job without a time limit counts as one year (`YEAR_SECONDS`).
         let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
         let stays = ends.is_none_or(|end| end > self.start);
         !is_its && stays && !self.lends_to(&job.spec)
     }
 
-    /// Days until it comes again after one of these days of the week, if it does so by days
+    /// Days from an occurrence on `weekday` to the next; `None` if hourly or not recurring
     /// (`_advance_resv_time`).
     fn days_apart(&self, weekday: u8) -> Option<u8> {
         match weekday {
@@ -239,7 +237,7 @@ impl Reservation {
         }
     }
 
-    /// How much later it comes again, and the day of the week then.
+    /// The interval to the next occurrence, and its day of the week.
     fn next_after(&self, weekday: u8) -> Option<(Span, u8)> {
         if self.has(flags::HOURLY) {
             return Some((HOUR, weekday));
@@ -248,8 +246,8 @@ impl Reservation {
         Some((Span::secs(u64::from(days) * 24 * 3_600), (weekday + days) % 7))
     }
 
-    /// Whether it takes any time between two points, this time or a later one.
-    pub(crate) fn meets(&self, from: Time, until: Time) -> bool {
+    /// Whether this or a later occurrence overlaps `from..until`.
+    pub(crate) fn overlaps(&self, from: Time, until: Time) -> bool {
         let (mut start, mut end) = self.times(from);
         let mut weekday = self.weekday;
         for _ in 0..PERIODS_MAX {
@@ -267,7 +265,7 @@ impl Reservation {
         false
     }
 
-    /// Its next time, at the same time of day.
+    /// Advances to the next occurrence, keeping the local time of day. Returns whether it recurs.
     pub(crate) fn advance(&mut self, zone: &flurm_base::Zone) -> bool {
         let Some((period, weekday)) = self.next_after(self.weekday) else { return false };
         let later = |at: Time| match self.has(flags::HOURLY) {
@@ -283,46 +281,46 @@ impl Reservation {
     }
 }
 
-/// Whether a name is on a list, or not on a list of those who are kept out.
+/// Whether an allow list or deny list permits `name`.
 fn listed(names: &[String], name: Option<&str>) -> bool {
     let denies = names.first().is_some_and(|first| first.starts_with('-'));
     let found = names.iter().any(|known| Some(known.trim_start_matches('-')) == name);
     found != denies
 }
 
-/// The nodes that reservations leave to a job.
+/// The node restrictions that reservations impose on a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeBounds {
     only: Option<BTreeSet<NodeName>>,
     barred: BTreeSet<NodeName>,
-    /// Other reservations that have parts of nodes.
+    /// Other partial-node reservations that overlap the job in time.
     pub(crate) parts_kept: Vec<String>,
-    /// The job's own reservation, where it has parts of nodes and the job may have nothing else.
+    /// The job's own partial-node reservation, if the job is confined to it.
     pub(crate) parts_own: Option<String>,
 }
 
 impl NodeBounds {
-    /// Whether the job may have a node.
+    /// Whether the job may use a node.
     pub fn allow(&self, node: &NodeName) -> bool {
         let within = self.only.as_ref().is_none_or(|only| only.contains(node));
         within && !self.barred.contains(node)
     }
 
-    /// Whether nothing is said.
+    /// Whether there are no restrictions.
     pub fn is_open(&self) -> bool {
         self.only.is_none() && self.barred.is_empty() && !self.has_parts()
     }
 
-    /// Whether of some nodes a part is left.
+    /// Whether some nodes are only partly available.
     pub fn has_parts(&self) -> bool {
         !self.parts_kept.is_empty() || self.parts_own.is_some()
     }
 }
 
-/// What reservations leave to a job that would start now.
+/// The node restrictions for a job that would start at `now`.
 ///
 /// # Errors
-/// Why it cannot start, whatever nodes are free.
+/// The pending reason, if the job's reservation is missing, inaccessible or inactive.
 pub fn bounds<'a>(
     reservations: impl Iterator<Item = &'a Reservation> + Clone,
     spec: &JobSpec,
@@ -340,7 +338,7 @@ pub fn bounds<'a>(
             let own = reservations.clone().find(|one| one.name == *name);
             let own = own.filter(|own| own.lets_in(spec)).ok_or(Reason::Reservation)?;
             if !own.has(flags::FLEX) {
-                // The end of the reservation ends what is longer.
+                // The job is terminated when the reservation ends.
                 until = until.min(own.end);
                 let at_any_time = flurm_base::planted::is("model_starts_reserved_jobs_at_any_time");
                 if !own.is_active(now) && !at_any_time {
@@ -361,8 +359,8 @@ pub fn bounds<'a>(
                 || own.has(flags::MAINT)
                 || (own.has(flags::OVERLAP) && !other.has(flags::MAINT))
         });
-        let open = own.is_none() && (other.draws(spec, now, until) || other.lends_to(spec));
-        if !gives_way && !open && other.meets(now, until) {
+        let open = own.is_none() && (other.attracts(spec, now, until) || other.lends_to(spec));
+        if !gives_way && !open && other.overlaps(now, until) {
             match other.parts.is_empty() {
                 true => bounds.barred.extend(other.nodes.iter().cloned()),
                 false => bounds.parts_kept.push(other.name.clone()),
@@ -381,7 +379,7 @@ impl Cluster {
         self.reservations.values()
     }
 
-    /// A reservation.
+    /// Looks up a reservation by name.
     pub fn reservation(&self, name: &str) -> Option<&Reservation> {
         self.reservations.get(name)
     }
@@ -394,22 +392,22 @@ impl Cluster {
         times.filter(|at| *at > now).min()
     }
 
-    /// Reservations whose time is over: each deserves `Command::ReservationOver`.
+    /// Reservations past their end time, for `Command::ReservationOver`.
     pub fn reservations_over(&self, now: Time) -> Vec<String> {
         let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
         let over = self.reservations.values().filter(ends).filter(|one| one.end <= now);
         over.map(|one| one.name.clone()).collect()
     }
 
-    /// Refuses a job that names a reservation which is not there or not for it.
+    /// Checks that the job's reservations exist and admit it.
     pub(crate) fn check_reservation(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let check = |name: &String| match self.reservations.get(name) {
             None => {
-                let text = format!("there is no reservation {name}");
+                let text = format!("unknown reservation {name}");
                 Err(Refusal::new(Errno::ReservationInvalid, text))
             }
             Some(own) if !own.lets_in(spec) => {
-                let text = format!("reservation {name} is for others");
+                let text = format!("the job has no access to reservation {name}");
                 Err(Refusal::new(Errno::ReservationAccess, text))
             }
             Some(_) => Ok(()),
@@ -429,7 +427,7 @@ impl Cluster {
             (true, true) => return Err(Refusal::from(Errno::ReservationNameDup)),
             (false, false) => return Err(Refusal::from(Errno::ReservationInvalid)),
             (true, false) if self.reservations.len() >= RESERVATIONS_MAX => {
-                let text = format!("there are {RESERVATIONS_MAX} reservations at most");
+                let text = format!("at most {RESERVATIONS_MAX} reservations are supported");
                 return Err(Refusal::new(Errno::NotSupported, text));
             }
             (true, false) | (false, true) => {}
@@ -480,19 +478,19 @@ impl Cluster {
                 return Err(Refusal::from(Errno::InvalidNodeName));
             }
             if let Some(other) = self.reserved_by_other(wanted, name) {
-                let text = format!("reservation {} has node {name} then", other.name);
+                let text = format!("node {name} is in reservation {} at that time", other.name);
                 return Err(Refusal::new(Errno::ReservationOverlap, text));
             }
             if self.is_taken(wanted, name) {
-                let text = format!("jobs run on node {name} then");
+                let text = format!("node {name} has running jobs at that time");
                 return Err(Refusal::new(Errno::NodesBusy, text));
             }
         }
         Ok(())
     }
 
-    /// Another reservation that has all of a node at the same time. One that has a part of it is in
-    /// nobody's way, as in Slurm: jobs get what both leave.
+    /// Another reservation that holds all of `node` at an overlapping time. As in Slurm, a
+    /// partial-node reservation is not a conflict: jobs get what both leave.
     pub(crate) fn reserved_by_other(
         &self,
         wanted: &Reservation,
@@ -504,31 +502,31 @@ impl Cluster {
         let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
         others.find(|other| {
             let has_it = other.parts.is_empty() && other.nodes.contains(node);
-            has_it && self.at_once(wanted, other)
+            has_it && self.overlap_in_time(wanted, other)
         })
     }
 
-    /// Whether two reservations last at the same time.
-    pub(crate) fn at_once(&self, one: &Reservation, other: &Reservation) -> bool {
-        other.meets(one.start, one.end) || one.meets(other.start, other.end)
+    /// Whether two reservations overlap in time.
+    pub(crate) fn overlap_in_time(&self, one: &Reservation, other: &Reservation) -> bool {
+        other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end)
     }
 
-    /// Whether another reservation has a part of a node at the same time.
-    fn is_divided(&self, wanted: &Reservation, node: &NodeName) -> bool {
+    /// Whether another reservation holds part of `node` at an overlapping time.
+    fn is_partly_reserved(&self, wanted: &Reservation, node: &NodeName) -> bool {
         let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
         others.any(|other| {
             let has_part = other.parts.iter().any(|(name, _)| name == node);
-            has_part && self.at_once(wanted, other)
+            has_part && self.overlap_in_time(wanted, other)
         })
     }
 
-    /// Whether a job that is not of the reservation may still run on a node when it begins.
+    /// Whether an outside job may still be running on `node` when the reservation starts.
     fn is_taken(&self, wanted: &Reservation, node: &NodeName) -> bool {
         let blind = flurm_base::planted::is("model_reserves_what_is_taken");
         if wanted.has(flags::IGNORE_JOBS) || blind {
             return false;
         }
-        self.jobs_on(node).any(|job| wanted.is_met_by(job))
+        self.jobs_on(node).any(|job| wanted.conflicts_with(job))
     }
 
     fn pick_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
@@ -539,26 +537,26 @@ impl Cluster {
         let mut nodes = self.free_nodes(wanted)?;
         nodes.truncate(count);
         if nodes.len() < count {
-            let text = format!("{} of {count} nodes are free then", nodes.len());
+            let text = format!("only {} of {count} nodes are free at that time", nodes.len());
             return Err(Refusal::new(Errno::NodesBusy, text));
         }
         Ok(nodes)
     }
 
-    /// Nodes that a reservation could have as a whole.
+    /// Candidate nodes that are entirely free during the reservation.
     pub(crate) fn free_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
         let free = |name: &NodeName| {
             self.reserved_by_other(wanted, name).is_none()
-                && !self.is_divided(wanted, name)
+                && !self.is_partly_reserved(wanted, name)
                 && !self.is_taken(wanted, name)
         };
-        let mut nodes = self.open_nodes(wanted)?;
+        let mut nodes = self.candidate_nodes(wanted)?;
         nodes.retain(free);
         Ok(nodes)
     }
 
-    /// Nodes in service of the kind that a reservation wants, whoever has them.
-    pub(crate) fn open_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+    /// Usable nodes that match the reservation's partition and features, whether free or not.
+    pub(crate) fn candidate_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
         let partition = match &wanted.partition {
             Some(name) => self.partitions.get(name),
             None => self.partition_default(),
@@ -600,20 +598,21 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Its time is over: it comes again, or is gone, and jobs that still wait for it are held.
+    /// Handles a reservation's end: advances a recurring one, or deletes it and holds its pending
+    /// jobs.
     pub(crate) fn reservation_over(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
         let early = flurm_base::planted::is("model_ends_reservations_early");
         let over = |one: &&mut Reservation| one.end <= at || early;
         let Some(one) = self.reservations.get_mut(name).filter(over) else {
             return Reply::Stale;
         };
-        let (comes_again, flexible) = (one.has(flags::COMES_AGAIN), one.has(flags::FLEX));
-        self.tell_of_reservation(name, false);
+        let (recurs, flexible) = (one.has(flags::COMES_AGAIN), one.has(flags::FLEX));
+        self.queue_reservation_program(name, false);
         if !flexible {
             self.end_with_reservation(at, name, events);
         }
-        if comes_again {
-            let one = self.reservations.get_mut(name).expect("it was there");
+        if recurs {
+            let one = self.reservations.get_mut(name).expect("looked up above");
             for _ in 0..PERIODS_MAX {
                 if one.end > at || !one.advance(&self.settings.zone) {
                     break;
@@ -629,8 +628,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// What runs in a reservation has to be gone once that and `ResvOverRun` are over (`job_time_limit`
-    /// of Slurm).
+    /// Sets the reservation's running jobs to end after `ResvOverRun` (`job_time_limit` in Slurm).
     fn end_with_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
         let runs = |job: &&Job| {
             matches!(job.base, JobBase::Running | JobBase::Suspended)
@@ -646,11 +644,11 @@ impl Cluster {
     }
 
     pub(crate) fn drop_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
-        let gone = self.reservations.remove(name).expect("callers drop those that they found");
+        let gone = self.reservations.remove(name).expect("the reservation to drop exists");
         for node in &gone.nodes {
             self.touch_node(at, node, events);
         }
-        // One that runs goes on, and would be queued again without it.
+        // Running jobs also lose the reservation, so that a requeue does not request it.
         let waits = |job: &&Job| {
             !job.base.is_terminal() && job.spec.requests.reservations().any(|own| own == name)
         };

@@ -1,4 +1,4 @@
-//! Cores and devices for reservations that want no whole nodes (scontrol(1), `CoreCnt`, `TRES`,
+//! Selection of cores and devices for partial-node reservations (scontrol(1), `CoreCnt`, `TRES`,
 //! `TRESPerNode`).
 
 use flurm_base::BitSet;
@@ -10,17 +10,17 @@ use crate::{
     Reservation, SelectUnit,
 };
 
-/// What is still to be found.
+/// Cores and GRES still to be selected.
 #[derive(Clone, Debug)]
 struct Needs {
     cores: u32,
-    /// No others than the first cores of a node.
+    /// `FIRST_CORES`: only a node's lowest-numbered cores.
     first: bool,
     gres: Vec<(GresRequest, u64)>,
 }
 
 impl Needs {
-    /// Of a reservation on so many nodes; 0 where that is not said.
+    /// The total needs of a reservation on `nodes` nodes (0 if unspecified).
     fn of(wanted: &Reservation, nodes: usize) -> Self {
         let each = match wanted.has(flags::TRES_PER_NODE) {
             true => u32::try_from(nodes).unwrap_or(u32::MAX).max(1),
@@ -40,13 +40,13 @@ impl Needs {
         self.cores == 0 && self.gres.iter().all(|(_, count)| *count == 0)
     }
 
-    /// What one of so many nodes gives: its share, as far as it has that.
+    /// An even share for one of `nodes` nodes, capped by its free resources.
     fn share(&self, nodes: usize, room: &NodeRoom) -> Self {
         let nodes = nodes.max(1);
         let cores = self.cores.div_ceil(u32::try_from(nodes).unwrap_or(u32::MAX));
-        let gres = self.gres.iter().map(|(wish, count)| {
+        let gres = self.gres.iter().map(|(request, count)| {
             let share = count.div_ceil(nodes as u64);
-            (wish.clone(), share.min(room.free_like(wish)))
+            (request.clone(), share.min(room.free_like(request)))
         });
         Self { cores: cores.min(room.free_cores()), first: self.first, gres: gres.collect() }
     }
@@ -58,11 +58,11 @@ impl Needs {
         }
     }
 
-    /// The cores and devices of a node; a device comes with one core at least. `None` where the node
-    /// has not that much.
+    /// Selects the cores and devices on one node, with at least one core. `None` if they are not
+    /// free.
     fn take(&self, room: &NodeRoom) -> Option<Chosen> {
         let cores = self.cores.max(1);
-        let enough = self.gres.iter().all(|(wish, count)| *count <= room.free_like(wish));
+        let enough = self.gres.iter().all(|(request, count)| *count <= room.free_like(request));
         if cores > room.free_cores() || !enough {
             return None;
         }
@@ -79,57 +79,58 @@ impl Needs {
 }
 
 impl Reservation {
-    /// Whether it has, or wants, no whole nodes.
+    /// Whether it reserves cores or GRES instead of whole nodes.
     pub fn is_partial(&self) -> bool {
         !self.cores_wanted.is_empty() || !self.gres_wanted.is_empty()
     }
 }
 
 impl Cluster {
-    /// Finds its parts of nodes. Those that it has are kept as long as nobody else has them.
+    /// Selects a reservation's cores and devices. An existing selection is only checked for
+    /// conflicts.
     pub(crate) fn pick_parts(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
         if self.settings.select.unit == SelectUnit::Node {
             let text = "CoreCnt only supported with cons_tres.";
             return Err(Refusal::new(Errno::NotSupported, text));
         }
         if wanted.has(flags::REPLACE | flags::REPLACE_DOWN) {
-            let text = "REPLACE and REPLACE_DOWN go with NodeCnt, not with CoreCnt";
+            let text = "REPLACE and REPLACE_DOWN require NodeCnt and cannot be used with CoreCnt";
             return Err(Refusal::new(Errno::InvalidCpuCount, text));
         }
         if !wanted.parts.is_empty() {
             let is_free = |(name, part): &(NodeName, Chosen)| {
-                let room = self.room_then(wanted, name);
+                let room = self.free_during(wanted, name);
                 room.is_some_and(|room| part.cores.is_subset(room.free()))
             };
             return match wanted.parts.iter().all(is_free) {
                 true => Ok(()),
-                false => Err(Refusal::new(Errno::NodesBusy, "its cores are not free then")),
+                false => Err(Refusal::new(Errno::NodesBusy, "the cores are not free at that time")),
             };
         }
         let is_named = !wanted.nodes.is_empty();
-        let names = if is_named { wanted.nodes.clone() } else { self.open_nodes(wanted)? };
+        let names = if is_named { wanted.nodes.clone() } else { self.candidate_nodes(wanted)? };
         let rooms: Vec<(NodeName, NodeRoom)> = names
             .into_iter()
-            .filter_map(|name| self.room_then(wanted, &name).map(|room| (name, room)))
+            .filter_map(|name| self.free_during(wanted, &name).map(|room| (name, room)))
             .collect();
         if is_named && rooms.len() < wanted.nodes.len() {
-            return Err(Refusal::new(Errno::ReservationOverlap, "another has some of its nodes"));
+            return Err(Refusal::new(Errno::ReservationOverlap, "some nodes are already reserved"));
         }
         let count = if is_named { rooms.len() } else { wanted.nodes_wanted as usize };
         let parts = match is_named && wanted.cores_wanted.len() == count && count > 1 {
-            true => each_as_told(wanted, &rooms),
+            true => select_per_node(wanted, &rooms),
             false => spread(Needs::of(wanted, count), count, &rooms),
         };
         let parts = parts.ok_or_else(|| {
-            Refusal::new(Errno::NodesBusy, "there are not so many cores or devices free then")
+            Refusal::new(Errno::NodesBusy, "too few cores or devices are free at that time")
         })?;
         wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();
         wanted.parts = parts;
         Ok(())
     }
 
-    /// What of a node is free while a reservation lasts; `None` where another has all of it.
-    fn room_then(&self, wanted: &Reservation, name: &NodeName) -> Option<NodeRoom> {
+    /// A node's free resources during the reservation; `None` if another one holds the whole node.
+    fn free_during(&self, wanted: &Reservation, name: &NodeName) -> Option<NodeRoom> {
         let node = self.nodes.get(name).filter(|node| !node.removed)?;
         if self.reserved_by_other(wanted, name).is_some() {
             return None;
@@ -138,13 +139,13 @@ impl Cluster {
         let mut room = self.vacant_room(&node.conf, parts, GresUses::default());
         if !wanted.has(flags::MAINT | flags::OVERLAP) {
             let others = self.reservations.values().filter(|other| other.name != wanted.name);
-            for other in others.filter(|other| self.at_once(wanted, other)) {
+            for other in others.filter(|other| self.overlap_in_time(wanted, other)) {
                 let own = other.parts.iter().filter(|(node, _)| node == name);
                 own.for_each(|(_, part)| room.take(part));
             }
         }
         if !wanted.has(flags::IGNORE_JOBS) {
-            for job in self.jobs_on(name).filter(|job| wanted.is_met_by(job)) {
+            for job in self.jobs_on(name).filter(|job| wanted.conflicts_with(job)) {
                 let share = job.allocation.as_ref().and_then(|all| all.share(name));
                 for share in share.into_iter().filter(|share| share.is_open()) {
                     room.take(&Chosen { cores: share.cores.clone(), gres: share.gres.clone() });
@@ -155,8 +156,8 @@ impl Cluster {
     }
 }
 
-/// Each of the named nodes gives as many cores as was said for it (`CoreCnt=2,4`).
-fn each_as_told(
+/// Selects the given core count on each listed node (`CoreCnt=2,4`).
+fn select_per_node(
     wanted: &Reservation,
     rooms: &[(NodeName, NodeRoom)],
 ) -> Option<Vec<(NodeName, Chosen)>> {
@@ -170,7 +171,7 @@ fn each_as_told(
     left.is_met().then_some(parts)
 }
 
-/// So many nodes give what is needed together, each about the same; without a number as few as can.
+/// Spreads the needs evenly over `count` nodes, or over as few as possible if `count` is 0.
 fn spread(
     mut left: Needs,
     count: usize,

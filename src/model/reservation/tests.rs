@@ -1,4 +1,4 @@
-//! Reservations: who may have their nodes, and when.
+//! Tests of reservation access, timing and node selection.
 
 use flurm_base::{JobId, Span};
 
@@ -45,15 +45,15 @@ fn starts(kit: &mut Kit, id: JobId, node: &str) -> Result<(), StartRefusal> {
     refused.first().map_or(Ok(()), |(_, why)| Err(*why))
 }
 
-/// What becomes of a job when the leader looks whether its time is over.
-fn judged(kit: &mut Kit, job: JobId) -> JobBase {
+/// The job's state after a time limit check.
+fn check_time_limit(kit: &mut Kit, job: JobId) -> JobBase {
     let (at, attempt) = (kit.now, kit.attempt(job));
     kit.apply(&Command::TimeLimitReached { at, job, attempt });
     kit.job(job).base
 }
 
 #[test]
-fn others_have_its_nodes_only_as_long_as_they_are_gone_before() {
+fn outside_jobs_must_end_before_the_reservation_starts() {
     let mut kit = Kit::new(2);
     let later = reserve(&kit, "n1", 600, 1_200);
     assert_eq!(put(&mut kit, later), Reply::Done);
@@ -93,7 +93,7 @@ fn its_own_jobs_run_within_it() {
     assert_eq!(kit.job(waits).reason.text(), "ReservationDeleted");
     assert_eq!(kit.job(waits).priority, 0);
     assert_eq!(kit.job(waits).spec.requests.reservation, None, "released, it runs anywhere");
-    assert_eq!(judged(&mut kit, bobs), JobBase::Timeout);
+    assert_eq!(check_time_limit(&mut kit, bobs), JobBase::Timeout);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn a_job_that_names_several_reservations_runs_in_any_of_them() {
 }
 
 #[test]
-fn whatever_its_limit_a_job_runs_until_its_reservation_ends_and_no_longer_than_may_be() {
+fn jobs_end_after_the_reservation_and_resv_over_run() {
     let mut kit = Kit::new(1);
     let mut endless = config(1);
     endless.partitions[0].time_max = Limit::Unlimited;
@@ -146,13 +146,13 @@ fn whatever_its_limit_a_job_runs_until_its_reservation_ends_and_no_longer_than_m
     kit.passes(600);
     let over = Command::ReservationOver { at: kit.now, name: "r".into() };
     assert_eq!(kit.apply(&over).reply, Reply::Done);
-    assert_eq!(jobs.map(|job| judged(&mut kit, job)), [JobBase::Running; 2]);
+    assert_eq!(jobs.map(|job| check_time_limit(&mut kit, job)), [JobBase::Running; 2]);
     kit.passes(120);
-    assert_eq!(jobs.map(|job| judged(&mut kit, job)), [JobBase::Timeout; 2]);
+    assert_eq!(jobs.map(|job| check_time_limit(&mut kit, job)), [JobBase::Timeout; 2]);
 }
 
 #[test]
-fn who_leaves_soon_enough_borrows_its_nodes() {
+fn max_start_delay_lends_nodes() {
     let borrows = |before_s| {
         let warning = Some(Warning { signal: 10, before_s, flags: 1 << 8 });
         JobSpec { warning, ..of("alice", None, 60) }
@@ -176,9 +176,9 @@ fn who_leaves_soon_enough_borrows_its_nodes() {
     let stranger = kit.attempt(others[0]);
     assert_eq!(preempts(&mut kit, others[0], stranger), Reply::Stale, "it is not the lender's");
     assert_eq!(preempts(&mut kit, job, attempt), Reply::Done);
-    assert_eq!(judged(&mut kit, borrower), JobBase::Running, "it has its time to go");
+    assert_eq!(check_time_limit(&mut kit, borrower), JobBase::Running, "in grace time");
     kit.passes(60);
-    assert_eq!(judged(&mut kit, borrower), JobBase::Pending);
+    assert_eq!(check_time_limit(&mut kit, borrower), JobBase::Pending);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn an_hourly_reservation_comes_again() {
 }
 
 #[test]
-fn a_magnetic_reservation_draws_the_jobs_that_it_lets_in() {
+fn a_magnetic_reservation_attracts_eligible_jobs() {
     let mut kit = Kit::new(1);
     let flags = reservation_flags::MAGNETIC;
     let magnetic = Reservation { flags, ..reserve(&kit, "n1", 0, 1_200) };
@@ -279,15 +279,15 @@ fn nodes_that_fail_or_are_taken_are_replaced_by_idle_ones() {
     assert_eq!(kit.cluster.reservations_to_judge(kit.now), Vec::<String>::new());
     let own = kit.try_submit(of("bob", Some("r"), 5)).unwrap();
     starts(&mut kit, own, "n1").unwrap();
-    kit.falls_silent("n2");
-    let judge = |kit: &mut Kit| {
+    kit.times_out("n2");
+    let evaluate = |kit: &mut Kit| {
         assert_eq!(kit.cluster.reservations_to_judge(kit.now), ["r"]);
         let (at, name) = (kit.now, String::from("r"));
         kit.apply(&Command::JudgeReservation { at, name }).reply
     };
-    assert_eq!(judge(&mut kit), Reply::Done);
+    assert_eq!(evaluate(&mut kit), Reply::Done);
     assert_eq!(nodes(&kit), "n3 n4");
-    kit.falls_silent("n3");
+    kit.times_out("n3");
     assert_eq!(kit.cluster.reservations_to_judge(kit.now), Vec::<String>::new(), "none is left");
 }
 
@@ -299,31 +299,31 @@ fn a_reservation_without_jobs_ends_or_moves_on() {
         purge_after: Span::secs(60),
         ..reserve(kit, "n1", 0, 3_600)
     };
-    let judge = |kit: &mut Kit| {
+    let evaluate = |kit: &mut Kit| {
         let (at, name) = (kit.now, String::from("r"));
         kit.apply(&Command::JudgeReservation { at, name }).reply
     };
     let once = purge(&kit, 0);
     put(&mut kit, once);
-    assert_eq!(judge(&mut kit), Reply::Done);
-    assert_eq!(judge(&mut kit), Reply::Stale, "it has been idle for no time");
+    assert_eq!(evaluate(&mut kit), Reply::Done);
+    assert_eq!(evaluate(&mut kit), Reply::Stale, "it has been idle for no time");
     assert_eq!(kit.cluster.reservation_next(kit.now), Some(kit.now + Span::secs(60)));
     let own = kit.try_submit(of("bob", Some("r"), 5)).unwrap();
     kit.passes(60);
-    assert_eq!(judge(&mut kit), Reply::Done);
+    assert_eq!(evaluate(&mut kit), Reply::Done);
     assert_eq!(kit.cluster.reservation("r").unwrap().idle_since, None, "a job waits for it");
     kit.cancels(own, ALICE);
-    judge(&mut kit);
+    evaluate(&mut kit);
     kit.passes(60);
-    assert_eq!(judge(&mut kit), Reply::Done);
+    assert_eq!(evaluate(&mut kit), Reply::Done);
     assert_eq!(kit.cluster.reservation("r"), None);
     // 1970-01-12 was a Monday.
     let weekly = purge(&kit, reservation_flags::WEEKEND);
     put(&mut kit, weekly);
-    judge(&mut kit);
+    evaluate(&mut kit);
     kit.passes(60);
     let before = kit.cluster.reservation("r").unwrap().start;
-    assert_eq!(judge(&mut kit), Reply::Done);
+    assert_eq!(evaluate(&mut kit), Reply::Done);
     let after = kit.cluster.reservation("r").unwrap().start;
     assert_eq!(after.since(before), Span::secs(5 * 24 * 3_600), "on Saturday");
 }
@@ -361,7 +361,7 @@ fn licenses_are_kept_for_its_jobs_and_a_floating_one_never_begins() {
     assert_eq!(starts(&mut kit, short, "n1"), Ok(()));
 }
 
-/// Which of a job's cores are on a node.
+/// A job's cores on its first node.
 fn cores(kit: &Kit, id: JobId) -> Vec<usize> {
     let job = kit.cluster.job(id).expect("it was submitted");
     let allocation = job.allocation.as_ref().expect("it runs");

@@ -1,11 +1,11 @@
-//! `--constraint`: which features a job's nodes must have.
+//! `--constraint`: feature expressions over a job's nodes.
 //!
-//! Read from the text that the user wrote each time it is asked for. Operators outside of brackets are
-//! taken from left to right, as in Slurm; parentheses group, and do not nest.
+//! The text is parsed on each use. As in Slurm, operators outside brackets associate left to right,
+//! and parentheses do not nest.
 
 use std::collections::BTreeSet;
 
-/// What the features of one node must be, `a&(b|c)`.
+/// A feature expression for one node, such as `a&(b|c)`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Features {
     /// This feature.
@@ -17,7 +17,7 @@ pub enum Features {
 }
 
 impl Features {
-    /// Whether a node with these features is one.
+    /// Whether a node with `features` satisfies the expression.
     pub fn met_by(&self, features: &[String]) -> bool {
         match self {
             Self::One(name) => features.contains(name),
@@ -47,14 +47,14 @@ impl Features {
     }
 }
 
-/// What the features of a job's nodes must be. Source: `--constraint` in sbatch(1).
+/// A parsed `--constraint` (sbatch(1)).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Constraint {
-    /// Of every node.
+    /// The expression that every node must satisfy.
     pub each: Option<Features>,
-    /// Of so many nodes, no node counted twice: `a*2`, `[a*2&b*1]`.
+    /// Node counts, with no node counted twice: `a*2`, `[a*2&b*1]`.
     pub counts: Vec<(Features, u32)>,
-    /// Of all nodes the same one: `[a|b]`. Empty where there is no such list.
+    /// Matching OR, `[a|b]`: all nodes must satisfy the same alternative. Empty if absent.
     pub same: Vec<Features>,
 }
 
@@ -62,7 +62,7 @@ pub struct Constraint {
 pub(crate) const CONSTRAINT_BYTES_MAX: usize = 4_096;
 
 impl Constraint {
-    /// Reads what a user wrote; `None` for nonsense.
+    /// Parses a constraint; `None` if it is invalid or too long.
     pub fn parse(text: &str) -> Option<Self> {
         if text.len() > CONSTRAINT_BYTES_MAX {
             return None;
@@ -123,12 +123,12 @@ impl Constraint {
         names
     }
 
-    /// Nodes that it counts.
+    /// The sum of the node counts.
     pub fn nodes_counted(&self) -> u32 {
         self.counts.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
     }
 
-    /// Whether nodes with these features, one list a node, meet it together.
+    /// Whether a set of nodes, given as one feature list each, satisfies the constraint.
     pub fn met_by(&self, nodes: &[&[String]]) -> bool {
         let all = |features: &Features| nodes.iter().all(|node| features.met_by(node));
         let each = self.each.as_ref().is_none_or(all);
@@ -136,41 +136,41 @@ impl Constraint {
         each && same && self.count_off(nodes).is_some()
     }
 
-    /// Which of the nodes, by position and earlier ones preferred, are counted for each count;
-    /// `None` when there are not enough.
+    /// Indexes of nodes that satisfy the counts, preferring earlier ones; `None` if there are too
+    /// few.
     pub fn count_off(&self, nodes: &[&[String]]) -> Option<BTreeSet<usize>> {
         let mut taken: Vec<Option<usize>> = vec![None; nodes.len()];
-        let mut seats: Vec<&Features> = Vec::new();
+        let mut slots: Vec<&Features> = Vec::new();
         for (features, count) in &self.counts {
             if self.nodes_counted() as usize > nodes.len() {
                 return None;
             }
-            seats.extend(std::iter::repeat_n(features, *count as usize));
+            slots.extend(std::iter::repeat_n(features, *count as usize));
         }
-        for seat in 0..seats.len() {
+        for slot in 0..slots.len() {
             let mut tried = vec![false; nodes.len()];
-            if !seated(seat, &seats, nodes, &mut taken, &mut tried) {
+            if !augment(slot, &slots, nodes, &mut taken, &mut tried) {
                 return None;
             }
         }
-        let chosen = taken.iter().enumerate().filter(|(_, seat)| seat.is_some());
+        let chosen = taken.iter().enumerate().filter(|(_, slot)| slot.is_some());
         Some(chosen.map(|(at, _)| at).collect())
     }
 }
 
-/// Gives a seat a node, moving others along where that helps (an augmenting path).
-fn seated(
-    seat: usize,
-    seats: &[&Features],
+/// Bipartite matching step: assigns a node to `slot` along an augmenting path.
+fn augment(
+    slot: usize,
+    slots: &[&Features],
     nodes: &[&[String]],
     taken: &mut [Option<usize>],
     tried: &mut [bool],
 ) -> bool {
-    // The path is walked with a stack of its own: its length is that of the cluster.
-    let mut path: Vec<usize> = vec![seat];
+    // An explicit stack, because the path can be as long as the cluster is large.
+    let mut path: Vec<usize> = vec![slot];
     let mut chosen: Vec<usize> = Vec::new();
-    while let Some(seat) = path.last().copied() {
-        let fits = |at: &usize| !tried[*at] && seats[seat].met_by(nodes[*at]);
+    while let Some(slot) = path.last().copied() {
+        let fits = |at: &usize| !tried[*at] && slots[slot].met_by(nodes[*at]);
         let free = (0..nodes.len()).find(|at| taken[*at].is_none() && fits(at));
         let next = free.or_else(|| (0..nodes.len()).find(fits));
         let Some(at) = next else {
@@ -183,8 +183,8 @@ fn seated(
         match taken[at] {
             Some(other) => path.push(other),
             None => {
-                for (seat, at) in path.iter().zip(&chosen) {
-                    taken[*at] = Some(*seat);
+                for (slot, at) in path.iter().zip(&chosen) {
+                    taken[*at] = Some(*slot);
                 }
                 return true;
             }
@@ -193,7 +193,8 @@ fn seated(
     false
 }
 
-/// Items with the operator in front of each (`&` for the first), brackets and parentheses kept whole.
+/// Splits into items with their preceding operator (`&` for the first), keeping brackets and
+/// parentheses whole.
 fn items(text: &str) -> Option<Vec<(char, &str)>> {
     let (mut items, mut start, mut operator) = (Vec::new(), 0, '&');
     let (mut brackets, mut parentheses) = (0_u32, 0_u32);
@@ -218,7 +219,7 @@ fn items(text: &str) -> Option<Vec<(char, &str)>> {
     (whole && items.iter().all(|(_, item)| !item.is_empty())).then_some(items)
 }
 
-/// A name or a group, with `*count` behind it.
+/// Parses a name or a group, with an optional `*count`.
 fn term(item: &str) -> Option<(Features, Option<u32>)> {
     let (body, count) = match item.rsplit_once('*') {
         None => (item, None),
@@ -274,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_nodes_are_counted_each_once() {
+    fn counts_use_each_node_once() {
         assert!(met("a*2", "a a b") && !met("a*2", "a b b"));
         assert!(met("[a*1&b*1]", "a,b a") && !met("[a*1&b*1]", "a,b x"));
         assert!(met("[a*2&b*1]", "a,b a a b,a") && !met("[a*2&b*2]", "a,b a b"));

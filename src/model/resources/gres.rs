@@ -1,5 +1,5 @@
-//! Generic resources: what nodes have, what jobs ask for, and what each was given (gres.conf(5),
-//! sbatch(1) `--gres`, `--gpus` and kin).
+//! Generic resources (GRES): node inventories, requests and allocations (gres.conf(5); sbatch(1),
+//! `--gres`, `--gpus*`).
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Requests, Size};
 
-/// Kinds that one list may name.
+/// Maximum entries in a GRES list.
 const KINDS_MAX: usize = 64;
 
-/// Names of what is shared: so many of it belong to each GPU, and who has a GPU has none of them.
+/// Shared GRES: fractions of a GPU, unavailable while the whole GPU is allocated.
 const SHARED: [&str; 2] = ["mps", "shard"];
-/// The name of the devices that those share.
+/// The GRES that shared GRES subdivide.
 const SHARING: &str = "gpu";
-/// Devices of one part that are told apart.
+/// Maximum devices tracked individually per name and type.
 const DEVICES_MAX: u64 = 4_096;
 
-/// Whether so many of something belong to each GPU (gres.conf(5), "gres/shard").
+/// Whether a GRES is a fraction of a GPU (gres.conf(5), "gres/shard").
 pub fn is_shared_gres(name: &str) -> bool {
     SHARED.contains(&name)
 }
@@ -26,85 +26,85 @@ pub fn is_shared_gres(name: &str) -> bool {
 /// A device of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GresDevice {
-    /// Its number among all of its name; of what is shared, that of the GPU.
+    /// Index among the devices of its name; for a shared GRES, the GPU's index.
     pub number: u32,
-    /// Cores near to it; none where all are alike to it.
+    /// `Cores`: its core affinity; empty if it has none.
     pub near: BitSet,
-    /// How well it is connected with each device of its name; none where nobody says.
+    /// `Links`: link count to each device of its name; empty if unknown.
     pub links: Vec<u16>,
-    /// How much of it can be had: 1 but of what is shared.
+    /// Allocatable units: 1, except for a shared GRES.
     pub amount: u64,
 }
 
-/// A part of a node's generic resources: one name and type.
+/// A node's GRES of one name and type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GresPart {
     /// Its name, such as `gpu`.
     pub name: String,
     /// Its type, if it has one.
     pub kind: Option<String>,
-    /// How many there are.
+    /// Total count.
     pub count: u64,
-    /// Its devices; none where it is counted only.
+    /// Its devices; empty for a count-only GRES.
     pub devices: Vec<GresDevice>,
-    /// Of what is shared: only one device at a time is.
+    /// For a shared GRES: only one device may be shared at a time.
     pub one_at_once: bool,
 }
 
-/// A line of what a node found.
+/// One GRES entry detected by a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GresFound {
     /// The name.
     pub name: String,
     /// The type.
     pub kind: Option<String>,
-    /// How many.
+    /// The count.
     pub count: u64,
-    /// Whether there are devices.
+    /// Whether it has device files.
     pub has_devices: bool,
-    /// Cores near to them, as `0-3,8`.
+    /// Core affinity, such as `0-3,8`.
     pub cores: Option<String>,
-    /// How well they are connected, as `-1,2,0`.
+    /// Links, such as `-1,2,0`.
     pub links: Option<String>,
     /// See [`GresPart::one_at_once`].
     pub one_at_once: bool,
 }
 
-/// So many of a node's part.
+/// A count of one GRES on a node, before devices are selected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GresGrant {
-    /// The part's name.
+    /// GRES name.
     pub name: String,
-    /// The part's type.
+    /// GRES type.
     pub kind: Option<String>,
-    /// How many.
+    /// Units granted.
     pub count: u64,
 }
 
-/// What a job or step has of a node's part.
+/// A job's or step's allocation of one GRES on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GresHeld {
-    /// The part's name.
+    /// GRES name.
     pub name: String,
-    /// The part's type.
+    /// GRES type.
     pub kind: Option<String>,
-    /// How many.
+    /// Units allocated.
     pub count: u64,
-    /// Which devices; empty where they are counted only.
+    /// Device indexes; empty for a count-only GRES.
     pub devices: Vec<u32>,
 }
 
-/// What jobs have of one part of a node.
+/// The total allocation of one GRES on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GresUse {
-    /// How many.
+    /// Units allocated.
     pub count: u64,
-    /// How much of which devices.
+    /// Units allocated by device index.
     pub devices: BTreeMap<u32, u64>,
 }
 
 impl GresUse {
-    /// Takes in what somebody has, or out what they give back.
+    /// Adds or subtracts an allocation.
     pub(crate) fn change(&mut self, held: &GresHeld, add: bool) {
         let sum =
             |sum: u64, by: u64| if add { sum.saturating_add(by) } else { sum.saturating_sub(by) };
@@ -120,49 +120,49 @@ impl GresUse {
 }
 
 impl GresHeld {
-    /// How much it is of each device.
+    /// Units allocated on each device.
     pub(crate) fn amounts(&self) -> impl Iterator<Item = (u32, u64)> + '_ {
-        // Only what is shared has more than one for a device, and then of a single one.
+        // Only a shared GRES has several units per device, and it uses a single device.
         let each = if self.devices.len() == 1 { self.count } else { 1 };
         self.devices.iter().map(move |device| (*device, each))
     }
 }
 
-/// What jobs have of a node, by name and type.
+/// The GRES allocated on a node, by name and type.
 pub type GresUses = BTreeMap<(String, Option<String>), GresUse>;
 
-/// What a job or step asks of one name and type.
+/// A job's or step's request for one GRES name and type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct GresRequest {
     /// The name.
     pub name: String,
-    /// The type; `None` takes any.
+    /// The type; `None` matches any.
     pub kind: Option<String>,
-    /// On all nodes together; 0 where that is not asked.
+    /// Total count; 0 if unspecified.
     pub per_job: u64,
-    /// On each node.
+    /// Count per node.
     pub per_node: u64,
-    /// For each task.
+    /// Count per task.
     pub per_task: u64,
-    /// CPUs beside each.
+    /// CPUs per unit (`--cpus-per-gpu`).
     pub cpus_each: u32,
-    /// Memory beside each, MB.
+    /// Memory per unit in MB (`--mem-per-gpu`).
     pub memory_each_mb: u64,
-    /// On each socket that the job has.
+    /// Count per allocated socket.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub per_socket: u64,
-    /// Tasks for each of them; 0 for no matter how many (`--ntasks-per-gpu`).
+    /// Tasks per unit (`--ntasks-per-gpu`); 0 if unspecified.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub tasks_each: u32,
 }
 
-/// Why a request for generic resources cannot be taken.
+/// The reason a GRES request is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GresFault(pub String);
 
 impl GresPart {
-    /// The parts of a node: what its configuration says (`Gres=`), with devices where the node has
-    /// said that it has some (`found`, as [`list_found`] writes it).
+    /// A node's GRES: the configured `Gres=`, with the devices reported in `found` (in the format
+    /// of [`list_found`]).
     pub fn of_node(conf: Option<&str>, found: Option<&str>) -> Vec<Self> {
         let mut next: BTreeMap<String, u32> = BTreeMap::new();
         let mut found = read_found(found.unwrap_or_default());
@@ -173,7 +173,7 @@ impl GresPart {
             };
             let is_shared = is_shared_gres(&name);
             let own: Vec<(u32, GresFound)> = match is_shared {
-                // Each line is about one device, and they come in the order of those.
+                // There is one entry per device, in device order.
                 true => {
                     let lines = found.iter().filter(|one| one.name == name).cloned();
                     (0..).zip(lines).filter(|(_, one)| like(one)).collect()
@@ -190,7 +190,7 @@ impl GresPart {
         parts
     }
 
-    /// What a list such as `gpu:tesla:2,craynet:3` says that a node has, without its devices.
+    /// Parses a list such as `gpu:tesla:2,craynet:3`; the result has no devices.
     pub(crate) fn read(text: &str) -> Result<Vec<Self>, GresFault> {
         let part = |(name, kind, count)| Self {
             name,
@@ -202,12 +202,13 @@ impl GresPart {
         Ok(items(text)?.into_iter().map(part).collect())
     }
 
-    /// Its key among what jobs have.
+    /// Its key in [`GresUses`].
     pub fn key(&self) -> (String, Option<String>) {
         (self.name.clone(), self.kind.clone())
     }
 
-    /// Whether it matters which cores or devices somebody gets of it.
+    /// Whether selection must consider individual devices: it is shared, or has core affinity or
+    /// links.
     pub(crate) fn has_places(&self) -> bool {
         let is_near = |device: &GresDevice| !device.near.is_empty() || !device.links.is_empty();
         is_shared_gres(&self.name) || self.devices.iter().any(is_near)
@@ -224,7 +225,7 @@ fn device(of: &GresFound, number: u32, amount: u64) -> GresDevice {
     }
 }
 
-/// The devices of a part, numbered on from `next`.
+/// Builds the devices of one name and type, numbered from `next`.
 fn devices(own: &[(u32, GresFound)], next: &mut u32, count: u64) -> Vec<GresDevice> {
     let mut devices = Vec::new();
     let mut put = |of: &GresFound| {
@@ -236,7 +237,7 @@ fn devices(own: &[(u32, GresFound)], next: &mut u32, count: u64) -> Vec<GresDevi
     if own.is_empty() {
         return devices;
     }
-    // A node that has fewer than it was promised to have is drained, and counted as promised.
+    // A node with fewer devices than configured is drained, but keeps the configured count.
     let none = GresFound::default();
     let count = usize::try_from(count.min(DEVICES_MAX)).unwrap_or(usize::MAX);
     let found = own.iter().map(|(_, one)| one.count.min(DEVICES_MAX)).sum::<u64>();
@@ -245,11 +246,11 @@ fn devices(own: &[(u32, GresFound)], next: &mut u32, count: u64) -> Vec<GresDevi
     devices
 }
 
-/// The largest number of a core that is believed.
+/// Upper bound on reported core indexes.
 const CORES_MAX: usize = 1 << 13;
 
-/// What a node found of generic resources, as one text for its record: `gpu:tesla:2(IDX)` where it
-/// has devices, `craynet:3` where it only counts. Cores and links stand behind, `(IDX;C=0-3+8;L=-1+2)`.
+/// Formats detected GRES for the node record: `gpu:tesla:2(IDX)` with devices, `craynet:3` if
+/// count-only. Cores and links are appended as `(IDX;C=0-3+8;L=-1+2)`.
 pub fn list_found(found: &[GresFound]) -> Option<String> {
     let text = |one: &GresFound| {
         let kind = one.kind.as_ref().map(|kind| format!(":{kind}")).unwrap_or_default();
@@ -268,7 +269,7 @@ pub fn list_found(found: &[GresFound]) -> Option<String> {
     (!found.is_empty()).then(|| found.iter().map(text).collect::<Vec<_>>().join(","))
 }
 
-/// Reads what [`list_found`] writes.
+/// Parses the output of [`list_found`].
 fn read_found(text: &str) -> Vec<GresFound> {
     let one = |item: &str| {
         let (name, kind, count) = item_of(item).ok()?;
@@ -290,7 +291,7 @@ fn read_found(text: &str) -> Vec<GresFound> {
     text.split(',').filter(|item| !item.is_empty()).filter_map(one).collect()
 }
 
-/// How many of each name a node found, of all types together.
+/// Total count per GRES name in a list, over all types.
 pub fn found_counts(text: &str) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -302,11 +303,11 @@ pub fn found_counts(text: &str) -> BTreeMap<String, u64> {
     counts
 }
 
-/// What stands in such lists and is no generic resource: `--gres=none`, and the CPUs of
-/// `--tres-per-task=cpu:N`, which clients turn into `--cpus-per-task` themselves.
-const PASSED_OVER: [&str; 2] = ["none", "cpu"];
+/// List entries that are not GRES: `--gres=none`, and `--tres-per-task=cpu:N`, which clients
+/// convert to `--cpus-per-task`.
+const NOT_GRES: [&str; 2] = ["none", "cpu"];
 
-/// Which of a wish's counts a text is about.
+/// Accessor for one of a request's counts.
 type Field = fn(&mut GresRequest) -> &mut u64;
 
 type Item = (String, Option<String>, u64);
@@ -315,7 +316,7 @@ type Item = (String, Option<String>, u64);
 fn items(text: &str) -> Result<Vec<Item>, GresFault> {
     let texts: Vec<&str> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
     if texts.len() > KINDS_MAX {
-        return Err(GresFault(format!("more than {KINDS_MAX} kinds are named")));
+        return Err(GresFault(format!("more than {KINDS_MAX} GRES are listed")));
     }
     texts.into_iter().map(item_of).collect()
 }
@@ -323,8 +324,8 @@ fn items(text: &str) -> Result<Vec<Item>, GresFault> {
 /// `[gres:]name[:type][:count]`, as releases write it (`gres:` before 23.11, `gres/` since).
 fn item_of(text: &str) -> Result<Item, GresFault> {
     let bare = text.strip_prefix("gres:").or_else(|| text.strip_prefix("gres/")).unwrap_or(text);
-    let fault = || GresFault(format!("{text:?} is no generic resource"));
-    // Sockets behind a node's count (`gpu:2(S:0-1)`) say where, not how many.
+    let fault = || GresFault(format!("invalid GRES specification {text:?}"));
+    // A suffix such as `(S:0-1)` gives the sockets and does not affect the count.
     let bare = bare.split('(').next().unwrap_or(bare);
     let words: Vec<&str> = bare.split([':', '=']).collect();
     let (name, kind, count) = match *words.as_slice() {
@@ -344,10 +345,10 @@ fn item_of(text: &str) -> Result<Item, GresFault> {
 }
 
 impl GresRequest {
-    /// What a job asks for; nothing where it asks for no generic resource.
+    /// Parses and validates a job's GRES requests; empty if it has none.
     pub fn of(requests: &Requests, size: &Size) -> Result<Vec<Self>, GresFault> {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
-        let mut wishes = Self::read(
+        let mut requested = Self::read(
             &text(&requests.tres_per_job),
             &text(&requests.tres_per_node),
             &text(&requests.tres_per_socket),
@@ -355,14 +356,14 @@ impl GresRequest {
             &text(&requests.cpus_per_tres),
             &text(&requests.mem_per_tres),
         )?;
-        by_sockets(&mut wishes, size)?;
-        by_tasks(&mut wishes, size)?;
-        check_shared(&wishes, size)?;
-        Ok(wishes)
+        by_sockets(&mut requested, size)?;
+        by_tasks(&mut requested, size)?;
+        check_shared(&requested, size)?;
+        Ok(requested)
     }
 
-    /// What the texts of `--gpus`, `--gres`, `--gpus-per-socket`, `--gpus-per-task`, `--cpus-per-gpu`
-    /// and `--mem-per-gpu` say together.
+    /// Parses and merges the values of `--gpus`, `--gres`, `--gpus-per-socket`, `--gpus-per-task`,
+    /// `--cpus-per-gpu` and `--mem-per-gpu`.
     pub fn read(
         per_job: &str,
         per_node: &str,
@@ -371,74 +372,78 @@ impl GresRequest {
         cpus_each: &str,
         memory_each: &str,
     ) -> Result<Vec<Self>, GresFault> {
-        let mut wishes: Vec<Self> = Vec::new();
+        let mut requested: Vec<Self> = Vec::new();
         let counts: [(&str, Field); 4] = [
-            (per_job, |wish| &mut wish.per_job),
-            (per_node, |wish| &mut wish.per_node),
-            (per_socket, |wish| &mut wish.per_socket),
-            (per_task, |wish| &mut wish.per_task),
+            (per_job, |request| &mut request.per_job),
+            (per_node, |request| &mut request.per_node),
+            (per_socket, |request| &mut request.per_socket),
+            (per_task, |request| &mut request.per_task),
         ];
         for (text, field) in counts {
-            let named =
-                items(text)?.into_iter().filter(|(name, ..)| !PASSED_OVER.contains(&&**name));
+            let named = items(text)?.into_iter().filter(|(name, ..)| !NOT_GRES.contains(&&**name));
             for (name, kind, count) in named {
-                let same = |wish: &&mut Self| wish.name == name && wish.kind == kind;
-                let wish = match wishes.iter_mut().find(same) {
-                    Some(wish) => wish,
+                let same = |request: &&mut Self| request.name == name && request.kind == kind;
+                let request = match requested.iter_mut().find(same) {
+                    Some(request) => request,
                     None => {
-                        wishes.push(Self { name, kind, ..Self::default() });
-                        wishes.last_mut().expect("it was put there just now")
+                        requested.push(Self { name, kind, ..Self::default() });
+                        requested.last_mut().expect("pushed above")
                     }
                 };
-                let sum = field(wish);
+                let sum = field(request);
                 *sum = sum.saturating_add(count);
             }
         }
-        wishes.retain(|wish| {
-            let per_part = wish.per_node.max(wish.per_socket).max(wish.per_task);
-            wish.per_job.max(per_part) > 0
+        requested.retain(|request| {
+            let per_part = request.per_node.max(request.per_socket).max(request.per_task);
+            request.per_job.max(per_part) > 0
         });
         for (name, kind, cpus) in items(cpus_each)? {
-            let with =
-                |wish: &&mut Self| wish.name == name && (kind.is_none() || wish.kind == kind);
+            let with = |request: &&mut Self| {
+                request.name == name && (kind.is_none() || request.kind == kind)
+            };
             let cpus = u32::try_from(cpus).unwrap_or(u32::MAX);
-            wishes.iter_mut().filter(with).for_each(|wish| wish.cpus_each = cpus);
+            requested.iter_mut().filter(with).for_each(|request| request.cpus_each = cpus);
         }
         for (name, kind, mb) in items(memory_each)? {
-            let with =
-                |wish: &&mut Self| wish.name == name && (kind.is_none() || wish.kind == kind);
-            wishes.iter_mut().filter(with).for_each(|wish| wish.memory_each_mb = mb);
+            let with = |request: &&mut Self| {
+                request.name == name && (kind.is_none() || request.kind == kind)
+            };
+            requested.iter_mut().filter(with).for_each(|request| request.memory_each_mb = mb);
         }
-        let mixed = |wish: &&Self| {
-            let typed = |other: &Self| other.name == wish.name && other.kind.is_some();
-            wish.kind.is_none() && wishes.iter().any(typed)
+        let mixed = |request: &&Self| {
+            let typed = |other: &Self| other.name == request.name && other.kind.is_some();
+            request.kind.is_none() && requested.iter().any(typed)
         };
-        if let Some(wish) = wishes.iter().find(mixed) {
-            return Err(GresFault(format!("{} is asked for with and without a type", wish.name)));
+        if let Some(request) = requested.iter().find(mixed) {
+            return Err(GresFault(format!(
+                "{} is requested with and without a type",
+                request.name
+            )));
         }
-        Ok(wishes)
+        Ok(requested)
     }
 
-    /// Whether a node's part is something like it.
+    /// Whether a GRES name and type match the request.
     pub fn is_met_by(&self, name: &str, kind: Option<&str>) -> bool {
         self.name == name && self.kind.as_deref().is_none_or(|wanted| Some(wanted) == kind)
     }
 
-    /// Whether it says of what, and not how many: `srun --gpus-per-socket` within a job.
+    /// Whether the request has no count, as with `srun --gpus-per-socket` inside a job.
     pub fn names_no_number(&self) -> bool {
         let by_tasks = u64::from(self.tasks_each);
         self.per_job | self.per_node | self.per_task | self.per_socket | by_tasks == 0
     }
 
-    /// How many are needed on a node with so many tasks, whatever the job needs in all.
+    /// Minimum count on a node with `tasks` tasks, ignoring the per-job total.
     pub fn on_node(&self, tasks: u32) -> u64 {
         let by_tasks = if self.tasks_each > 0 { tasks.div_ceil(self.tasks_each) } else { 0 };
         let by_tasks = u64::from(by_tasks).max(self.per_task.saturating_mul(u64::from(tasks)));
         self.per_node.max(by_tasks)
     }
 
-    /// So many of a node's parts, in their order; `None` where they do not suffice. `free` says how
-    /// many of each part, by position, are to be had.
+    /// Takes `count` units from the matching `parts` in order; `None` if too few are free. `free`
+    /// maps an index in `parts` to its free count.
     pub fn take(
         &self,
         parts: &[GresPart],
@@ -460,65 +465,69 @@ impl GresRequest {
     }
 }
 
-/// `--gpus-per-socket` is a number for each node once the sockets are known.
-fn by_sockets(wishes: &mut [GresRequest], size: &Size) -> Result<(), GresFault> {
-    for wish in wishes.iter_mut().filter(|wish| wish.per_socket > 0) {
+/// Converts `--gpus-per-socket` to a per-node count.
+fn by_sockets(requested: &mut [GresRequest], size: &Size) -> Result<(), GresFault> {
+    for request in requested.iter_mut().filter(|request| request.per_socket > 0) {
         let Some(sockets) = size.sockets_per_node.filter(|sockets| *sockets > 0) else {
-            let text = "so many for each socket needs --sockets-per-node";
+            let text = "a per-socket GRES count requires --sockets-per-node";
             return Err(GresFault(text.to_owned()));
         };
-        let per_node = wish.per_socket.saturating_mul(u64::from(sockets));
-        if wish.per_node > 0 && wish.per_node != per_node {
-            let text = "the numbers for each node and for each socket contradict each other";
+        let per_node = request.per_socket.saturating_mul(u64::from(sockets));
+        if request.per_node > 0 && request.per_node != per_node {
+            let text = "the per-node and per-socket GRES counts are inconsistent";
             return Err(GresFault(text.to_owned()));
         }
-        wish.per_node = per_node;
+        request.per_node = per_node;
     }
     Ok(())
 }
 
-/// `--ntasks-per-gpu`: so many tasks for each GPU that is asked for, or as many GPUs as the tasks need.
-fn by_tasks(wishes: &mut Vec<GresRequest>, size: &Size) -> Result<(), GresFault> {
+/// Applies `--ntasks-per-gpu` to the requested GPUs, or derives the GPU count from the tasks.
+fn by_tasks(requested: &mut Vec<GresRequest>, size: &Size) -> Result<(), GresFault> {
     let Some(each) = size.tasks_per_tres.filter(|each| *each > 0).map(u32::from) else {
         return Ok(());
     };
-    let mut asked = wishes.iter_mut().filter(|wish| wish.name == SHARING).peekable();
+    let mut asked = requested.iter_mut().filter(|request| request.name == SHARING).peekable();
     if asked.peek().is_some() {
-        asked.for_each(|wish| wish.tasks_each = each);
+        asked.for_each(|request| request.tasks_each = each);
         return Ok(());
     }
     let fixed = size.nodes_max == Some(size.nodes_min);
     let tasks = size.tasks.or(fixed.then(|| size.nodes_min.saturating_mul(each)));
     let Some(tasks) = tasks else {
-        return Err(GresFault("so many tasks for each GPU needs GPUs or --ntasks".to_owned()));
+        return Err(GresFault("--ntasks-per-gpu requires a GPU count or --ntasks".to_owned()));
     };
     if !tasks.is_multiple_of(each) {
-        return Err(GresFault(format!("{tasks} tasks are no multiple of {each} for each GPU")));
+        return Err(GresFault(format!(
+            "--ntasks={tasks} is not divisible by --ntasks-per-gpu={each}"
+        )));
     }
     let (name, per_job) = (SHARING.to_owned(), u64::from(tasks / each));
-    wishes.push(GresRequest { name, per_job, tasks_each: each, ..GresRequest::default() });
+    requested.push(GresRequest { name, per_job, tasks_each: each, ..GresRequest::default() });
     Ok(())
 }
 
-/// What is shared comes from one device, and not beside devices of one's own.
-fn check_shared(wishes: &[GresRequest], size: &Size) -> Result<(), GresFault> {
-    let Some(shared) = wishes.iter().find(|wish| is_shared_gres(&wish.name)) else { return Ok(()) };
-    if wishes.iter().any(|wish| wish.name == SHARING) {
-        let text = format!("{} of a GPU and a whole {SHARING} cannot be had together", shared.name);
+/// Checks that a shared GRES needs only one device per node and is not combined with whole GPUs.
+fn check_shared(requested: &[GresRequest], size: &Size) -> Result<(), GresFault> {
+    let Some(shared) = requested.iter().find(|request| is_shared_gres(&request.name)) else {
+        return Ok(());
+    };
+    if requested.iter().any(|request| request.name == SHARING) {
+        let text = format!("{} and {SHARING} cannot be requested together", shared.name);
         return Err(GresFault(text));
     }
     let spreads = shared.per_job > 0 && size.nodes_max != Some(1)
         || shared.per_socket > 0 && size.sockets_per_node != Some(1)
         || shared.per_task > 0 && size.tasks_or_default() != 1;
     match spreads {
-        true => Err(GresFault(format!("{} can be asked for by node only", shared.name))),
+        true => Err(GresFault(format!("{} can only be requested per node", shared.name))),
         false => Ok(()),
     }
 }
 
-/// How many of a name and type are among what is held.
-pub fn held_of(held: &[GresHeld], wish: &GresRequest) -> u64 {
-    let like = held.iter().filter(|held| wish.is_met_by(&held.name, held.kind.as_deref()));
+/// The count in `held` that matches a request.
+pub fn held_of(held: &[GresHeld], request: &GresRequest) -> u64 {
+    let like = held.iter().filter(|held| request.is_met_by(&held.name, held.kind.as_deref()));
     like.map(|held| held.count).fold(0, u64::saturating_add)
 }
 
@@ -526,7 +535,7 @@ pub fn held_of(held: &[GresHeld], wish: &GresRequest) -> u64 {
 mod tests {
     use super::*;
 
-    fn wishes(
+    fn requested(
         per_job: &str,
         per_node: &str,
         per_task: &str,
@@ -537,39 +546,41 @@ mod tests {
     #[test]
     fn lists_are_read_as_both_generations_of_clients_write_them() {
         for text in ["gres:gpu:tesla:2,gres:craynet:3", "gres/gpu:tesla:2,gres/craynet:3"] {
-            let read = wishes("", text, "").unwrap();
-            let short = |wish: &GresRequest| (wish.name.clone(), wish.kind.clone(), wish.per_node);
+            let read = requested("", text, "").unwrap();
+            let short = |request: &GresRequest| {
+                (request.name.clone(), request.kind.clone(), request.per_node)
+            };
             let found: Vec<_> = read.iter().map(short).collect();
             assert_eq!(
                 found,
                 [("gpu".into(), Some("tesla".into()), 2), ("craynet".into(), None, 3)]
             );
         }
-        assert_eq!(wishes("", "gres:gpu:x", "").unwrap()[0].kind.as_deref(), Some("x"));
-        assert_eq!(wishes("", "gres:gpu:2k", "").unwrap()[0].per_node, 2048);
-        assert_eq!(wishes("", "gres:gpu:0", "").unwrap(), []);
-        assert_eq!(wishes("", "none", "").unwrap(), []);
+        assert_eq!(requested("", "gres:gpu:x", "").unwrap()[0].kind.as_deref(), Some("x"));
+        assert_eq!(requested("", "gres:gpu:2k", "").unwrap()[0].per_node, 2048);
+        assert_eq!(requested("", "gres:gpu:0", "").unwrap(), []);
+        assert_eq!(requested("", "none", "").unwrap(), []);
     }
 
     #[test]
-    fn requests_that_mean_nothing_are_refused() {
+    fn malformed_requests_are_refused() {
         for bad in ["gres:gpu:a:b", "gres::2", "gres:gpu::2", "gres:gpu:a:1:2"] {
-            assert!(wishes("", bad, "").is_err(), "{bad}");
+            assert!(requested("", bad, "").is_err(), "{bad}");
         }
-        assert!(wishes("gres:gpu:tesla:1,gres:gpu:1", "", "").is_err());
+        assert!(requested("gres:gpu:tesla:1,gres:gpu:1", "", "").is_err());
         let many = vec!["gpu:1"; KINDS_MAX + 1].join(",");
-        assert!(wishes("", &many, "").is_err());
+        assert!(requested("", &many, "").is_err());
     }
 
     #[test]
-    fn what_goes_with_each_is_found() {
+    fn cpus_and_memory_per_gpu_are_parsed() {
         let texts = ["gres:gpu:2", "", "", "gres:gpu:1", "gres:gpu:2", "gres:gpu:100"];
         let [job, node, socket, task, cpus, memory] = texts;
         let read = GresRequest::read(job, node, socket, task, cpus, memory);
-        let wish = &read.unwrap()[0];
-        assert_eq!((wish.per_job, wish.per_task), (2, 1));
-        assert_eq!((wish.cpus_each, wish.memory_each_mb), (2, 100));
-        assert_eq!(wish.on_node(3), 3);
+        let request = &read.unwrap()[0];
+        assert_eq!((request.per_job, request.per_task), (2, 1));
+        assert_eq!((request.cpus_each, request.memory_each_mb), (2, 100));
+        assert_eq!(request.on_node(3), 3);
     }
 
     #[test]
@@ -586,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shared_belongs_to_devices_that_are_near_some_cores() {
+    fn shared_gres_keep_devices_and_core_affinity() {
         let line = |name: &str, count, cores: &str| GresFound {
             name: name.into(),
             count,
@@ -609,7 +620,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_for_sockets_and_tasks_are_numbers_for_nodes_and_jobs() {
+    fn per_socket_and_per_gpu_counts_are_converted() {
         let of = |per_socket: &str, per_node: &str, size: Size| {
             let requests = Requests {
                 tres_per_socket: Some(per_socket.into()),
@@ -634,11 +645,11 @@ mod tests {
     #[test]
     fn any_type_will_do_where_none_is_named() {
         let parts = GresPart::of_node(Some("gpu:tesla:2,gpu:kepler:2"), None);
-        let wish = &wishes("gres:gpu:3", "", "").unwrap()[0];
-        let taken = wish.take(&parts, |_| 2, 3).unwrap();
+        let request = &requested("gres:gpu:3", "", "").unwrap()[0];
+        let taken = request.take(&parts, |_| 2, 3).unwrap();
         assert_eq!(taken.iter().map(|take| take.count).collect::<Vec<_>>(), [2, 1]);
-        assert_eq!(wish.take(&parts, |_| 1, 3), None);
-        let typed = &wishes("gres:gpu:kepler:2", "", "").unwrap()[0];
+        assert_eq!(request.take(&parts, |_| 1, 3), None);
+        let typed = &requested("gres:gpu:kepler:2", "", "").unwrap()[0];
         assert_eq!(typed.take(&parts, |_| 2, 2).unwrap()[0].kind.as_deref(), Some("kepler"));
     }
 }

@@ -1,9 +1,7 @@
-//! Which cores and which devices of a node a job gets, where it matters: where devices are near some of
-//! the cores, are connected with each other, or are shared (gres.conf(5), `Cores`, `Links`; sbatch(1),
-//! `--gres-flags`).
+//! Joint selection of cores and devices on nodes whose GRES have core affinity or links, or are
+//! shared (gres.conf(5), `Cores`, `Links`; sbatch(1), `--gres-flags`).
 //!
-//! The planner looks ahead with the same choice that a start makes, so that both agree. Follows
-//! `gres_select_filter.c`.
+//! The scheduler and `apply` use the same selection, so they agree. Follows `gres_select_filter.c`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -11,31 +9,31 @@ use std::sync::Arc;
 use flurm_base::BitSet;
 use serde::{Deserialize, Serialize};
 
-use crate::resources::cores::{CoreWish, Spread};
+use crate::resources::cores::{CoreRequest, Spread};
 use crate::{
     CoreMap, GresDevice, GresGrant, GresHeld, GresPart, GresRequest, GresUses, JobSpec, SelectUnit,
     is_shared_gres,
 };
 
-/// `--gres-flags` among a job's flags (slurm.h).
+/// The job flag bits for `--gres-flags` (slurm.h).
 const ENFORCE_BIND: u64 = 1 << 4;
 const DISABLE_BIND: u64 = 1 << 19;
-/// Links between devices are told apart in so many steps at most, as in Slurm.
+/// Link scores are quantized to this many steps, as in Slurm.
 const LINK_STEPS: u32 = 4;
 
-/// What a job says of where on a node it wants to be.
+/// A job's options for placement within a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Layout {
     cpus_per_task: u32,
     tasks_per_socket: Option<u32>,
     distribution: Option<u32>,
-    /// `--gres-flags=enforce-binding`: devices near its cores, or none.
+    /// `--gres-flags=enforce-binding`: core affinity is mandatory.
     enforce: bool,
-    /// `--gres-flags=disable-binding`: no matter which.
+    /// `--gres-flags=disable-binding`: core affinity is ignored.
     disable: bool,
 }
 
-/// How cores are handed out on all nodes.
+/// Cluster-wide settings for core selection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CoreRules {
     pub(crate) unit: SelectUnit,
@@ -44,7 +42,7 @@ pub(crate) struct CoreRules {
 }
 
 impl Layout {
-    /// Of a job.
+    /// Extracts the options from a job spec.
     pub fn of(spec: &JobSpec) -> Self {
         let size = &spec.size;
         let flags = spec.requests.bitflags;
@@ -57,23 +55,23 @@ impl Layout {
         }
     }
 
-    /// Whether a job with these wishes can have only some of what is free.
-    pub fn is_strict(&self, wishes: &[GresRequest]) -> bool {
-        let by_socket = wishes.iter().any(|wish| wish.per_socket > 0);
-        let shares = wishes.iter().any(|wish| is_shared_gres(&wish.name));
-        !wishes.is_empty() && (self.enforce || by_socket || shares)
+    /// Whether the requests can fail even though enough units are free.
+    pub fn is_strict(&self, requested: &[GresRequest]) -> bool {
+        let by_socket = requested.iter().any(|request| request.per_socket > 0);
+        let shares = requested.iter().any(|request| is_shared_gres(&request.name));
+        !requested.is_empty() && (self.enforce || by_socket || shares)
     }
 
-    pub(crate) fn core_wish(&self, rules: CoreRules, cpus: u32) -> CoreWish {
+    pub(crate) fn core_request(&self, rules: CoreRules, cpus: u32) -> CoreRequest {
         let spread = match rules.unit {
-            // Whole sockets, or no matter where.
+            // Either whole sockets are allocated or the socket is irrelevant.
             SelectUnit::Node | SelectUnit::Socket | SelectUnit::Cpu => Spread::Block,
             SelectUnit::Core => {
                 let usual = if rules.in_blocks { Spread::Block } else { Spread::Cyclic };
                 self.distribution.and_then(Spread::of).unwrap_or(usual)
             }
         };
-        CoreWish {
+        CoreRequest {
             cpus,
             cpus_per_task: self.cpus_per_task,
             tasks_per_socket: self.tasks_per_socket,
@@ -82,7 +80,7 @@ impl Layout {
     }
 }
 
-/// Cores and devices of a node: what a job gets, or what a reservation has.
+/// The cores and devices of a node selected for a job or reservation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Chosen {
     /// Cores.
@@ -91,16 +89,16 @@ pub struct Chosen {
     pub gres: Vec<GresHeld>,
 }
 
-/// Which cores a job is to have.
+/// How a job's cores are determined.
 #[derive(Clone, Copy, Debug)]
 pub enum Cores<'c> {
-    /// So many CPUs, of the free ones.
+    /// Select this many CPUs from the free cores.
     Free(u32),
-    /// These: all of the node's, or some that it shares.
+    /// Use these cores: the whole node's, or oversubscribed ones.
     These(&'c BitSet),
 }
 
-/// What of a node is free, core by core and device by device.
+/// The free cores and devices of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRoom {
     map: CoreMap,
@@ -111,27 +109,27 @@ pub struct NodeRoom {
     rules: CoreRules,
 }
 
-/// A device that a job could have.
+/// A device that could satisfy a request.
 struct Candidate<'r> {
     part: usize,
     device: &'r GresDevice,
     free: u64,
-    /// Sockets that it is near to; `None` for all.
+    /// The sockets it has affinity to; `None` for all.
     sockets: Option<Vec<usize>>,
 }
 
 impl Candidate<'_> {
-    fn is_near(&self, socket: usize) -> bool {
+    fn has_affinity(&self, socket: usize) -> bool {
         self.sockets.as_ref().is_some_and(|sockets| sockets.contains(&socket))
     }
 
-    /// Whether it is as near to any of these as a device can be.
+    /// Whether it has affinity to one of `sockets`, or to all.
     fn serves(&self, sockets: &[usize]) -> bool {
         self.sockets.as_ref().is_none_or(|near| near.iter().any(|one| sockets.contains(one)))
     }
 }
 
-/// So many of something.
+/// A request with the count needed on this node.
 type Wanted = (GresRequest, u64);
 
 impl NodeRoom {
@@ -145,19 +143,19 @@ impl NodeRoom {
         Self { map, free: usable.clone(), usable, parts, uses, rules }
     }
 
-    /// Forgets what runs there.
+    /// Frees all cores and devices.
     pub fn vacate(&mut self) {
         self.free = self.usable.clone();
         self.uses.clear();
     }
 
-    /// Takes what a job was given.
+    /// Marks a selection as allocated.
     pub fn take(&mut self, chosen: &Chosen) {
         self.free.subtract(&chosen.cores);
         self.count(&chosen.gres, true);
     }
 
-    /// Leaves nothing free but what a reservation has.
+    /// Restricts the free resources to those of a reservation.
     pub(crate) fn keep_only(&mut self, own: &Chosen) {
         self.free.intersect_with(&own.cores);
         let parts = Arc::clone(&self.parts);
@@ -173,7 +171,7 @@ impl NodeRoom {
             if part.devices.is_empty() {
                 let (name, kind) = part.key();
                 let least = own.map_or(0, |own| own.count);
-                let count = self.uncounted(part).saturating_sub(least);
+                let count = self.free_count(part).saturating_sub(least);
                 self.count(&[GresHeld { name, kind, count, devices: Vec::new() }], true);
             }
         }
@@ -184,31 +182,31 @@ impl NodeRoom {
         &self.free
     }
 
-    /// How many of them there are.
+    /// Number of free cores.
     pub(crate) fn free_cores(&self) -> u32 {
         u32::try_from(self.free.len()).unwrap_or(u32::MAX)
     }
 
-    /// CPUs that each core counts for.
+    /// CPUs per core.
     pub(crate) fn cpus_per_core(&self) -> u32 {
         u32::from(self.map.cpus_per_core)
     }
 
-    /// How many are free of what a wish names.
-    pub(crate) fn free_like(&self, wish: &GresRequest) -> u64 {
-        let devices = self.candidates(&Layout::default(), wish);
+    /// Free units that match a request.
+    pub(crate) fn free_like(&self, request: &GresRequest) -> u64 {
+        let devices = self.candidates(&Layout::default(), request);
         let free = devices.iter().map(|one| one.free).fold(0, u64::saturating_add);
-        free.saturating_add(self.counted(wish))
+        free.saturating_add(self.counted(request))
     }
 
-    /// Gives back the cores of a job that keeps its devices.
+    /// Frees the cores of a selection but not its devices.
     pub fn give_cores_back(&mut self, chosen: &Chosen) {
         let mut back = chosen.cores.clone();
         back.intersect_with(&self.usable);
         self.free.union_with(&back);
     }
 
-    /// Gives back what a job has.
+    /// Frees a selection.
     pub fn give_back(&mut self, chosen: &Chosen) {
         self.give_cores_back(chosen);
         self.count(&chosen.gres, false);
@@ -222,40 +220,41 @@ impl NodeRoom {
         self.uses.retain(|_, used| used.count > 0);
     }
 
-    /// Whether it depends on more than numbers if a job can have something.
-    pub fn is_particular(&self, layout: &Layout, wishes: &[GresRequest]) -> bool {
+    /// Whether counts alone cannot decide if the requests fit.
+    pub fn is_particular(&self, layout: &Layout, requested: &[GresRequest]) -> bool {
         let shares = self.parts.iter().any(|part| is_shared_gres(&part.name));
-        !wishes.is_empty() && (shares || layout.is_strict(wishes))
+        !requested.is_empty() && (shares || layout.is_strict(requested))
     }
 
-    /// What a placement is in terms of what the job asked for.
-    pub fn wanted(wishes: &[GresRequest], takes: &[GresGrant], whole: bool) -> Vec<Wanted> {
-        let of = |wish: &GresRequest| {
-            let like = takes.iter().filter(|take| wish.is_met_by(&take.name, take.kind.as_deref()));
+    /// Pairs each request with the count that a placement grants.
+    pub fn wanted(requested: &[GresRequest], takes: &[GresGrant], whole: bool) -> Vec<Wanted> {
+        let of = |request: &GresRequest| {
+            let like =
+                takes.iter().filter(|take| request.is_met_by(&take.name, take.kind.as_deref()));
             like.map(|take| take.count).fold(0, u64::saturating_add)
         };
         let mut wanted: Vec<Wanted> = match whole {
             true => Vec::new(),
-            false => wishes.iter().map(|wish| (wish.clone(), of(wish))).collect(),
+            false => requested.iter().map(|request| (request.clone(), of(request))).collect(),
         };
-        // What comes with a whole node nobody asked for.
+        // A whole-node allocation includes GRES that were not requested.
         for take in takes {
-            let like = |(wish, _): &Wanted| wish.is_met_by(&take.name, take.kind.as_deref());
+            let like = |(request, _): &Wanted| request.is_met_by(&take.name, take.kind.as_deref());
             if !wanted.iter().any(like) {
                 let (name, kind) = (take.name.clone(), take.kind.clone());
-                let wish =
+                let request =
                     GresRequest { name, kind, per_node: take.count, ..GresRequest::default() };
-                wanted.push((wish, take.count));
+                wanted.push((request, take.count));
             }
         }
         wanted
     }
 
-    /// The cores and devices that a job would get; `None` where it cannot have them as it wants them.
+    /// Selects cores and devices; `None` if the requests cannot be satisfied.
     pub fn choose(&self, layout: &Layout, cores: Cores<'_>, wanted: &[Wanted]) -> Option<Chosen> {
         let candidates: Vec<Vec<Candidate<'_>>> =
-            wanted.iter().map(|(wish, _)| self.candidates(layout, wish)).collect();
-        let by_socket = wanted.iter().any(|(wish, _)| wish.per_socket > 0);
+            wanted.iter().map(|(request, _)| self.candidates(layout, request)).collect();
+        let by_socket = wanted.iter().any(|(request, _)| request.per_socket > 0);
         let strict = layout.enforce || by_socket;
         let (cores, sockets) = match cores {
             Cores::These(cores) => (cores.clone(), None),
@@ -270,23 +269,30 @@ impl NodeRoom {
         };
         let used = self.sockets_of(&cores);
         let mut chosen = Chosen { cores, gres: Vec::new() };
-        for ((wish, count), candidates) in wanted.iter().zip(&candidates) {
-            // Who insists on near devices may have those of the sockets that were looked out for it.
+        for ((request, count), candidates) in wanted.iter().zip(&candidates) {
+            // Strict binding allows only devices on the selected sockets.
             let only = sockets.as_deref().filter(|_| strict);
-            let held = self.hold(layout, (wish, *count), candidates, &used, only, &chosen.cores)?;
+            let held = self.select_devices(
+                layout,
+                (request, *count),
+                candidates,
+                &used,
+                only,
+                &chosen.cores,
+            )?;
             chosen.gres.extend(held);
         }
         Some(chosen)
     }
 
-    /// Devices that are free and like a wish.
-    fn candidates(&self, layout: &Layout, wish: &GresRequest) -> Vec<Candidate<'_>> {
+    /// Free devices that match a request.
+    fn candidates(&self, layout: &Layout, request: &GresRequest) -> Vec<Candidate<'_>> {
         let mut all = Vec::new();
         let parts = self.parts.iter().enumerate();
-        for (at, part) in parts.filter(|(_, p)| wish.is_met_by(&p.name, p.kind.as_deref())) {
+        for (at, part) in parts.filter(|(_, p)| request.is_met_by(&p.name, p.kind.as_deref())) {
             for device in &part.devices {
                 let free = self.free_of(part, device);
-                let sockets = if layout.disable { None } else { self.near_to(device) };
+                let sockets = if layout.disable { None } else { self.affinity_sockets(device) };
                 if free > 0 {
                     all.push(Candidate { part: at, device, free, sockets });
                 }
@@ -295,7 +301,7 @@ impl NodeRoom {
         all
     }
 
-    /// How much of a device is free: who has a GPU keeps off those who would share it.
+    /// Free units of a device. Allocating a GPU and sharing it are mutually exclusive.
     fn free_of(&self, part: &GresPart, device: &GresDevice) -> u64 {
         let shared = is_shared_gres(&part.name);
         let excludes = |name: &str| match shared {
@@ -319,8 +325,8 @@ impl NodeRoom {
         device.amount.saturating_sub(mine)
     }
 
-    /// Sockets of the cores that a device is near to; `None` where those are on all sockets.
-    fn near_to(&self, device: &GresDevice) -> Option<Vec<usize>> {
+    /// The sockets of a device's core affinity; `None` if it is unset or covers all.
+    fn affinity_sockets(&self, device: &GresDevice) -> Option<Vec<usize>> {
         let sockets = self.sockets_of(&device.near);
         let all = sockets.is_empty() || sockets.len() == usize::from(self.map.sockets);
         (!all).then_some(sockets)
@@ -341,8 +347,8 @@ impl NodeRoom {
             .count()
     }
 
-    /// The sockets that have both cores and what is wanted; all where it is no matter. Those with the
-    /// most free cores come first.
+    /// Selects sockets with free cores and the requested devices, preferring those with the most
+    /// free cores. If affinity is irrelevant, returns all sockets with free cores.
     fn sockets_for(
         &self,
         wanted: &[Wanted],
@@ -350,13 +356,13 @@ impl NodeRoom {
     ) -> Option<Vec<usize>> {
         let mut open: Vec<usize> =
             (0..usize::from(self.map.sockets)).filter(|socket| self.free_on(*socket) > 0).collect();
-        let per_socket = wanted.iter().any(|(wish, _)| wish.per_socket > 0);
+        let per_socket = wanted.iter().any(|(request, _)| request.per_socket > 0);
         let of = |socket: usize, all: &[Candidate<'_>]| -> u64 {
             all.iter().filter(|one| one.serves(&[socket])).map(|one| one.free).sum()
         };
         let satisfied = |sockets: &[usize]| {
-            wanted.iter().zip(candidates).all(|((wish, count), all)| {
-                let counted = self.counted(wish);
+            wanted.iter().zip(candidates).all(|((request, count), all)| {
+                let counted = self.counted(request);
                 let near = all.iter().filter(|one| one.serves(sockets)).map(|one| one.free);
                 counted.saturating_add(near.sum()) >= *count
             })
@@ -365,15 +371,14 @@ impl NodeRoom {
             return Some(open);
         }
         open.sort_by_key(|socket| Reverse(self.free_on(*socket)));
-        let by_socket = wanted.iter().filter(|(wish, _)| wish.per_socket > 0);
-        let most = by_socket.map(|(wish, count)| count.div_ceil(wish.per_socket)).max();
+        let by_socket = wanted.iter().filter(|(request, _)| request.per_socket > 0);
+        let most = by_socket.map(|(request, count)| count.div_ceil(request.per_socket)).max();
         let most = most.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));
         let mut sockets: Vec<usize> = Vec::new();
         for socket in open {
-            let enough = wanted
-                .iter()
-                .zip(candidates)
-                .all(|((wish, _), all)| wish.per_socket == 0 || of(socket, all) >= wish.per_socket);
+            let enough = wanted.iter().zip(candidates).all(|((request, _), all)| {
+                request.per_socket == 0 || of(socket, all) >= request.per_socket
+            });
             let any = candidates.iter().any(|all| of(socket, all) > 0);
             if enough && any {
                 sockets.push(socket);
@@ -390,14 +395,14 @@ impl NodeRoom {
         None
     }
 
-    /// How many there are that are no devices.
-    fn counted(&self, wish: &GresRequest) -> u64 {
+    /// Free count-only units that match a request.
+    fn counted(&self, request: &GresRequest) -> u64 {
         let parts = self.parts.iter().filter(|part| part.devices.is_empty());
-        let like = parts.filter(|part| wish.is_met_by(&part.name, part.kind.as_deref()));
-        like.map(|part| self.uncounted(part)).fold(0, u64::saturating_add)
+        let like = parts.filter(|part| request.is_met_by(&part.name, part.kind.as_deref()));
+        like.map(|part| self.free_count(part)).fold(0, u64::saturating_add)
     }
 
-    fn uncounted(&self, part: &GresPart) -> u64 {
+    fn free_count(&self, part: &GresPart) -> u64 {
         let used = self.uses.get(&part.key()).map_or(0, |used| used.count);
         part.count.saturating_sub(used)
     }
@@ -407,7 +412,7 @@ impl NodeRoom {
         cores >= (self.map.cores_of(cpus) as usize).max(1)
     }
 
-    /// Free cores: of these sockets, or those near first.
+    /// Selects free cores, restricted to the sockets in `near` if given.
     fn cores_for(
         &self,
         layout: &Layout,
@@ -415,22 +420,22 @@ impl NodeRoom {
         near: Option<&[usize]>,
         by_socket: bool,
     ) -> BitSet {
-        let wish = layout.core_wish(self.rules, cpus);
-        let Some(near) = near else { return self.map.choose(&self.free, &wish) };
+        let request = layout.core_request(self.rules, cpus);
+        let Some(near) = near else { return self.map.choose(&self.free, &request) };
         let per_socket = usize::from(self.map.per_socket);
         let mut open = BitSet::new();
         let own = self.free.iter().filter(|core| near.contains(&(core / per_socket)));
         own.for_each(|core| _ = open.insert(core));
-        // Each socket that was asked for gives something.
-        let spread = if by_socket && near.len() > 1 { Spread::Full } else { wish.spread };
-        self.map.choose(&open, &CoreWish { spread, ..wish })
+        // A per-socket request needs cores on every selected socket.
+        let spread = if by_socket && near.len() > 1 { Spread::Full } else { request.spread };
+        self.map.choose(&open, &CoreRequest { spread, ..request })
     }
 
-    /// So many of one wish.
-    fn hold(
+    /// Selects `count` units for one request.
+    fn select_devices(
         &self,
         layout: &Layout,
-        (wish, count): (&GresRequest, u64),
+        (request, count): (&GresRequest, u64),
         candidates: &[Candidate<'_>],
         used: &[usize],
         only: Option<&[usize]>,
@@ -440,20 +445,20 @@ impl NodeRoom {
             .iter()
             .filter(|one| only.is_none_or(|sockets| one.serves(sockets)))
             .collect();
-        if is_shared_gres(&wish.name) && !open.is_empty() {
+        if is_shared_gres(&request.name) && !open.is_empty() {
             let rank = |one: &&&Candidate<'_>| (one.sockets.is_some(), !one.serves(used));
             let one = open.iter().filter(|one| one.free >= count).min_by_key(rank)?;
             let devices = vec![one.device.number];
             return Some(vec![self.held(one.part, count, devices)]);
         }
         let mut picked = Picked::new(&open, used, usize::try_from(count).unwrap_or(usize::MAX));
-        if wish.per_socket > 0 {
-            picked.for_each_socket(usize::try_from(wish.per_socket).unwrap_or(usize::MAX));
-        } else if wish.per_node > 0 {
+        if request.per_socket > 0 {
+            picked.for_each_socket(usize::try_from(request.per_socket).unwrap_or(usize::MAX));
+        } else if request.per_node > 0 {
             picked.for_each_socket(1);
-        } else if wish.per_task > 0 {
+        } else if request.per_task > 0 {
             let tasks = |socket: usize| self.tasks_on(layout, cores, socket);
-            picked.for_tasks(wish.per_task, tasks);
+            picked.for_tasks(request.per_task, tasks);
         } else {
             picked.best_connected();
         }
@@ -464,9 +469,9 @@ impl NodeRoom {
             let own = picked.chosen.iter().filter(|one| one.part == at);
             let mut devices: Vec<u32> = own.map(|one| one.device.number).collect();
             devices.sort_unstable();
-            let is_like = wish.is_met_by(&part.name, part.kind.as_deref());
+            let is_like = request.is_met_by(&part.name, part.kind.as_deref());
             let counted = match is_like && part.devices.is_empty() {
-                true => self.uncounted(part).min(left),
+                true => self.free_count(part).min(left),
                 false => 0,
             };
             left -= counted;
@@ -483,7 +488,7 @@ impl NodeRoom {
         GresHeld { name, kind, count, devices }
     }
 
-    /// Tasks that the job's cores on a socket are for.
+    /// Number of tasks that fit on the job's cores of a socket.
     fn tasks_on(&self, layout: &Layout, cores: &BitSet, socket: usize) -> u64 {
         let per_socket = usize::from(self.map.per_socket);
         let own = cores.iter().filter(|core| core / per_socket == socket).count() as u64;
@@ -491,11 +496,11 @@ impl NodeRoom {
     }
 }
 
-/// Devices that are being picked for one wish.
+/// Device selection in progress for one request.
 struct Picked<'c> {
     open: Vec<&'c Candidate<'c>>,
     chosen: Vec<&'c Candidate<'c>>,
-    /// Sockets that the job has cores of.
+    /// Sockets on which the job has cores.
     used: &'c [usize],
     count: usize,
 }
@@ -510,7 +515,7 @@ impl<'c> Picked<'c> {
         self.chosen.push(one);
     }
 
-    /// Picks up to so many that a rule allows, in order.
+    /// Picks, in order, up to `most` devices that `allows` accepts.
     fn pick_some(&mut self, most: usize, allows: impl Fn(&Candidate<'_>) -> bool) {
         for _ in 0..most {
             let next = self.open.iter().position(|one| allows(one));
@@ -521,15 +526,15 @@ impl<'c> Picked<'c> {
         }
     }
 
-    /// So many for each of the job's sockets, and of those that are near to all.
+    /// Picks up to `each` devices without affinity, then `each` per socket of the job.
     fn for_each_socket(&mut self, each: usize) {
         self.pick_some(each, |one| one.sockets.is_none());
         for socket in self.used {
-            self.pick_some(each, |one| one.is_near(*socket));
+            self.pick_some(each, |one| one.has_affinity(*socket));
         }
     }
 
-    /// Near to the tasks of each socket.
+    /// Picks `each` devices per task, with affinity to the task's socket.
     fn for_tasks(&mut self, each: u64, tasks: impl Fn(usize) -> u64) {
         let mut goal = 0_u64;
         for socket in self.used {
@@ -540,7 +545,8 @@ impl<'c> Picked<'c> {
         }
     }
 
-    /// All near ones, without those that are connected worst.
+    /// Picks all devices with suitable affinity, then drops the worst linked until the count is
+    /// met.
     fn best_connected(&mut self) {
         let used = self.used;
         let linked = self.open.iter().any(|one| !one.device.links.is_empty());
@@ -550,7 +556,7 @@ impl<'c> Picked<'c> {
         }
         self.pick_some(self.count, |one| one.sockets.is_none());
         for socket in used {
-            self.pick_some(self.count, |one| one.is_near(*socket));
+            self.pick_some(self.count, |one| one.has_affinity(*socket));
         }
         self.count = wanted;
         if self.chosen.len() <= wanted {
@@ -573,7 +579,7 @@ impl<'c> Picked<'c> {
         }
     }
 
-    /// As many as are still missing: well connected with those that were picked, and near.
+    /// Picks the remaining devices, ordered by affinity and then by links to those already picked.
     fn fill(&mut self) {
         let score = |one: &Candidate<'_>| -> u32 {
             let links = self.chosen.iter().filter(|other| other.device.number != one.device.number);
@@ -617,7 +623,7 @@ mod tests {
         room("gpu:2(IDX;C=0-1),gpu:2(IDX;C=2-3)", "gpu:4")
     }
 
-    fn wish(per_node: u64) -> Vec<Wanted> {
+    fn request(per_node: u64) -> Vec<Wanted> {
         vec![(GresRequest { name: "gpu".into(), per_node, ..GresRequest::default() }, per_node)]
     }
 
@@ -632,39 +638,39 @@ mod tests {
     }
 
     #[test]
-    fn devices_come_with_cores_that_are_near() {
+    fn cores_follow_device_affinity() {
         let mut room = near();
-        let first = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        let first = room.choose(&layout(), Cores::Free(1), &request(1)).unwrap();
         room.take(&first);
         assert_eq!(got(Some(first)), (vec![0], vec![0]));
         // The other socket has more cores that are free.
-        let second = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        let second = room.choose(&layout(), Cores::Free(1), &request(1)).unwrap();
         assert_eq!(got(Some(second.clone())), (vec![2], vec![2]));
         room.take(&second);
         room.give_back(&second);
-        let two = room.choose(&layout(), Cores::Free(2), &wish(2));
+        let two = room.choose(&layout(), Cores::Free(2), &request(2));
         assert_eq!(got(two), (vec![2, 3], vec![2, 3]));
     }
 
     #[test]
-    fn who_insists_waits_for_devices_near_free_cores() {
+    fn enforce_binding_requires_affinity_to_free_cores() {
         let mut room = near();
         room.take(&Chosen { cores: set(0..2), gres: Vec::new() });
-        let three = room.choose(&layout(), Cores::Free(1), &wish(3));
+        let three = room.choose(&layout(), Cores::Free(1), &request(3));
         assert_eq!(got(three), (vec![2], vec![0, 2, 3]));
         let strict = Layout { enforce: true, ..layout() };
-        assert_eq!(room.choose(&strict, Cores::Free(1), &wish(3)), None);
-        assert_eq!(got(room.choose(&strict, Cores::Free(1), &wish(2))), (vec![2], vec![2, 3]));
+        assert_eq!(room.choose(&strict, Cores::Free(1), &request(3)), None);
+        assert_eq!(got(room.choose(&strict, Cores::Free(1), &request(2))), (vec![2], vec![2, 3]));
         let whatever = Layout { disable: true, ..layout() };
-        assert_eq!(got(room.choose(&whatever, Cores::Free(1), &wish(2))), (vec![2], vec![0, 1]));
+        assert_eq!(got(room.choose(&whatever, Cores::Free(1), &request(2))), (vec![2], vec![0, 1]));
     }
 
     #[test]
-    fn each_socket_gives_as_many() {
+    fn per_socket_counts_are_met() {
         let each = |per_socket: u64, sockets: u32| {
             let count = per_socket * u64::from(sockets);
-            let wish = GresRequest { per_socket, ..wish(count)[0].0.clone() };
-            near().choose(&layout(), Cores::Free(sockets), &[(wish, count)])
+            let request = GresRequest { per_socket, ..request(count)[0].0.clone() };
+            near().choose(&layout(), Cores::Free(sockets), &[(request, count)])
         };
         assert_eq!(got(each(1, 2)), (vec![0, 2], vec![0, 2]));
         assert_eq!(got(each(2, 1)), (vec![0], vec![0, 1]));
@@ -676,24 +682,24 @@ mod tests {
         let links = ["-1,0,2,0", "0,-1,0,2", "2,0,-1,0", "0,2,0,-1"];
         let text = links.map(|links| format!("gpu:1(IDX;L={})", links.replace(',', "+")));
         let room = room(&text.join(","), "gpu:4");
-        assert_eq!(got(room.choose(&layout(), Cores::Free(1), &wish(2))).1, [0, 2]);
+        assert_eq!(got(room.choose(&layout(), Cores::Free(1), &request(2))).1, [0, 2]);
         let total = GresRequest { name: "gpu".into(), per_job: 2, ..GresRequest::default() };
         assert_eq!(got(room.choose(&layout(), Cores::Free(1), &[(total, 2)])).1, [0, 2]);
     }
 
     #[test]
-    fn a_device_is_shared_or_somebodys_own() {
+    fn shards_and_whole_gpus_exclude_each_other() {
         let mut room = room("shard:2(IDX),shard:2(IDX),gpu:2(IDX)", "gpu:2,shard:4");
         let shard = |per_node: u64| {
-            let wish = GresRequest { name: "shard".into(), per_node, ..GresRequest::default() };
-            vec![(wish, per_node)]
+            let request = GresRequest { name: "shard".into(), per_node, ..GresRequest::default() };
+            vec![(request, per_node)]
         };
         assert_eq!(room.choose(&layout(), Cores::Free(1), &shard(3)), None, "one device has two");
         let one = room.choose(&layout(), Cores::Free(1), &shard(1)).unwrap();
         room.take(&one);
-        let whole = room.choose(&layout(), Cores::Free(1), &wish(1)).unwrap();
+        let whole = room.choose(&layout(), Cores::Free(1), &request(1)).unwrap();
         assert_eq!(whole.gres[0].devices, [1]);
-        assert_eq!(room.choose(&layout(), Cores::Free(1), &wish(2)), None);
+        assert_eq!(room.choose(&layout(), Cores::Free(1), &request(2)), None);
         room.take(&whole);
         let beside = room.choose(&layout(), Cores::Free(1), &shard(1)).unwrap();
         assert_eq!((beside.gres[0].devices.as_slice(), beside.gres[0].count), (&[0][..], 1));

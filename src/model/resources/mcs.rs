@@ -1,26 +1,27 @@
-//! Labels by which jobs keep each other off their nodes (slurm.conf(5), `MCSPlugin`, `MCSParameters`).
+//! Multi-category security (MCS): labels that restrict node sharing (slurm.conf(5), `MCSPlugin`,
+//! `MCSParameters`).
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Errno, JobSpec, Refusal, Sharing};
 
-/// What labels there are.
+/// The source of labels: `MCSPlugin`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum McsLabels {
-    /// `mcs/none`: they say nothing.
+    /// `mcs/none`: labels are not validated.
     #[default]
     None,
     /// `mcs/user`: the job's user.
     User,
     /// `mcs/account`: the job's account.
     Account,
-    /// `mcs/group`: the first of these groups, by name and number, that the user is in.
+    /// `mcs/group`: the first of these groups (name and GID) that the user is in.
     Group(Vec<(String, u32)>),
-    /// `mcs/label`: any word.
+    /// `mcs/label`: any string.
     Any,
 }
 
-/// Which jobs keep others off their nodes.
+/// Which jobs get nodes exclusive to their label.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum McsSelect {
     /// `ondemandselect`: those with `--exclusive=mcs`.
@@ -32,21 +33,21 @@ pub enum McsSelect {
     Always,
 }
 
-/// The rules of labels.
+/// MCS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct McsRules {
-    /// What labels there are.
+    /// The source of labels.
     pub labels: McsLabels,
-    /// `enforced`: every job has one.
+    /// `enforced`: every job gets a label.
     pub enforced: bool,
-    /// Who keeps others off.
+    /// Which jobs get nodes exclusive to their label.
     pub select: McsSelect,
-    /// `privatedata`: where jobs are private, who may have a job's label sees it.
+    /// `privatedata`: a private job is visible to users entitled to its label.
     pub shown: bool,
 }
 
 impl Cluster {
-    /// Whether a user may have a label (`mcs_p_check_mcs_label`); everybody has none.
+    /// Whether a user is entitled to a label (`mcs_p_check_mcs_label`); always true for `None`.
     pub fn may_have_label(
         &self,
         uid: u32,
@@ -66,8 +67,8 @@ impl Cluster {
         }
     }
 
-    /// Gives a job its label, or refuses the one that it asks for (source: `mcs_p_set_mcs_label`).
-    pub(crate) fn settle_label(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
+    /// Assigns a job's label or validates the requested one (`mcs_p_set_mcs_label`).
+    pub(crate) fn resolve_mcs_label(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let rules = &self.settings.mcs;
         let asked = spec.requests.mcs_label.take();
         let apart = spec.sharing == Some(Sharing::Mcs);
@@ -95,7 +96,7 @@ impl Cluster {
         let labelled = spec.requests.mcs_label.is_some();
         match (rules.select, spec.sharing) {
             (McsSelect::Always, None) if labelled => spec.sharing = Some(Sharing::Mcs),
-            // Without a label to go by there is nobody to keep off.
+            // `--exclusive=mcs` has no effect without a label or with `noselect`.
             (_, Some(Sharing::Mcs)) if !labelled || rules.select == McsSelect::Never => {
                 spec.sharing = None;
             }
@@ -106,9 +107,10 @@ impl Cluster {
 }
 
 impl JobSpec {
-    /// Who it is to jobs that share nodes with some only: its user, or its label.
+    /// The job's identity for `--exclusive=user` and `--exclusive=mcs`: its UID or a hash of its
+    /// label.
     pub fn tenant(&self) -> u64 {
-        /// Marks a label: users have smaller numbers.
+        /// Distinguishes label hashes from UIDs.
         const LABEL: u64 = 1 << 63;
         match (self.sharing, &self.requests.mcs_label) {
             (Some(Sharing::Mcs), Some(label)) => {

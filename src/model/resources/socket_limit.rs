@@ -1,14 +1,14 @@
-//! `MaxCPUsPerSocket`: the most CPUs of a socket that the jobs of a partition have together
+//! `MaxCPUsPerSocket`: the limit on CPUs per socket for all jobs of a partition together
 //! (slurm.conf(5)).
 //!
-//! What is over it is closed to its next job like a part of a node that a reservation has.
+//! Cores over the limit are excluded in the same way as those of a partial-node reservation.
 
 use flurm_base::BitSet;
 
 use crate::{Cluster, CoreMap, Fences, Limit, Node, NodeAvailability, NodeName, PartitionName};
 
 impl Cluster {
-    /// What the limit of a partition leaves to its next job, of nodes where it leaves less than is free.
+    /// Availability for the partition's next job, on nodes where the limit excludes free cores.
     pub fn socket_fences(&self, partition: &PartitionName) -> Fences {
         self.limited(partition, |node| {
             let taken = self.index.core_use.get(&node.conf.name).map(|used| used.taken.clone());
@@ -16,7 +16,7 @@ impl Cluster {
         })
     }
 
-    /// The same where nothing runs.
+    /// Like [`Self::socket_fences`], for an idle cluster.
     pub fn socket_fences_when_idle(&self, partition: &PartitionName) -> Fences {
         self.limited(partition, |_| (BitSet::new(), BitSet::new()))
     }
@@ -37,12 +37,12 @@ impl Cluster {
             let mut free = node.conf.cores_beside(0);
             free.subtract(&taken);
             let over = over_limit(CoreMap::of(&node.conf), cpus, &free, &own);
-            (!over.is_empty()).then(|| (node.conf.name.clone(), NodeAvailability::around(over)))
+            (!over.is_empty()).then(|| (node.conf.name.clone(), NodeAvailability::excluding(over)))
         });
         closed.collect()
     }
 
-    /// Cores that the jobs of a partition have of a node.
+    /// Cores allocated on a node to the jobs of a partition.
     fn partition_cores(&self, partition: &PartitionName, node: &NodeName) -> BitSet {
         let mut cores = BitSet::new();
         let jobs = self.jobs_on(node).filter(|job| job.partition == *partition);
@@ -52,7 +52,7 @@ impl Cluster {
     }
 }
 
-/// The free cores of each socket that are over the limit beside what its jobs have there: the last ones.
+/// The highest-numbered free cores of each socket that, added to `own`, would exceed the limit.
 fn over_limit(map: CoreMap, cpus: u32, free: &BitSet, own: &BitSet) -> BitSet {
     let most = (cpus / u32::from(map.cpus_per_core)) as usize;
     let per_socket = usize::from(map.per_socket);

@@ -1,24 +1,25 @@
-//! Whose jobs have a node: for jobs that share nodes only with jobs of their own user.
+//! Tracks the users or MCS labels on a node, for `--exclusive=user` and `--exclusive=mcs`.
 
-/// The users of a node's jobs.
+/// The users or MCS labels of a node's jobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tenants {
-    /// No job is there.
+    /// The node has no jobs.
     #[default]
     Nobody,
-    /// Jobs of one user are there.
+    /// All jobs belong to one tenant.
     One {
         /// The user, or the label (`JobSpec::tenant`).
         who: u64,
-        /// One of them keeps jobs of other users off.
+        /// One of the jobs excludes other tenants.
         closed: bool,
     },
-    /// Jobs of several users are there.
+    /// Jobs belong to several tenants.
     Several,
 }
 
 impl Tenants {
-    /// Whether a job of this user may come, which keeps off other users itself if it is `closed`.
+    /// Whether a job of tenant `who` may start. `closed` is whether that job excludes other
+    /// tenants.
     pub fn admit(self, who: u64, closed: bool) -> bool {
         match self {
             Self::Nobody => true,
@@ -27,7 +28,7 @@ impl Tenants {
         }
     }
 
-    /// With one more job.
+    /// The tenants after adding a job.
     #[must_use]
     pub fn with(self, who: u64, closed: bool) -> Self {
         match self {
@@ -45,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_closed_job_and_another_user_keep_each_other_off() {
+    fn exclusive_jobs_and_other_tenants_exclude_each_other() {
         let alice = Tenants::default().with(1, false);
         assert!(alice.admit(1, true) && alice.admit(2, false) && !alice.admit(2, true));
         let closed = alice.with(1, true);

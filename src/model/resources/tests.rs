@@ -1,9 +1,9 @@
-//! CPUs that several jobs have: as many as the partition says, and never those of a job alone.
+//! Tests of CPU oversubscription and MCS labels.
 
 use crate::test_support::{Kit, config, spec};
 use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Size, StartRefusal};
 
-/// One node of four CPUs, where two jobs may have each.
+/// One node of four CPUs with `OverSubscribe=FORCE:2`.
 fn forced() -> Kit {
     let mut kit = Kit::new(1);
     let mut config = config(1);
@@ -38,8 +38,8 @@ fn two_jobs_have_each_cpu_and_the_emptiest_come_first() {
 }
 
 #[test]
-fn what_is_left_to_a_job_depends_on_who_may_share() {
-    // Of eight CPUs two are a job's alone, and others share the rest.
+fn free_cpus_depend_on_the_oversubscription_factor() {
+    // Two of eight CPUs belong to a job that does not oversubscribe.
     let free = |shared: u32, rows: u16| NodeUse::free(8, 2 + shared, shared, rows);
     assert_eq!((free(0, 1), free(0, 3)), (6, 6));
     assert_eq!((free(6, 1), free(6, 2), free(6, 3)), (0, 6, 6));

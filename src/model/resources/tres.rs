@@ -1,5 +1,5 @@
-//! Trackable resources: what limits, weights and use are counted in (slurm.conf(5),
-//! `AccountingStorageTRES`). All that jobs can have are tracked, whether that key names them or not.
+//! Trackable resources (TRES): the units of limits, weights and usage. All allocatable resources
+//! are tracked, whether or not `AccountingStorageTRES` lists them (slurm.conf(5)).
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,25 @@ use crate::{
     priority_flags,
 };
 
-/// How much of each resource.
+/// An amount of each TRES.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amounts {
     /// CPUs.
     pub cpus: u64,
     /// Memory, MB.
     pub memory_mb: u64,
-    /// Nodes; of several jobs together, each one's.
+    /// Nodes. In a sum over jobs, a shared node counts once per job.
     pub nodes: u64,
-    /// Thousandths of billing units, where somebody has worked them out.
+    /// Billing in thousandths; 0 until computed.
     pub billing: u64,
-    /// Devices and licences by the names that they have in lists of resources, in small letters:
-    /// `gres/gpu`, `gres/gpu:a100`, `license/matlab`.
+    /// GRES and licenses by lowercase TRES name: `gres/gpu`, `gres/gpu:a100`, `license/matlab`.
     pub others: BTreeMap<String, u64>,
-    /// Which nodes, where that is known.
+    /// The node names, if known.
     pub places: Vec<NodeName>,
 }
 
 impl Amounts {
-    /// What a job asks for at least.
+    /// The minimum TRES that a job requests.
     pub fn asked(spec: &JobSpec) -> Self {
         let cpus = u64::from(spec.size.cpus_min);
         let nodes = u64::from(spec.size.nodes_min.max(1));
@@ -40,15 +39,15 @@ impl Amounts {
         };
         let mut all = Self { cpus, memory_mb, nodes, ..Self::default() };
         let tasks = u64::from(spec.size.tasks.unwrap_or(1));
-        for wish in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
-            let on_nodes = wish.per_node.max(wish.per_socket).saturating_mul(nodes);
-            let count = wish.per_job.max(on_nodes).max(wish.per_task.saturating_mul(tasks));
-            all.add_gres(&wish.name, wish.kind.as_deref(), count);
+        for request in GresRequest::of(&spec.requests, &spec.size).unwrap_or_default() {
+            let on_nodes = request.per_node.max(request.per_socket).saturating_mul(nodes);
+            let count = request.per_job.max(on_nodes).max(request.per_task.saturating_mul(tasks));
+            all.add_gres(&request.name, request.kind.as_deref(), count);
         }
         all.with_licenses(spec)
     }
 
-    /// What a job would get.
+    /// The TRES of a job with the given placements.
     pub fn placed<'p>(spec: &JobSpec, parts: impl IntoIterator<Item = &'p Placement>) -> Self {
         let mut all = Self::default();
         for part in parts {
@@ -60,7 +59,7 @@ impl Amounts {
         all.with_licenses(spec)
     }
 
-    /// What a job has.
+    /// The TRES allocated to a job.
     pub(crate) fn held(job: &Job) -> Self {
         let mut all = Self::default();
         for share in job.allocation.iter().flat_map(|allocation| &allocation.shares) {
@@ -75,7 +74,7 @@ impl Amounts {
         all
     }
 
-    /// What nodes have together.
+    /// The total TRES of `nodes`.
     pub(crate) fn of_nodes<'n>(
         cluster: &Cluster,
         nodes: impl Iterator<Item = &'n Node>,
@@ -101,7 +100,7 @@ impl Amounts {
         self.places.push(node.clone());
     }
 
-    /// Those of a type count as such, and among all of their name.
+    /// A typed GRES counts under both `gres/name:type` and `gres/name`.
     fn add_gres(&mut self, name: &str, kind: Option<&str>, count: u64) {
         self.add(format!("gres/{name}"), count);
         if let Some(kind) = kind {
@@ -115,7 +114,7 @@ impl Amounts {
         *sum = sum.saturating_add(count);
     }
 
-    /// With the licences that a job asks for; of several the first.
+    /// Adds the requested licenses; of a `|` list, only the first.
     fn with_licenses(mut self, spec: &JobSpec) -> Self {
         let list = spec.requests.licenses.as_deref().and_then(LicenseList::parse);
         if let Some(list) = list {
@@ -127,7 +126,7 @@ impl Amounts {
         self
     }
 
-    /// Of a resource by its name; zero for those that nobody has.
+    /// The amount of TRES `name`; zero if absent.
     pub(crate) fn of(&self, name: &str) -> u64 {
         match name {
             "cpu" => self.cpus,
@@ -138,7 +137,7 @@ impl Amounts {
         }
     }
 
-    /// Takes those of another in, but for which nodes they are.
+    /// Adds the amounts of `other`, but not its node names.
     pub(crate) fn join(&mut self, other: &Self) {
         self.cpus += other.cpus;
         self.memory_mb += other.memory_mb;
@@ -154,9 +153,9 @@ impl Amounts {
 }
 
 impl Cluster {
-    /// Thousandths of billing units in a partition (`calc_job_billable_tres`,
-    /// `assoc_mgr_tres_weighted`): the sum of resources by their `TRESBillingWeights`, or with `MAX_TRES`
-    /// the dearest of a node's and the sum of the others; CPUs without weights.
+    /// Billing in thousandths (`calc_job_billable_tres`, `assoc_mgr_tres_weighted`): the sum of
+    /// TRES weighted by the partition's `TRESBillingWeights`. `MAX_TRES` takes the highest node
+    /// TRES plus the global ones. Without weights it is the CPU count.
     pub(crate) fn billing(&self, partition: &PartitionName, amounts: &Amounts) -> u64 {
         let conf = self.partition(partition).map(|partition| &*partition.conf);
         let text = conf.and_then(|conf| conf.billing_weights.as_deref()).unwrap_or_default();

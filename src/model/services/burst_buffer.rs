@@ -1,8 +1,8 @@
-//! Burst buffers (`burst_buffer/lua`): a job's data are brought in before it starts and out after it has
-//! ended, by functions that the site writes.
+//! Burst buffers (`burst_buffer/lua`): site functions stage a job's data in before it starts and
+//! out after it ends.
 //!
-//! The stage of each job is part of the state. The leader runs the functions of a stage and says how they
-//! ended; a new leader runs them again from the beginning of the stage.
+//! Each job's stage is replicated. The leader runs a stage's functions and commits the result; a
+//! new leader reruns the stage from its beginning.
 
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
@@ -11,80 +11,80 @@ use crate::cluster::apply::{Events, Outcome};
 use crate::job::lifecycle::hold_for;
 use crate::{Cluster, Event, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Order, Reason, Reply};
 
-/// Stages that are worked on at once.
+/// Maximum stages that run concurrently.
 const STAGES_MAX: usize = 64;
 
-/// Where a job's burst buffer is.
+/// The stage of a job's burst buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BurstStage {
-    /// Nothing is done yet.
+    /// Not yet allocated.
     Waits,
-    /// It is made, and data are brought in.
+    /// Setup and stage-in.
     In,
-    /// The job may start.
+    /// Staged in: the job may start.
     Staged,
-    /// The job has its nodes, which are made ready.
+    /// Pre-run: nodes are allocated but the script has not started.
     Before,
     /// The job runs.
     Running,
-    /// Data are brought out.
+    /// Stage-out.
     Out,
-    /// It is taken away.
+    /// Teardown is in progress.
     Teardown,
-    /// Nothing is left of it.
+    /// Torn down.
     Over,
 }
 
 /// A job's burst buffer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Burst {
-    /// Where it is.
+    /// The current stage.
     pub stage: BurstStage,
-    /// Counts its stages: what is said of an earlier one comes late.
+    /// Stage sequence number, to detect stale results.
     pub turn: u32,
-    /// Since when it is there.
+    /// When the current stage began.
     pub since: Time,
-    /// From which pool; of a request without a size it says nothing.
+    /// The pool; meaningless if `size` is 0.
     pub pool: String,
-    /// How much of it, in the pool's own units.
+    /// Size in the pool's units.
     pub size: u64,
-    /// What the job's environment gets.
+    /// Variables added to the job's environment.
     pub environment: Vec<String>,
-    /// Its data could not be brought in or out: they are kept for whoever looks into that.
+    /// Stage-in or stage-out failed; the data is kept for inspection.
     pub failed: bool,
-    /// Nobody wants its data (`scancel --hurry`).
+    /// Stage-out is skipped (`scancel --hurry`).
     pub hurried: bool,
 }
 
-/// Something that burst buffers are made of.
+/// A pool of burst buffer storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BurstPool {
     /// Its name.
     pub name: String,
-    /// How much there is.
+    /// Total capacity.
     pub total: u64,
     /// Sizes are multiples of this.
     pub granularity: u64,
 }
 
-/// What becomes of a stage.
+/// A burst buffer stage transition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BurstAct {
-    /// The job is eligible and its pool has room.
+    /// Start stage-in: the job is eligible and its pool has space.
     Begin,
     /// The functions of a stage have ended.
     Done {
-        /// Which one.
+        /// Sequence number of the stage.
         turn: u32,
-        /// Why not.
+        /// The error message, if the stage failed.
         error: Option<String>,
-        /// What the job's environment gets.
+        /// Variables to add to the job's environment.
         environment: Vec<String>,
     },
 }
 
 impl Burst {
-    /// What a job's directives ask for: lines with `capacity=` and `pool=`.
+    /// Parses `capacity=` and `pool=` from a job's directives.
     pub(crate) fn asked(text: &str, pools: &[BurstPool], at: Time) -> Self {
         let word = |key: &str| {
             let found = text.split_whitespace().find_map(|word| word.strip_prefix(key));
@@ -108,13 +108,13 @@ impl Burst {
         self.failed = false;
     }
 
-    /// Whether it takes something of its pool.
+    /// Whether it occupies space in its pool.
     pub fn is_held(&self) -> bool {
         !matches!(self.stage, BurstStage::Waits | BurstStage::Over)
     }
 }
 
-/// `100`, `100K`, `100GB`, `100GiB`: with `B` powers of 1000, else of 1024.
+/// Parses `100`, `100K`, `100GB` or `100GiB`. Two-letter units are powers of 1000, others of 1024.
 fn size_of(text: &str) -> u64 {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
@@ -133,14 +133,14 @@ impl Cluster {
         Some(Burst::asked(text, pools, at))
     }
 
-    /// How much of a pool is taken.
+    /// The allocated space of a pool.
     pub fn burst_used(&self, pool: &str) -> u64 {
         let bursts = self.index.bursting.iter().filter_map(|id| self.jobs[id].burst.as_ref());
         let taken = bursts.filter(|burst| burst.is_held() && burst.pool == pool);
         taken.fold(0, |sum, burst| sum.saturating_add(burst.size))
     }
 
-    /// Jobs whose burst buffer is not over.
+    /// Jobs whose burst buffer is not yet torn down.
     pub fn bursting(&self) -> impl Iterator<Item = &Job> {
         self.index.bursting.iter().map(|id| &self.jobs[id])
     }
@@ -152,7 +152,7 @@ impl Cluster {
         burst.size == 0 || self.burst_used(&burst.pool).saturating_add(burst.size) <= total
     }
 
-    /// Why a job has to wait for its burst buffer.
+    /// The pending reason that a job's burst buffer causes, if any.
     pub fn burst_reason(&self, job: &Job) -> Option<Reason> {
         let burst = job.burst.as_ref()?;
         match burst.stage {
@@ -162,7 +162,7 @@ impl Cluster {
         }
     }
 
-    /// Jobs whose data may be brought in now: each deserves `BurstAct::Begin`.
+    /// Jobs ready for stage-in, for [`BurstAct::Begin`].
     pub fn bursts_to_begin(&self, now: Time) -> Vec<JobId> {
         let ready = |job: &&Job| self.may_stage(job, now);
         self.bursting().filter(ready).map(|job| job.id).collect()
@@ -175,13 +175,13 @@ impl Cluster {
         let begins = begins && free && job.is_startable();
         match burst.stage {
             BurstStage::Waits => begins && self.burst_fits(burst),
-            // Whoever lets the job go has looked into it.
+            // Releasing the hold after a failed stage-in starts a retry.
             BurstStage::In => begins && burst.failed,
             _ => false,
         }
     }
 
-    pub(crate) fn of_burst(
+    pub(crate) fn act_on_burst(
         &mut self,
         at: Time,
         id: JobId,
@@ -265,12 +265,12 @@ impl Cluster {
             }
         });
         if next == BurstStage::Over {
-            self.write_letter(at, id, crate::mail_types::STAGE_OUT);
+            self.queue_mail(at, id, crate::mail_types::STAGE_OUT);
             events.push(Event::BurstOver(id));
         }
     }
 
-    /// The attempt is over, or the job will not run: data are brought out of what has run.
+    /// Starts stage-out if `out` is set and the job ran; otherwise releases the buffer.
     pub(crate) fn end_burst(&mut self, at: Time, id: JobId, out: bool, events: &mut Events) {
         let Some(burst) = &self.jobs[&id].burst else { return };
         let next = match burst.stage {
@@ -283,8 +283,8 @@ impl Cluster {
         self.enter_stage(at, id, next, events);
     }
 
-    /// Nobody wants a job's data (`scancel --hurry`). True where they were on their way out, which is all
-    /// that is left of such a job.
+    /// Skips stage-out (`scancel --hurry`). Returns whether it was in progress, in which case
+    /// nothing else is left to cancel.
     pub(crate) fn hurry_burst(&mut self, at: Time, id: JobId, events: &mut Events) -> bool {
         let Some(burst) = &self.jobs[&id].burst else { return false };
         if burst.stage == BurstStage::Out {
@@ -297,7 +297,7 @@ impl Cluster {
         false
     }
 
-    /// Stages to work on.
+    /// Orders for the stages in progress.
     pub(crate) fn burst_orders(&self) -> impl Iterator<Item = Order> {
         let works = |job: &Job| {
             let burst = job.burst.as_ref()?;
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn data_come_in_before_a_job_and_out_after_it() {
+    fn stage_in_precedes_the_job_and_stage_out_follows() {
         let mut kit = kit();
         let (first, second) = (submits(&mut kit, 5), submits(&mut kit, 5));
         assert_eq!(kit.cluster.bursts_to_begin(kit.now), [first, second]);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_holds_the_job_and_what_is_cancelled_is_taken_away() {
+    fn failure_holds_the_job_and_cancel_tears_down() {
         let mut kit = kit();
         let job = submits(&mut kit, 2);
         acts(&mut kit, job, BurstAct::Begin);

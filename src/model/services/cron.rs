@@ -1,7 +1,7 @@
-//! Crontabs (`scrontab`): jobs that run again and again, at times that a line of a crontab gives.
+//! Crontabs (`scrontab`): recurring batch jobs.
 //!
-//! A crontab is replaced as a whole: its jobs are taken or refused together, and those of the old one
-//! do not run any more.
+//! A crontab is replaced atomically: its jobs are accepted or refused together, and the old
+//! crontab's jobs do not run again.
 
 use flurm_base::calendar::{DAY_S, date, weekday};
 use flurm_base::{JobId, Time, Zone};
@@ -14,12 +14,12 @@ use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Reply}
 pub const CRON_JOB: u64 = 1 << 22;
 /// Cancels jobs of crontabs too (slurm.h, `KILL_CRON`).
 const KILL_CRON: u16 = 1 << 12;
-/// Jobs that one crontab may have.
+/// Maximum jobs per crontab.
 const JOBS_MAX: usize = 1_000;
-/// Days that are looked at for the next time: a leap day comes within eight years.
+/// Days searched for the next match; leap days are at most eight years apart.
 const DAYS_MAX: i64 = 8 * 366;
 
-/// When a job of a crontab runs. What is `None` is a `*`; the bits are numbered as people count.
+/// A cron schedule. Each field is a bitmap in which bit `n` means value `n`; `None` is `*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cron {
     /// Minutes, 0 to 59.
@@ -32,20 +32,19 @@ pub struct Cron {
     pub months: Option<u16>,
     /// Days of the week, 0 (Sunday) to 6.
     pub weekdays: Option<u8>,
-    /// The same as it is shown.
+    /// The schedule as text, for display.
     pub text: String,
     /// The first and the last of its lines in the crontab.
     pub lines: (u32, u32),
 }
 
-/// Whether a bit is set, or none was asked for.
+/// Whether a field matches the value `bit`.
 fn has(bits: Option<u64>, bit: i64) -> bool {
     bits.is_none_or(|bits| bits >> bit & 1 == 1)
 }
 
 impl Cron {
-    /// The first time after `after`, in whole minutes of the clocks on the walls. `None` for a date that
-    /// does not exist.
+    /// The first matching minute of local time after `after`; `None` if the date never occurs.
     pub fn next(&self, after: Time, zone: &Zone) -> Option<Time> {
         let earliest = zone.local(after).div_euclid(60) * 60 + 60;
         let today = earliest.div_euclid(DAY_S);
@@ -60,7 +59,7 @@ impl Cron {
         })
     }
 
-    /// With both days of the month and of the week, either will do.
+    /// If both day of month and day of week are restricted, either may match.
     fn has_day(&self, day: i64) -> bool {
         let (_, month, of_month) = date(day);
         let by_month = has(self.days.map(u64::from), of_month);
@@ -78,18 +77,18 @@ impl Cron {
 pub struct Crontab {
     /// Its text.
     pub text: String,
-    /// Lines whose jobs were cancelled: the first and the last of each.
+    /// Inclusive line ranges of entries whose jobs were cancelled.
     pub disabled: Vec<(u32, u32)>,
 }
 
 impl Job {
-    /// Whether it runs again at the times of a crontab.
+    /// Whether it belongs to an active crontab entry.
     pub fn is_cron(&self) -> bool {
         self.spec.requests.bitflags & CRON_JOB != 0 && self.spec.cron.is_some()
     }
 }
 
-fn forget_cron(job: &mut Job) {
+fn clear_cron_flag(job: &mut Job) {
     std::sync::Arc::make_mut(&mut job.spec).requests.bitflags &= !CRON_JOB;
 }
 
@@ -110,17 +109,17 @@ impl Cluster {
     ) -> Outcome {
         let refuse = |lines: (u32, u32), refusal: Refusal| Reply::CrontabRefused { lines, refusal };
         if specs.len() > JOBS_MAX {
-            let text = format!("a crontab has {JOBS_MAX} jobs at most");
+            let text = format!("a crontab may have at most {JOBS_MAX} jobs");
             return Ok(refuse((0, 0), Refusal::new(Errno::MaxJobCount, text)));
         }
-        if let Err(refusal) = self.check_room_for_jobs(specs.len() as u64) {
+        if let Err(refusal) = self.check_max_job_count(specs.len() as u64) {
             return Ok(refuse((0, 0), refusal));
         }
         let mut settled = Vec::with_capacity(specs.len());
         for spec in specs {
             let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
-            match self.settle_cron_job(at, spec) {
-                Ok(judged) => settled.push(judged),
+            match self.resolve_cron_job(at, spec) {
+                Ok(resolved) => settled.push(resolved),
                 Err(refusal) => return Ok(refuse(lines, refusal)),
             }
         }
@@ -146,25 +145,25 @@ impl Cluster {
         Ok(Reply::Crontab { jobs: ids })
     }
 
-    fn settle_cron_job(
+    fn resolve_cron_job(
         &self,
         at: Time,
         spec: &JobSpec,
     ) -> Result<(JobSpec, Vec<crate::PartitionName>, Option<crate::Dependencies>), Refusal> {
         let begin = spec.cron.as_ref().and_then(|cron| cron.next(at, &self.settings.zone));
-        let text = "no such time ever comes";
+        let text = "the schedule never matches a date";
         let begin = begin.ok_or_else(|| Refusal::new(Errno::InvalidTimeValue, text))?;
         let mut spec = JobSpec { begin: Some(begin), requeue: Some(true), ..spec.clone() };
         spec.requests.bitflags |= CRON_JOB;
-        self.settle_component(at, &spec)
+        self.resolve_component(at, &spec)
     }
 
-    /// Jobs of a crontab that is gone end, or do not run again.
+    /// Cancels a user's pending cron jobs and stops running ones from recurring.
     fn end_crontab(&mut self, at: Time, uid: u32, events: &mut Events) {
         let mine = |job: &&Job| job.spec.uid == uid && job.is_cron();
         let ids: Vec<JobId> = self.jobs.values().filter(mine).map(|job| job.id).collect();
         for id in ids {
-            self.change_job(at, id, |job, _| forget_cron(job));
+            self.change_job(at, id, |job, _| clear_cron_flag(job));
             events.push(Event::JobChanged(id));
             if self.jobs[&id].base == JobBase::Pending {
                 self.cancel_pending(at, id, JobBase::Cancelled, events);
@@ -172,7 +171,7 @@ impl Cluster {
         }
     }
 
-    /// Whoever cancels a job of a crontab disables its lines.
+    /// Disables the crontab entry of a job that is being cancelled.
     pub(crate) fn disable_cron(&mut self, at: Time, id: JobId, flags: u16) -> Result<(), Refusal> {
         let job = &self.jobs[&id];
         let Some(cron) = job.spec.cron.as_ref().filter(|_| job.is_cron()) else { return Ok(()) };
@@ -182,11 +181,11 @@ impl Cluster {
         if let Some(crontab) = self.crontabs.get_mut(&job.spec.uid) {
             crontab.disabled.push(cron.lines);
         }
-        self.change_job(at, id, |job, _| forget_cron(job));
+        self.change_job(at, id, |job, _| clear_cron_flag(job));
         Ok(())
     }
 
-    /// When an attempt that enters the queue again may begin.
+    /// The begin time of a requeued job: for a cron job, its next scheduled time.
     pub(crate) fn begin_again(&self, at: Time, job: &Job) -> Option<Time> {
         let cron = job.spec.cron.as_ref().filter(|_| job.is_cron());
         let due = job.spec.begin.is_none_or(|begin| begin <= at);

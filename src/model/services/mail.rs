@@ -1,6 +1,6 @@
-//! Mail about jobs: what there is to tell stands in the job until a leader has handed it to `MailProg`.
+//! Job mail. Events are queued in the job record until a leader has run `MailProg`.
 //!
-//! Letters hold what was true when they were written: a requeued job has forgotten it since.
+//! Each event copies the values it reports, because a requeue resets them in the job.
 
 use flurm_base::{AttemptId, JobId, Span, Time};
 use serde::{Deserialize, Serialize};
@@ -8,35 +8,35 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::apply::Events;
 use crate::{Cluster, Event, Job, JobBase, Limit, Order, Reply};
 
-/// What a job tells of (slurm.h, `MAIL_*`).
+/// The bits of `--mail-type` (slurm.h, `MAIL_*`).
 pub mod mail_types {
-    /// It starts.
+    /// The job started.
     pub const BEGIN: u16 = 1 << 0;
-    /// It has ended, well or by hand.
+    /// The job completed or was cancelled.
     pub const END: u16 = 1 << 1;
-    /// It has failed.
+    /// The job failed.
     pub const FAIL: u16 = 1 << 2;
-    /// It is going to run again.
+    /// The job was requeued.
     pub const REQUEUE: u16 = 1 << 3;
-    /// Its time is up.
+    /// The job reached its time limit.
     pub const TIME_LIMIT: u16 = 1 << 4;
-    /// 90% of its time have passed.
+    /// The job reached 90% of its time limit.
     pub const TIME_90: u16 = 1 << 5;
-    /// 80%.
+    /// The job reached 80% of its time limit.
     pub const TIME_80: u16 = 1 << 6;
-    /// 50%.
+    /// The job reached 50% of its time limit.
     pub const TIME_50: u16 = 1 << 7;
-    /// Its data are out of its burst buffer.
+    /// Burst buffer stage-out and teardown finished.
     pub const STAGE_OUT: u16 = 1 << 8;
-    /// Each task of an array tells for itself.
+    /// Send mail per array task instead of per array.
     pub const ARRAY_TASKS: u16 = 1 << 9;
-    /// What it waits for cannot come.
+    /// A dependency can never be satisfied.
     pub const INVALID_DEPEND: u16 = 1 << 10;
 }
 
-/// Letters of a job that are not sent yet; more are dropped.
-pub(crate) const LETTERS_MAX: usize = 16;
-/// Marks of the time limit, with the tenths of it that are left then.
+/// Maximum unsent mail events per job; further ones are dropped.
+pub(crate) const MAIL_QUEUE_MAX: usize = 16;
+/// Time limit thresholds, with the tenths of the limit that remain.
 const TIME_MARKS: [(u16, u64); 4] = [
     (mail_types::TIME_LIMIT, 0),
     (mail_types::TIME_90, 1),
@@ -44,25 +44,25 @@ const TIME_MARKS: [(u16, u64); 4] = [
     (mail_types::TIME_50, 5),
 ];
 
-/// Something to tell by mail.
+/// A job event to report by mail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailEvent {
     /// One of [`mail_types`].
     pub kind: u16,
-    /// When it was written.
+    /// When it was queued.
     pub at: Time,
-    /// How long the job had waited when it began, or had run.
+    /// Time in the queue for `BEGIN`; otherwise run time.
     pub took: Span,
-    /// Its state.
+    /// The job's state.
     pub base: JobBase,
-    /// How its script ended.
+    /// Wait status of the batch script.
     pub exit_status: u32,
-    /// It is about a whole array: the lowest and the highest status of its tasks.
+    /// For mail about a whole array: the lowest and highest wait status of its tasks.
     pub of_array: Option<(u32, u32)>,
 }
 
 impl Job {
-    /// The next mark of the time limit that its user wants to hear of.
+    /// The time and mail type of the next requested time limit threshold.
     pub(crate) fn mark_next(&self) -> Option<(Time, u16)> {
         let Limit::Max(minutes) = self.time_limit else { return None };
         let end = self.time_limit_end()?;
@@ -74,13 +74,13 @@ impl Job {
 }
 
 impl Cluster {
-    /// Attempts that passed a mark of their time limit: each deserves `Command::MarkPassed`.
+    /// Attempts that passed a time limit threshold, for `Command::MarkPassed`.
     pub fn marks_passed(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.marks.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
     }
 
-    /// When the next one does.
+    /// The earliest time limit threshold of any job.
     pub fn mark_next(&self) -> Option<Time> {
         self.index.marks.first().map(|(at, _)| *at)
     }
@@ -90,22 +90,22 @@ impl Cluster {
         let due = job.and_then(Job::mark_next).filter(|(due, _)| *due <= at);
         let Some((_, mark)) = due else { return Reply::Stale };
         self.change_job(at, id, |job, _| job.marks_told |= mark);
-        self.write_letter(at, id, mark);
+        self.queue_mail(at, id, mark);
         Reply::Done
     }
 
-    /// Writes a letter if the job's user wants to hear of this.
-    pub(crate) fn write_letter(&mut self, at: Time, id: JobId, kind: u16) {
+    /// Queues mail if the job's `--mail-type` includes `kind`.
+    pub(crate) fn queue_mail(&mut self, at: Time, id: JobId, kind: u16) {
         let job = &self.jobs[&id];
         let types = job.spec.mail.types;
         let alone = job.array.is_none() || types & mail_types::ARRAY_TASKS != 0;
-        if types & kind == 0 || job.letters.len() >= LETTERS_MAX {
+        if types & kind == 0 || job.letters.len() >= MAIL_QUEUE_MAX {
             return;
         }
         let of_array = match (alone, self.statuses_of_array(job, kind)) {
             (true, _) => None,
             (false, Some(statuses)) => Some(statuses),
-            // Others of the array are to come.
+            // Another task reports for the array.
             (false, None) => return,
         };
         let took = match (kind, job.start, job.end) {
@@ -114,12 +114,11 @@ impl Cluster {
             (_, None, _) => Span(0),
         };
         let (base, exit_status) = (job.base, job.exit_status);
-        let letter = MailEvent { kind, at, took, base, exit_status, of_array };
-        self.change_job(at, id, |job, _| job.letters.push(letter));
+        let event = MailEvent { kind, at, took, base, exit_status, of_array };
+        self.change_job(at, id, |job, _| job.letters.push(event));
     }
 
-    /// The statuses of an array's tasks, if a task's news is that of the whole: the first start, the last
-    /// end.
+    /// The range of the tasks' wait statuses, if this event is the array's first start or last end.
     fn statuses_of_array(&self, job: &Job, kind: u16) -> Option<(u32, u32)> {
         let array = self.index.arrays.get(&job.array.as_ref()?.job)?;
         let records = array.records.iter().filter_map(|id| self.jobs.get(id));
@@ -133,20 +132,20 @@ impl Cluster {
         whole.then_some((low, high))
     }
 
-    /// An attempt is over, or a job that waited: what there is to tell of it.
-    pub(crate) fn tell_of_end(&mut self, at: Time, id: JobId) {
+    /// Queues the `END`, `FAIL` or `REQUEUE` mail that matches the job's state.
+    pub(crate) fn queue_end_mail(&mut self, at: Time, id: JobId) {
         let kind = match self.jobs[&id].base {
             JobBase::Pending => mail_types::REQUEUE,
             JobBase::Completed | JobBase::Cancelled => mail_types::END,
             _ => mail_types::FAIL,
         };
-        self.write_letter(at, id, kind);
+        self.queue_mail(at, id, kind);
     }
 
-    /// One letter at a time, so that they are sent in their order.
+    /// The order for a job's oldest mail; one at a time preserves their sequence.
     pub(crate) fn mail_order(&self, id: JobId) -> Option<Order> {
-        let letter = self.jobs.get(&id)?.letters.first()?;
-        Some(Order::Mail { job: id, kind: letter.kind, written: letter.at })
+        let event = self.jobs.get(&id)?.letters.first()?;
+        Some(Order::Mail { job: id, kind: event.kind, written: event.at })
     }
 
     pub(crate) fn mail_sent(
@@ -158,7 +157,7 @@ impl Cluster {
         events: &mut Events,
     ) -> Reply {
         let first = self.jobs.get(&id).and_then(|job| job.letters.first());
-        if first.is_none_or(|letter| (letter.kind, letter.at) != (kind, written)) {
+        if first.is_none_or(|event| (event.kind, event.at) != (kind, written)) {
             return Reply::Stale;
         }
         self.change_job(at, id, |job, _| job.letters.remove(0));
@@ -181,13 +180,13 @@ mod tests {
 
     fn sent(kit: &mut Kit, job: JobId, kind: u16) -> Reply {
         let at = kit.now;
-        let letter = kit.job(job).letters.first().cloned();
-        let written = letter.map_or(at, |letter| letter.at);
+        let event = kit.job(job).letters.first().cloned();
+        let written = event.map_or(at, |event| event.at);
         kit.apply(&Command::MailSent { at, job, kind, written }).reply
     }
 
     #[test]
-    fn letters_are_sent_one_after_the_other_and_a_job_stays_until_they_are() {
+    fn mail_is_sent_in_order_and_delays_the_purge() {
         let mut kit = Kit::new(1);
         let job = submits(&mut kit, mail_types::BEGIN | mail_types::END);
         kit.starts(job, &["n1"]);
@@ -199,15 +198,15 @@ mod tests {
         assert_eq!(sent(&mut kit, job, mail_types::END), Reply::Stale);
         assert_eq!(kit.cluster.purge_next(), None);
         assert_eq!(sent(&mut kit, job, mail_types::BEGIN), Reply::Done);
-        let letter = kit.job(job).letters[0].clone();
-        assert_eq!((letter.kind, letter.base), (mail_types::END, JobBase::Completed));
-        assert_eq!(letter.took, Span::secs(5));
+        let event = kit.job(job).letters[0].clone();
+        assert_eq!((event.kind, event.base), (mail_types::END, JobBase::Completed));
+        assert_eq!(event.took, Span::secs(5));
         assert_eq!(sent(&mut kit, job, mail_types::END), Reply::Done);
         assert!(kit.cluster.purge_next().is_some());
     }
 
     #[test]
-    fn marks_of_the_time_limit_are_told_once_each() {
+    fn each_time_limit_threshold_is_reported_once() {
         let mut kit = Kit::new(1);
         let job = submits(&mut kit, mail_types::TIME_50 | mail_types::TIME_90);
         kit.starts(job, &["n1"]);
@@ -219,7 +218,7 @@ mod tests {
             let passed = Command::MarkPassed { at, job, attempt };
             assert_eq!(kit.apply(&passed).reply, Reply::Done);
             assert_eq!(kit.apply(&passed).reply, Reply::Stale);
-            assert_eq!(kit.job(job).letters.last().map(|letter| letter.kind), Some(mark));
+            assert_eq!(kit.job(job).letters.last().map(|event| event.kind), Some(mark));
         }
         assert_eq!(kit.cluster.mark_next(), None);
         kit.cancels(job, ALICE);

@@ -1,9 +1,9 @@
-//! `PrologSlurmctld` and `EpilogSlurmctld`: programs of the site that a controller runs before a job
-//! begins and after it has ended.
+//! `PrologSlurmctld` and `EpilogSlurmctld`: site programs that the leader runs before and after a
+//! job.
 //!
-//! That one is due is part of the state, so that a new leader runs what its predecessor may not have
-//! finished. A job is CONFIGURING until its prolog is over and COMPLETING until its epilog is; the epilog
-//! keeps nothing of its nodes (`prep_slurmctld.c`).
+//! Outstanding runs are replicated, so a new leader repeats those its predecessor may not have
+//! finished. A job is CONFIGURING during the prolog and COMPLETING during the epilog, which does
+//! not hold its nodes (`prep_slurmctld.c`).
 
 use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use crate::cluster::apply::Events;
 use crate::job::lifecycle::Ending;
 use crate::{Cluster, EndCause, Event, Job, JobBase, JobFlags, Order, Reason, Reply};
 
-/// A program that a controller runs about a job.
+/// A program that the controller runs for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum JobProgram {
     /// `PrologSlurmctld`.
@@ -21,7 +21,7 @@ pub enum JobProgram {
     Epilog,
 }
 
-/// Which of them a site has.
+/// The configured controller programs and prolog flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramRules {
     /// `PrologSlurmctld`.
@@ -32,7 +32,7 @@ pub struct ProgramRules {
     pub node_flags: u16,
 }
 
-/// Since when programs are to be run for the current attempt of a job.
+/// The outstanding programs of a job's current attempt, with the time each became due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramsDue {
     /// `PrologSlurmctld`.
@@ -42,12 +42,12 @@ pub struct ProgramsDue {
 }
 
 impl ProgramsDue {
-    /// Whether there is any.
+    /// Whether any program is outstanding.
     pub(crate) fn any(self) -> bool {
         self.prolog.is_some() || self.epilog.is_some()
     }
 
-    /// Since when one of them is.
+    /// When `program` became due; `None` if it is not outstanding.
     pub fn since(self, program: JobProgram) -> Option<Time> {
         match program {
             JobProgram::Prolog => self.prolog,
@@ -57,7 +57,7 @@ impl ProgramsDue {
 }
 
 impl Cluster {
-    /// The programs that are to be run.
+    /// Orders for the outstanding programs.
     pub(crate) fn program_orders(&self) -> impl Iterator<Item = Order> {
         let jobs = self.index.programs.iter().map(|id| &self.jobs[id]);
         jobs.flat_map(|job| {
@@ -67,7 +67,7 @@ impl Cluster {
         })
     }
 
-    /// A program was run.
+    /// Handles the result of a program.
     pub(crate) fn program_ran(
         &mut self,
         at: Time,
@@ -95,9 +95,9 @@ impl Cluster {
         Reply::Done
     }
 
-    /// Another try where the job may be queued again; its end otherwise.
+    /// Requeues the job if allowed; otherwise cancels it.
     fn fail_prolog(&mut self, at: Time, id: JobId, events: &mut Events) {
-        if self.may_run_again(&self.jobs[&id]) {
+        if self.may_requeue(&self.jobs[&id]) {
             flurm_base::sometimes!("a job was requeued because the controller's prolog failed");
             self.requeue_attempt(at, id, Reason::None, events);
         } else {
@@ -106,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// A job begins once its nodes have booted and its prolog is over.
+    /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.
     pub(crate) fn configured(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         if !job.flags.has(JobFlags::CONFIGURING) || self.boots(job) || job.programs.prolog.is_some()
@@ -117,7 +117,7 @@ impl Cluster {
         self.change_job(at, id, |job, _| {
             job.flags.set(JobFlags::CONFIGURING, false);
             job.start = Some(at);
-            job.show_waiting(rules);
+            job.update_prolog_reason(rules);
         });
         events.push(Event::JobChanged(id));
     }

@@ -1,7 +1,7 @@
-//! Event triggers (`strigger`): programs that run because something has happened.
+//! Event triggers (`strigger`): programs that run when an event occurs.
 //!
-//! What happens to nodes is gathered for a moment, so that one run tells of all of them, and a program
-//! that sets its trigger anew misses nothing. Without triggers nothing is gathered.
+//! Node events are batched briefly, so that one run reports all of them and a program that
+//! re-registers its trigger misses none. Events are not recorded while no trigger exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::{
     Refusal, Reply,
 };
 
-/// What a trigger waits for (slurm.h, `TRIGGER_TYPE_*`).
+/// Trigger event types (slurm.h, `TRIGGER_TYPE_*`).
 pub mod trigger_events {
     /// A node is back from DOWN.
     pub const UP: u32 = 1 << 0;
@@ -26,58 +26,58 @@ pub mod trigger_events {
     pub const TIME: u32 = 1 << 3;
     /// A job's end.
     pub const FINI: u32 = 1 << 4;
-    /// The configuration changed, or a node by hand.
+    /// The configuration changed, or an operator updated a node.
     pub const RECONFIG: u32 = 1 << 5;
     /// A node has been idle for a while.
     pub const IDLE: u32 = 1 << 7;
-    /// A node takes no work and has none left.
+    /// A node is fully drained.
     pub const DRAINED: u32 = 1 << 8;
-    /// The first controller lost the lead.
+    /// The primary (first listed) controller failed or lost leadership.
     pub const PRIMARY_FAILED: u32 = 1 << 9;
-    /// The first controller works again.
+    /// The primary controller resumed operation.
     pub const PRIMARY_WORKS: u32 = 1 << 10;
-    /// The first controller leads again.
+    /// The primary controller regained leadership.
     pub const PRIMARY_LEADS: u32 = 1 << 11;
-    /// Records for accounting are lost, for lack of room.
+    /// The accounting buffer is full and records are being lost.
     pub const ACCOUNTING_FULL: u32 = 1 << 12;
-    /// Another controller than the first failed.
+    /// A backup controller failed.
     pub const BACKUP_FAILED: u32 = 1 << 13;
-    /// Another controller than the first works again.
+    /// A backup controller resumed operation.
     pub const BACKUP_WORKS: u32 = 1 << 14;
-    /// Another controller took the lead.
+    /// A backup controller became leader.
     pub const BACKUP_LEADS: u32 = 1 << 15;
     /// The accounting daemon failed.
     pub const SLURMDBD_FAILED: u32 = 1 << 16;
-    /// The accounting daemon works again.
+    /// The accounting daemon resumed operation.
     pub const SLURMDBD_WORKS: u32 = 1 << 17;
-    /// Its database failed.
+    /// The accounting database failed.
     pub const DATABASE_FAILED: u32 = 1 << 18;
-    /// Its database works again.
+    /// The accounting database resumed operation.
     pub const DATABASE_WORKS: u32 = 1 << 19;
-    /// Something went wrong with a burst buffer.
+    /// A burst buffer operation failed.
     pub const BURST_BUFFER: u32 = 1 << 20;
-    /// A node takes no more work.
+    /// A node started draining.
     pub const DRAINING: u32 = 1 << 21;
-    /// A node takes work again.
+    /// A node returned to service.
     pub const RESUME: u32 = 1 << 22;
 }
 use trigger_events as on;
 
-/// How long news is gathered before triggers are compared with it.
-const GATHERED: Span = Span::secs(5);
-/// For a program that runs with the group that its user has anyhow.
+/// How long events are batched before triggers are evaluated.
+const BATCH_WINDOW: Span = Span::secs(5);
+/// A GID that stands for the user's primary group.
 pub const OWN_GROUP: u32 = u32::MAX;
-/// Triggers that may wait.
+/// Maximum number of registered triggers.
 const TRIGGERS_MAX: usize = 1_000;
-/// Programs that may be due; further triggers wait until one has been run.
+/// Maximum outstanding program runs; at the limit, evaluation pauses.
 const RUNS_MAX: usize = 1_000;
 
-/// What a trigger watches.
+/// The resource that a trigger watches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Watched {
-    /// A job, and the nodes it has.
+    /// A job and its nodes.
     Job(JobId),
-    /// These nodes; none are named for all.
+    /// These nodes; empty means all.
     Nodes(Vec<NodeName>),
     /// The controllers.
     Controllers,
@@ -89,102 +89,104 @@ pub enum Watched {
     BurstBuffers,
 }
 
-/// A program that is to run when something happens.
+/// A program to run when an event occurs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trigger {
-    /// What it watches.
+    /// The watched resource.
     pub of: Watched,
-    /// For which of [`trigger_events`].
+    /// A mask of [`trigger_events`].
     pub events: u32,
-    /// Seconds after the event, or before it.
+    /// Seconds after the event; negative for before.
     pub offset_s: i32,
-    /// It stays after it has fired.
+    /// Whether it stays registered after firing.
     pub permanent: bool,
-    /// Who set it: the program runs as this user.
+    /// The owner, as whom the program runs.
     pub uid: u32,
-    /// Their group.
+    /// The owner's GID.
     pub gid: u32,
     /// The program, with its arguments.
     pub program: String,
 }
 
-/// What a program is told.
+/// The argument passed to a trigger's program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TriggerArgument {
-    /// A job's number.
+    /// A job ID.
     Job(JobId),
-    /// Names of nodes.
+    /// Node names.
     Nodes(Vec<NodeName>),
-    /// Slurm's word for it; an empty one is not told.
+    /// An event or reservation name; omitted if empty.
     Word(String),
 }
 
-/// A program that is due.
+/// An outstanding run of a trigger's program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriggerRun {
-    /// Its trigger's number.
+    /// The trigger ID.
     pub id: u32,
     /// Its trigger.
     pub trigger: Trigger,
-    /// What it is told.
+    /// The program's argument.
     pub told: TriggerArgument,
 }
 
-/// What is done to triggers.
+/// An operation on the triggers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TriggerAct {
-    /// One is set.
+    /// Register a trigger.
     Set(Trigger),
-    /// Those that fit are taken away.
+    /// Remove the triggers that match all given filters.
     Clear {
-        /// By whom.
+        /// The requesting user.
         by: Actor,
-        /// Its number.
+        /// Filter by trigger ID.
         id: Option<u32>,
-        /// Those of a job.
+        /// Filter by job.
         job: Option<JobId>,
-        /// Those of a user.
+        /// Filter by owner.
         uid: Option<u32>,
     },
-    /// Time has passed: some may be due.
+    /// Evaluate the triggers and fire those that are due.
     Judge,
-    /// A program was started.
+    /// The program of this run was started.
     Ran(u32),
-    /// The controller at this place of the configuration leads.
+    /// The controller at this position in the configuration is the leader.
     Leads(u32),
-    /// These controllers, by number, do not answer the leader, and all others do.
+    /// The IDs of all controllers that do not respond to the leader.
     Silent(BTreeSet<u64>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Standing {
+#[serde(rename = "Standing")]
+struct Registration {
     trigger: Trigger,
-    /// It has met its event and runs then.
+    /// Once the event has occurred: when the program runs, and its argument.
     fires: Option<(Time, TriggerArgument)>,
     /// When it fired last.
     fired: Option<Time>,
 }
 
-/// All triggers, and the news they are compared with.
+/// All triggers and the current batch of events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Triggers {
-    standing: BTreeMap<u32, Standing>,
+    standing: BTreeMap<u32, Registration>,
     last: u32,
     runs: BTreeMap<u32, TriggerRun>,
     run_last: u32,
-    /// What happened to nodes, by event.
+    /// Batched event bits by node.
     news: BTreeMap<NodeName, u32>,
-    /// What happened beside that.
+    /// Batched event bits that concern no node.
     other: u32,
-    /// Since when there is news.
+    /// When the current batch began.
     since: Option<Time>,
-    /// One has just fired, and its program may set it anew: news is gathered until then.
+    /// After a trigger fires, events are recorded until this time, since its program may
+    /// re-register it.
     until: Option<Time>,
-    /// Which controller led last.
+    /// Position of the last reported leader.
     leader: Option<u32>,
-    /// Controllers that did not answer last, once a leader has said.
+    /// The controllers last reported as not responding.
     silent: Option<BTreeSet<u64>>,
-    /// The first controller failed, and nothing was heard of it since.
+    /// The primary controller failed and has not recovered.
     primary_failed: bool,
 }
 
@@ -193,8 +195,8 @@ impl Triggers {
         !self.standing.is_empty() || self.until.is_some()
     }
 
-    /// The event that the first controller fails or works again, unless that was told already.
-    fn primary_turns(&mut self, failed: bool) -> u32 {
+    /// Records the primary's state and returns the event if it changed, or else 0.
+    fn set_primary_failed(&mut self, failed: bool) -> u32 {
         match (std::mem::replace(&mut self.primary_failed, failed), failed) {
             (false, true) => on::PRIMARY_FAILED,
             (true, false) => on::PRIMARY_WORKS,
@@ -210,7 +212,7 @@ impl Triggers {
     }
 }
 
-/// The states of a node that triggers wait for; none of a node in service.
+/// A node's state as trigger event bits; 0 for a node in service.
 pub(crate) fn node_marks(node: &Node, vacant: bool) -> u32 {
     let drained = if vacant { on::DRAINED } else { 0 };
     let drain = if node.flags.has(NodeFlags::DRAIN) { on::DRAINING | drained } else { 0 };
@@ -224,49 +226,50 @@ fn shifted(at: Time, offset_s: i32) -> Time {
 }
 
 impl Cluster {
-    /// Triggers that wait, by number.
+    /// Active triggers, ordered by ID.
     pub fn triggers(&self) -> impl Iterator<Item = (u32, &Trigger)> {
-        let waits = |standing: &Standing| standing.fires.is_none() || standing.trigger.permanent;
+        let waits =
+            |standing: &Registration| standing.fires.is_none() || standing.trigger.permanent;
         let standing = self.triggers.standing.iter().filter(move |(_, one)| waits(one));
         standing.map(|(id, one)| (*id, &one.trigger))
     }
 
-    /// A program that is due.
+    /// Looks up an outstanding program run.
     pub fn trigger_run(&self, run: u32) -> Option<&TriggerRun> {
         self.triggers.runs.get(&run)
     }
 
-    /// Whether triggers have to be told that this controller leads.
+    /// Whether [`TriggerAct::Leads`] needs to be proposed for this leader.
     pub fn triggers_miss_leader(&self, leader: u32) -> bool {
         self.triggers.is_watching() && self.triggers.leader != Some(leader)
     }
 
-    /// Whether triggers have to be told that these controllers, and no others, do not answer.
+    /// Whether [`TriggerAct::Silent`] needs to be proposed for this set of controllers.
     pub fn triggers_miss_silence(&self, silent: &BTreeSet<u64>) -> bool {
         self.triggers.is_watching() && self.triggers.silent.as_ref() != Some(silent)
     }
 
-    /// Whether anybody waits for anything: who looks for events need not otherwise.
+    /// Whether events are being recorded. If not, callers can skip detecting them.
     pub fn is_watched_by_triggers(&self) -> bool {
         self.triggers.is_watching()
     }
 
-    /// When `TriggerAct::Judge` makes the next difference.
+    /// The earliest time at which [`TriggerAct::Judge`] has an effect.
     pub fn trigger_next(&self) -> Option<Time> {
         let all = &self.triggers;
         if !all.is_watching() || all.runs.len() >= RUNS_MAX {
             return None;
         }
-        let news = all.since.map(|since| since + GATHERED);
+        let news = all.since.map(|since| since + BATCH_WINDOW);
         let due = all.standing.values().filter_map(|standing| match &standing.fires {
             Some((at, _)) => Some(*at),
-            None => self.moment_of(standing),
+            None => self.due_time(standing),
         });
         due.chain(news).chain(all.until).min()
     }
 
-    /// When the passing of time fires a trigger, or makes it pointless.
-    fn moment_of(&self, standing: &Standing) -> Option<Time> {
+    /// When a trigger fires or expires through time alone.
+    fn due_time(&self, standing: &Registration) -> Option<Time> {
         match &standing.trigger.of {
             Watched::Job(id) => {
                 let Some(job) = self.jobs.get(id) else { return Some(Time::default()) };
@@ -285,8 +288,8 @@ impl Cluster {
         }
     }
 
-    /// When a job's time is up for a trigger that waits for that: at its end too, as in Slurm.
-    fn limit_of(&self, standing: &Standing, job: &Job) -> Option<Time> {
+    /// When a `TIME` trigger fires. As in Slurm, the job's end counts as reaching its limit.
+    fn limit_of(&self, standing: &Registration, job: &Job) -> Option<Time> {
         let waits = standing.trigger.events & on::TIME != 0 && standing.fired.is_none();
         let end = match job.base {
             JobBase::Pending => None,
@@ -296,10 +299,10 @@ impl Cluster {
         end.filter(|_| waits).map(|end| shifted(end, standing.trigger.offset_s))
     }
 
-    /// Nodes that have nothing to do, each with the time when that has lasted long enough.
+    /// Idle nodes, each with the time at which it reaches the trigger's offset.
     fn idle_nodes<'a>(
         &'a self,
-        standing: &'a Standing,
+        standing: &'a Registration,
         names: &'a [NodeName],
     ) -> impl Iterator<Item = (Time, &'a NodeName)> {
         let offset = standing.trigger.offset_s.max(0);
@@ -311,12 +314,12 @@ impl Cluster {
         })
     }
 
-    pub(crate) fn of_triggers(&mut self, at: Time, act: &TriggerAct) -> Outcome {
+    pub(crate) fn act_on_triggers(&mut self, at: Time, act: &TriggerAct) -> Outcome {
         let watched = self.triggers.is_watching();
         let outcome = match act {
             TriggerAct::Set(trigger) => self.set_trigger(trigger),
             TriggerAct::Clear { by, id, job, uid } => self.clear_triggers(*by, *id, *job, *uid),
-            TriggerAct::Judge => Ok(self.judge_triggers(at)),
+            TriggerAct::Judge => Ok(self.evaluate_triggers(at)),
             TriggerAct::Ran(run) => match self.triggers.runs.remove(run) {
                 Some(_) => Ok(Reply::Done),
                 None => Ok(Reply::Stale),
@@ -325,7 +328,7 @@ impl Cluster {
             TriggerAct::Silent(silent) => Ok(self.note_silent(at, silent)),
         };
         if watched != self.triggers.is_watching() {
-            // What controllers did while nobody watched is no news to the next who does.
+            // Controller changes that occur while no trigger exists must not fire later triggers.
             let all = &mut self.triggers;
             (all.leader, all.silent, all.primary_failed) = (None, None, false);
             self.index.node_marks = self.all_node_marks();
@@ -356,7 +359,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::TryAgain));
         }
         all.last += 1;
-        let standing = Standing { trigger: trigger.clone(), fires: None, fired: None };
+        let standing = Registration { trigger: trigger.clone(), fires: None, fired: None };
         all.standing.insert(all.last, standing);
         Ok(Reply::Done)
     }
@@ -368,7 +371,7 @@ impl Cluster {
         job: Option<JobId>,
         uid: Option<u32>,
     ) -> Outcome {
-        let fits = |(number, standing): &(&u32, &Standing)| {
+        let fits = |(number, standing): &(&u32, &Registration)| {
             let of_job = job.is_none_or(|job| standing.trigger.of == Watched::Job(job));
             let of_user = uid.is_none_or(|uid| standing.trigger.uid == uid);
             id.is_none_or(|id| **number == id) && of_job && of_user
@@ -392,8 +395,8 @@ impl Cluster {
         let event = match (all.leader.replace(leader), leader) {
             (None, _) => return Reply::Done,
             (Some(last), now) if last == now => return Reply::Stale,
-            (Some(0), _) => on::BACKUP_LEADS | all.primary_turns(true),
-            (Some(_), 0) => on::PRIMARY_LEADS | all.primary_turns(false),
+            (Some(0), _) => on::BACKUP_LEADS | all.set_primary_failed(true),
+            (Some(_), 0) => on::PRIMARY_LEADS | all.set_primary_failed(false),
             (Some(_), _) => on::BACKUP_LEADS,
         };
         all.note(at, event);
@@ -409,7 +412,7 @@ impl Cluster {
         for id in before.symmetric_difference(silent).filter(|id| present.contains(id)) {
             let fails = silent.contains(id);
             event |= match (present.first() == Some(id), fails) {
-                (true, _) => all.primary_turns(fails),
+                (true, _) => all.set_primary_failed(fails),
                 (false, true) => on::BACKUP_FAILED,
                 (false, false) => on::BACKUP_WORKS,
             };
@@ -418,17 +421,17 @@ impl Cluster {
         Reply::Done
     }
 
-    /// The configuration changed, or a node by hand.
+    /// Records a reconfiguration or a node update.
     pub(crate) fn note_reconfiguration(&mut self, at: Time) {
         self.triggers.note(at, on::RECONFIG);
     }
 
-    /// Something went wrong with a job's burst buffer.
+    /// Records a burst buffer failure.
     pub(crate) fn note_burst_failure(&mut self, at: Time) {
         self.triggers.note(at, on::BURST_BUFFER);
     }
 
-    /// What triggers wait for of nodes, where anybody does.
+    /// The non-zero event bits of all nodes; empty unless events are being recorded.
     pub(crate) fn all_node_marks(&self) -> BTreeMap<NodeName, u32> {
         let nodes = self.nodes.iter().filter(|_| self.triggers.is_watching());
         let marks =
@@ -436,7 +439,7 @@ impl Cluster {
         marks.filter(|(_, marks)| *marks != 0).collect()
     }
 
-    /// Gathers what has just happened to nodes.
+    /// Adds the node state changes of one command to the batch.
     pub(crate) fn note_nodes(&mut self, events: &[Event]) {
         if !self.triggers.is_watching() {
             return;
@@ -460,25 +463,25 @@ impl Cluster {
         }
     }
 
-    fn judge_triggers(&mut self, at: Time) -> Reply {
+    fn evaluate_triggers(&mut self, at: Time) -> Reply {
         if self.trigger_next().is_none_or(|next| at < next) {
             return Reply::Stale;
         }
-        let gathered = self.triggers.since.is_some_and(|since| since + GATHERED <= at);
+        let gathered = self.triggers.since.is_some_and(|since| since + BATCH_WINDOW <= at);
         let ids: Vec<u32> = self.triggers.standing.keys().copied().collect();
         for id in ids {
             let standing = &self.triggers.standing[&id];
-            let due = standing.fires.clone().or_else(|| self.met(standing, gathered, at));
+            let due = standing.fires.clone().or_else(|| self.match_event(standing, gathered, at));
             let over = match standing.trigger.of {
                 Watched::Job(job) => self.jobs.get(&job).is_none_or(Job::is_finished),
                 _ => false,
             };
-            let later = self.moment_of(standing).is_some_and(|moment| at < moment);
+            let later = self.due_time(standing).is_some_and(|moment| at < moment);
             match due {
                 Some((when, told)) if when <= at => self.fire(at, id, told, over),
                 Some(due) => {
                     let standing = self.triggers.standing.get_mut(&id);
-                    standing.expect("it was just read").fires = Some(due);
+                    standing.expect("looked up above").fires = Some(due);
                 }
                 None if over && !later => _ = self.triggers.standing.remove(&id),
                 None => {}
@@ -492,10 +495,10 @@ impl Cluster {
         Reply::Done
     }
 
-    /// When a trigger that has met its event runs its program, and what that is told.
-    fn met(
+    /// If a trigger's event has occurred: when its program runs, and the argument.
+    fn match_event(
         &self,
-        standing: &Standing,
+        standing: &Registration,
         gathered: bool,
         at: Time,
     ) -> Option<(Time, TriggerArgument)> {
@@ -539,25 +542,25 @@ impl Cluster {
                 (other != 0).then(|| (at, TriggerArgument::Word(String::new())))
             }
             Watched::Controllers | Watched::Slurmdbd | Watched::Database => {
-                (other != 0).then(|| (after, TriggerArgument::Word(word(other).into())))
+                (other != 0).then(|| (after, TriggerArgument::Word(event_name(other).into())))
             }
         }
     }
 
     fn fire(&mut self, at: Time, id: u32, told: TriggerArgument, over: bool) {
         let all = &mut self.triggers;
-        let standing = all.standing.get_mut(&id).expect("callers fire triggers that they found");
+        let standing = all.standing.get_mut(&id).expect("the trigger to fire exists");
         let trigger = standing.trigger.clone();
         (standing.fires, standing.fired) = (None, Some(at));
         if !trigger.permanent || over {
             all.standing.remove(&id);
         }
-        all.until = Some(at + GATHERED);
+        all.until = Some(at + BATCH_WINDOW);
         all.run_last = all.run_last.wrapping_add(1);
         all.runs.insert(all.run_last, TriggerRun { id, trigger, told });
     }
 
-    /// A program of the site's own is due; without one nothing is.
+    /// Queues a site program to run as `SlurmUser`, unless it is empty or the queue is full.
     pub(crate) fn run_for_slurm_user(&mut self, program: String, told: TriggerArgument) {
         if program.is_empty() || self.triggers.runs.len() >= RUNS_MAX {
             return;
@@ -576,14 +579,14 @@ impl Cluster {
         all.runs.insert(all.run_last, TriggerRun { id: 0, trigger, told });
     }
 
-    /// Programs to run.
+    /// Orders for the outstanding program runs.
     pub(crate) fn trigger_orders(&self) -> impl Iterator<Item = Order> {
         self.triggers.runs.keys().map(|run| Order::Trigger { run: *run })
     }
 }
 
-/// Slurm's word for what happened to a controller: the first of several.
-fn word(events: u32) -> &'static str {
+/// Slurm's name of the first controller event in `events`.
+fn event_name(events: u32) -> &'static str {
     match events {
         events if events & on::PRIMARY_FAILED != 0 => "primary_slurmctld_failure",
         events if events & on::PRIMARY_WORKS != 0 => "primary_slurmctld_resumed_operation",
@@ -610,8 +613,8 @@ mod tests {
         Trigger { of, events, offset_s, permanent: false, uid: 1000, gid: 1000, program }
     }
 
-    /// Lets the leader do what is due, as long as something is, and gives what programs are told.
-    fn told(kit: &mut Kit) -> Vec<TriggerArgument> {
+    /// Evaluates triggers until none is due and returns the arguments of the programs run.
+    fn run_due(kit: &mut Kit) -> Vec<TriggerArgument> {
         for _ in 0..10 {
             if kit.cluster.trigger_next().is_none_or(|next| kit.now < next) {
                 break;
@@ -630,26 +633,26 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_went_down_together_are_told_of_together_and_once() {
+    fn node_failures_are_batched_and_reported_once() {
         let mut kit = Kit::new(3);
         let down = on_event(Watched::Nodes(Vec::new()), on::DOWN, 0);
         assert_eq!(acts(&mut kit, TriggerAct::Set(down.clone())), Reply::Done);
         let again = acts(&mut kit, TriggerAct::Set(down.clone()));
         assert_eq!(again, Reply::Refused(Refusal::from(Errno::TriggerDup)));
-        kit.falls_silent("n1");
+        kit.times_out("n1");
         kit.passes(1);
         kit.operator("n3", NodeStateChange::Down);
-        assert_eq!(told(&mut kit), []);
+        assert_eq!(run_due(&mut kit), []);
         kit.passes(5);
-        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1"), name("n3")])]);
-        // A program that sets its trigger anew hears of what happened meanwhile.
-        kit.falls_silent("n2");
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Nodes(vec![name("n1"), name("n3")])]);
+        // A program that re-registers its trigger sees the events in between.
+        kit.times_out("n2");
         kit.passes(1);
         assert_eq!(acts(&mut kit, TriggerAct::Set(down)), Reply::Done);
         kit.passes(5);
-        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n2")])]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Nodes(vec![name("n2")])]);
         kit.passes(5);
-        assert_eq!(told(&mut kit), []);
+        assert_eq!(run_due(&mut kit), []);
         assert_eq!(kit.cluster.trigger_next(), None);
     }
 
@@ -662,16 +665,16 @@ mod tests {
         acts(&mut kit, TriggerAct::Set(on_event(n1(), on::RESUME, 60)));
         kit.operator("n1", NodeStateChange::Drain);
         kit.passes(6);
-        assert_eq!(told(&mut kit), []);
+        assert_eq!(run_due(&mut kit), []);
         kit.ends(job, "n1", 0);
         kit.epilog(job, "n1");
         kit.passes(6);
-        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
         kit.operator("n1", NodeStateChange::Resume);
         kit.passes(6);
-        assert_eq!(told(&mut kit), [], "a minute later");
+        assert_eq!(run_due(&mut kit), [], "a minute later");
         kit.passes(60);
-        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
     }
 
     #[test]
@@ -684,14 +687,14 @@ mod tests {
                 Trigger { permanent: true, ..on_event(Watched::Job(job), events, offset) };
             assert_eq!(acts(&mut kit, TriggerAct::Set(trigger)), Reply::Done);
         }
-        assert_eq!(told(&mut kit), []);
+        assert_eq!(run_due(&mut kit), []);
         kit.passes(49 * 60);
-        assert_eq!(told(&mut kit), []);
+        assert_eq!(run_due(&mut kit), []);
         kit.passes(60);
-        assert_eq!(told(&mut kit), [TriggerArgument::Job(job)], "ten minutes before its limit");
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Job(job)], "ten minutes before its limit");
         kit.ends(job, "n1", 0);
         kit.epilog(job, "n1");
-        assert_eq!(told(&mut kit), [TriggerArgument::Job(job)]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Job(job)]);
         assert_eq!(kit.cluster.triggers().count(), 0);
         let late = acts(&mut kit, TriggerAct::Set(on_event(Watched::Job(job), on::FINI, 0)));
         assert_eq!(late, Reply::Refused(Refusal::from(Errno::AlreadyDone)));
@@ -709,12 +712,12 @@ mod tests {
         assert!(!kit.cluster.triggers_miss_leader(0));
         acts(&mut kit, TriggerAct::Leads(2));
         kit.passes(6);
-        let word = TriggerArgument::Word("backup_slurmctld_assumed_control".into());
-        assert_eq!(told(&mut kit), [word]);
+        let event_name = TriggerArgument::Word("backup_slurmctld_assumed_control".into());
+        assert_eq!(run_due(&mut kit), [event_name]);
         kit.passes(600);
-        assert_eq!(told(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Nodes(vec![name("n1")])]);
         kit.passes(600);
-        assert_eq!(told(&mut kit), [], "once for each time it is idle");
+        assert_eq!(run_due(&mut kit), [], "once for each time it is idle");
     }
 
     #[test]
@@ -730,27 +733,27 @@ mod tests {
         config.settings.controllers = vec![controller(4, false), controller(5, false)];
         config.settings.controllers.push(controller(6, true));
         kit.configure(config);
-        let hears = |kit: &mut Kit, silent: &[u64]| {
+        let report = |kit: &mut Kit, silent: &[u64]| {
             let silent = silent.iter().copied().collect();
             assert!(kit.cluster.triggers_miss_silence(&silent));
             acts(kit, TriggerAct::Silent(silent));
             kit.passes(6);
-            told(kit)
+            run_due(kit)
         };
         let events = on::BACKUP_FAILED | on::BACKUP_WORKS | on::PRIMARY_FAILED | on::PRIMARY_WORKS;
         let trigger = on_event(Watched::Controllers, events, 0);
         acts(&mut kit, TriggerAct::Set(Trigger { permanent: true, ..trigger }));
-        let word = |word: &str| [TriggerArgument::Word(word.into())];
-        assert_eq!(hears(&mut kit, &[6]), [], "what was so before is no news");
-        assert_eq!(hears(&mut kit, &[5]), word("backup_slurmctld_failure"));
-        assert_eq!(hears(&mut kit, &[]), word("backup_slurmctld_resumed_operation"));
-        // The first one loses the lead and is found to be silent: that is one failure.
+        let event_name = |event_name: &str| [TriggerArgument::Word(event_name.into())];
+        assert_eq!(report(&mut kit, &[6]), [], "the first report is the baseline");
+        assert_eq!(report(&mut kit, &[5]), event_name("backup_slurmctld_failure"));
+        assert_eq!(report(&mut kit, &[]), event_name("backup_slurmctld_resumed_operation"));
+        // Losing leadership and then not responding counts as one failure of the primary.
         acts(&mut kit, TriggerAct::Leads(0));
         acts(&mut kit, TriggerAct::Leads(1));
         kit.passes(6);
-        assert_eq!(told(&mut kit), word("primary_slurmctld_failure"));
-        assert_eq!(hears(&mut kit, &[4]), []);
-        assert_eq!(hears(&mut kit, &[6]), word("primary_slurmctld_resumed_operation"));
+        assert_eq!(run_due(&mut kit), event_name("primary_slurmctld_failure"));
+        assert_eq!(report(&mut kit, &[4]), []);
+        assert_eq!(report(&mut kit, &[6]), event_name("primary_slurmctld_resumed_operation"));
     }
 
     #[test]
@@ -761,7 +764,7 @@ mod tests {
         acts(&mut kit, TriggerAct::Set(on_event(Watched::BurstBuffers, on::BURST_BUFFER, 0)));
         kit.cluster.note_burst_failure(kit.now);
         kit.passes(6);
-        assert_eq!(told(&mut kit), [TriggerArgument::Word(String::new())]);
+        assert_eq!(run_due(&mut kit), [TriggerArgument::Word(String::new())]);
         assert_eq!(kit.cluster.triggers().count(), 1);
     }
 

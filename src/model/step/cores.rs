@@ -1,14 +1,13 @@
-//! Cores of steps: their own part of what the job has on a node.
+//! Core selection for steps, within the job's cores.
 
 use crate::resources::cores::Spread;
 use crate::{
     CoreMap, Errno, JobSteps, NodeAllocation, NodeName, Refusal, StepPart, StepSpec, step_flags,
 };
 
-/// Gives the parts of a step their cores; `shares` are the parts' own, in their order. Steps do not
-/// share a core, but for those that overlap or have more tasks than CPUs (source:
-/// `_pick_step_cores`).
-pub(crate) fn give(
+/// Assigns cores to a step's `parts`; `shares` holds the job's allocation on the same nodes, in the
+/// same order. Steps share cores only with `--overlap` or `--overcommit` (`_pick_step_cores`).
+pub(crate) fn assign(
     spec: &StepSpec,
     steps: &JobSteps,
     shares: &[&NodeAllocation],

@@ -1,23 +1,23 @@
-//! Generic resources of steps: their own part of what the job has, or all of it.
+//! GRES selection for steps, within the job's GRES.
 
 use crate::{
     Errno, GresHeld, GresRequest, GresUses, JobSteps, NodeAllocation, Refusal, StepPart, StepSpec,
     held_of, is_shared_gres, step_flags,
 };
 
-/// Whether a node of the job has what each node of the step needs: now, and once no other step runs.
+/// Whether a node meets the step's per-node GRES needs: currently, and with no other step running.
 pub(crate) fn on_node(spec: &StepSpec, steps: &JobSteps, share: &NodeAllocation) -> (bool, bool) {
     if spec.gres.is_empty() {
         return (true, true);
     }
     let used = taken(spec, steps, share);
-    let least = |wish: &GresRequest| wish.on_node(1).max(u64::from(wish.per_job > 0));
-    let now = spec.gres.iter().all(|wish| free(share, &used, wish) >= least(wish));
-    let ever = spec.gres.iter().all(|wish| held_of(&share.gres, wish) >= least(wish));
+    let least = |request: &GresRequest| request.on_node(1).max(u64::from(request.per_job > 0));
+    let now = spec.gres.iter().all(|request| free(share, &used, request) >= least(request));
+    let ever = spec.gres.iter().all(|request| held_of(&share.gres, request) >= least(request));
     (now, ever)
 }
 
-/// What other steps have of a node, as far as it keeps this one from having it.
+/// The GRES that other steps hold on a node; empty with `--overlap`.
 fn taken(spec: &StepSpec, steps: &JobSteps, share: &NodeAllocation) -> GresUses {
     match spec.has(step_flags::OVERLAP) {
         true => GresUses::new(),
@@ -25,14 +25,15 @@ fn taken(spec: &StepSpec, steps: &JobSteps, share: &NodeAllocation) -> GresUses 
     }
 }
 
-fn free(share: &NodeAllocation, used: &GresUses, wish: &GresRequest) -> u64 {
-    let like = used.iter().filter(|((name, kind), _)| wish.is_met_by(name, kind.as_deref()));
+fn free(share: &NodeAllocation, used: &GresUses, request: &GresRequest) -> u64 {
+    let like = used.iter().filter(|((name, kind), _)| request.is_met_by(name, kind.as_deref()));
     let used = like.map(|(_, used)| used.count).fold(0, u64::saturating_add);
-    held_of(&share.gres, wish).saturating_sub(used)
+    held_of(&share.gres, request).saturating_sub(used)
 }
 
-/// Gives the parts of a step their generic resources; `shares` are the parts' own, in their order.
-pub(crate) fn give(
+/// Assigns GRES to a step's `parts`; `shares` holds the job's allocation on the same nodes, in the
+/// same order.
+pub(crate) fn assign(
     spec: &StepSpec,
     steps: &JobSteps,
     shares: &[&NodeAllocation],
@@ -44,52 +45,57 @@ pub(crate) fn give(
         }
         return Ok(());
     }
-    for wish in &spec.gres {
-        give_one(spec, steps, shares, parts, wish)?;
+    for request in &spec.gres {
+        assign_one(spec, steps, shares, parts, request)?;
     }
     Ok(())
 }
 
-fn give_one(
+fn assign_one(
     spec: &StepSpec,
     steps: &JobSteps,
     shares: &[&NodeAllocation],
     parts: &mut [StepPart],
-    wish: &GresRequest,
+    request: &GresRequest,
 ) -> Result<(), Refusal> {
-    let mut left = wish.per_job;
+    let mut left = request.per_job;
     let count = parts.len();
     let mut could_have = 0_u64;
     for (at, (part, share)) in parts.iter_mut().zip(shares).enumerate() {
         let used = taken(spec, steps, share);
-        let free = free(share, &used, wish);
-        could_have = could_have.saturating_add(held_of(&share.gres, wish));
+        let free = free(share, &used, request);
+        could_have = could_have.saturating_add(held_of(&share.gres, request));
         let tasks = u32::try_from(part.tasks.len()).unwrap_or(u32::MAX);
-        let needed = wish.on_node(tasks);
-        // Each node after this one gets one at least, as in Slurm.
+        let needed = request.on_node(tasks);
+        // Leave at least one for each remaining node, as in Slurm.
         let later = u64::try_from(count - at - 1).unwrap_or(u64::MAX);
         let more = left.saturating_sub(later).min(free);
-        // Who names something and no number has all that its job has of it there.
-        let amount = if wish.names_no_number() { free } else { needed.max(more) };
+        // A request without a count gets all of the job's free units on the node.
+        let amount = if request.names_no_number() { free } else { needed.max(more) };
         if amount > free {
-            let ever = held_of(&share.gres, wish) >= amount;
+            let ever = held_of(&share.gres, request) >= amount;
             return Err(if ever { Errno::NodesBusy } else { Errno::InvalidGres }.into());
         }
         left = left.saturating_sub(amount);
-        part.gres.extend(hold(share, &used, wish, amount));
+        part.gres.extend(select_devices(share, &used, request, amount));
     }
     match left {
         0 => Ok(()),
-        _ if could_have >= wish.per_job => Err(Errno::NodesBusy.into()),
+        _ if could_have >= request.per_job => Err(Errno::NodesBusy.into()),
         _ => Err(Errno::InvalidGres.into()),
     }
 }
 
-/// So many of what the job has on a node, lowest device numbers first.
-fn hold(share: &NodeAllocation, used: &GresUses, wish: &GresRequest, count: u64) -> Vec<GresHeld> {
+/// Selects `count` units of the job's GRES on a node, lowest device index first.
+fn select_devices(
+    share: &NodeAllocation,
+    used: &GresUses,
+    request: &GresRequest,
+    count: u64,
+) -> Vec<GresHeld> {
     let mut left = count;
     let mut held = Vec::new();
-    let like = share.gres.iter().filter(|of| wish.is_met_by(&of.name, of.kind.as_deref()));
+    let like = share.gres.iter().filter(|of| request.is_met_by(&of.name, of.kind.as_deref()));
     for of in like {
         let used = used.get(&(of.name.clone(), of.kind.clone()));
         let count = of.count.saturating_sub(used.map_or(0, |used| used.count)).min(left);
@@ -97,7 +103,7 @@ fn hold(share: &NodeAllocation, used: &GresUses, wish: &GresRequest, count: u64)
             continue;
         }
         left -= count;
-        // Of a device that is shared there is some as long as there are some in all.
+        // A shared device stays available as long as units remain.
         let is_shared = is_shared_gres(&of.name);
         let is_free = |one: &&u32| used.is_none_or(|used| !used.devices.contains_key(*one));
         let free = of.devices.iter().filter(|one| is_shared || is_free(one));
@@ -150,8 +156,9 @@ mod tests {
     }
 
     fn wanting(per_job: u64, per_node: u64) -> StepSpec {
-        let wish = GresRequest { name: "gpu".into(), per_job, per_node, ..GresRequest::default() };
-        StepSpec { gres: vec![wish], ..StepSpec::default() }
+        let request =
+            GresRequest { name: "gpu".into(), per_job, per_node, ..GresRequest::default() };
+        StepSpec { gres: vec![request], ..StepSpec::default() }
     }
 
     fn beside(part: StepPart) -> JobSteps {
@@ -176,40 +183,40 @@ mod tests {
     fn a_step_that_asks_for_nothing_has_all() {
         let n1 = share("n1", &[0, 1]);
         let mut parts = [part("n1")];
-        give(&StepSpec::default(), &JobSteps::default(), &[&n1], &mut parts).unwrap();
+        assign(&StepSpec::default(), &JobSteps::default(), &[&n1], &mut parts).unwrap();
         assert_eq!(parts[0].gres, n1.gres);
     }
 
     #[test]
-    fn a_step_that_names_something_without_a_number_has_all_of_it() {
+    fn a_request_without_a_count_gets_all_units() {
         let n1 = share("n1", &[0, 1]);
         let mut parts = [part("n1")];
-        give(&wanting(0, 0), &JobSteps::default(), &[&n1], &mut parts).unwrap();
+        assign(&wanting(0, 0), &JobSteps::default(), &[&n1], &mut parts).unwrap();
         assert_eq!(parts[0].gres, n1.gres);
         let other = GresRequest { name: "shard".into(), per_node: 0, ..GresRequest::default() };
         let spec = StepSpec { gres: vec![other], ..StepSpec::default() };
         let mut parts = [part("n1")];
-        give(&spec, &JobSteps::default(), &[&n1], &mut parts).unwrap();
+        assign(&spec, &JobSteps::default(), &[&n1], &mut parts).unwrap();
         assert_eq!(parts[0].gres, []);
     }
 
     #[test]
-    fn steps_take_turns_at_devices() {
+    fn steps_do_not_share_devices() {
         let n1 = share("n1", &[2, 3]);
         let mut parts = [part("n1")];
-        give(&wanting(0, 1), &JobSteps::default(), &[&n1], &mut parts).unwrap();
+        assign(&wanting(0, 1), &JobSteps::default(), &[&n1], &mut parts).unwrap();
         assert_eq!(parts[0].gres[0].devices, [2]);
         let steps = beside(parts[0].clone());
         let mut more = [part("n1")];
-        give(&wanting(0, 1), &steps, &[&n1], &mut more).unwrap();
+        assign(&wanting(0, 1), &steps, &[&n1], &mut more).unwrap();
         assert_eq!(more[0].gres[0].devices, [3]);
-        let busy = give(&wanting(0, 2), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
+        let busy = assign(&wanting(0, 2), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
         assert_eq!(busy.errno, Errno::NodesBusy);
-        let never = give(&wanting(0, 3), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
+        let never = assign(&wanting(0, 3), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
         assert_eq!(never.errno, Errno::InvalidGres);
         assert_eq!(on_node(&wanting(0, 2), &steps, &n1), (false, true));
         let overlapping = StepSpec { flags: step_flags::OVERLAP, ..wanting(0, 2) };
-        give(&overlapping, &steps, &[&n1], &mut [part("n1")]).unwrap();
+        assign(&overlapping, &steps, &[&n1], &mut [part("n1")]).unwrap();
     }
 
     #[test]
@@ -217,7 +224,7 @@ mod tests {
         let (n1, n2) = (share("n1", &[0, 1, 2, 3]), share("n2", &[0, 1]));
         let counts = |total: u64| {
             let mut parts = [part("n1"), part("n2")];
-            let gave = give(&wanting(total, 0), &JobSteps::default(), &[&n1, &n2], &mut parts);
+            let gave = assign(&wanting(total, 0), &JobSteps::default(), &[&n1, &n2], &mut parts);
             gave.map(|()| parts.map(|part| part.gres[0].count))
         };
         assert_eq!(counts(3), Ok([2, 1]));

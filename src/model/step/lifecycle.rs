@@ -1,4 +1,4 @@
-//! The life of allocations and steps: made, signalled, ended node by node, over.
+//! Lifecycle of allocations and steps: creation, signals, time limits and completion.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use crate::{
     Step, StepPart, StepSpec,
 };
 
-/// Steps that a job may ever have (`MaxStepCount`'s default).
+/// Default `MaxStepCount`: steps over a job's lifetime.
 pub(crate) const STEPS_MAX: u32 = 40_000;
-/// Tasks that a step may have on a node (`MaxTasksPerNode`'s default).
+/// Default `MaxTasksPerNode`.
 const TASKS_PER_NODE_MAX: u32 = 512;
-/// Steps of a job that may run at once.
+/// Maximum concurrent steps per job.
 pub(crate) const STEPS_RUNNING_MAX: usize = 10_000;
-/// The largest number a user may give a step: Slurm's special steps lie above.
+/// The largest regular step ID; Slurm's special IDs are higher.
 const STEP_NUMBER_MAX: u32 = 0x7fff_ffff;
 
 impl Cluster {
@@ -33,12 +33,12 @@ impl Cluster {
         self.steps.get(&job)
     }
 
-    /// A step of a job's present attempt.
+    /// Looks up a step of a job's current attempt.
     pub fn step(&self, job: JobId, number: u32) -> Option<&Step> {
         self.steps.get(&job)?.running.get(&number)
     }
 
-    /// Steps whose time limit has passed: each deserves `Command::StepTimeLimitReached`.
+    /// Steps past their time limit, for `Command::StepTimeLimitReached`.
     pub fn step_limits_reached(&self, now: Time) -> Vec<(JobId, AttemptId, u32)> {
         let due = self.index.step_limits.iter().take_while(|(at, _)| *at <= now);
         let of_job = |(_, id): &(Time, JobId)| {
@@ -55,11 +55,11 @@ impl Cluster {
         self.index.step_limits.first().map(|(at, _)| *at)
     }
 
-    /// What clients and nodes are to be told about steps and allocations.
+    /// Orders for a job's undelivered allocation notices and step signals.
     pub(crate) fn step_orders(&self, id: JobId) -> Vec<Order> {
         let Some(steps) = self.steps.get(&id) else { return Vec::new() };
         let attempt = steps.attempt;
-        // One piece of news at a time, so that they arrive in order.
+        // One notice at a time, so that they arrive in order.
         let news = steps.news.first();
         let news = news.map(|news| Order::Tell { job: id, attempt, news: *news });
         let of_step = |step: &Step| {
@@ -78,7 +78,7 @@ impl Cluster {
         news.into_iter().chain(steps.running.values().flat_map(of_step)).collect()
     }
 
-    /// Changes a job's steps with the indexes kept in step; an entry that holds nothing goes.
+    /// Mutates a job's steps and updates the indexes. An entry left empty is removed.
     pub(crate) fn change_steps<R>(
         &mut self,
         at: Time,
@@ -86,10 +86,10 @@ impl Cluster {
         change: impl FnOnce(&mut JobSteps) -> R,
     ) -> R {
         let mut steps = self.steps.remove(&id).unwrap_or_default();
-        self.index.place_steps(id, &steps, false);
+        self.index.update_steps(id, &steps, false);
         let result = change(&mut steps);
         if !steps.is_empty() {
-            self.index.place_steps(id, &steps, true);
+            self.index.update_steps(id, &steps, true);
             self.steps.insert(id, steps);
         }
         self.updated.jobs = self.updated.jobs.max(at);
@@ -115,7 +115,7 @@ impl Cluster {
         Ok(reply)
     }
 
-    /// A job got its nodes: its steps begin anew, and a client that waits is to hear it.
+    /// On job start: binds the steps to the attempt and notifies a waiting client.
     pub(crate) fn begin_steps(&mut self, at: Time, id: JobId) {
         let (submit, attempt) = (self.jobs[&id].submit, self.jobs[&id].attempt);
         if !self.steps.contains_key(&id) {
@@ -130,7 +130,7 @@ impl Cluster {
         });
     }
 
-    /// An attempt ends: nothing of its steps is waited for, and its client is to hear it.
+    /// On the end of an attempt: drops step signals and time limits, and notifies the client.
     pub(crate) fn end_steps(&mut self, at: Time, id: JobId) {
         if !self.steps.contains_key(&id) {
             return;
@@ -148,8 +148,8 @@ impl Cluster {
         });
     }
 
-    /// Nothing is left of an attempt on any node.
-    pub(crate) fn forget_steps(&mut self, at: Time, id: JobId) {
+    /// Clears the steps once the attempt is cleaned up on all nodes.
+    pub(crate) fn clear_steps(&mut self, at: Time, id: JobId) {
         if !self.steps.contains_key(&id) {
             return;
         }
@@ -162,7 +162,7 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn news_told(
+    pub(crate) fn notice_delivered(
         &mut self,
         at: Time,
         id: JobId,
@@ -183,7 +183,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// The client of an allocation has said nothing for too long (`InactiveLimit`).
+    /// Ends an allocation whose client has not responded for `InactiveLimit`.
     pub(crate) fn client_silent(
         &mut self,
         at: Time,
@@ -200,7 +200,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// The client of an allocation gives it back.
+    /// Handles a client's release of its allocation.
     pub(crate) fn allocation_over(
         &mut self,
         at: Time,
@@ -249,12 +249,12 @@ impl Cluster {
             return Ok(Reply::StepCreated { job: id, step: step.number });
         }
         let most = self.settings.steps_max.unwrap_or(STEPS_MAX);
-        let number = number_of(steps, spec, self.step_number_next(job), most)?;
+        let number = new_step_id(steps, spec, self.step_number_next(job), most)?;
         let spec = &*sized(job, steps, spec, |name| self.is_node_up(name))?;
         let (parts, cpus_per_task) = self.place_step(job, steps, spec)?;
         let most = self.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
         if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
-            let text = format!("a node has {most} tasks of a step at most");
+            let text = format!("the step exceeds MaxTasksPerNode ({most})");
             return Err(Refusal::new(Errno::BadTaskCount, text));
         }
         let ports = self.ports_for(id, spec, &parts)?;
@@ -285,7 +285,7 @@ impl Cluster {
         Ok(Reply::StepCreated { job: id, step: number })
     }
 
-    /// Whether a step that was refused because others had its CPUs would find room now.
+    /// Whether a step that was refused because resources were busy would fit.
     pub fn has_room_for_step(&self, id: JobId, spec: &StepSpec) -> bool {
         let running = |job: &&Job| job.base == JobBase::Running;
         let Some(job) = self.jobs.get(&id).filter(running) else { return false };
@@ -315,7 +315,7 @@ impl Cluster {
         place(job, steps, spec, |name| self.is_node_up(name), cores)
     }
 
-    /// A node's part of a step ended.
+    /// Handles the completion of a step on a range of its nodes.
     pub(crate) fn step_part_ended(
         &mut self,
         at: Time,
@@ -337,7 +337,7 @@ impl Cluster {
             return Reply::Stale;
         }
         let highest = self.change_steps(at, id, |steps| {
-            let step = steps.running.get_mut(&number).expect("it was found just now");
+            let step = steps.running.get_mut(&number).expect("looked up above");
             step.parts[first..=last].iter_mut().for_each(|part| part.ended = true);
             step.status = worse(step.status, status);
             let over = step.parts.iter().all(|part| part.ended);
@@ -354,8 +354,8 @@ impl Cluster {
         Reply::Done
     }
 
-    /// Parts on nodes that hold nothing of the job any more are over.
-    pub(crate) fn settle_steps(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// Completes steps on the nodes that the job has freed.
+    pub(crate) fn complete_freed_steps(&mut self, at: Time, id: JobId, events: &mut Events) {
         let Some(steps) = self.steps.get(&id) else { return };
         let attempt = steps.attempt;
         let allocation = self.jobs[&id].allocation.as_ref();
@@ -393,7 +393,7 @@ impl Cluster {
             return Err(Refusal::new(Errno::TransitionStateNoUpdate, text));
         }
         self.change_steps(at, id, |steps| {
-            let step = steps.running.get_mut(&number).expect("it was found just now");
+            let step = steps.running.get_mut(&number).expect("looked up above");
             push_signal(step, at, signal, flags);
         });
         events.push(Event::StepChanged(id, number));
@@ -415,13 +415,13 @@ impl Cluster {
         }
         let at = self.updated.jobs;
         self.change_steps(at, id, |steps| {
-            let step = steps.running.get_mut(&number).expect("it was found just now");
+            let step = steps.running.get_mut(&number).expect("looked up above");
             step.signals.retain(|request| request.sequence != sequence);
         });
         Reply::Done
     }
 
-    /// Another time limit for a step, or for all steps that run (`update_step` in step_mgr.c).
+    /// Sets the time limit of one step or of all running steps (`update_step` in step_mgr.c).
     pub(crate) fn update_step(
         &mut self,
         at: Time,
@@ -439,7 +439,7 @@ impl Cluster {
         }
         for number in chosen {
             self.change_steps(at, id, |steps| {
-                let step = steps.running.get_mut(&number).expect("it was found just now");
+                let step = steps.running.get_mut(&number).expect("looked up above");
                 Arc::make_mut(&mut step.spec).time_limit = Some(limit);
             });
             events.push(Event::StepChanged(id, number));
@@ -463,7 +463,7 @@ impl Cluster {
         }
         flurm_base::sometimes!("a step ran out of time");
         self.change_steps(at, id, |steps| {
-            let step = steps.running.get_mut(&number).expect("it was found just now");
+            let step = steps.running.get_mut(&number).expect("looked up above");
             step.timed_out = true;
             step.signals.clear();
             push_signal(step, at, SIG_TIME_LIMIT, 0);
@@ -472,19 +472,19 @@ impl Cluster {
         Reply::Done
     }
 
-    /// What must be true of steps.
+    /// Checks the invariants of a job's steps.
     pub(crate) fn check_steps(&self, id: JobId, steps: &JobSteps) -> Result<(), String> {
-        let job = self.jobs.get(&id).ok_or("steps of no job")?;
+        let job = self.jobs.get(&id).ok_or("steps exist without a job record")?;
         let shares = job.allocation.iter().flat_map(|all| all.all());
         let open: BTreeSet<&NodeName> =
             shares.clone().filter(|share| share.is_open()).map(|share| &share.node).collect();
         for step in steps.running.values() {
             let strays = step.parts.iter().filter(|part| !part.ended);
             if strays.clone().any(|part| !open.contains(&part.node)) {
-                return Err(format!("step {} runs where its job has nothing", step.number));
+                return Err(format!("step {} runs outside the job's allocation", step.number));
             }
             if step.parts.iter().all(|part| part.ended) {
-                return Err(format!("step {} is over and still there", step.number));
+                return Err(format!("step {} completed but was not removed", step.number));
             }
         }
         for share in shares {
@@ -497,8 +497,8 @@ impl Cluster {
     }
 }
 
-/// The number of a new step.
-fn number_of(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<u32, Refusal> {
+/// Chooses and validates the ID of a new step.
+fn new_step_id(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<u32, Refusal> {
     if steps.running.len() >= STEPS_RUNNING_MAX || next >= most {
         return Err(Refusal::from(Errno::StepLimit));
     }
@@ -518,7 +518,7 @@ fn number_of(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<
     Ok(number)
 }
 
-/// An interactive step has one task on the job's first node and counts for nothing.
+/// Places an interactive step: one task on the job's first node, consuming no resources.
 fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let mut held = shares.filter(|share| share.state == crate::NodeAllocationState::Held);
@@ -538,7 +538,7 @@ fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
     Ok((vec![part], 1))
 }
 
-/// Ends a step gently, and says why (slurm_protocol_defs.h).
+/// Slurm's pseudo-signal for graceful termination at the time limit (slurm_protocol_defs.h).
 const SIG_TIME_LIMIT: u16 = 996;
 
 fn push_signal(step: &mut Step, at: Time, signal: u16, flags: u16) {
@@ -547,7 +547,7 @@ fn push_signal(step: &mut Step, at: Time, signal: u16, flags: u16) {
     step.signals.push(SignalRequest { sequence, signal, flags, at });
 }
 
-/// Of two statuses the one that a step is known by: Slurm keeps the largest.
+/// Combines two wait statuses; Slurm keeps the larger.
 fn worse(one: u32, other: u32) -> u32 {
     one.max(other)
 }

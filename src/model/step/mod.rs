@@ -1,7 +1,7 @@
-//! Steps: the parts of a job that srun launches, and the client that waits for an allocation.
+//! Job steps, and the srun or salloc client of an allocation.
 //!
-//! They are filed beside the jobs, by job. A step holds CPUs and memory of its job's shares until
-//! every node it runs on has said that its part ended.
+//! Both are stored by job ID, outside the job record. A step holds CPUs and memory of the job's
+//! allocation on each node until that node reports its completion.
 
 pub(crate) mod cores;
 pub(crate) mod gres;
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Limit, Memory, NodeName, SignalRequest};
 
-/// Slurm's number of an interactive step (slurm.h, `SLURM_INTERACTIVE_STEP`).
+/// The step ID of an interactive step (slurm.h, `SLURM_INTERACTIVE_STEP`).
 pub const INTERACTIVE_STEP: u32 = 0xffff_fffa;
 
 /// Bits of [`StepSpec::flags`] (slurm.h, `SSF_*`).
@@ -36,7 +36,7 @@ pub mod step_flags {
     pub const INTERACTIVE: u32 = 1 << 4;
     /// All of the job's memory, uncounted.
     pub const MEM_ZERO: u32 = 1 << 5;
-    /// Neither waits for other steps nor makes them wait.
+    /// May share resources with other steps.
     pub const OVERLAP: u32 = 1 << 6;
 }
 
@@ -45,43 +45,43 @@ pub mod step_flags {
 pub struct AllocClient {
     /// Its host: a name or an address.
     pub host: String,
-    /// Where it waits for the allocation; 0 for nowhere.
+    /// Port for the allocation response; 0 if none.
     pub allocation_port: u16,
-    /// Where it hears of what becomes of the job; 0 for nowhere.
+    /// Port for job notifications; 0 if none.
     pub message_port: u16,
-    /// The protocol number of its release.
+    /// Its Slurm protocol version.
     pub release: u16,
 }
 
-/// What the client of an allocation is to hear.
+/// A notification for the client of an allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AllocationNotice {
-    /// The job has its nodes.
+    /// The allocation was granted.
     Allocated,
-    /// The job is over.
+    /// The job ended.
     Over,
 }
 
-/// What srun asks of a step.
+/// A step request from srun.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepSpec {
-    /// The number it shall have; `None` takes the next.
+    /// The requested step ID; `None` uses the next.
     pub number: Option<u32>,
-    /// Nodes, at least; `None` asks for all of the job's.
+    /// Minimum nodes; `None` means all of the job's.
     pub nodes_min: Option<u32>,
-    /// Nodes, at most; 0 for as many as the job has.
+    /// Maximum nodes; 0 means all of the job's.
     pub nodes_max: u32,
-    /// Nodes that must be among them.
+    /// `--nodelist`.
     pub nodes_required: Vec<NodeName>,
     /// One entry for each task, in the tasks' order, with `--distribution=arbitrary`.
     pub nodes_of_tasks: Vec<NodeName>,
-    /// Nodes that must not be among them.
+    /// `--exclude`.
     pub nodes_excluded: Vec<NodeName>,
-    /// The job's first nodes to leave out.
+    /// `--relative`: how many of the job's first nodes to skip.
     pub relative: Option<u16>,
-    /// CPUs; 0 for no matter how many. Without a number of tasks, those of each.
+    /// Total CPUs, or CPUs per task if `tasks` is 0. Zero means unspecified.
     pub cpus: u32,
-    /// Tasks; 0 for as many as there are CPUs for.
+    /// Task count; 0 derives it from the available CPUs.
     pub tasks: u32,
     /// Memory.
     pub memory: Option<Memory>,
@@ -89,27 +89,27 @@ pub struct StepSpec {
     pub flags: u32,
     /// Slurm's encoding of `--distribution`.
     pub distribution: u32,
-    /// Tasks of a plane.
+    /// Block size of `--distribution=plane`.
     pub plane_size: u16,
-    /// Minutes it may run.
+    /// Time limit in minutes.
     pub time_limit: Option<Limit>,
-    /// Its name; empty takes the job's.
+    /// Step name; empty uses the job's.
     pub name: String,
     /// Its srun's host.
     pub host: Option<String>,
     /// Where its srun listens.
     pub port: u16,
-    /// Its srun's process.
+    /// The PID of its srun.
     pub srun_pid: u32,
     /// The command line.
     pub submit_line: Option<String>,
-    /// Working directory, where the client tells.
+    /// Working directory, if the client sends it.
     pub work_dir: Option<String>,
-    /// Input, output and error files, where the client tells.
+    /// Input, output and error files, if the client sends them.
     pub std_streams: [Option<String>; 3],
-    /// Protocol number of its srun's release.
+    /// The Slurm protocol version of its srun.
     pub client_release: u16,
-    /// Generic resources; without any it shares all that its job has.
+    /// GRES requests; if empty, the step shares all of the job's GRES.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres: Vec<crate::GresRequest>,
     /// `--network`, as it was written.
@@ -118,18 +118,18 @@ pub struct StepSpec {
     /// `--container`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub container: Option<String>,
-    /// `--resv-ports`; `None` for as many as it needs, where there are any.
+    /// `--resv-ports`; `None` reserves the default count if `MpiParams` has ports.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub ports: Option<u16>,
-    /// What it asks of generic resources, as it was written.
+    /// The TRES options as written.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub asked: AskedTres,
-    /// Which component of a heterogeneous step it is, in a job of one kind.
+    /// Component index of a heterogeneous step within a non-heterogeneous job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub component: Option<u32>,
 }
 
-/// What a step asks of generic resources, as listings show it.
+/// A step's TRES options as written, for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskedTres {
     /// `--cpus-per-gpu`.
@@ -157,27 +157,27 @@ impl StepSpec {
     }
 }
 
-/// A step's part on one node.
+/// A step's resources and tasks on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepPart {
     /// The node.
     pub node: NodeName,
     /// CPUs its tasks may use.
     pub cpus: u32,
-    /// CPUs that other steps cannot have meanwhile.
+    /// CPUs unavailable to other steps.
     pub cpus_counted: u32,
-    /// Memory that other steps cannot have meanwhile, MB.
+    /// Memory unavailable to other steps, in MB.
     pub memory_counted_mb: u64,
-    /// Memory it may use, MB; 0 for as much as the job.
+    /// Memory limit in MB; 0 uses the job's.
     pub memory_mb: u64,
-    /// Its tasks, numbered within the step.
+    /// IDs of its tasks within the step.
     pub tasks: Vec<u32>,
-    /// Whether the node has said that nothing is left of it.
+    /// Whether the node has reported completion.
     pub ended: bool,
     /// Generic resources that it may use.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres: Vec<crate::GresHeld>,
-    /// Whether other steps cannot have those meanwhile.
+    /// Whether those GRES are unavailable to other steps.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub gres_counted: bool,
     /// Which of its job's cores it may use.
@@ -188,36 +188,36 @@ pub struct StepPart {
 /// A step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its number within the job.
+    /// Step ID.
     pub number: u32,
-    /// What was asked for.
+    /// The request.
     pub spec: Arc<StepSpec>,
-    /// Ties repetitions of the request together.
+    /// Idempotency key that deduplicates retries.
     pub key: Option<RequestKey>,
-    /// When it was made.
+    /// Creation time.
     pub start: Time,
     /// CPUs of each task.
     pub cpus_per_task: u16,
     /// Its parts, in the nodes' order. Never empty.
     pub parts: Vec<StepPart>,
-    /// Highest status that an ended part reported, as `wait` gives it.
+    /// Highest wait status reported so far.
     pub status: u32,
-    /// It passed its time limit, and its nodes were told to end it.
+    /// Termination was ordered, so the time limit no longer applies.
     pub timed_out: bool,
-    /// Signals its nodes are still to be told of.
+    /// Signals not yet delivered.
     pub signals: Vec<SignalRequest>,
-    /// Next signal's number.
+    /// Sequence number of the next signal.
     pub signal_next: u32,
-    /// How long its job was suspended since it was made, until it last went on.
+    /// Total time suspended, up to the last resume.
     #[serde(deserialize_with = "crate::codec::since::<6, _, _>")]
     pub paused: Span,
-    /// Ports that it has to itself on its nodes.
+    /// Ports reserved on its nodes.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub ports: Vec<u16>,
 }
 
 impl Step {
-    /// Whether it is the step of an interactive shell, which counts for nothing.
+    /// Whether it is the interactive step, which consumes no resources.
     pub const fn is_interactive(&self) -> bool {
         self.number == INTERACTIVE_STEP
     }
@@ -232,7 +232,7 @@ impl Step {
         }
     }
 
-    /// Nodes that have not said that their part ended.
+    /// Nodes that have not reported completion.
     pub fn nodes_open(&self) -> Vec<NodeName> {
         let open = self.parts.iter().filter(|part| !part.ended);
         open.map(|part| part.node.clone()).collect()
@@ -244,18 +244,18 @@ impl Step {
     }
 }
 
-/// The steps of a job, and the client that its allocation is for.
+/// A job's steps and allocation client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSteps {
     /// The attempt that the steps belong to.
     pub attempt: AttemptId,
     /// The client of an allocation.
     pub client: Option<AllocClient>,
-    /// What the client is still to hear, in order.
+    /// Undelivered notices for the client, oldest first.
     pub news: Vec<AllocationNotice>,
-    /// The next step's number.
+    /// The next step ID.
     pub next: u32,
-    /// Steps that run, or whose nodes still clean up.
+    /// Running and completing steps by ID.
     pub running: BTreeMap<u32, Step>,
     /// Since when the job is suspended.
     #[serde(deserialize_with = "crate::codec::since::<6, _, _>")]
@@ -276,12 +276,12 @@ impl Default for JobSteps {
 }
 
 impl JobSteps {
-    /// Whether somebody has to be told something.
+    /// Whether any notice or signal is undelivered.
     pub(crate) fn has_orders(&self) -> bool {
         !self.news.is_empty() || self.running.values().any(|step| !step.signals.is_empty())
     }
 
-    /// Whether there is nothing to remember.
+    /// Whether the entry holds no state and can be removed.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self { attempt: self.attempt, ..Self::default() }
     }
@@ -292,7 +292,7 @@ impl JobSteps {
         self.running.values().filter_map(Step::time_limit_end).min().filter(|_| !stopped)
     }
 
-    /// CPUs and memory that steps take of a node.
+    /// CPUs and memory (MB) that steps hold on a node.
     pub fn used_on(&self, node: &NodeName) -> (u32, u64) {
         let parts = self.running.values().flat_map(|step| &step.parts);
         let parts = parts.filter(|part| !part.ended && part.node == *node);
@@ -302,7 +302,7 @@ impl JobSteps {
         })
     }
 
-    /// Cores that steps take of a node.
+    /// Cores that steps hold on a node.
     pub fn cores_on(&self, node: &NodeName) -> BitSet {
         let parts = self.running.values().flat_map(|step| &step.parts);
         let open = parts.filter(|part| !part.ended && part.cpus_counted > 0 && part.node == *node);
@@ -311,7 +311,7 @@ impl JobSteps {
         cores
     }
 
-    /// Generic resources that steps take of a node.
+    /// GRES that steps hold on a node.
     pub(crate) fn gres_on(&self, node: &NodeName) -> crate::GresUses {
         let mut uses = crate::GresUses::new();
         let parts = self.running.values().flat_map(|step| &step.parts);
@@ -322,7 +322,7 @@ impl JobSteps {
         uses
     }
 
-    /// Whether a step runs on a node, idle or not.
+    /// Whether a non-interactive step runs on a node.
     pub(crate) fn is_busy(&self, node: &NodeName) -> bool {
         let steps = self.running.values().filter(|step| !step.is_interactive());
         steps.flat_map(|step| &step.parts).any(|part| !part.ended && part.node == *node)

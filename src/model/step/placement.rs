@@ -1,7 +1,6 @@
-//! Where a step runs: nodes of its job, and tasks on them.
+//! Step placement: node selection within the job, and task distribution.
 //!
-//! Follows `step_mgr.c` and `slurm_step_layout.c`: what is free for the step on each node, which of
-//! the nodes it takes, and how tasks spread over them.
+//! Follows `step_mgr.c` and `slurm_step_layout.c`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +13,7 @@ use crate::{
     StepPart, StepSpec,
 };
 
-/// Part of a distribution that says how tasks spread over nodes (slurm.h, `SLURM_DIST_NODEMASK`).
+/// Mask for the node level of a distribution (slurm.h, `SLURM_DIST_NODEMASK`).
 const DIST_NODE: u32 = 0xf00f;
 const DIST_BASE: u32 = 0xffff;
 const DIST_CYCLIC: u32 = 1;
@@ -26,7 +25,7 @@ const DIST_PACK_NODES: u32 = 0x80_0000;
 /// Tasks a node may have (`MaxTasksPerNode`).
 const TASKS_PER_NODE_MAX: u32 = 512;
 
-/// A node of the job as the step finds it.
+/// One of the job's nodes, with the CPUs available to the step.
 struct Candidate<'a> {
     share: &'a NodeAllocation,
     /// CPUs the step could have now.
@@ -36,8 +35,7 @@ struct Candidate<'a> {
     idle: bool,
 }
 
-/// The step with its number of tasks: where it gives none, as many as its nodes have CPUs for
-/// (`_set_max_num_tasks`).
+/// Fills in a missing task count with as many tasks as fit (`_set_max_num_tasks`).
 pub(crate) fn sized<'s>(
     job: &Job,
     steps: &JobSteps,
@@ -70,7 +68,7 @@ pub(crate) fn sized<'s>(
     Ok(Cow::Owned(StepSpec { tasks, cpus, ..spec.clone() }))
 }
 
-/// A step's parts, its CPUs a task, or why it cannot have any.
+/// Places a step and returns its per-node parts and CPUs per task.
 pub(crate) fn place(
     job: &Job,
     steps: &JobSteps,
@@ -99,12 +97,12 @@ pub(crate) fn place(
     let parts = picked.iter().zip(tasks).map(|(at, tasks)| part(spec, at, tasks, cpus_per_task));
     let mut parts: Vec<StepPart> = parts.collect();
     let picked: Vec<&NodeAllocation> = picked.iter().map(|at| at.share).collect();
-    crate::step::gres::give(spec, steps, &picked, &mut parts)?;
-    crate::step::cores::give(spec, steps, &picked, &mut parts, cores)?;
+    crate::step::gres::assign(spec, steps, &picked, &mut parts)?;
+    crate::step::cores::assign(spec, steps, &picked, &mut parts, cores)?;
     Ok((parts, u16::try_from(cpus_per_task).unwrap_or(u16::MAX)))
 }
 
-/// What srun multiplied; 0 where tasks share CPUs.
+/// Recovers the CPUs per task from srun's total; 0 if tasks share CPUs.
 fn cpus_per_task(spec: &StepSpec, held: &[&NodeAllocation]) -> u32 {
     let cpus = if spec.has(step_flags::OVERCOMMIT) { 0 } else { spec.cpus };
     if cpus == 0 || !cpus.is_multiple_of(spec.tasks) {
@@ -205,7 +203,7 @@ fn pick<'c, 'a>(
     Ok(picked)
 }
 
-/// A node cannot ever do what every node has to.
+/// The refusal when a needed node can never satisfy the per-node request.
 fn impossible(spec: &StepSpec) -> Refusal {
     match spec.memory {
         _ if !spec.gres.is_empty() => Errno::InvalidGres.into(),
@@ -214,7 +212,7 @@ fn impossible(spec: &StepSpec) -> Refusal {
     }
 }
 
-/// The nodes that were named.
+/// Selects the nodes of `--nodelist`.
 fn required<'c, 'a>(
     spec: &StepSpec,
     held: &[&NodeAllocation],
@@ -235,13 +233,13 @@ fn required<'c, 'a>(
     if wanted > most {
         return Err(Errno::RequestedNodeConfigUnavailable.into());
     }
-    // More named than wanted: these are what is chosen from.
+    // If more nodes are listed than needed, the list is the pool to choose from.
     let cut = spec.nodes_min.filter(|least| wanted > *least && *least > 0);
     let keep = cut.filter(|_| spec.nodes_of_tasks.is_empty()).map_or(found.len(), |n| n as usize);
     Ok(found.into_iter().take(keep).collect())
 }
 
-/// Takes nodes until there are `least`: idle ones where they suffice.
+/// Adds nodes until there are `least`, preferring idle ones.
 fn fill<'c, 'a>(
     spec: &StepSpec,
     picked: &mut Vec<&'c Candidate<'a>>,
@@ -293,7 +291,7 @@ fn add_for_cpus<'c, 'a>(
     }
 }
 
-/// The tasks of each picked node, numbered within the step.
+/// Distributes the task IDs over the picked nodes.
 fn spread(
     spec: &StepSpec,
     picked: &[&Candidate<'_>],
@@ -318,8 +316,9 @@ fn spread(
     }
 }
 
-/// As many tasks a node as in turns, but one after the other. With `pack`: one a node, then each node
-/// full, then whatever is left in turns (`_task_layout_block`).
+/// Block distribution: the counts of [`cyclic`], with consecutive task IDs. With `pack`, each node
+/// gets one task, then nodes are filled in order and any excess goes round-robin
+/// (`_task_layout_block`).
 fn block(spec: &StepSpec, room: &[u32]) -> Vec<Vec<u32>> {
     let packs = spec.distribution & DIST_PACK_NODES != 0;
     let mut counts: Vec<u32> = match packs {
@@ -345,7 +344,7 @@ fn block(spec: &StepSpec, room: &[u32]) -> Vec<Vec<u32>> {
     counts.iter().map(take).collect()
 }
 
-/// One task a node in turns, leaving out full nodes while others have room.
+/// Cyclic distribution: round-robin, skipping full nodes while others have capacity.
 fn cyclic(tasks: u32, room: &[u32]) -> Vec<Vec<u32>> {
     let mut lists: Vec<Vec<u32>> = vec![Vec::new(); room.len()];
     let total: u32 = room.iter().fold(0, |sum, room| sum.saturating_add(*room));
@@ -369,7 +368,7 @@ fn plane(tasks: u32, size: u32, nodes: usize) -> Vec<Vec<u32>> {
     lists
 }
 
-/// Each task where its entry says.
+/// Arbitrary distribution: each task goes to its listed node.
 fn arbitrary(spec: &StepSpec, picked: &[&Candidate<'_>]) -> Result<Vec<Vec<u32>>, Refusal> {
     let mut lists: Vec<Vec<u32>> = vec![Vec::new(); picked.len()];
     if spec.nodes_of_tasks.len() != spec.tasks as usize {

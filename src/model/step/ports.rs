@@ -1,5 +1,4 @@
-//! Ports that steps have for themselves on their nodes (slurm.conf(5), `MpiParams`; srun(1),
-//! `--resv-ports`).
+//! Port reservation for steps (slurm.conf(5), `MpiParams`; srun(1), `--resv-ports`).
 
 use std::collections::BTreeSet;
 
@@ -8,8 +7,8 @@ use flurm_base::JobId;
 use crate::{Cluster, Errno, Refusal, StepPart, StepSpec};
 
 impl Cluster {
-    /// Ports for a step: as many as it asks for, or one more than it has tasks on any node. None of them is
-    /// another step's on the same nodes. Source: `resv_port_alloc`.
+    /// Reserves ports that no other step uses on the same nodes. The default count is the highest
+    /// per-node task count plus one (`resv_port_alloc`).
     pub(crate) fn ports_for(
         &self,
         job: JobId,
@@ -29,7 +28,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::PortsInvalid));
         }
         let taken = self.ports_taken(parts);
-        // A port rests before somebody else has it: each job begins elsewhere.
+        // Each job starts at a different offset, so that a port is not reused immediately.
         let begin = job.0 as usize % all;
         let ports = (first..=last).cycle().skip(begin).take(all);
         let mut free: Vec<u16> = ports.filter(|port| !taken.contains(port)).take(count).collect();

@@ -1,4 +1,4 @@
-//! Allocations and steps: where steps go, how they wait for each other, and how they end.
+//! Tests of allocations and of step placement and completion.
 
 use flurm_base::{JobId, RequestKey, Span, steps};
 
@@ -69,7 +69,7 @@ fn ends(kit: &mut Kit, job: JobId, step: u32, part: u32, status: u32) -> Reply {
 }
 
 #[test]
-fn tasks_fill_nodes_in_blocks_or_go_round() {
+fn tasks_follow_the_distribution() {
     let mut kit = Kit::new(2);
     let job = allocation(&mut kit, &["n1", "n2"]);
     let step = creates(&mut kit, job, wants(2, 4, step_flags::OVERLAP)).unwrap();
@@ -172,22 +172,22 @@ fn nodes_named_or_left_out_are_respected() {
 }
 
 #[test]
-fn steps_die_with_their_job_and_its_client_hears_of_it() {
+fn job_end_removes_steps_and_notifies_the_client() {
     let mut kit = Kit::new(1);
     let job = allocation(&mut kit, &["n1"]);
     let attempt = kit.attempt(job);
     creates(&mut kit, job, wants(1, 1, WHOLE)).unwrap();
-    assert_eq!(kit.orders(), [format!("tell {job} Allocated")]);
+    assert_eq!(kit.orders(), [format!("notify {job} Allocated")]);
     let at = kit.now;
-    let told = |news| Command::NewsTold { at, job, attempt, news };
-    assert_eq!(kit.apply(&told(AllocationNotice::Allocated)).reply, Reply::Done);
-    assert_eq!(kit.apply(&told(AllocationNotice::Allocated)).reply, Reply::Stale);
+    let delivered = |news| Command::NewsTold { at, job, attempt, news };
+    assert_eq!(kit.apply(&delivered(AllocationNotice::Allocated)).reply, Reply::Done);
+    assert_eq!(kit.apply(&delivered(AllocationNotice::Allocated)).reply, Reply::Stale);
     kit.cancels(job, ROOT);
-    let orders = [format!("terminate {job} n1 Killed"), format!("tell {job} Over")];
+    let orders = [format!("terminate {job} n1 Killed"), format!("notify {job} Over")];
     assert_eq!(kit.orders(), orders);
     kit.epilog(job, "n1");
     assert!(kit.cluster.step(job, 0).is_none(), "a step outlived its job");
-    assert_eq!(kit.apply(&told(AllocationNotice::Over)).reply, Reply::Done);
+    assert_eq!(kit.apply(&delivered(AllocationNotice::Over)).reply, Reply::Done);
     assert_eq!(kit.cluster.steps_of(job), None);
 }
 
@@ -231,7 +231,7 @@ fn a_step_past_its_time_limit_is_ended_once() {
 }
 
 #[test]
-fn a_step_without_a_number_of_tasks_has_as_many_as_there_are_cpus_for() {
+fn task_count_defaults_to_the_available_cpus() {
     let mut kit = Kit::new(2);
     let job = allocation(&mut kit, &["n1", "n2"]);
     let each = |cpus, nodes| StepSpec { cpus, tasks: 0, ..wants(nodes, 0, 0) };

@@ -2,11 +2,11 @@
 
 use crate::Reason;
 
-/// Reasons by resource: CPUs, memory, nodes, billing units, devices, licences, others.
+/// Reasons by TRES: CPU, memory, node, billing, GRES, license, other.
 pub(crate) type Row = [Reason; 7];
 
 /// Reasons by the kind of limit.
-pub(crate) struct Words {
+pub(crate) struct ReasonTable {
     pub(crate) grp: Row,
     pub(crate) grp_mins: Row,
     pub(crate) grp_run_mins: Row,
@@ -18,8 +18,8 @@ pub(crate) struct Words {
     pub(crate) least: Row,
 }
 
-/// Of associations.
-pub(crate) const ASSOC: Words = Words {
+/// Reasons for association limits.
+pub(crate) const ASSOC: ReasonTable = ReasonTable {
     grp: [
         Reason::AssocGrpCpu,
         Reason::AssocGrpMemory,
@@ -74,13 +74,13 @@ pub(crate) const ASSOC: Words = Words {
         Reason::AssocMaxLicenseMinutesPerJob,
         Reason::AssocMaxOtherMinutesPerJob,
     ],
-    // Only a quality of service has these.
+    // These limits exist only for a QOS.
     per_user: [Reason::AssocMaxOtherPerJob; 7],
     per_account: [Reason::AssocMaxOtherPerJob; 7],
     least: [Reason::AssocMaxOtherPerJob; 7],
 };
-/// Of qualities of service.
-pub(crate) const QOS: Words = Words {
+/// Reasons for QOS limits.
+pub(crate) const QOS: ReasonTable = ReasonTable {
     grp: [
         Reason::QosGrpCpu,
         Reason::QosGrpMemory,
@@ -165,7 +165,7 @@ pub(crate) const QOS: Words = Words {
 };
 
 /// The reason for one resource of a row.
-pub(crate) fn word(row: &Row, resource: &str) -> Reason {
+pub(crate) fn reason_for(row: &Row, resource: &str) -> Reason {
     match resource {
         "cpu" => row[0],
         "mem" => row[1],

@@ -1,4 +1,4 @@
-//! Limits: which one speaks, and with which word.
+//! Tests of limit precedence and pending reasons.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use flurm_base::JobId;
 use crate::test_support::{ALICE, Kit, config, spec};
 use crate::{Accounting, Amounts, Command, Errno, JobSpec, Limit, LimitUsage, Reason, enforce};
 
-/// Alice in accounts `a` and `a/b`, with these options of `a`, of `b`, and of the service `q`.
+/// Alice in accounts `a` and `a/b`, with the given options for `a`, `b` and QOS `q`.
 fn limited(of_a: &str, of_b: &str, of_q: &str) -> Kit {
     limited_with(enforce::LIMITS, of_a, of_b, of_q)
 }
@@ -44,22 +44,21 @@ fn runs(kit: &mut Kit, account: &str, qos: Option<&str>) -> JobId {
     job
 }
 
-/// What keeps a job of so many CPUs and minutes back.
+/// The limit, if any, that blocks a job with these CPUs and time limit.
 fn refuses(kit: &Kit, account: &str, qos: Option<&str>, cpus: u32, limit: Limit) -> Option<Reason> {
     let spec = asks(account, Some(qos.unwrap_or("normal")), cpus);
-    let refuses = |ledger: &LimitUsage<'_>| {
-        ledger.refuses(&spec, &"main".into(), Amounts::asked(&spec), limit)
-    };
+    let refuses =
+        |usage: &LimitUsage<'_>| usage.refuses(&spec, &"main".into(), Amounts::asked(&spec), limit);
     let reason = refuses(&LimitUsage::new(&kit.cluster, kit.now));
     let apart = LimitUsage::apart(&kit.cluster, kit.now);
-    assert_eq!(apart.as_ref().and_then(refuses), reason, "a copy of the rules knows as much");
+    assert_eq!(apart.as_ref().and_then(refuses), reason, "the owned copy disagrees");
     reason
 }
 
 const TEN: Limit = Limit::Max(10);
 
 #[test]
-fn nothing_holds_where_limits_are_not_enforced() {
+fn limits_are_ignored_unless_enforced() {
     let kit = limited_with(enforce::ASSOCIATIONS, "MaxTRESPerJob=cpu=1", "", "");
     assert_eq!(refuses(&kit, "a", None, 9, Limit::Unlimited), None);
 }
@@ -85,19 +84,19 @@ fn the_nearest_limit_of_a_job_counts() {
 }
 
 #[test]
-fn a_service_speaks_before_the_account() {
+fn qos_limits_override_association_limits() {
     let mut kit =
         limited("MaxJobs=1:MaxTRESPerJob=cpu=1", "", "MaxJobsPerUser=2:MaxTRESPerJob=cpu=8");
     runs(&mut kit, "a", Some("q"));
     assert_eq!(refuses(&kit, "a", None, 1, TEN), Some(Reason::AssocMaxJobs));
-    assert_eq!(refuses(&kit, "a", Some("q"), 8, TEN), None, "the service allows more");
+    assert_eq!(refuses(&kit, "a", Some("q"), 8, TEN), None, "the QOS allows more");
     assert_eq!(refuses(&kit, "a", Some("q"), 9, TEN), Some(Reason::QosMaxCpuPerJob));
     runs(&mut kit, "a", Some("q"));
     assert_eq!(refuses(&kit, "a", Some("q"), 1, TEN), Some(Reason::QosMaxJobsPerUser));
 }
 
 #[test]
-fn minutes_of_resources_are_limited_by_job_running_and_for_good() {
+fn tres_minute_limits_are_enforced() {
     let mut kit = limited("MaxTRESMinsPerJob=cpu=50", "GrpTRESRunMins=cpu=80", "");
     assert_eq!(refuses(&kit, "a", None, 6, TEN), Some(Reason::AssocMaxCpuMinutesPerJob));
     assert_eq!(refuses(&kit, "b", None, 5, TEN), None);
@@ -129,7 +128,7 @@ fn too_many_submissions_are_refused() {
     assert_eq!(submit("b", None), Err(Errno::AccountingPolicy));
 }
 
-/// Devices of a node each, and licences.
+/// A job that requests per-node GRES and licenses.
 fn asks_for(account: &str, gres: &str, licenses: &str) -> JobSpec {
     let mut spec = asks(account, Some("q"), 1);
     spec.requests.tres_per_node = (!gres.is_empty()).then(|| gres.to_owned());
@@ -144,10 +143,10 @@ fn devices_and_licences_are_limited_too() {
         "",
         "MaxTRESPerUser='gres/gpu=4,gres/gpu:A100=1':MinTRESPerJob=gres/gpu=1",
     );
-    let ledger = LimitUsage::new(&kit.cluster, kit.now);
+    let usage = LimitUsage::new(&kit.cluster, kit.now);
     let refuses = |gres: &str, licenses: &str| {
         let spec = asks_for("a", gres, licenses);
-        ledger.refuses(&spec, &"main".into(), Amounts::asked(&spec), TEN)
+        usage.refuses(&spec, &"main".into(), Amounts::asked(&spec), TEN)
     };
     assert_eq!(refuses("gres:gpu:2", "matlab:2"), None);
     assert_eq!(refuses("gres:gpu:5", ""), Some(Reason::QosMaxGresPerUser));
@@ -165,8 +164,8 @@ fn a_node_that_a_group_shares_counts_once() {
     let refuses = |nodes: &[&str]| {
         let places = nodes.iter().map(|name| (*name).into()).collect();
         let amounts = Amounts { cpus: 1, nodes: nodes.len() as u64, places, ..Amounts::default() };
-        let ledger = LimitUsage::new(&kit.cluster, kit.now);
-        ledger.refuses(&spec, &"main".into(), amounts, TEN)
+        let usage = LimitUsage::new(&kit.cluster, kit.now);
+        usage.refuses(&spec, &"main".into(), amounts, TEN)
     };
     assert_eq!(refuses(&["n1"]), None);
     assert_eq!(refuses(&["n2"]), Some(Reason::AssocGrpNode));
@@ -174,7 +173,7 @@ fn a_node_that_a_group_shares_counts_once() {
 }
 
 #[test]
-fn use_of_a_service_is_limited_for_good() {
+fn qos_usage_limits_count_finished_jobs() {
     let mut kit = limited("", "", "GrpTRESMins=cpu=20:GrpWall=30");
     assert_eq!(refuses(&kit, "a", Some("q"), 1, TEN), None);
     let job = runs(&mut kit, "a", Some("q"));
@@ -183,7 +182,7 @@ fn use_of_a_service_is_limited_for_good() {
     kit.ends(job, "n1", 0);
     kit.epilog(job, "n1");
     assert_eq!(refuses(&kit, "b", Some("q"), 1, TEN), Some(Reason::QosGrpCpuMinutes));
-    assert_eq!(refuses(&kit, "b", None, 1, TEN), None, "another service has used nothing");
+    assert_eq!(refuses(&kit, "b", None, 1, TEN), None, "another QOS has no usage");
     let mut kit = limited("", "", "GrpWall=30");
     runs(&mut kit, "a", Some("q"));
     kit.passes(31 * 60);
@@ -191,14 +190,14 @@ fn use_of_a_service_is_limited_for_good() {
 }
 
 #[test]
-fn a_service_refuses_at_once_what_could_never_start() {
+fn deny_on_limit_refuses_at_submission() {
     let mut kit = limited("MaxTRESPerJob=cpu=3", "", "Flags=DenyOnLimit:MaxTRESPerJob=cpu=4");
     let mut submit = |account: &str, qos: &str, cpus: u32| {
         let reply = kit.submit_with(None, ALICE, asks(account, Some(qos), cpus));
         reply.map(drop).map_err(|refusal| (refusal.errno, refusal.text))
     };
-    assert_eq!(submit("a", "q", 4), Ok(()), "the service speaks first");
+    assert_eq!(submit("a", "q", 4), Ok(()), "the QOS limit takes precedence");
     let refused = (Errno::AccountingPolicy, Reason::QosMaxCpuPerJob.text().to_owned());
     assert_eq!(submit("a", "q", 5), Err(refused));
-    assert_eq!(submit("a", "normal", 5), Ok(()), "it waits");
+    assert_eq!(submit("a", "normal", 5), Ok(()), "accepted without DenyOnLimit");
 }

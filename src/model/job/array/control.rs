@@ -1,8 +1,7 @@
-//! What people do to tasks of an array, one by one or all at once.
+//! Updating, requeueing, signalling and suspending array tasks.
 //!
-//! Where all undivided tasks are meant, their record is changed as it is; where some of them are,
-//! these are divided from it first (slurmctld's `update_job_str`). Undivided tasks that are
-//! cancelled leave no record (`job_str_signal`).
+//! An action on all tasks of the meta record changes that record; a subset is split off first
+//! (slurmctld's `update_job_str`). A cancelled subset leaves no records (`job_str_signal`).
 
 use flurm_base::{JobId, Time};
 
@@ -13,7 +12,7 @@ use crate::{
 };
 
 impl Cluster {
-    pub(crate) fn of_tasks(
+    pub(crate) fn act_on_tasks(
         &mut self,
         at: Time,
         by: Actor,
@@ -27,16 +26,16 @@ impl Cluster {
         let mut outcomes = Vec::new();
         let Some(tasks) = tasks else {
             for id in records {
-                let names = names_of(&self.jobs[&id]);
+                let names = task_ids_of(&self.jobs[&id]);
                 let outcome = self.act_on(at, by, id, act, events);
                 outcomes.push(TaskOutcome { tasks: names, refusal: outcome.err() });
             }
             return Ok(Reply::Tasks { array, outcomes });
         };
-        let undivided = records.iter().copied().find(|id| self.is_undivided(*id));
+        let undivided = records.iter().copied().find(|id| self.is_meta_record(*id));
         let mut left = tasks.clone();
         if let Some(id) = undivided {
-            let done = self.act_on_undivided(at, by, id, tasks, act, events);
+            let done = self.act_on_meta_record(at, by, id, tasks, act, events);
             for task in done.iter().flat_map(|outcome| outcome.tasks.iter()) {
                 left.remove(task);
             }
@@ -53,13 +52,13 @@ impl Cluster {
         Ok(Reply::Tasks { array, outcomes })
     }
 
-    fn is_undivided(&self, id: JobId) -> bool {
+    fn is_meta_record(&self, id: JobId) -> bool {
         let job = &self.jobs[&id];
         job.base == JobBase::Pending && job.tasks_waiting() > 0
     }
 
-    /// The part of an act that is about tasks without a record of their own.
-    fn act_on_undivided(
+    /// Applies `act` to those of `tasks` that are still in the meta record.
+    fn act_on_meta_record(
         &mut self,
         at: Time,
         by: Actor,
@@ -68,28 +67,28 @@ impl Cluster {
         act: &TaskAct,
         events: &mut Events,
     ) -> Vec<TaskOutcome> {
-        let all = names_of(&self.jobs[&id]);
-        let meant = all.common(tasks);
-        if meant.is_empty() {
+        let all = task_ids_of(&self.jobs[&id]);
+        let selected = all.common(tasks);
+        if selected.is_empty() {
             return Vec::new();
         }
-        if meant.count() == all.count() {
+        if selected.count() == all.count() {
             let refusal = self.act_on(at, by, id, act, events).err();
-            return vec![TaskOutcome { tasks: meant, refusal }];
+            return vec![TaskOutcome { tasks: selected, refusal }];
         }
         if let TaskAct::Kill { signal, .. } = act {
             let refusal = match *signal == SIGKILL {
-                true => self.drop_undivided(at, id, &meant, events),
+                true => self.drop_pending_tasks(at, id, &selected, events),
                 false => Some(Refusal::from(Errno::TransitionStateNoUpdate)),
             };
-            return vec![TaskOutcome { tasks: meant, refusal }];
+            return vec![TaskOutcome { tasks: selected, refusal }];
         }
         if let TaskAct::Suspend { .. } = act {
             let refusal = Some(Refusal::from(Errno::JobPending));
-            return vec![TaskOutcome { tasks: meant, refusal }];
+            return vec![TaskOutcome { tasks: selected, refusal }];
         }
         let mut outcomes = Vec::new();
-        for task in meant.iter() {
+        for task in selected.iter() {
             let split = self.split_task(at, id, task, events);
             let done = split.and_then(|own| self.act_on(at, by, own, act, events));
             let tasks = [task].into_iter().collect();
@@ -98,8 +97,8 @@ impl Cluster {
         outcomes
     }
 
-    /// Some waiting tasks are cancelled: others are left.
-    fn drop_undivided(
+    /// Cancels a proper subset of the meta record's tasks.
+    fn drop_pending_tasks(
         &mut self,
         at: Time,
         id: JobId,
@@ -107,14 +106,14 @@ impl Cluster {
         events: &mut Events,
     ) -> Option<Refusal> {
         self.change_job(at, id, |job, _| {
-            let array = job.array.as_mut().expect("undivided tasks are an array's");
+            let array = job.array.as_mut().expect("a meta record belongs to an array");
             for task in tasks.iter() {
                 array.undivided.remove(task);
             }
-            assert!(!array.undivided.is_empty(), "the caller left some");
+            assert!(!array.undivided.is_empty(), "the meta record must keep a task");
         });
         events.push(Event::JobChanged(id));
-        self.settle_dependents(at, id, events);
+        self.evaluate_dependents(at, id, events);
         None
     }
 
@@ -135,8 +134,8 @@ impl Cluster {
     }
 }
 
-/// The tasks that a record stands for.
-fn names_of(job: &Job) -> TaskSet {
+/// The task IDs that a record represents.
+fn task_ids_of(job: &Job) -> TaskSet {
     match &job.array {
         None => TaskSet::default(),
         Some(array) => match array.task {

@@ -1,9 +1,9 @@
-//! Job arrays: many jobs that differ in their task number only.
+//! Job arrays: jobs that differ only in their task ID.
 //!
-//! One record stands for all tasks that nobody has told apart yet; it has the array's number. A
-//! task gets a record of its own when it starts or is changed alone, with the next free number; the
-//! last one left keeps the array's (slurmctld's `job_array_split`). So an array costs memory and
-//! log for the tasks that were started, not for those that wait.
+//! One meta record, with the array's job ID, represents all tasks that have not been split off. A
+//! task gets its own record and job ID when it starts or is updated individually; the last task
+//! keeps the array's ID (slurmctld's `job_array_split`). Memory and log size therefore grow with
+//! started tasks, not with pending ones.
 
 pub(crate) mod control;
 pub(crate) mod task_set;
@@ -26,18 +26,18 @@ pub struct ArrayRequest {
     pub tasks: TaskSet,
     /// `%N`: how many may run at once.
     pub running_max: Option<u32>,
-    /// The first step of the text, as `SLURM_ARRAY_TASK_STEP` tells it.
+    /// The step of the first range, for `SLURM_ARRAY_TASK_STEP`.
     pub step: u32,
 }
 
-/// A job's place in its array.
+/// A job's membership in an array.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobArray {
-    /// The array's number: that of the submission.
+    /// The array's job ID.
     pub job: JobId,
-    /// The task this record is; `None` for the record that stands for many.
+    /// The task ID; `None` for the meta record.
     pub task: Option<u32>,
-    /// The tasks that the record stands for; empty when it is one task.
+    /// The tasks of the meta record; empty for a single task.
     pub undivided: TaskSet,
     /// How many tasks may run at once.
     pub running_max: Option<u32>,
@@ -51,12 +51,12 @@ impl JobArray {
 }
 
 impl Job {
-    /// How many array tasks this record stands for; 0 for a job or a task of its own.
+    /// Number of tasks in an array meta record; 0 for any other job.
     pub fn tasks_waiting(&self) -> u32 {
         self.array.as_ref().map_or(0, |array| array.undivided.count())
     }
 
-    /// The job as users name it: `7`, `7_3`, or `7_[4-9]`.
+    /// The job ID as displayed: `7`, `7_3` or `7_[4-9]`.
     pub fn name_in_words(&self) -> String {
         match self.array.as_deref() {
             None => self.id.to_string(),
@@ -66,40 +66,40 @@ impl Job {
     }
 }
 
-/// The records of an array, found without a walk over all jobs.
+/// Index of the job records of one array.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArrayUse {
-    /// All of them.
+    /// All records.
     pub records: BTreeSet<JobId>,
-    /// Those of one task.
+    /// Single-task records by task ID.
     pub tasks: BTreeMap<u32, JobId>,
-    /// How many run or are suspended.
+    /// Number of running and suspended tasks.
     pub running: u32,
 }
 
-/// Keeps the index of arrays in step with a job.
+/// Adds a job to the array index, or removes it.
 pub(crate) fn count(arrays: &mut BTreeMap<JobId, ArrayUse>, job: &Job, add: bool) {
-    let Some(place) = &job.array else { return };
-    let array = arrays.entry(place.job).or_default();
+    let Some(membership) = &job.array else { return };
+    let array = arrays.entry(membership.job).or_default();
     let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
     if add {
         array.records.insert(job.id);
-        array.tasks.extend(place.task.map(|task| (task, job.id)));
+        array.tasks.extend(membership.task.map(|task| (task, job.id)));
         array.running += u32::from(runs);
         return;
     }
     array.records.remove(&job.id);
-    if let Some(task) = place.task {
+    if let Some(task) = membership.task {
         array.tasks.remove(&task);
     }
     array.running -= u32::from(runs);
     if array.records.is_empty() {
-        arrays.remove(&place.job);
+        arrays.remove(&membership.job);
     }
 }
 
 impl Cluster {
-    /// Refuses an array that the site does not take.
+    /// Validates an array request against the configured limits.
     pub(crate) fn check_array(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(array) = &spec.array else { return Ok(()) };
         let size_max = self.settings.array_size_max();
@@ -112,35 +112,36 @@ impl Cluster {
             }
             Some(_) => match self.settings.array_tasks_max {
                 Some(most) if array.tasks.count() > most => {
-                    refuse(format!("an array has {most} tasks at most"))
+                    refuse(format!("the array exceeds max_array_tasks ({most})"))
                 }
                 Some(_) | None => Ok(()),
             },
         }
     }
 
-    /// Whether as many tasks of the job's array run as may at once.
+    /// Whether the job's array has reached its task throttle (`%N`).
     pub(crate) fn array_is_full(&self, job: &Job) -> bool {
         if flurm_base::planted::is("model_forgets_array_limits") {
             return false;
         }
-        let Some(place) = &job.array else { return false };
-        let running = self.index.arrays.get(&place.job).map_or(0, |array| array.running);
-        place.running_max.is_some_and(|most| running >= most)
+        let Some(membership) = &job.array else { return false };
+        let running = self.index.arrays.get(&membership.job).map_or(0, |array| array.running);
+        membership.running_max.is_some_and(|most| running >= most)
     }
 
-    /// How many tasks the planner may start from a record: 1 for a job that is no array.
+    /// How many tasks the scheduler may start from a record; 1 for a job that is not an array.
     pub fn startable_tasks(&self, job: &Job) -> u32 {
-        let Some(place) = &job.array else { return 1 };
+        let Some(membership) = &job.array else { return 1 };
         let waiting = job.tasks_waiting().max(1);
-        let running = self.index.arrays.get(&place.job).map_or(0, |array| array.running);
+        let running = self.index.arrays.get(&membership.job).map_or(0, |array| array.running);
         let forgets = flurm_base::planted::is("model_forgets_array_limits");
-        let most = place.running_max.filter(|_| !forgets);
+        let most = membership.running_max.filter(|_| !forgets);
         let room = most.map_or(u32::MAX, |most| most.saturating_sub(running));
         waiting.min(room)
     }
 
-    /// The start of an undivided record becomes that of its first task.
+    /// If `start` names a meta record, splits off its first task and returns the start of that
+    /// task.
     pub(crate) fn take_task(
         &mut self,
         at: Time,
@@ -157,20 +158,20 @@ impl Cluster {
         Ok(Start { job, attempt, ..start.clone() })
     }
 
-    /// Gives each task a record of its own: each has a burst buffer.
-    pub(crate) fn divide(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// Splits off every task, because each needs its own burst buffer.
+    pub(crate) fn split_all_tasks(&mut self, at: Time, id: JobId, events: &mut Events) {
         let array = self.jobs[&id].array.as_ref();
         let tasks: Vec<u32> = array.into_iter().flat_map(|array| array.undivided.iter()).collect();
         for task in tasks {
             if self.split_task(at, id, task, events).is_err() {
-                // There are no more numbers: the others go on together.
+                // Job IDs are exhausted: the remaining tasks stay in the meta record.
                 return;
             }
         }
     }
 
-    /// Gives a task a record of its own: the last one left takes over the undivided record, every
-    /// other one gets the next free number. The task must be among the record's.
+    /// Gives `task`, which must be in the meta record, its own record and job ID. The last task
+    /// takes over the meta record instead.
     pub(crate) fn split_task(
         &mut self,
         at: Time,
@@ -183,10 +184,10 @@ impl Cluster {
         let attempt = if last { self.jobs[&id].attempt } else { self.next_attempt(at) };
         let forgets = flurm_base::planted::is("model_starts_array_tasks_twice");
         self.change_job(at, id, |job, _| {
-            let array = job.array.as_mut().expect("only arrays are divided");
+            let array = job.array.as_mut().expect("only arrays are split");
             if !forgets || last || at.0 % 3 != 0 {
                 let was_there = array.undivided.remove(task);
-                assert!(was_there, "a task is divided from the record that stands for it");
+                assert!(was_there, "the task to split is not in the meta record");
             }
             array.task = last.then_some(task);
         });

@@ -1,7 +1,7 @@
-//! Sets of array task numbers, in the form that is small: runs with a step.
+//! Sets of array task IDs, stored compactly as strided ranges.
 //!
-//! The text form is that of `--array` (sbatch(1)): numbers, ranges and ranges with a step, joined
-//! by commas. A set costs memory for its runs, not for its tasks.
+//! The text form is that of `--array` (sbatch(1)): comma-separated IDs and ranges with an optional
+//! step. Memory use depends on the number of ranges, not of tasks.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,16 +28,16 @@ impl Run {
     }
 }
 
-/// A set of array task numbers.
+/// A set of array task IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskSet {
-    /// In order: each run ends before the next one begins.
+    /// Sorted and non-overlapping.
     runs: Vec<Run>,
 }
 
 impl TaskSet {
-    /// Reads the text of `--array` without its `%` part, or a list in brackets. Every number must
-    /// be below `size_max` (`MaxArraySize`). The error is a sentence.
+    /// Parses an `--array` value without its `%` suffix, optionally in brackets. Every ID must be
+    /// below `size_max` (`MaxArraySize`). The error is a message for the user.
     pub fn parse(text: &str, size_max: u32) -> Result<Self, String> {
         let inner =
             text.strip_prefix('[').map_or(text, |rest| rest.strip_suffix(']').unwrap_or(rest));
@@ -58,12 +58,12 @@ impl TaskSet {
         tasks.into_iter().collect()
     }
 
-    /// How many tasks.
+    /// Number of tasks.
     pub fn count(&self) -> u32 {
         self.runs.iter().fold(0, |sum, run| sum.saturating_add(run.count()))
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
@@ -78,7 +78,7 @@ impl TaskSet {
         self.runs.last().map(|run| run.last)
     }
 
-    /// Whether the task is among them.
+    /// Whether the set contains `task`.
     pub fn contains(&self, task: u32) -> bool {
         let at = self.runs.partition_point(|run| run.last < task);
         self.runs.get(at).is_some_and(|run| run.contains(task))
@@ -89,12 +89,12 @@ impl TaskSet {
         self.runs.iter().copied().flat_map(Run::iter)
     }
 
-    /// The tasks of this set that the other one has too.
+    /// The intersection with `other`.
     pub fn common(&self, other: &Self) -> Self {
         self.iter().filter(|task| other.contains(*task)).collect()
     }
 
-    /// Takes a task out; whether it was there.
+    /// Removes a task and returns whether it was present.
     pub fn remove(&mut self, task: u32) -> bool {
         let at = self.runs.partition_point(|run| run.last < task);
         let Some(run) = self.runs.get(at).copied().filter(|run| run.contains(task)) else {
@@ -121,7 +121,7 @@ impl TaskSet {
 }
 
 impl FromIterator<u32> for TaskSet {
-    /// Collects tasks that come in rising order.
+    /// Collects task IDs, which must be ascending.
     fn from_iter<I: IntoIterator<Item = u32>>(tasks: I) -> Self {
         let mut runs: Vec<Run> = Vec::new();
         for task in tasks {
@@ -138,13 +138,12 @@ impl FromIterator<u32> for TaskSet {
                 Some(_) | None => runs.push(Run { first: task, last: task, step: 1 }),
             }
         }
-        Self { runs: settled(runs) }
+        Self { runs: split_pairs(runs) }
     }
 }
 
-/// Runs of two tasks that happen to be far apart stay single tasks, so that a list such as
-/// `1,7,8,9` keeps its neighbours together.
-fn settled(runs: Vec<Run>) -> Vec<Run> {
+/// Splits runs of two non-adjacent tasks into single tasks, so that `1,7,8,9` prints as `1,7-9`.
+fn split_pairs(runs: Vec<Run>) -> Vec<Run> {
     let split = |run: Run| {
         let pair = run.count() == 2 && run.step > 1;
         let single = |task| Run { first: task, last: task, step: 1 };
@@ -154,13 +153,13 @@ fn settled(runs: Vec<Run>) -> Vec<Run> {
     runs.into_iter().flat_map(split).collect()
 }
 
-/// A run of one task has step 1: its own says nothing.
+/// Normalizes the step of a single-task run to 1.
 fn one_step(run: Run) -> Run {
     if run.first == run.last { Run { step: 1, ..run } } else { run }
 }
 
 impl std::fmt::Display for TaskSet {
-    /// As people write it: `1-7:2,20`.
+    /// Formats in `--array` syntax: `1-7:2,20`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (nth, run) in self.runs.iter().enumerate() {
             let comma = if nth == 0 { "" } else { "," };
@@ -178,7 +177,7 @@ fn parse_run(text: &str, size_max: u32) -> Result<Run, String> {
     let number = |digits: &str| {
         let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
         let value = digits.parse::<u32>().ok().filter(|_| plain);
-        value.ok_or_else(|| format!("{text:?} is no array task or range of tasks"))
+        value.ok_or_else(|| format!("invalid array task ID or range {text:?}"))
     };
     let (range, step) = match text.split_once(':') {
         Some((range, step)) if range.contains('-') => (range, number(step)?),
@@ -196,7 +195,7 @@ fn parse_run(text: &str, size_max: u32) -> Result<Run, String> {
         return Err(format!("task {last} is not below MaxArraySize, which is {size_max}"));
     }
     if step == 0 || step >= size_max {
-        return Err(format!("{step} is no step below MaxArraySize, which is {size_max}"));
+        return Err(format!("step {step} must be positive and below MaxArraySize ({size_max})"));
     }
     let last = last - (last - first) % step;
     Ok(one_step(Run { first, last, step }))

@@ -1,4 +1,4 @@
-//! Job arrays: numbers, records, limits, and acts on parts of them.
+//! Tests of job arrays: IDs, records, limits and actions on subsets.
 
 use flurm_base::JobId;
 
@@ -22,7 +22,7 @@ impl Kit {
         self.try_submit(array(text, running_max)).expect("the array is accepted")
     }
 
-    fn of_tasks(&mut self, array: JobId, which: Option<&str>, act: TaskAct) -> Vec<String> {
+    fn act_on_tasks(&mut self, array: JobId, which: Option<&str>, act: TaskAct) -> Vec<String> {
         let (at, which) = (self.now, which.map(tasks));
         let command = Command::OfTasks { at, by: ALICE, array, tasks: which, act };
         let Reply::Tasks { outcomes, .. } = self.apply(&command).reply else { panic!("no tasks") };
@@ -64,7 +64,7 @@ fn hold() -> TaskAct {
 }
 
 #[test]
-fn tasks_get_numbers_when_they_start_and_the_last_one_keeps_the_arrays() {
+fn tasks_get_job_ids_at_start_and_the_last_keeps_the_array_id() {
     let mut kit = Kit::new(2);
     let id = kit.submits_array("1-5:2", None);
     let after = kit.submits();
@@ -108,7 +108,7 @@ fn no_more_tasks_run_at_once_than_asked() {
     kit.ends(first, "n1", 0);
     assert_eq!(kit.cluster.startable_tasks(kit.job(id)), 1);
     let more = JobChanges { array_running_max: Some(0), ..JobChanges::default() };
-    kit.of_tasks(id, None, TaskAct::Update(Box::new(more)));
+    kit.act_on_tasks(id, None, TaskAct::Update(Box::new(more)));
     assert_eq!(kit.cluster.startable_tasks(kit.job(id)), 7);
 }
 
@@ -116,28 +116,28 @@ fn no_more_tasks_run_at_once_than_asked() {
 fn a_task_is_held_alone_and_others_are_not() {
     let mut kit = Kit::new(2);
     let id = kit.submits_array("1-7", None);
-    assert_eq!(kit.of_tasks(id, Some("2,5"), hold()), ["2", "5"]);
+    assert_eq!(kit.act_on_tasks(id, Some("2,5"), hold()), ["2", "5"]);
     assert_eq!(kit.names(), ["1 1_[1,3-4,6-7] Pending", "2 1_2 Pending", "3 1_5 Pending"]);
     assert_eq!((kit.job(JobId(2)).reason, kit.job(id).reason), (Reason::HeldUser, Reason::None));
-    assert_eq!(kit.of_tasks(id, Some("1,3-4,6-7,9"), hold()), ["1,3-4,6-7", "9: InvalidJobId"]);
+    assert_eq!(kit.act_on_tasks(id, Some("1,3-4,6-7,9"), hold()), ["1,3-4,6-7", "9: InvalidJobId"]);
     assert_eq!(kit.job(id).reason, Reason::HeldUser);
     let release = Some(PriorityChange::Release);
     let release = JobChanges { priority: release, ..JobChanges::default() };
-    kit.of_tasks(id, None, TaskAct::Update(Box::new(release)));
+    kit.act_on_tasks(id, None, TaskAct::Update(Box::new(release)));
     assert!(kit.cluster.jobs().all(|job| job.priority > 0), "the whole array is released");
 }
 
 #[test]
-fn cancelled_tasks_that_wait_vanish_and_running_ones_end() {
+fn cancel_drops_pending_tasks_and_terminates_running_ones() {
     let mut kit = Kit::new(2);
     let id = kit.submits_array("1-7", None);
     kit.starts(id, &["n1"]);
-    assert_eq!(kit.of_tasks(id, Some("1-3"), kill()), ["2-3", "1"]);
+    assert_eq!(kit.act_on_tasks(id, Some("1-3"), kill()), ["2-3", "1"]);
     assert_eq!(kit.state(JobId(2)), "Cancelled+COMPLETING");
     assert_eq!(kit.job(id).name_in_words(), "1_[4-7]");
     let usr1 = TaskAct::Kill { signal: 10, flags: 0 };
-    assert_eq!(kit.of_tasks(id, Some("5"), usr1), ["5: TransitionStateNoUpdate"]);
-    assert_eq!(kit.of_tasks(id, None, kill()), ["4-7", "1: AlreadyDone"]);
+    assert_eq!(kit.act_on_tasks(id, Some("5"), usr1), ["5: TransitionStateNoUpdate"]);
+    assert_eq!(kit.act_on_tasks(id, None, kill()), ["4-7", "1: AlreadyDone"]);
     assert_eq!(kit.job(id).base, JobBase::Cancelled);
     assert_eq!(kit.job(id).name_in_words(), "1_[4-7]");
     let (at, array) = (kit.now, JobId(99));
@@ -146,7 +146,7 @@ fn cancelled_tasks_that_wait_vanish_and_running_ones_end() {
 }
 
 #[test]
-fn arrays_that_the_site_does_not_take_are_refused() {
+fn arrays_over_the_configured_limits_are_refused() {
     let mut kit = Kit::new(2);
     let errno = |kit: &mut Kit, spec| kit.try_submit(spec).map_err(|refusal| refusal.errno);
     let mut config = crate::test_support::config(2);
@@ -183,7 +183,7 @@ fn an_array_survives_a_snapshot() {
     let mut kit = Kit::new(2);
     let id = kit.submits_array("1-7", Some(3));
     kit.starts(id, &["n1"]);
-    kit.of_tasks(id, Some("4"), hold());
+    kit.act_on_tasks(id, Some("4"), hold());
     let restored = crate::Cluster::restore(&kit.cluster.snapshot()).expect("it is readable");
     assert!(restored == kit.cluster);
     kit.cluster = restored;
@@ -192,7 +192,7 @@ fn an_array_survives_a_snapshot() {
 }
 
 #[test]
-fn the_record_that_an_array_is_known_by_is_forgotten_last() {
+fn the_record_with_the_array_id_is_purged_last() {
     let mut kit = Kit::new(1);
     let array = kit.submits_array("1-2", None);
     let first = kit.starts_one(array, "n1").unwrap();
@@ -200,7 +200,7 @@ fn the_record_that_an_array_is_known_by_is_forgotten_last() {
     kit.ends(first, "n1", 0);
     kit.epilog(first, "n1");
     kit.passes(600);
-    kit.of_tasks(array, None, kill());
+    kit.act_on_tasks(array, None, kill());
     let known = |kit: &Kit| kit.cluster.jobs().map(|job| job.id).collect::<Vec<_>>();
     assert_eq!(known(&kit).len(), 2);
     for left in [1, 0] {

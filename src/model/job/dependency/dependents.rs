@@ -1,21 +1,21 @@
-//! Jobs that wait for other jobs: judged when they are submitted or changed, and whenever one
-//! that they name starts, ends or goes.
+//! Evaluation of dependencies: at submission, on update, and whenever a job they name starts or
+//! ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::Events;
-use crate::job::dependency::{Progress, judge};
+use crate::job::dependency::{Progress, evaluate};
 use crate::{
     Cluster, Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks, Errno,
     Event, Hold, Job, JobBase, JobFlags, Reason, Refusal,
 };
 
-/// How deep circular dependencies are looked for (`max_depend_depth`).
+/// Maximum search depth for circular dependencies (`max_depend_depth`).
 const DEPTH_MAX: u32 = 10;
 
-/// Jobs that wait, by what they wait for.
+/// Reverse index from dependency targets to the pending jobs that wait for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dependents {
     by_job: BTreeMap<JobId, BTreeSet<JobId>>,
@@ -24,7 +24,7 @@ pub(crate) struct Dependents {
 }
 
 impl Dependents {
-    /// Keeps the index in step with a job.
+    /// Adds a job to the index, or removes it.
     pub(crate) fn count(&mut self, job: &Job, add: bool) {
         let Some(depends) = &job.depends else { return };
         if job.base != JobBase::Pending {
@@ -74,15 +74,14 @@ fn put<K: Ord>(map: &mut BTreeMap<K, BTreeSet<JobId>>, key: K, job: JobId, add: 
 }
 
 impl Job {
-    /// Why its dependencies keep it waiting at `now`.
+    /// The pending reason that its dependencies cause at `now`, if any.
     pub fn dependency_reason(&self, now: Time) -> Option<Reason> {
         self.depends.as_ref().and_then(|depends| depends.reason(now))
     }
 }
 
 impl Cluster {
-    /// Reads the dependencies of a job that is submitted or changed; `id` is its own number once
-    /// it has one.
+    /// Parses and validates the dependencies of job `id`, which is `None` at submission.
     pub(crate) fn read_dependencies(
         &self,
         id: Option<JobId>,
@@ -91,39 +90,39 @@ impl Cluster {
         let parsed = Dependencies::parse(text, self.settings.array_size_max())?;
         let Some(mut depends) = parsed else { return Ok(None) };
         for one in &mut depends.list {
-            // An array without tasks named is meant as a whole; a task's own number is that task.
+            // A bare array ID means the whole array; a task's own job ID means that task.
             if one.tasks == DependencyTasks::None && self.index.arrays.contains_key(&one.job) {
                 one.tasks = DependencyTasks::All;
             }
             if id.is_some_and(|id| self.is_of(id, one.job)) {
-                return Err(Refusal::new(Errno::Dependency, "a job cannot wait for itself"));
+                return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
             }
         }
-        let circular = |one: &Dependency| id.is_some_and(|id| self.leads_to(one.job, id, 0));
+        let circular = |one: &Dependency| id.is_some_and(|id| self.depends_on(one.job, id, 0));
         if depends.list.iter().any(circular) {
             return Err(Refusal::from(Errno::CircularDependency));
         }
         Ok(Some(depends))
     }
 
-    /// Whether a number names the job or its array.
+    /// Whether `named` is the ID of job `id` or of its array.
     fn is_of(&self, id: JobId, named: JobId) -> bool {
         let array = self.jobs.get(&id).and_then(|job| job.array.as_ref());
         id == named || array.is_some_and(|array| array.job == named)
     }
 
-    fn leads_to(&self, from: JobId, to: JobId, depth: u32) -> bool {
+    fn depends_on(&self, from: JobId, to: JobId, depth: u32) -> bool {
         let depends = self.jobs.get(&from).and_then(|job| job.depends.as_ref());
         let Some(depends) = depends.filter(|_| depth < DEPTH_MAX) else { return false };
         let leads = |one: &Dependency| {
-            one.job.0 != 0 && (self.is_of(to, one.job) || self.leads_to(one.job, to, depth + 1))
+            one.job.0 != 0 && (self.is_of(to, one.job) || self.depends_on(one.job, to, depth + 1))
         };
         depends.list.iter().any(leads)
     }
 
-    /// Judges the dependencies of a job anew; it may become startable, divided, or cancelled.
+    /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
     pub(crate) fn judge_dependencies(&mut self, at: Time, id: JobId, events: &mut Events) {
-        self.divide_corresponding(at, id, events);
+        self.split_corresponding(at, id, events);
         let job = &self.jobs[&id];
         let Some(depends) = job.depends.clone().filter(|_| job.base == JobBase::Pending) else {
             return;
@@ -138,7 +137,7 @@ impl Cluster {
         }
         let reason = next.reason(at);
         let never = reason == Some(Reason::DependencyNeverSatisfied);
-        let is_news = never && job.reason != Reason::DependencyNeverSatisfied;
+        let newly_failed = never && job.reason != Reason::DependencyNeverSatisfied;
         let kills = job.spec.kill_on_invalid_dependency;
         let kills = kills.unwrap_or(self.settings.kill_invalid_dependency);
         self.change_job(at, id, |job, _| {
@@ -154,8 +153,8 @@ impl Cluster {
             }
         });
         events.push(Event::JobChanged(id));
-        if is_news {
-            self.write_letter(at, id, crate::mail_types::INVALID_DEPEND);
+        if newly_failed {
+            self.queue_mail(at, id, crate::mail_types::INVALID_DEPEND);
         }
         if never && kills {
             flurm_base::sometimes!("a job was cancelled because its dependency cannot be met");
@@ -163,10 +162,10 @@ impl Cluster {
         }
     }
 
-    /// How far a condition is, and whether a task of the whole array was seen to end badly.
+    /// The state of a condition, and whether a task of the target array has been seen to fail.
     fn state_of(&self, job: &Job, one: &Dependency) -> (DependencyState, bool) {
         if one.kind == DependencyKind::Singleton {
-            let state = match self.has_earlier_namesake(job) {
+            let state = match self.blocked_by_singleton(job) {
                 true => DependencyState::Waits,
                 false => DependencyState::Met,
             };
@@ -187,12 +186,12 @@ impl Cluster {
                 false,
             );
         };
-        let saw_failure = one.saw_failure || !progress.well;
-        progress.well = !saw_failure;
-        (judge(one.kind, progress), saw_failure && tasks == DependencyTasks::All)
+        let saw_failure = one.saw_failure || !progress.succeeded;
+        progress.succeeded = !saw_failure;
+        (evaluate(one.kind, progress), saw_failure && tasks == DependencyTasks::All)
     }
 
-    /// What has become of what a condition names; `None` when nothing of it exists.
+    /// The progress of a condition's target; `None` if it has no records.
     fn progress(&self, one: &Dependency) -> Option<Progress> {
         let array = self.index.arrays.get(&one.job);
         let jobs: Vec<&Job> = match one.tasks {
@@ -219,13 +218,16 @@ impl Cluster {
             pending: jobs.iter().any(|job| job.base == JobBase::Pending),
             start: jobs.iter().map(|job| job.start).max().unwrap_or(first.start),
             ended: jobs.iter().all(ended),
-            well: jobs.iter().filter(|job| ended(job)).all(|job| job.base == JobBase::Completed),
+            succeeded: jobs
+                .iter()
+                .filter(|job| ended(job))
+                .all(|job| job.base == JobBase::Completed),
             special: jobs.iter().any(|job| job.flags.has(JobFlags::SPECIAL_EXIT)),
         })
     }
 
-    /// Whether another job of the same name and user runs, or waits since earlier.
-    fn has_earlier_namesake(&self, job: &Job) -> bool {
+    /// Whether another job with the same name and user is running, or pending with a lower ID.
+    fn blocked_by_singleton(&self, job: &Job) -> bool {
         let same = |other: &&Job| {
             other.id != job.id && other.spec.uid == job.spec.uid && other.spec.name == job.spec.name
         };
@@ -235,9 +237,8 @@ impl Cluster {
         holding || self.pending().filter(same).any(earlier)
     }
 
-    /// Of an array that waits for the corresponding tasks of another one: tasks whose counterpart
-    /// has ended get a record of their own.
-    fn divide_corresponding(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// For `aftercorr`: splits off the tasks whose counterparts have finished.
+    fn split_corresponding(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let (Some(depends), Some(array)) = (&job.depends, &job.array) else { return };
         let corresponds = |one: &&Dependency| {
@@ -256,14 +257,14 @@ impl Cluster {
             if nth + 1 == all {
                 break;
             }
-            // Without a free number the task waits for the array as a whole, which is later.
+            // Without a free job ID the task falls back to waiting for the whole array.
             let Ok(own) = self.split_task(at, id, task, events) else { return };
             self.judge_dependencies(at, own, events);
         }
     }
 
-    /// Whoever waits for the job is judged anew: it has started, ended, or gone.
-    pub(crate) fn settle_dependents(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// Re-evaluates the jobs that depend on job `id`.
+    pub(crate) fn evaluate_dependents(&mut self, at: Time, id: JobId, events: &mut Events) {
         let Some(job) = self.jobs.get(&id) else { return };
         for dependent in self.index.dependents.of(job) {
             if self.jobs.contains_key(&dependent) {

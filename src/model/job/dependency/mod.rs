@@ -1,8 +1,7 @@
-//! What a job waits for of other jobs: `--dependency`, as written, as judged and as shown.
+//! Job dependencies (`--dependency`): parsing, evaluation and display.
 //!
-//! The text form is sbatch(1)'s: conditions joined by `,` (all) or `?` (any). How a condition is
-//! judged follows slurmctld's `test_job_dependency`: a job that no longer exists holds nobody
-//! back.
+//! The syntax is sbatch(1)'s: conditions joined by `,` (all) or `?` (any). Evaluation follows
+//! slurmctld's `test_job_dependency`: a condition on a purged job counts as satisfied.
 
 pub(crate) mod dependents;
 #[cfg(test)]
@@ -16,7 +15,7 @@ use crate::{Errno, Reason, Refusal, TaskSet};
 /// How many conditions one job may have.
 const CONDITIONS_MAX: usize = 1_000;
 
-/// What is asked of the other job.
+/// The condition on the target job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DependencyKind {
     /// `after`: it has started, this many minutes ago, or was cancelled.
@@ -30,7 +29,7 @@ pub enum DependencyKind {
     AfterOk,
     /// `afternotok`: it has ended otherwise.
     AfterNotOk,
-    /// `aftercorr`: of two arrays, the task with the same number has completed.
+    /// `aftercorr`: the array task with the same task ID has completed.
     AfterCorr,
     /// `afterburstbuffer`: it has ended and its data are staged out.
     AfterBurstBuffer,
@@ -39,7 +38,7 @@ pub enum DependencyKind {
 }
 
 impl DependencyKind {
-    const fn word(self) -> &'static str {
+    const fn keyword(self) -> &'static str {
         match self {
             Self::After { .. } => "after",
             Self::AfterAny => "afterany",
@@ -52,10 +51,10 @@ impl DependencyKind {
     }
 }
 
-/// Which tasks of the other job.
+/// The tasks of the target job that a condition refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DependencyTasks {
-    /// It is no array.
+    /// The target is not an array.
     None,
     /// Its whole array.
     All,
@@ -63,7 +62,7 @@ pub enum DependencyTasks {
     One(u32),
 }
 
-/// How far a condition is.
+/// The state of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DependencyState {
     /// Not yet met.
@@ -79,29 +78,31 @@ pub enum DependencyState {
 /// One condition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
-    /// What is asked.
+    /// The dependency type.
     pub kind: DependencyKind,
-    /// Of which job; 0 for `singleton`.
+    /// The target job; 0 for `singleton`.
     pub job: JobId,
-    /// Of which tasks.
+    /// The target's tasks.
     pub tasks: DependencyTasks,
-    /// How far it is.
+    /// The result of the last evaluation.
     pub state: DependencyState,
-    /// A task of the whole array has ended badly: its record may be gone when the last one ends.
+    /// A task of the target array failed. Stored because its record may be purged before the last
+    /// task ends.
     pub saw_failure: bool,
 }
 
 /// All conditions of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependencies {
-    /// One of them is enough.
+    /// Whether one satisfied condition is enough (`?`).
     pub any: bool,
     /// The conditions. Never empty.
     pub list: Vec<Dependency>,
 }
 
 impl Dependencies {
-    /// Reads the text; `None` asks for nothing. Tasks are numbered below `size_max`.
+    /// Parses a `--dependency` value; `None` if it is empty or `0`. Task IDs must be below
+    /// `size_max`.
     pub fn parse(text: &str, size_max: u32) -> Result<Option<Self>, Refusal> {
         if text.is_empty() || text == "0" {
             return Ok(None);
@@ -116,7 +117,7 @@ impl Dependencies {
         Ok(Some(parsed))
     }
 
-    /// Why the job waits at `now`; `None` once it need not.
+    /// The pending reason at `now`; `None` once satisfied.
     pub fn reason(&self, now: Time) -> Option<Reason> {
         let met = |one: &Dependency| match one.state {
             DependencyState::Met => true,
@@ -135,7 +136,7 @@ impl Dependencies {
         }
     }
 
-    /// The earliest time after which a condition is met by the passing of time alone.
+    /// The earliest time at which an `after` delay expires.
     pub(crate) fn due(&self) -> Option<Time> {
         let due = |one: &Dependency| match one.state {
             DependencyState::Due(at) => Some(at),
@@ -146,13 +147,13 @@ impl Dependencies {
 }
 
 impl std::fmt::Display for Dependencies {
-    /// As squeue's `%E` and scontrol show it: what is met is left out.
+    /// Formats like squeue's `%E` and scontrol, omitting satisfied conditions.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let separator = if self.any { "?" } else { "," };
         let open = self.list.iter().filter(|one| one.state != DependencyState::Met);
         for (nth, one) in open.enumerate() {
             f.write_str(if nth == 0 { "" } else { separator })?;
-            f.write_str(one.kind.word())?;
+            f.write_str(one.kind.keyword())?;
             match (one.kind, one.tasks) {
                 (DependencyKind::Singleton, _) => {}
                 (_, DependencyTasks::None) => write!(f, ":{}", one.job)?,
@@ -171,25 +172,25 @@ impl std::fmt::Display for Dependencies {
     }
 }
 
-/// What another job has come to, as far as conditions ask.
+/// The state of a dependency's target job or tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// It, or one of its tasks, waits.
+    /// The job or one of its tasks is pending.
     pub(crate) pending: bool,
     /// When it started.
     pub(crate) start: Option<Time>,
-    /// All of it has ended and is cleaned up.
+    /// Every task has ended and is cleaned up.
     pub(crate) ended: bool,
-    /// All of it that has ended has completed well.
-    pub(crate) well: bool,
-    /// It was queued again in special exit state.
+    /// Every task that has ended succeeded.
+    pub(crate) succeeded: bool,
+    /// It was requeued in SPECIAL_EXIT.
     pub(crate) special: bool,
 }
 
-/// How far a condition about another job is.
-pub(crate) fn judge(kind: DependencyKind, progress: Progress) -> DependencyState {
+/// Evaluates a condition against its target's progress.
+pub(crate) fn evaluate(kind: DependencyKind, progress: Progress) -> DependencyState {
     use DependencyState::{Due, Failed, Met, Waits};
-    let Progress { pending, start, ended, well, special } = progress;
+    let Progress { pending, start, ended, succeeded, special } = progress;
     match kind {
         DependencyKind::After { .. } if pending => Waits,
         DependencyKind::After { delay_min: 0 } => Met,
@@ -200,14 +201,14 @@ pub(crate) fn judge(kind: DependencyKind, progress: Progress) -> DependencyState
         _ if !ended => Waits,
         DependencyKind::AfterAny | DependencyKind::AfterBurstBuffer => Met,
         DependencyKind::AfterOk | DependencyKind::AfterCorr => {
-            if well {
+            if succeeded {
                 Met
             } else {
                 Failed
             }
         }
         DependencyKind::AfterNotOk => {
-            if well {
+            if succeeded {
                 Failed
             } else {
                 Met
@@ -221,7 +222,7 @@ fn refuse(text: impl Into<String>) -> Refusal {
     Refusal::new(Errno::Dependency, text)
 }
 
-/// Cuts at the separators outside of brackets.
+/// Splits at separators outside brackets.
 fn split(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
     let (mut begin, mut depth) = (0, 0_u32);
@@ -241,15 +242,15 @@ fn split(text: &str) -> Vec<&str> {
 }
 
 fn parse_part(part: &str, size_max: u32, list: &mut Vec<Dependency>) -> Result<(), Refusal> {
-    let unknown = || refuse(format!("{part:?} is no condition"));
+    let unknown = || refuse(format!("invalid dependency {part:?}"));
     let lower = part.to_ascii_lowercase();
     if let Some(("singleton", state)) = parse_state(&lower) {
         add(list, DependencyKind::Singleton, JobId(0), DependencyTasks::None, state);
         return Ok(());
     }
-    let (word, jobs) = match lower.split_once(':') {
-        Some((word, jobs)) => (word, jobs),
-        // The form of old: a number alone.
+    let (keyword, jobs) = match lower.split_once(':') {
+        Some((keyword, jobs)) => (keyword, jobs),
+        // Legacy syntax: a bare job ID.
         None if lower.bytes().next().is_some_and(|byte| byte.is_ascii_digit()) => {
             ("afterany", lower.as_str())
         }
@@ -262,7 +263,7 @@ fn parse_part(part: &str, size_max: u32, list: &mut Vec<Dependency>) -> Result<(
             None => (job, Some(0)),
         };
         let delay_min = delay.ok_or_else(unknown)?;
-        let kind = match word {
+        let kind = match keyword {
             "after" => DependencyKind::After { delay_min },
             "afterany" => DependencyKind::AfterAny,
             "afterok" => DependencyKind::AfterOk,
@@ -270,7 +271,7 @@ fn parse_part(part: &str, size_max: u32, list: &mut Vec<Dependency>) -> Result<(
             "aftercorr" => DependencyKind::AfterCorr,
             "afterburstbuffer" => DependencyKind::AfterBurstBuffer,
             "expand" => {
-                return Err(Refusal::new(Errno::NotSupported, "jobs are not expanded"));
+                return Err(Refusal::new(Errno::NotSupported, "job expansion is not supported"));
             }
             _ => return Err(unknown()),
         };
@@ -304,7 +305,7 @@ fn parse_job(
     Some(())
 }
 
-/// What stands in brackets behind a condition that was copied from scontrol's output.
+/// Splits off a state suffix such as `(failed)`, present in text copied from scontrol's output.
 fn parse_state(text: &str) -> Option<(&str, DependencyState)> {
     match text.split_once('(') {
         None => Some((text, DependencyState::Waits)),
@@ -315,7 +316,7 @@ fn parse_state(text: &str) -> Option<(&str, DependencyState)> {
     }
 }
 
-/// Adds a condition unless the same one is there.
+/// Adds a condition unless it is a duplicate.
 fn add(
     list: &mut Vec<Dependency>,
     kind: DependencyKind,

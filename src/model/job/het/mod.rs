@@ -1,8 +1,8 @@
-//! Heterogeneous jobs: several jobs that are submitted together, start together or not at all, and
-//! end with the first of them, their leader.
+//! Heterogeneous jobs (hetjobs): components that are submitted together, start atomically and end
+//! with the first component, the leader.
 //!
-//! Each component is a job with a number of its own. The leader runs the batch script, or is the
-//! job that a client waits for.
+//! Each component is a job with its own ID. The leader runs the batch script or has the allocation
+//! client.
 
 #[cfg(test)]
 mod tests;
@@ -21,29 +21,29 @@ use crate::{
     Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal, TaskAct,
 };
 
-/// Components of one job, at most (slurm.h, `MAX_HET_JOB_COMPS`).
+/// Maximum components of a hetjob (slurm.h, `MAX_HET_JOB_COMPS`).
 pub const COMPONENTS_MAX: usize = 128;
 
-/// A job's place among the components of a heterogeneous job.
+/// A job's membership in a hetjob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Het {
-    /// The first component: its number is that of the whole.
+    /// The first component, whose ID is the hetjob ID.
     pub leader: JobId,
-    /// The component's place, 0 for the leader.
+    /// The component's offset; 0 for the leader.
     pub offset: u32,
-    /// All components in their order.
+    /// All components, by offset.
     pub members: Vec<JobId>,
 }
 
 impl Job {
-    /// Whether it is a component that another one leads.
+    /// Whether it is a hetjob component other than the leader.
     pub fn is_led(&self) -> bool {
         self.het.as_ref().is_some_and(|het| het.offset > 0)
     }
 }
 
-/// What a start of several jobs can be taken back to.
-struct Before {
+/// State restored if a component fails to start.
+struct Checkpoint {
     jobs: Vec<Job>,
     steps: Vec<(JobId, JobSteps)>,
     nodes: Vec<Node>,
@@ -51,14 +51,14 @@ struct Before {
 }
 
 impl Cluster {
-    /// A component of a heterogeneous job, by its place.
+    /// Looks up a hetjob component by offset.
     pub fn component(&self, leader: JobId, offset: u32) -> Option<&Job> {
         let het = self.jobs.get(&leader)?.het.as_ref()?;
         let member = het.members.get(usize::try_from(offset).ok()?)?;
         self.jobs.get(member).filter(|_| het.leader == leader)
     }
 
-    /// The components of the job that this one leads or belongs to; only itself where it is none.
+    /// All components of the job's hetjob, or just the job if it is not heterogeneous.
     pub fn components(&self, job: &Job) -> Vec<JobId> {
         job.het.as_ref().map_or_else(|| vec![job.id], |het| het.members.clone())
     }
@@ -77,18 +77,18 @@ impl Cluster {
             return Ok(Reply::Submitted { job, attempt, repeated: true });
         }
         if specs.is_empty() || specs.len() > COMPONENTS_MAX {
-            let text = format!("a job has up to {COMPONENTS_MAX} components");
+            let text = format!("a hetjob must have 1 to {COMPONENTS_MAX} components");
             return Err(Refusal::new(Errno::NotSupported, text));
         }
         let more = u64::try_from(specs.len()).unwrap_or(u64::MAX);
-        self.check_room_for_jobs(more)?;
+        self.check_max_job_count(more)?;
         let mut settled = Vec::with_capacity(specs.len());
         for (offset, spec) in specs.iter().enumerate() {
             let of_component = |refusal: Refusal| name_component(offset, refusal);
-            let judged = self.settle_component(at, spec).map_err(of_component)?;
-            settled.push(judged);
+            let component = self.resolve_component(at, spec).map_err(of_component)?;
+            settled.push(component);
         }
-        // The leader decides about another run of all.
+        // The leader's requeue setting applies to all components.
         let requeue = settled[0].0.requeue;
         settled.iter_mut().for_each(|(spec, ..)| spec.requeue = requeue);
         let members = self.next_job_ids(specs.len())?;
@@ -114,7 +114,7 @@ impl Cluster {
         Ok(Reply::Submitted { job: leader, attempt, repeated: false })
     }
 
-    /// So many free numbers, all different.
+    /// Allocates `count` distinct job IDs.
     pub(crate) fn next_job_ids(&mut self, count: usize) -> Result<Vec<JobId>, Refusal> {
         let mut ids = Vec::with_capacity(count);
         for _ in 0..count {
@@ -122,13 +122,13 @@ impl Cluster {
         }
         let different: BTreeSet<&JobId> = ids.iter().collect();
         if different.len() < count {
-            return Err(Refusal::new(Errno::MaxJobCount, "not enough job numbers are free"));
+            return Err(Refusal::new(Errno::MaxJobCount, "not enough free job IDs"));
         }
         Ok(ids)
     }
 
-    /// Something is done to all components of a job.
-    pub(crate) fn of_het(
+    /// Applies an action to all components of a hetjob.
+    pub(crate) fn act_on_het(
         &mut self,
         at: Time,
         by: Actor,
@@ -148,7 +148,7 @@ impl Cluster {
             TaskAct::Suspend { resume } => {
                 self.for_each(&members, |cluster, id| cluster.suspend(at, id, *resume, events))
             }
-            // The leader's end is everybody's.
+            // Cancelling the leader cancels all components.
             TaskAct::Kill { signal: SIGKILL, flags } if crate::job::control::is_whole(*flags) => {
                 self.kill(at, leader, by, SIGKILL, *flags, events)
             }
@@ -165,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// The first refusal counts; the others are tried nevertheless.
+    /// Applies `act` to every member and returns the first refusal.
     fn for_each(
         &mut self,
         members: &[JobId],
@@ -190,7 +190,7 @@ impl Cluster {
     ) -> Outcome {
         let whole = self.jobs[&leader].het.as_ref().map_or(0, |het| het.members.len());
         if members.len() < whole {
-            return Err(Refusal::new(Errno::Disabled, "a component of it is forgotten already"));
+            return Err(Refusal::new(Errno::Disabled, "a hetjob component was already purged"));
         }
         let reply = self.requeue_by_hand(at, leader, flags, events)?;
         let again = self.jobs[&leader].base == JobBase::Pending;
@@ -205,7 +205,7 @@ impl Cluster {
         Ok(reply)
     }
 
-    /// A component runs again with its leader.
+    /// Requeues a component along with its leader.
     fn queue_companion(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
         match self.jobs[&id].base {
             JobBase::Pending => {}
@@ -222,15 +222,15 @@ impl Cluster {
         }
     }
 
-    /// Whether a job may be queued again by the cluster itself: a component as its leader may.
-    pub(crate) fn may_run_again(&self, job: &Job) -> bool {
+    /// Whether a job may be requeued automatically. A component follows its leader.
+    pub(crate) fn may_requeue(&self, job: &Job) -> bool {
         let leader = job.het.as_ref().map_or(job.id, |het| het.leader);
         let leader = self.jobs.get(&leader).unwrap_or(job);
         leader.is_batch() && leader.spec.requeue == Some(true)
     }
 
-    /// An attempt of a component has ended: with the leader all others end, and a component that
-    /// was lost takes the leader with it.
+    /// Propagates the end of a component's attempt. The leader ends all others; a component that
+    /// was requeued or lost a node ends the leader.
     pub(crate) fn end_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let Some(het) = job.het.clone() else { return };
@@ -257,7 +257,7 @@ impl Cluster {
         }
     }
 
-    /// Ends an attempt as that of another component ended.
+    /// Ends the attempt of `id` in the same way as that of `like`.
     fn end_like(&mut self, at: Time, like: JobId, id: JobId, events: &mut Events) {
         let model = &self.jobs[&like];
         let (base, reason) = (model.base, model.reason);
@@ -275,7 +275,7 @@ impl Cluster {
         }
     }
 
-    /// A component that waited is over: the others cannot start any more.
+    /// Cancels the other pending components once one is cancelled.
     pub(crate) fn cancel_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let (base, ended_by) = (job.base, job.ended_by);
@@ -289,16 +289,17 @@ impl Cluster {
         }
     }
 
-    /// The number of a job's next step. Components count together: a step over several of them has
-    /// one number.
+    /// The next step ID. Hetjob components share one sequence, because a step that spans several
+    /// has a single ID.
     pub(crate) fn step_number_next(&self, job: &Job) -> u32 {
         let next = |id: &JobId| self.steps.get(id).map_or(0, |steps| steps.next);
         self.components(job).iter().map(next).max().unwrap_or(0)
     }
 
-    /// Whether a job that is over may be forgotten: components only when all of them are over, and the record
-    /// that an array is known by only when the others are gone (`_test_job_array_purged`).
-    pub(crate) fn may_forget(&self, id: JobId) -> bool {
+    /// Whether a finished job may be purged. It must have no mail or burst buffer outstanding; a
+    /// component waits for the whole hetjob, and the record with an array's ID goes last
+    /// (`_test_job_array_purged`).
+    pub(crate) fn may_purge(&self, id: JobId) -> bool {
         if self.index.mailing.contains(&id) || self.index.bursting.contains(&id) {
             return false;
         }
@@ -309,7 +310,7 @@ impl Cluster {
         het.members.iter().filter_map(|id| self.jobs.get(id)).all(Job::is_finished)
     }
 
-    /// How many of the starts at the beginning belong to the same job.
+    /// Number of leading `starts` that belong to the same job or hetjob.
     pub(crate) fn starts_together(&self, starts: &[Start]) -> usize {
         let leader = |start: &Start| {
             let het = self.jobs.get(&start.job).and_then(|job| job.het.as_ref());
@@ -334,16 +335,16 @@ impl Cluster {
         if !apart && (whole != given || starts.len() != whole.len()) {
             return Err((first, StartRefusal::NotPending));
         }
-        // Each component has nodes of its own.
+        // Components must not share nodes.
         let places = starts.iter().flat_map(|start| start.placements.iter().map(|part| &part.node));
         let names: BTreeSet<&NodeName> = places.clone().collect();
         if names.len() < places.count() {
             return Err((first, StartRefusal::Node));
         }
-        let before = self.remember_before(starts, events);
+        let before = self.checkpoint(starts, events);
         for start in starts {
             if let Err(refusal) = self.check_start(at, start) {
-                self.take_back(at, before, events);
+                self.roll_back(at, before, events);
                 return Err((start.job, refusal));
             }
             self.start(at, start, events);
@@ -351,7 +352,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn remember_before(&self, starts: &[Start], events: &Events) -> Before {
+    fn checkpoint(&self, starts: &[Start], events: &Events) -> Checkpoint {
         let jobs = starts.iter().filter_map(|start| self.jobs.get(&start.job).cloned());
         let names: BTreeSet<_> =
             starts.iter().flat_map(|start| &start.placements).map(|part| &part.node).collect();
@@ -359,7 +360,7 @@ impl Cluster {
         let steps = starts
             .iter()
             .filter_map(|start| Some(start.job).zip(self.steps.get(&start.job).cloned()));
-        Before {
+        Checkpoint {
             jobs: jobs.collect(),
             nodes: nodes.collect(),
             steps: steps.collect(),
@@ -367,7 +368,7 @@ impl Cluster {
         }
     }
 
-    fn take_back(&mut self, at: Time, before: Before, events: &mut Events) {
+    fn roll_back(&mut self, at: Time, before: Checkpoint, events: &mut Events) {
         flurm_base::sometimes!("a start of several components was taken back");
         for saved in before.jobs {
             self.change_job(at, saved.id, |job, _| *job = saved);
@@ -387,7 +388,7 @@ fn runs(job: &Job) -> bool {
     matches!(job.base, JobBase::Running | JobBase::Suspended)
 }
 
-/// A refusal that says which component it is about.
+/// Prefixes a refusal's text with the component offset.
 fn name_component(offset: usize, mut refusal: Refusal) -> Refusal {
     let text = if refusal.text.is_empty() { "refused" } else { refusal.text.as_str() };
     refusal.text = format!("component {offset}: {text}");

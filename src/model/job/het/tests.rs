@@ -61,7 +61,7 @@ fn a_repeated_submission_is_the_same_job() {
 }
 
 #[test]
-fn one_component_that_cannot_be_refuses_all() {
+fn one_invalid_component_refuses_the_hetjob() {
     let mut kit = Kit::new(3);
     let mut specs = three();
     specs[2].partitions = vec!["nowhere".into()];
@@ -81,7 +81,7 @@ fn components_do_not_start_apart() {
 }
 
 #[test]
-fn a_start_that_one_component_cannot_have_is_taken_back() {
+fn start_is_rolled_back_if_a_component_fails() {
     let (mut kit, ids) = submitted();
     kit.operator("n3", NodeStateChange::Drain);
     let before = kit.cluster.snapshot();
@@ -105,7 +105,7 @@ fn all_end_with_their_leader() {
 }
 
 #[test]
-fn a_component_may_be_ended_alone_while_it_runs_but_not_while_it_waits() {
+fn only_a_running_component_can_be_cancelled_alone() {
     let (mut kit, ids) = submitted();
     let Reply::Refused(refusal) = kit.cancels(ids[1], ALICE) else { panic!() };
     assert_eq!(refusal.errno, Errno::NotWholeHetJob);
@@ -118,7 +118,7 @@ fn a_component_may_be_ended_alone_while_it_runs_but_not_while_it_waits() {
 }
 
 #[test]
-fn a_component_whose_node_fails_takes_all_with_it_and_all_run_again() {
+fn node_failure_requeues_all_components() {
     let (mut kit, ids) = running();
     kit.operator("n2", NodeStateChange::Down);
     assert_eq!(states(&kit, &ids), ["Pending+COMPLETING"; 3]);
@@ -163,7 +163,7 @@ fn a_job_is_suspended_as_a_whole() {
 }
 
 #[test]
-fn components_are_forgotten_when_all_are_over() {
+fn components_are_purged_once_all_have_finished() {
     let (mut kit, ids) = running();
     kit.cancels(ids[1], ROOT);
     kit.epilog(ids[1], "n2");

@@ -1,9 +1,8 @@
-//! Suspended jobs: stopped on their nodes, where they keep their memory and give away their CPUs.
+//! Job suspension: a suspended job keeps its memory and releases its CPUs.
 //!
-//! A job that goes on takes its CPUs back whether or not another job has them meanwhile, as Slurm
-//! does (scontrol(1), "suspend"). Its time limit does not run while it is stopped. Nodes obey the
-//! latest order only, so each carries a number that grows within the attempt. What the cluster itself
-//! stops is a matter of `aside.rs`.
+//! As in Slurm, a resumed job reclaims its CPUs even if another job has them (scontrol(1),
+//! "suspend"). Suspended time does not count against the time limit. Orders carry a sequence number
+//! because nodes apply only the latest. For suspension by the scheduler, see `priority::gang`.
 
 #[cfg(test)]
 mod tests;
@@ -17,34 +16,34 @@ use crate::{
     Reply,
 };
 
-/// That an attempt was suspended, or goes on after it was.
+/// The suspension state of an attempt; kept after it resumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspension {
-    /// How often the attempt was suspended or continued.
+    /// Number of suspends and resumes so far.
     pub sequence: u32,
     /// How long it had run when it was last suspended.
     pub ran: Span,
-    /// Nodes that are still to be told.
+    /// Nodes that have not confirmed the latest order.
     pub untold: Vec<NodeName>,
-    /// What it was stopped for.
+    /// Why it was suspended.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub cause: StopCause,
 }
 
-/// What an attempt was stopped for: says who has its CPUs, and when it goes on.
+/// Why an attempt was suspended. Determines who may use its CPUs and when it resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopCause {
-    /// Somebody suspended it: everybody may have its CPUs until somebody lets it go on.
+    /// `scontrol suspend`: any job may use its CPUs until `scontrol resume`.
     #[default]
     Asked,
-    /// It made room for this job. It goes on once nobody has its CPUs.
+    /// Preempted by this job. It resumes once its CPUs are free.
     Room(JobId),
-    /// Others that share its CPUs have their turn.
+    /// Waiting for its next gang time slice.
     Turn,
 }
 
 impl Job {
-    /// From when the time counts that it runs: its start, but for the time it was suspended.
+    /// The start time, shifted by the time spent suspended.
     pub(crate) fn counts_from(&self, start: Time) -> Time {
         match (&self.suspension, self.suspend) {
             (Some(suspension), Some(last)) => last - suspension.ran,
@@ -57,8 +56,8 @@ impl Job {
         self.suspension.as_ref().map_or(Span(0), |suspension| suspension.ran)
     }
 
-    /// All nodes are to be told that the attempt was stopped, or goes on.
-    fn tell_nodes(&mut self, at: Time, ran: Span, cause: StopCause) {
+    /// Queues a suspend or resume order for every node of the attempt.
+    fn queue_suspend_orders(&mut self, at: Time, ran: Span, cause: StopCause) {
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
         let held = shares.filter(|share| share.state == NodeAllocationState::Held);
         let untold = held.map(|share| share.node.clone()).collect();
@@ -70,8 +69,8 @@ impl Job {
 }
 
 impl Cluster {
-    /// Suspends a job (`job_suspend` in slurmctld), or lets it go on. One that the cluster stopped goes on
-    /// when it is its turn, and not at all once it was suspended by hand too.
+    /// Suspends or resumes a job on request (`job_suspend` in slurmctld). Resuming a job that the
+    /// scheduler suspended has no effect; suspending it stops the scheduler from resuming it.
     pub(crate) fn suspend(
         &mut self,
         at: Time,
@@ -80,16 +79,18 @@ impl Cluster {
         events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
-        let aside = job.stands_aside();
+        let by_scheduler = job.stands_aside();
         match (job.base, resume) {
             (JobBase::Running, false) => self.stop(at, id, StopCause::Asked, events),
-            (JobBase::Suspended, true) if aside => {}
-            (JobBase::Suspended, true) if self.meets_others(job) || self.is_below(job) => {
-                self.stand_in_line(at, id, StopCause::Turn, events);
+            (JobBase::Suspended, true) if by_scheduler => {}
+            (JobBase::Suspended, true)
+                if self.needs_time_slice(job) || self.has_running_preemptor(job) =>
+            {
+                self.set_stop_cause(at, id, StopCause::Turn, events);
             }
-            (JobBase::Suspended, true) => self.go_on(at, id, events),
-            (JobBase::Suspended, false) if aside => {
-                self.stand_in_line(at, id, StopCause::Asked, events);
+            (JobBase::Suspended, true) => self.resume_attempt(at, id, events),
+            (JobBase::Suspended, false) if by_scheduler => {
+                self.set_stop_cause(at, id, StopCause::Asked, events);
             }
             (JobBase::Suspended, false) => {}
             (JobBase::Running, true) => return Err(Refusal::from(Errno::JobNotSuspended)),
@@ -99,22 +100,22 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// A job that is stopped already is stopped for something else.
-    fn stand_in_line(&mut self, at: Time, id: JobId, cause: StopCause, events: &mut Events) {
+    /// Changes the cause of an existing suspension.
+    fn set_stop_cause(&mut self, at: Time, id: JobId, cause: StopCause, events: &mut Events) {
         self.change_job(at, id, |job, _| {
-            job.suspension.as_mut().expect("it is stopped").cause = cause;
+            job.suspension.as_mut().expect("the job is suspended").cause = cause;
         });
         self.touch_nodes_of(at, id, events);
         events.push(Event::JobChanged(id));
     }
 
-    /// Stops a job that runs.
+    /// Suspends a running job.
     pub(crate) fn stop(&mut self, at: Time, id: JobId, cause: StopCause, events: &mut Events) {
         self.change_job(at, id, |job, _| {
             let start = job.start.expect("a job that runs has started");
             let ran = at.since(job.counts_from(start));
             job.base = JobBase::Suspended;
-            job.tell_nodes(at, ran, cause);
+            job.queue_suspend_orders(at, ran, cause);
         });
         self.pause_steps(at, id, false);
         self.touch_nodes_of(at, id, events);
@@ -122,16 +123,16 @@ impl Cluster {
         events.push(Event::JobChanged(id));
     }
 
-    /// Lets a job go on.
-    pub(crate) fn go_on(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// Resumes a suspended job.
+    pub(crate) fn resume_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.change_job(at, id, |job, _| {
             job.base = JobBase::Running;
             let begins = job.waits_to_begin();
-            job.tell_nodes(at, job.ran_before(), StopCause::Asked);
+            job.queue_suspend_orders(at, job.ran_before(), StopCause::Asked);
             if !begins {
                 return;
             }
-            // No node was ever told to stop it.
+            // The job started suspended, so no node received a suspend order.
             if let Some(suspension) = &mut job.suspension {
                 (suspension.sequence, suspension.untold) = (0, Vec::new());
             }
@@ -145,7 +146,7 @@ impl Cluster {
         events.push(Event::JobChanged(id));
     }
 
-    /// Time limits of steps do not run while their job is suspended.
+    /// Pauses or resumes the time limits of a job's steps.
     pub(crate) fn pause_steps(&mut self, at: Time, id: JobId, resume: bool) {
         if !self.steps.contains_key(&id) {
             return;
@@ -162,8 +163,8 @@ impl Cluster {
         });
     }
 
-    /// A node has stopped what it has of an attempt, or lets it go on.
-    pub(crate) fn suspension_told(
+    /// Handles a node's confirmation of a suspend or resume order.
+    pub(crate) fn suspension_confirmed(
         &mut self,
         at: Time,
         id: JobId,
@@ -181,15 +182,15 @@ impl Cluster {
             return Reply::Stale;
         }
         self.change_job(at, id, |job, _| {
-            let suspension = job.suspension.as_mut().expect("it was found just now");
+            let suspension = job.suspension.as_mut().expect("checked above");
             suspension.untold.retain(|untold| untold != node);
         });
         events.push(Event::JobChanged(id));
         Reply::Done
     }
 
-    /// What nodes are still to be told. A batch script that is still to be launched is stopped once
-    /// it was.
+    /// A job's unconfirmed suspend or resume orders. The batch host's order is deferred until the
+    /// launch is confirmed.
     pub(crate) fn suspend_orders(&self, id: JobId) -> Vec<Order> {
         let Some(job) = self.jobs.get(&id) else { return Vec::new() };
         let Some(allocation) = &job.allocation else { return Vec::new() };

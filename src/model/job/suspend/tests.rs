@@ -1,4 +1,4 @@
-//! Suspended jobs: what stops, what goes on, and what others get meanwhile.
+//! Tests of suspend and resume.
 
 use flurm_base::{JobId, Time};
 
@@ -25,7 +25,7 @@ fn starts_whole(kit: &mut Kit) -> JobId {
     id
 }
 
-fn told(kit: &mut Kit, id: JobId, sequence: u32) -> Reply {
+fn confirm(kit: &mut Kit, id: JobId, sequence: u32) -> Reply {
     let (at, attempt, node) = (kit.now, kit.attempt(id), name("n1"));
     kit.apply(&Command::SuspensionTold { at, job: id, attempt, node, sequence }).reply
 }
@@ -35,7 +35,7 @@ fn refused(errno: Errno) -> Reply {
 }
 
 #[test]
-fn only_what_runs_is_suspended_and_only_what_is_suspended_goes_on() {
+fn suspend_and_resume_check_the_job_state() {
     let mut kit = Kit::new(2);
     let id = kit.submits();
     assert_eq!(kit.suspends(id), refused(Errno::JobPending));
@@ -53,27 +53,27 @@ fn only_what_runs_is_suspended_and_only_what_is_suspended_goes_on() {
 }
 
 #[test]
-fn nodes_are_told_the_latest_until_they_confirm_it() {
+fn the_latest_order_is_outstanding_until_confirmed() {
     let mut kit = Kit::new(2);
     let id = kit.submits();
     kit.starts(id, &["n1", "n2"]);
     kit.suspends(id);
-    assert_eq!(kit.orders(), ["launch 1 n1", "stop 1 n2"]);
+    assert_eq!(kit.orders(), ["launch 1 n1", "suspend 1 n2"]);
     kit.launches(id, "n1");
-    assert_eq!(kit.orders(), ["stop 1 n1", "stop 1 n2"]);
-    assert_eq!(told(&mut kit, id, 1), Reply::Done);
-    assert_eq!(told(&mut kit, id, 1), Reply::Stale);
+    assert_eq!(kit.orders(), ["suspend 1 n1", "suspend 1 n2"]);
+    assert_eq!(confirm(&mut kit, id, 1), Reply::Done);
+    assert_eq!(confirm(&mut kit, id, 1), Reply::Stale);
     kit.resumes(id);
-    assert_eq!(kit.orders(), ["go on 1 n1", "go on 1 n2"]);
-    assert_eq!(told(&mut kit, id, 1), Reply::Stale, "an answer to the order before");
-    assert_eq!(told(&mut kit, id, 2), Reply::Done);
-    assert_eq!(kit.orders(), ["go on 1 n2"]);
+    assert_eq!(kit.orders(), ["resume 1 n1", "resume 1 n2"]);
+    assert_eq!(confirm(&mut kit, id, 1), Reply::Stale, "an answer to the order before");
+    assert_eq!(confirm(&mut kit, id, 2), Reply::Done);
+    assert_eq!(kit.orders(), ["resume 1 n2"]);
     kit.cancels(id, ALICE);
     assert_eq!(kit.orders(), ["terminate 1 n1 Killed", "terminate 1 n2 Killed"]);
 }
 
 #[test]
-fn its_cpus_go_to_others_and_its_memory_does_not() {
+fn suspension_releases_cpus_but_not_memory() {
     let mut kit = Kit::new(1);
     let first = starts_whole(&mut kit);
     kit.suspends(first);
@@ -121,7 +121,7 @@ fn its_time_limit_does_not_run() {
 }
 
 #[test]
-fn what_ends_while_it_is_suspended_ended_when_it_was() {
+fn end_time_of_a_suspended_job_is_its_suspend_time() {
     let mut kit = Kit::new(1);
     let id = starts_whole(&mut kit);
     kit.passes(30);

@@ -1,11 +1,10 @@
-//! Nodes that are restarted, powered down and powered up again.
+//! Power saving and node reboots.
 //!
-//! The leader looks for what is due and commits it; only then, as an order that follows from the state,
-//! the site's program runs, and that is committed too. A new leader goes on where the last one stopped:
-//! a program runs again only if the last leader was lost between running it and committing that.
+//! The leader commits a due transition, runs the site's program as an order, then commits that it
+//! ran. A program runs twice only if the leader fails between running it and that second commit.
 //!
-//! Invariant: a node that is off, booting or being powered down runs nothing. It is powered down only
-//! when all of its jobs have confirmed their end, and a job on a node that still boots is not launched.
+//! Invariant: a node that is off, booting or powering down runs nothing. It powers down only after
+//! all its jobs are confirmed terminated, and jobs are not launched while it boots.
 
 #[cfg(test)]
 mod tests;
@@ -22,19 +21,19 @@ use crate::{
     NodeName, NodeStateChange, Order, PartitionName, Refusal, Reply,
 };
 
-/// Nodes per minute are counted over this time.
+/// The window for `SuspendRate` and `ResumeRate`.
 const RATE_PERIOD: Span = Span::secs(60);
-/// What a reboot without a word of its own is for (`proc_req.c`).
+/// The default reason for a reboot (`proc_req.c`).
 const REBOOT_REQUESTED: &str = "reboot requested";
 
-/// When idle nodes are powered down, and how long they may take.
+/// Power saving and reboot settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PowerRules {
-    /// `SuspendProgram` and `ResumeProgram` are there: nodes can be powered down and up.
+    /// Power saving is enabled: `SuspendProgram` and `ResumeProgram` are set.
     pub saves: bool,
-    /// `RebootProgram` is there.
+    /// `RebootProgram` is set.
     pub reboots: bool,
-    /// `ResumeFailProgram` is there.
+    /// `ResumeFailProgram` is set.
     pub tells_failures: bool,
     /// `SuspendTime`, seconds.
     pub suspend_time_s: Limit,
@@ -42,11 +41,11 @@ pub struct PowerRules {
     pub suspend_timeout: Span,
     /// `ResumeTimeout`: also for nodes that reboot.
     pub resume_timeout: Span,
-    /// `SuspendRate`, nodes per minute; 0 for any number.
+    /// `SuspendRate`, nodes per minute; 0 means unlimited.
     pub suspend_rate: u32,
-    /// `ResumeRate`, nodes per minute; 0 for any number.
+    /// `ResumeRate`, nodes per minute; 0 means unlimited.
     pub resume_rate: u32,
-    /// `SuspendExcNodes`: of each of these groups so many stay up.
+    /// `SuspendExcNodes`: node groups, each with the number to keep powered up.
     pub spared: Vec<(Vec<NodeName>, u32)>,
     /// `SuspendExcParts`.
     pub spared_partitions: Vec<PartitionName>,
@@ -54,7 +53,7 @@ pub struct PowerRules {
     pub spared_flags: u32,
     /// `SuspendExcStates=DOWN`.
     pub spares_down: bool,
-    /// `SlurmctldParameters=idle_on_node_suspend`: a node that is powered down is fine again.
+    /// `SlurmctldParameters=idle_on_node_suspend`: powering down clears DOWN, DRAIN and FAIL.
     pub heals: bool,
 }
 
@@ -78,7 +77,7 @@ impl Default for PowerRules {
     }
 }
 
-/// A program that is to be run about nodes.
+/// A power saving or reboot program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PowerProgram {
     /// `RebootProgram`, on the node itself.
@@ -91,46 +90,46 @@ pub enum PowerProgram {
     ResumeFail,
 }
 
-/// What time, or the end of its jobs, brings to a node.
+/// A power state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PowerStep {
-    /// It restarts.
+    /// Issue a reboot.
     Reboot,
-    /// It begins to power down.
+    /// Start powering down.
     Suspend,
-    /// It counts as off.
+    /// `SuspendTimeout` expired: the node counts as off.
     Asleep,
-    /// It begins to power up.
+    /// Start powering up.
     Resume,
-    /// It has not come back in time.
+    /// `ResumeTimeout` expired before the node registered.
     Late,
 }
 
-/// Where a node stands between on and off.
+/// A node's power saving and reboot state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodePower {
-    /// When it was last told to boot.
+    /// When it was last ordered to boot.
     pub boot_asked: Option<Time>,
-    /// When it was last told to power down.
+    /// When it was last ordered to power down.
     pub down_asked: Option<Time>,
-    /// The program that is still to be run, and since when.
+    /// The outstanding program, and when it became due.
     pub untold: Option<(PowerProgram, Time)>,
-    /// Its state after a reboot, as Slurm numbers it; `None` for what it was.
+    /// State after a reboot, from [`next_states`]; `None` keeps the state.
     pub next_state: Option<u32>,
 }
 
-/// `NextState`s of a reboot, as Slurm numbers them: a base state, and flags.
+/// Slurm's values for the `NextState` of a reboot: a base state and flags.
 pub mod next_states {
     /// Out of service.
     pub const DOWN: u32 = 1;
-    /// Not drained any more, because it was only for the reboot.
+    /// Clear the DRAIN that was set for the reboot.
     pub const UNDRAIN: u32 = 1 << 6;
     /// In service, whatever it was before.
     pub const RESUME: u32 = 1 << 8;
 }
 
 impl Node {
-    /// Whether it is off, or on its way there or back: nobody expects an answer of it.
+    /// Whether it is off, powering up or down, or rebooting, and so not expected to respond.
     pub fn is_away(&self) -> bool {
         let away = NodeFlags::POWERED_DOWN
             | NodeFlags::POWERING_DOWN
@@ -139,22 +138,23 @@ impl Node {
         self.flags.0 & away != 0
     }
 
-    /// Whether a job can be given it although it has to boot first.
+    /// Whether it can be allocated but must boot first.
     pub fn boots_for_jobs(&self) -> bool {
         self.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_UP) != 0
     }
 
-    /// Whether something may be due of its power.
+    /// Whether a power transition or program may become due.
     pub(crate) fn has_power_due(&self) -> bool {
         let asked = NodeFlags::POWER_UP | NodeFlags::POWER_DOWN | NodeFlags::REBOOT_REQUESTED;
         self.is_away() || self.flags.0 & asked != 0 || self.power.untold.is_some()
     }
 
-    /// Whether a registration is one of the run that was to end: the node has not restarted, or is
-    /// still on its way down. Boot times are whole seconds (`waiting_for_node_boot`).
-    pub(crate) fn is_not_back(&self, facts: &NodeFacts) -> bool {
+    /// Whether a registration is from before the ordered reboot or power-down. Boot times have a
+    /// resolution of one second (`waiting_for_node_boot`).
+    pub(crate) fn is_stale_registration(&self, facts: &NodeFacts) -> bool {
         let before = self.facts.as_ref().and_then(|before| before.boot);
-        // The node's own clock tells most surely, unless it has just booted before.
+        // Comparing the node's own boot times avoids clock skew, but misses two boots in quick
+        // succession.
         let is_new = |boot| before.is_some_and(|before| before + BOOT_TIME_JITTER < boot);
         let booted_before = |asked: Option<Time>| match (facts.boot, asked) {
             (Some(boot), Some(asked)) => boot.secs() < asked.secs() && !is_new(boot),
@@ -162,43 +162,43 @@ impl Node {
         };
         let boots = self.flags.0 & (NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED) != 0;
         let goes = self.flags.has(NodeFlags::POWERING_DOWN);
-        // Whatever clocks say: a daemon does not outlive a boot.
+        // The same daemon instance implies no reboot, whatever the clocks say.
         let run = self.facts.as_ref().and_then(|before| before.daemon_start);
         let same_run = run.is_some() && run == facts.daemon_start;
-        // However new a boot is, one before the order to power down is about to end.
+        // Any boot before the power-down order is about to end.
         let down_asked = facts.boot.zip(self.power.down_asked);
         let doomed = down_asked.is_some_and(|(boot, asked)| boot.secs() <= asked.secs());
         boots && (same_run || booted_before(self.power.boot_asked)) || goes && (same_run || doomed)
     }
 
-    /// It restarts for a job that has just got it.
+    /// Reboots the node for a job with `--reboot`.
     pub(crate) fn restart_for_job(&mut self, at: Time) {
         self.flags.set(NodeFlags::POWERING_UP | NodeFlags::NO_RESPOND, true);
         self.power.boot_asked = Some(at);
         self.power.untold = Some((PowerProgram::Reboot, at));
     }
 
-    /// Adds a word to the reason, as Slurm does about reboots (`set_node_reboot_reason`).
-    fn add_reason(&mut self, at: Time, uid: u32, word: &str) {
-        let text = match self.reason.is_empty() || self.reason.contains(word) {
-            true => word.to_owned(),
-            false => format!("{} : {word}", self.reason),
+    /// Appends a reboot status to the reason (`set_node_reboot_reason`).
+    fn add_reason(&mut self, at: Time, uid: u32, status: &str) {
+        let text = match self.reason.is_empty() || self.reason.contains(status) {
+            true => status.to_owned(),
+            false => format!("{} : {status}", self.reason),
         };
         self.set_reason(at, uid, &text);
     }
 }
 
 impl Cluster {
-    /// What operators do to nodes, and commands about nodes' power.
+    /// Dispatches node registrations, updates and power commands.
     pub(crate) fn dispatch_nodes(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::Reboot { at, node, by, asap, next_state, reason } => {
-                let wish = (*asap, *next_state, reason.as_deref());
-                self.reboot(*at, node, *by, wish, events)
+                let request = (*asap, *next_state, reason.as_deref());
+                self.reboot(*at, node, *by, request, events)
             }
             Command::Power { at, step, nodes } => Ok(self.power(*at, *step, nodes, events)),
             Command::PowerTold { at, program, since, nodes } => {
-                Ok(self.power_told(*at, (*program, *since), nodes, events))
+                Ok(self.power_program_ran(*at, (*program, *since), nodes, events))
             }
             Command::UpdateNode { at, node, by, changes } => {
                 self.update_node(*at, node, *by, changes, events)
@@ -212,11 +212,11 @@ impl Cluster {
             Command::EnergyUsed { at, readings } => Ok(self.energy_used(*at, readings, events)),
             Command::CreateNodes { at, nodes } => self.create_nodes(*at, nodes, events),
             Command::DeleteNode { at, node } => self.delete_node(*at, node, events),
-            _ => unreachable!("only commands about nodes are handed on"),
+            _ => unreachable!("not a node command"),
         }
     }
 
-    /// What is due of nodes' power: each deserves `Command::Power`.
+    /// Power transitions due at `now`, within the rate limits, for [`Command::Power`].
     pub fn power_due(&self, now: Time) -> BTreeMap<PowerStep, Vec<NodeName>> {
         let mut due: BTreeMap<PowerStep, Vec<NodeName>> = BTreeMap::new();
         let saves = self.settings.power.saves;
@@ -249,14 +249,14 @@ impl Cluster {
         due
     }
 
-    /// Whether any node is powered down for being idle.
+    /// Whether the cluster or any partition has a finite `SuspendTime`.
     fn suspends_idle(&self) -> bool {
         let finite = |time: Limit| time != Limit::Unlimited;
         let own = |partition: &crate::Partition| partition.conf.suspend_time_s.is_some_and(finite);
         finite(self.settings.power.suspend_time_s) || self.partitions.values().any(own)
     }
 
-    /// Nodes that have been idle, or out of service, for their `SuspendTime` and are not spared.
+    /// Nodes that have been idle or DOWN for their `SuspendTime` and are not excluded.
     fn idle_too_long(&self, now: Time) -> Vec<NodeName> {
         let rules = &self.settings.power;
         let long = |node: &&Node| {
@@ -288,8 +288,8 @@ impl Cluster {
         found
     }
 
-    /// What a partition says counts before what the cluster says, and of several the highest.
-    fn own_time<T: Ord>(
+    /// The highest value that the node's partitions set; it overrides the cluster's.
+    fn partition_override<T: Ord>(
         &self,
         name: &NodeName,
         read: impl Fn(&crate::PartitionConf) -> Option<T>,
@@ -301,23 +301,23 @@ impl Cluster {
         of.max()
     }
 
-    /// How long a node is idle before it is powered down (`SuspendTime` of its partitions, or of all).
+    /// A node's effective `SuspendTime` in seconds.
     pub fn suspend_time(&self, name: &NodeName) -> Limit {
-        let own = self.own_time(name, |conf| conf.suspend_time_s);
+        let own = self.partition_override(name, |conf| conf.suspend_time_s);
         own.unwrap_or(self.settings.power.suspend_time_s)
     }
 
     fn resume_timeout(&self, name: &NodeName) -> Span {
-        let own = self.own_time(name, |conf| conf.resume_timeout_s);
+        let own = self.partition_override(name, |conf| conf.resume_timeout_s);
         own.map_or(self.settings.power.resume_timeout, |seconds| Span::secs(u64::from(seconds)))
     }
 
     fn suspend_timeout(&self, name: &NodeName) -> Span {
-        let own = self.own_time(name, |conf| conf.suspend_timeout_s);
+        let own = self.partition_override(name, |conf| conf.suspend_timeout_s);
         own.map_or(self.settings.power.suspend_timeout, |seconds| Span::secs(u64::from(seconds)))
     }
 
-    /// Whether nothing is left on a node that its power could take away.
+    /// Whether a node has no jobs, orphans or power transition, and so can power down.
     fn may_power_down(&self, node: &Node) -> bool {
         let known = matches!(node.base, NodeBase::Up | NodeBase::Down);
         let busy = !self.is_vacant(&node.conf.name) || !node.orphans.is_empty();
@@ -326,7 +326,7 @@ impl Cluster {
         known && (!busy || blind) && !changes && !node.removed
     }
 
-    /// What is due of a node that is not just idle.
+    /// The transition due for a node, other than powering down after `SuspendTime`.
     fn power_step(&self, node: &Node, now: Time) -> Option<PowerStep> {
         let name = &node.conf.name;
         let flags = node.flags;
@@ -353,7 +353,7 @@ impl Cluster {
         }
     }
 
-    /// What the leader saw is done where it still holds.
+    /// Applies `step` to the nodes for which it is still valid.
     pub(crate) fn power(
         &mut self,
         at: Time,
@@ -372,7 +372,7 @@ impl Cluster {
             match step {
                 PowerStep::Reboot => self.reboot_now(at, name, events),
                 PowerStep::Suspend => self.power_down_now(at, name, events),
-                PowerStep::Asleep => self.is_off(at, name, events),
+                PowerStep::Asleep => self.mark_powered_down(at, name, events),
                 PowerStep::Resume => self.power_up_now(at, name, events),
                 PowerStep::Late => self.boot_failed(at, name, events),
             }
@@ -395,7 +395,7 @@ impl Cluster {
     fn power_down_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         let heals = self.settings.power.heals;
         self.change_node(at, name, events, |node| {
-            // A drain that only kept new jobs off is over.
+            // Clear the DRAIN set by POWER_DOWN_ASAP.
             if node.flags.has(NodeFlags::POWER_DOWN | NodeFlags::DRAIN) {
                 node.flags.set(NodeFlags::DRAIN, false);
                 node.clear_reason();
@@ -415,7 +415,7 @@ impl Cluster {
         });
     }
 
-    fn is_off(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    fn mark_powered_down(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         self.change_node(at, name, events, |node| {
             node.flags.set(NodeFlags::POWERING_DOWN | NodeFlags::INVALID_REG, false);
             node.flags.set(NodeFlags::POWERED_DOWN, true);
@@ -432,11 +432,11 @@ impl Cluster {
         });
     }
 
-    /// A node has not come back from a reboot, or did not power up, in `ResumeTimeout`.
+    /// Handles a node that did not reboot or power up within `ResumeTimeout`.
     fn boot_failed(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         flurm_base::sometimes!("a node did not boot in time");
         let uid = self.settings.slurm_uid;
-        let tells = self.settings.power.tells_failures;
+        let has_fail_program = self.settings.power.tells_failures;
         self.change_node(at, name, events, |node| {
             let powered = node.flags.has(NodeFlags::POWERING_UP);
             node.base = NodeBase::Down;
@@ -447,7 +447,7 @@ impl Cluster {
                 node.flags.set(gone, false);
                 node.flags.set(NodeFlags::POWERED_DOWN, true);
                 node.last_busy = None;
-                node.power.untold = tells.then_some((PowerProgram::ResumeFail, at));
+                node.power.untold = has_fail_program.then_some((PowerProgram::ResumeFail, at));
                 node.set_reason(at, uid, "ResumeTimeout reached");
             } else {
                 node.power.untold = None;
@@ -457,8 +457,8 @@ impl Cluster {
         self.fail_jobs_on(at, name, events);
     }
 
-    /// A node that was away registers again: it is as it shall be after a reboot, or goes on.
-    pub(crate) fn is_back(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    /// Handles the first registration after a power-up or reboot, applying `NextState`.
+    pub(crate) fn finish_boot(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         let uid = self.settings.slurm_uid;
         self.change_node(at, name, events, |node| {
             let rebooted = node.flags.has(NodeFlags::REBOOT_ISSUED);
@@ -488,7 +488,7 @@ impl Cluster {
         });
     }
 
-    /// Jobs that waited for their nodes to boot go on once all of them are there.
+    /// Ends CONFIGURING for the node's jobs whose nodes have all booted.
     pub(crate) fn configure_jobs_on(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         let waits = |job: &&crate::Job| job.flags.has(JobFlags::CONFIGURING);
         let ids: Vec<JobId> = self.jobs_on(name).filter(waits).map(|job| job.id).collect();
@@ -526,14 +526,14 @@ impl Cluster {
                 node.power.next_state = Some(next);
             }
             if node.reason.is_empty() {
-                let word = if asap { "Reboot ASAP" } else { REBOOT_REQUESTED };
-                node.set_reason(at, by.uid, word);
+                let status = if asap { "Reboot ASAP" } else { REBOOT_REQUESTED };
+                node.set_reason(at, by.uid, status);
             }
         });
         Ok(Reply::Done)
     }
 
-    /// Whether an operator may change a node's power so.
+    /// Validates a requested power state change.
     pub(crate) fn check_power_change(
         &self,
         node: &Node,
@@ -547,13 +547,13 @@ impl Cluster {
             NodeStateChange::RebootCancel => Err(Refusal::from(Errno::InvalidNodeState)),
             _ if self.settings.power.saves => Ok(()),
             _ => {
-                let text = "there is no SuspendProgram or no ResumeProgram";
+                let text = "power saving needs SuspendProgram and ResumeProgram";
                 Err(Refusal::new(Errno::InvalidNodeState, text))
             }
         }
     }
 
-    /// The programs that are to be run, each for all nodes that it is due for since then.
+    /// Orders for outstanding power programs, grouping nodes by program and due time.
     pub(crate) fn power_orders(&self) -> Vec<Order> {
         let mut due: BTreeMap<(PowerProgram, Time, Option<&NodeName>), Vec<NodeName>> =
             BTreeMap::new();
@@ -567,16 +567,16 @@ impl Cluster {
         due.into_iter().map(order).collect()
     }
 
-    pub(crate) fn power_told(
+    pub(crate) fn power_program_ran(
         &mut self,
         at: Time,
-        told: (PowerProgram, Time),
+        confirmed: (PowerProgram, Time),
         names: &[NodeName],
         events: &mut Events,
     ) -> Reply {
         let mut done = false;
         for name in names {
-            let due = self.nodes.get(name).is_some_and(|node| node.power.untold == Some(told));
+            let due = self.nodes.get(name).is_some_and(|node| node.power.untold == Some(confirmed));
             if due {
                 done = true;
                 self.change_node(at, name, events, |node| node.power.untold = None);
@@ -586,7 +586,7 @@ impl Cluster {
     }
 }
 
-/// What an operator wants of a node's power.
+/// Applies an operator's power state change.
 pub(crate) fn change_power(at: Time, node: &mut Node, by: u32, state: NodeStateChange) {
     match state {
         NodeStateChange::RebootCancel => {
@@ -624,6 +624,6 @@ pub(crate) fn change_power(at: Time, node: &mut Node, by: u32, state: NodeStateC
             }
             node.flags.set(NodeFlags::POWER_DOWN, true);
         }
-        _ => unreachable!("only changes of power are handed on"),
+        _ => unreachable!("not a power state change"),
     }
 }

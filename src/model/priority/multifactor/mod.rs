@@ -1,7 +1,7 @@
-//! What a job's priority is made of (`PriorityType=priority/multifactor`).
+//! Job priority with `PriorityType=priority/multifactor`.
 //!
-//! A priority is a function of the state and the time: it is computed where somebody looks at it and
-//! never stored. Jobs whose priority an operator has set keep that one.
+//! A priority is a function of the state and the time: it is computed on demand and never stored. A
+//! priority that an operator set is kept.
 
 #[cfg(test)]
 mod tests;
@@ -16,9 +16,9 @@ use crate::{Amounts, Cluster, FairShare, Hold, Job, Limit, PartitionConf, Partit
 
 /// `PriorityFlags` as Slurm's bits (slurm.h, `PRIORITY_FLAGS_*`).
 pub mod priority_flags {
-    /// Age counts from submission, whatever the job waits for.
+    /// Age accrues from submission, even while the job is ineligible.
     pub const ACCRUE_ALWAYS: u16 = 1 << 0;
-    /// The dearest resource of a node is billed instead of the sum.
+    /// Billing uses the highest weighted node TRES instead of the sum.
     pub const MAX_TRES: u16 = 1 << 1;
     /// Size is divided by the time limit.
     pub const SIZE_RELATIVE: u16 = 1 << 2;
@@ -26,21 +26,21 @@ pub mod priority_flags {
     pub const DEPTH_OBLIVIOUS: u16 = 1 << 3;
     /// Running jobs are shown too.
     pub const CALCULATE_RUNNING: u16 = 1 << 4;
-    /// The fair tree.
+    /// The Fair Tree algorithm.
     pub const FAIR_TREE: u16 = 1 << 5;
-    /// Associations' priorities count as they are.
+    /// Association priorities are not normalized.
     pub const NO_NORMAL_ASSOC: u16 = 1 << 7;
-    /// Partitions' factors count as they are.
+    /// Partition factors are not normalized.
     pub const NO_NORMAL_PART: u16 = 1 << 8;
-    /// Priorities of qualities of service count as they are.
+    /// QOS priorities are not normalized.
     pub const NO_NORMAL_QOS: u16 = 1 << 9;
-    /// Resources count as they are.
+    /// TRES factors are not normalized.
     pub const NO_NORMAL_TRES: u16 = 1 << 10;
-    /// As `MAX_TRES`, but devices are added up.
+    /// Like `MAX_TRES`, but GRES are summed.
     pub const MAX_TRES_GRES: u16 = 1 << 11;
 }
 
-/// How jobs are weighed: the `Priority*` keys of slurm.conf(5).
+/// The `Priority*` settings of slurm.conf(5).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Multifactor {
     /// `PriorityWeightAge`.
@@ -61,7 +61,7 @@ pub struct Multifactor {
     pub age_max: Span,
     /// `PriorityDecayHalfLife`; zero for no decay.
     pub half_life: Span,
-    /// `PriorityCalcPeriod`: how often waiting jobs are put in order anew if nothing else happens.
+    /// `PriorityCalcPeriod`: the longest interval between reorderings of pending jobs.
     pub period: Span,
     /// `PriorityFavorSmall`.
     pub favors_small: bool,
@@ -81,41 +81,42 @@ impl Multifactor {
     }
 }
 
-/// The parts of a priority, each with its weight applied.
+/// The weighted factors of a job's priority.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Factors {
-    /// For waiting.
+    /// Age factor.
     pub age: f64,
-    /// For the association.
+    /// Association factor.
     pub assoc: f64,
-    /// For using less than one's share.
+    /// Fair-share factor.
     pub fairshare: f64,
-    /// For size.
+    /// Job size factor.
     pub size: f64,
-    /// For the partition.
+    /// Partition factor.
     pub partition: f64,
-    /// For the quality of service.
+    /// QOS factor.
     pub qos: f64,
-    /// For each resource that has a weight, in the configuration's order.
+    /// TRES factors, in the order of `PriorityWeightTRES`.
     pub tres: Vec<f64>,
-    /// What is taken away.
+    /// The nice value, which is subtracted.
     pub nice: i32,
     /// `SiteFactor`.
     pub site: i32,
 }
 
 impl Factors {
-    /// The priority: whole, at least 1, and no more than fits (`_get_priority_internal`).
+    /// The priority: the truncated sum, clamped to the valid range from 1
+    /// (`_get_priority_internal`).
     pub fn sum(&self) -> u32 {
         let parts = [self.age, self.assoc, self.fairshare, self.size, self.partition, self.qos];
         let tres: f64 = self.tres.iter().sum();
         let sum = parts.iter().sum::<f64>() + tres + f64::from(self.site) - f64::from(self.nice);
-        // A float becomes the nearest number that fits.
+        // The cast saturates.
         (sum as u32).clamp(1, PRIORITY_MAX)
     }
 }
 
-/// Weighs jobs at one time: what many of them share is looked up once.
+/// Computes job priorities at one point in time, caching the cluster-wide inputs.
 pub struct PriorityCalculator<'a> {
     cluster: &'a Cluster,
     now: Time,
@@ -129,10 +130,10 @@ pub struct PriorityCalculator<'a> {
 }
 
 impl<'a> PriorityCalculator<'a> {
-    /// For a look at a cluster.
+    /// Computes the cluster-wide inputs at `now`.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
         let rules = cluster.settings().priority.as_ref();
-        let mut weigher = Self {
+        let mut calculator = Self {
             cluster,
             now,
             rules,
@@ -143,28 +144,28 @@ impl<'a> PriorityCalculator<'a> {
             assoc_max: 0,
             standings: Vec::new(),
         };
-        let Some(rules) = rules else { return weigher };
-        weigher.total = Amounts::of_nodes(cluster, cluster.nodes(), false);
+        let Some(rules) = rules else { return calculator };
+        calculator.total = Amounts::of_nodes(cluster, cluster.nodes(), false);
         let factors = cluster.partitions().map(|one| one.conf.priority_job_factor);
-        weigher.job_factor_max = factors.max().unwrap_or(0);
+        calculator.job_factor_max = factors.max().unwrap_or(0);
         let qos = cluster.qos_all().iter().map(|qos| qos.priority);
-        weigher.qos_max = qos.max().unwrap_or(0);
+        calculator.qos_max = qos.max().unwrap_or(0);
         let assoc = cluster.associations().iter().map(|one| one.priority);
-        weigher.assoc_max = assoc.max().unwrap_or(0);
+        calculator.assoc_max = assoc.max().unwrap_or(0);
         if rules.fairshare > 0 {
-            weigher.standings = crate::standings(cluster, rules, now);
+            calculator.standings = crate::standings(cluster, rules, now);
         }
         if !rules.tres.is_empty() {
             for partition in cluster.partitions() {
                 let members = partition.conf.nodes.iter().filter_map(|name| cluster.node(name));
                 let sum = Amounts::of_nodes(cluster, members, true);
-                weigher.parts.insert(&partition.conf.name, sum);
+                calculator.parts.insert(&partition.conf.name, sum);
             }
         }
-        weigher
+        calculator
     }
 
-    /// The rules, where priorities are computed at all.
+    /// The settings; `None` with `priority/basic`.
     pub fn rules(&self) -> Option<&'a Multifactor> {
         self.rules
     }
@@ -175,29 +176,34 @@ impl<'a> PriorityCalculator<'a> {
         self.priority_in(job, &job.partition)
     }
 
-    /// The same for a job in one of its partitions.
+    /// Like [`Self::priority`], for one of the job's partitions.
     pub fn priority_in(&self, job: &Job, partition: &PartitionName) -> u32 {
         let is_computed = job.hold == Hold::None && !job.priority_fixed;
         match self.rules.filter(|_| is_computed) {
-            Some(rules) => self.weigh(job, partition, rules).sum(),
+            Some(rules) => self.compute_factors(job, partition, rules).sum(),
             None => job.priority,
         }
     }
 
-    /// What a job's priority in a partition is made of; `None` where it is not computed.
+    /// A job's priority factors in a partition; `None` if its priority is not computed.
     pub fn factors(&self, job: &Job, partition: &PartitionName) -> Option<Factors> {
         let rules = self.rules.filter(|_| !job.priority_fixed)?;
-        Some(self.weigh(job, partition, rules))
+        Some(self.compute_factors(job, partition, rules))
     }
 
-    fn weigh(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> Factors {
+    fn compute_factors(
+        &self,
+        job: &Job,
+        partition: &PartitionName,
+        rules: &Multifactor,
+    ) -> Factors {
         let conf = self.cluster.partition(partition).map(|one| &*one.conf);
         Factors {
             age: self.age(job, rules) * f64::from(rules.age),
             assoc: self.assoc(job, partition, rules) * f64::from(rules.assoc),
             fairshare: self.fairshare(job, partition) * f64::from(rules.fairshare),
             size: self.size(job, conf, rules) * f64::from(rules.size),
-            partition: self.standing(conf, rules) * f64::from(rules.partition),
+            partition: self.partition_factor(conf, rules) * f64::from(rules.partition),
             qos: self.qos(job, rules) * f64::from(rules.qos),
             tres: self.tres(job, partition, rules),
             nice: job.spec.nice,
@@ -205,7 +211,7 @@ impl<'a> PriorityCalculator<'a> {
         }
     }
 
-    /// How long it has waited, as a part of `PriorityMaxAge`.
+    /// Accrued age as a fraction of `PriorityMaxAge`.
     fn age(&self, job: &Job, rules: &Multifactor) -> f64 {
         let since = match rules.has(priority_flags::ACCRUE_ALWAYS) {
             true => Some(job.submit),
@@ -225,7 +231,7 @@ impl<'a> PriorityCalculator<'a> {
         job.accrue.or(job.eligible).filter(|since| *since <= self.now)
     }
 
-    /// How much of the cluster it asks for (`set_priority_factors`).
+    /// The job size factor (`set_priority_factors`).
     fn size(&self, job: &Job, conf: Option<&PartitionConf>, rules: &Multifactor) -> f64 {
         let (nodes_all, cpus_all) = (self.total.nodes as f64, self.total.cpus as f64);
         if rules.size == 0 || nodes_all == 0.0 || cpus_all == 0.0 {
@@ -251,8 +257,8 @@ impl<'a> PriorityCalculator<'a> {
         share.clamp(0.0, 1.0)
     }
 
-    /// A partition's `PriorityJobFactor` beside the highest.
-    fn standing(&self, conf: Option<&PartitionConf>, rules: &Multifactor) -> f64 {
+    /// A partition's `PriorityJobFactor`, normalized to the highest.
+    fn partition_factor(&self, conf: Option<&PartitionConf>, rules: &Multifactor) -> f64 {
         let own = f64::from(conf.map_or(0, |conf| conf.priority_job_factor));
         if rules.has(priority_flags::NO_NORMAL_PART) || own == 0.0 {
             return own;
@@ -266,19 +272,19 @@ impl<'a> PriorityCalculator<'a> {
 
     fn fairshare(&self, job: &Job, partition: &PartitionName) -> f64 {
         let at = self.association(job, partition).filter(|_| !self.standings.is_empty());
-        at.and_then(|at| self.standings.get(at)).map_or(0.0, |standing| standing.factor)
+        at.and_then(|at| self.standings.get(at)).map_or(0.0, |share| share.factor)
     }
 
     fn assoc(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> f64 {
         let at = self.association(job, partition);
         let own = at.map_or(0, |at| self.cluster.associations()[at].priority);
-        part_of(own, self.assoc_max, rules.has(priority_flags::NO_NORMAL_ASSOC))
+        normalize(own, self.assoc_max, rules.has(priority_flags::NO_NORMAL_ASSOC))
     }
 
     fn qos(&self, job: &Job, rules: &Multifactor) -> f64 {
         let qos = job.spec.qos.as_deref().and_then(|name| self.cluster.qos(name));
         let own = qos.map_or(0, |qos| qos.priority);
-        part_of(own, self.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
+        normalize(own, self.qos_max, rules.has(priority_flags::NO_NORMAL_QOS))
     }
 
     fn tres(&self, job: &Job, partition: &PartitionName, rules: &Multifactor) -> Vec<f64> {
@@ -301,8 +307,8 @@ impl<'a> PriorityCalculator<'a> {
     }
 }
 
-/// A priority beside the highest, or as it is.
-fn part_of(own: u32, most: u32, is_plain: bool) -> f64 {
+/// `own` as a fraction of `most`, or unchanged if `is_plain`.
+fn normalize(own: u32, most: u32, is_plain: bool) -> f64 {
     match own {
         0 => 0.0,
         own if is_plain => f64::from(own),

@@ -1,9 +1,9 @@
-//! Preemption: jobs that run make room for a job that comes before them.
+//! Preemption of running jobs by a pending job of higher rank.
 //!
-//! The planner chooses victims, the cluster checks the choice once more: every victim must still run,
-//! be of lower rank than the job that waits, and have had its exempt time. All of a choice is done or
-//! nothing. A victim with a grace time is warned and ends when that is over; what it holds is free as
-//! for every end only once its nodes have confirmed. docs/guide/preemption.md states the protocol.
+//! The scheduler selects victims and `apply` revalidates them: each must still be running, rank
+//! lower and be past its exempt time. Either all are preempted or none. A victim with a grace time
+//! is signalled first and ends when that expires. As always, resources are freed only once the
+//! nodes confirm. See docs/guide/preemption.md.
 
 #[cfg(test)]
 mod tests;
@@ -24,28 +24,28 @@ use crate::{
 /// `PreemptType`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PreemptType {
-    /// Nobody makes room.
+    /// Preemption is disabled.
     #[default]
     None,
     /// `preempt/partition_prio`: jobs of lower `PriorityTier`.
     Partition,
-    /// `preempt/qos`: jobs whose quality of service is in the `Preempt` list of the other's.
+    /// `preempt/qos`: jobs whose QOS is in the preemptor's `Preempt` list.
     Qos,
 }
 
-/// What becomes of a job that makes room.
+/// How a job is preempted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PreemptMode {
-    /// It ends.
+    /// It is cancelled.
     Cancel,
-    /// It waits again; a job that cannot run twice ends.
+    /// It is requeued, or cancelled if it cannot be requeued.
     Requeue,
-    /// It stands aside, with its memory, while others have its CPUs.
+    /// It is suspended and keeps its memory.
     Suspend,
 }
 
 impl PreemptMode {
-    /// From Slurm's bits (slurm.h, `PREEMPT_MODE_*`); `None` where jobs make no room.
+    /// Converts from Slurm's bits (slurm.h, `PREEMPT_MODE_*`); `None` for `OFF`.
     pub const fn of_bits(bits: u16) -> Option<Self> {
         const SUSPEND: u16 = 1;
         const REQUEUE: u16 = 2;
@@ -59,12 +59,12 @@ impl PreemptMode {
     }
 }
 
-/// `PreemptMode=PRIORITY` among Slurm's bits.
+/// Slurm's bit for `PreemptMode=PRIORITY`.
 pub(crate) const MODE_PRIORITY: u16 = 0x2000;
-/// `PreemptMode=WITHIN` among them.
+/// Slurm's bit for `PreemptMode=WITHIN`.
 pub(crate) const MODE_WITHIN: u16 = 0x4000;
 
-/// The bits of a quality of service's `PreemptMode`, a list of words.
+/// Parses the comma-separated `PreemptMode` of a QOS into Slurm's bits.
 pub fn mode_bits(words: &str) -> u16 {
     let known = flurm_conf::words::PREEMPT_MODES.iter();
     let chosen =
@@ -72,47 +72,47 @@ pub fn mode_bits(words: &str) -> u16 {
     chosen.fold(0, |bits, (_, bit)| bits | u16::try_from(*bit).unwrap_or(0))
 }
 
-/// Cluster-wide rules of preemption.
+/// Cluster-wide preemption settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preemption {
     /// `PreemptType`.
     pub kind: PreemptType,
-    /// `PreemptMode`; `None` where jobs make no room.
+    /// `PreemptMode`; `None` for `OFF`.
     pub mode: Option<PreemptMode>,
-    /// `PreemptExemptTime`: how long a job may run before it makes room.
+    /// `PreemptExemptTime`: minimum run time before a job can be preempted.
     pub exempt: Span,
-    /// `youngest_first`: who started last makes room first.
+    /// `youngest_first`: preempt the most recently started jobs first.
     pub youngest_first: bool,
-    /// `send_user_signal`: a warning is the signal that the job asked for.
+    /// `send_user_signal`: send the job's `--signal` instead of SIGTERM.
     pub user_signal: bool,
-    /// `PreemptMode=WITHIN`: jobs of one quality of service make room for each other, by priority.
+    /// `PreemptMode=WITHIN`: jobs of one QOS preempt each other by priority.
     pub within: bool,
-    /// `PreemptMode=PRIORITY`: nobody makes room for a job of lower priority.
+    /// `PreemptMode=PRIORITY`: a job cannot preempt one of higher priority.
     pub by_priority: bool,
-    /// `PreemptMode=GANG`: jobs that share CPUs take turns.
+    /// `PreemptMode=GANG`: jobs that share CPUs are time-sliced.
     pub gang: bool,
-    /// `SchedulerTimeSlice`: how long a turn is where others wait for theirs.
+    /// `SchedulerTimeSlice`: the length of a gang time slice.
     pub slice: Span,
 }
 
-/// That an attempt was told to make room and has until then.
+/// The grace time of an attempt selected for preemption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreemptGrace {
-    /// For which job.
+    /// The preemptor.
     pub job: JobId,
-    /// What becomes of the attempt.
+    /// How the attempt will be preempted.
     pub mode: PreemptMode,
-    /// When its grace time is over.
+    /// When the grace time expires.
     pub until: Time,
 }
 
 impl Cluster {
-    /// What becomes of a job that makes room; `None` where it makes none.
+    /// How a job would be preempted; `None` if it cannot be.
     pub fn preempt_mode(&self, job: &Job) -> Option<PreemptMode> {
-        // Whoever borrows nodes of a reservation goes, whatever the cluster does with others.
+        // A job that may overlap reservations (`--signal=R:`) is preemptable in any configuration.
         let mode = match job.spec.borrows() {
             Some(_) => Some(PreemptMode::Requeue),
-            None => self.preempt_mode_set(job),
+            None => self.configured_preempt_mode(job),
         };
         let once = job.spec.requeue != Some(true) || !job.is_batch();
         mode.map(|mode| match mode {
@@ -121,8 +121,8 @@ impl Cluster {
         })
     }
 
-    /// What the configuration says of a job that is to make room.
-    pub(crate) fn preempt_mode_set(&self, job: &Job) -> Option<PreemptMode> {
+    /// The `PreemptMode` configured for a job's partition or QOS, or else the cluster's.
+    pub(crate) fn configured_preempt_mode(&self, job: &Job) -> Option<PreemptMode> {
         let rules = &self.settings().preemption;
         match rules.kind {
             PreemptType::None => None,
@@ -138,10 +138,10 @@ impl Cluster {
         }
     }
 
-    /// From when on a job that runs may be told to make room (`acct_policy_get_preemptable_time`).
+    /// When a running job's exempt time ends (`acct_policy_get_preemptable_time`).
     pub fn preemptable_from(&self, job: &Job) -> Option<Time> {
         let start = job.start?;
-        let qos = self.qos_over(&job.spec, &job.partition);
+        let qos = self.applicable_qos(&job.spec, &job.partition);
         let own = qos.into_iter().find_map(|at| self.qos_all()[at].exempt_s);
         let own = own.map(|seconds| Span::secs(u64::from(seconds)));
         Some(start + own.unwrap_or(self.settings().preemption.exempt))
@@ -162,14 +162,14 @@ impl Cluster {
         Span::secs(u64::from(seconds))
     }
 
-    /// Whether a job has nodes of the other's reservation until that needs them.
+    /// Whether `job` runs on nodes borrowed from the reservation of `other`.
     fn is_lent(&self, job: &Job, other: &Job) -> bool {
         let rank = self.rank(&Ranks::default(), job, &job.partition);
         let theirs = other.spec.requests.reservation.as_ref();
         theirs.is_some_and(|theirs| rank.borrows.contains(theirs))
     }
 
-    /// Whether a job that runs is to make room and was not told so.
+    /// Whether a job of rank `to` can preempt a running attempt that is not yet in its grace time.
     fn must_yield(
         &self,
         at: Time,
@@ -181,25 +181,25 @@ impl Cluster {
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
             return false;
         };
-        let told = job.making_room.is_some();
+        let in_grace = job.making_room.is_some();
         let runs = job.base == JobBase::Running
-            && (!told || flurm_base::planted::is("model_asks_twice_for_room"));
-        let had_its_time = self.preemptable_from(job).is_some_and(|from| from <= at)
+            && (!in_grace || flurm_base::planted::is("model_asks_twice_for_room"));
+        let past_exempt_time = self.preemptable_from(job).is_some_and(|from| from <= at)
             || flurm_base::planted::is("model_forgets_exempt_times");
         let lower = ranks.yields(&self.rank(ranks, job, &job.partition), to);
-        runs && had_its_time && lower && self.preempt_mode(job).is_some()
+        runs && past_exempt_time && lower && self.preempt_mode(job).is_some()
     }
 
-    /// Jobs make room for one that waits: all of them, or none where one no longer has to.
+    /// Preempts all `victims` for a pending job, or none if any is no longer preemptable.
     pub(crate) fn preempt(
         &mut self,
         at: Time,
-        waiting: (JobId, AttemptId),
+        preemptor: (JobId, AttemptId),
         partition: &PartitionName,
         victims: &[(JobId, AttemptId)],
         events: &mut Events,
     ) -> Reply {
-        let (id, attempt) = waiting;
+        let (id, attempt) = preemptor;
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
             return Reply::Stale;
         };
@@ -218,27 +218,27 @@ impl Cluster {
             return Reply::Stale;
         }
         for victim in all.into_keys() {
-            self.tell_to_make_room(at, victim, id, events);
+            self.begin_preemption(at, victim, id, events);
         }
         Reply::Done
     }
 
-    fn tell_to_make_room(&mut self, at: Time, id: JobId, waiting: JobId, events: &mut Events) {
+    fn begin_preemption(&mut self, at: Time, id: JobId, preemptor: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
-        let mode = self.preempt_mode(job).expect("the caller asked");
+        let mode = self.preempt_mode(job).expect("victims are preemptable");
         if mode == PreemptMode::Suspend {
             flurm_base::sometimes!("a job stood aside for another");
-            return self.stop(at, id, StopCause::Room(waiting), events);
+            return self.stop(at, id, StopCause::Room(preemptor), events);
         }
-        let lent = self.jobs.get(&waiting).is_some_and(|waiting| self.is_lent(job, waiting));
+        let lent = self.jobs.get(&preemptor).is_some_and(|preemptor| self.is_lent(job, preemptor));
         let grace = job.spec.borrows().filter(|_| lent).unwrap_or_else(|| self.grace(job));
-        // Nobody gets more time than was left.
+        // The grace time never extends the job's time limit.
         let until = self.ends_by(job).map_or(at + grace, |end| end.clamp(at, at + grace));
         let wanted = job.spec.warning.filter(|warning| warning.signal > 0 && !job.warned);
         let wanted = wanted.filter(|_| self.settings.preemption.user_signal);
         self.change_job(at, id, |job, _| {
             job.preempt = Some(at);
-            job.making_room = Some(PreemptGrace { job: waiting, mode, until });
+            job.making_room = Some(PreemptGrace { job: preemptor, mode, until });
             if grace.0 == 0 {
                 return;
             }
@@ -261,11 +261,11 @@ impl Cluster {
         }
     }
 
-    /// The grace time of a job that makes room is over.
+    /// Cancels or requeues a job whose grace time has expired.
     pub(crate) fn make_room(&mut self, at: Time, id: JobId, events: &mut Events) {
-        let Some(room) = self.jobs[&id].making_room else { return };
+        let Some(grace) = self.jobs[&id].making_room else { return };
         flurm_base::sometimes!("a job made room for another");
-        match room.mode {
+        match grace.mode {
             PreemptMode::Cancel => {
                 let ending = Ending::new(JobBase::Preempted, EndCause::Preempted, Reason::None);
                 self.end_attempt(at, id, ending, events);

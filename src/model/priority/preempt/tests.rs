@@ -1,4 +1,4 @@
-//! Preemption: who makes room, when, and what becomes of it.
+//! Tests of preemption modes, grace time and exempt time.
 
 use flurm_base::{JobId, Span};
 
@@ -8,7 +8,7 @@ use crate::{
     Reply,
 };
 
-/// `main` makes room for `short`.
+/// Partition `short` preempts `main`.
 fn kit(mode: PreemptMode, grace_s: u32, exempt: Span) -> Kit {
     let mut kit = Kit::new(2);
     let mut config = config(2);
@@ -41,7 +41,7 @@ fn preempts(kit: &mut Kit, job: JobId, victims: &[JobId]) -> Reply {
 }
 
 #[test]
-fn a_cancelled_victim_holds_its_room_until_its_node_confirms() {
+fn a_cancelled_victim_holds_resources_until_its_node_confirms() {
     let mut kit = kit(PreemptMode::Cancel, 0, Span(0));
     let victim = kit.runs("n1");
     let job = urgent(&mut kit);
@@ -96,7 +96,7 @@ fn grace_is_given_once_and_survives_a_snapshot() {
 }
 
 #[test]
-fn all_of_a_choice_is_done_or_nothing() {
+fn all_victims_are_preempted_or_none() {
     let mut kit = kit(PreemptMode::Cancel, 0, Span::secs(60));
     let (old, job) = (kit.runs("n1"), urgent(&mut kit));
     kit.passes(60);
@@ -114,9 +114,9 @@ fn all_of_a_choice_is_done_or_nothing() {
     assert_eq!(kit.state(old), "Running");
 }
 
-/// `normal` makes room for `urgent`, after a minute and with half a minute of grace.
+/// QOS `urgent` preempts `normal`, with 60 seconds of exempt time and 30 of grace time.
 #[test]
-fn a_quality_of_service_has_times_and_a_mode_of_its_own() {
+fn qos_overrides_preempt_mode_and_times() {
     let text = "QOS - normal:GraceTime=30:PreemptExemptTime='00:01:00':PreemptMode=requeue\n\
                 QOS - urgent:Preempt=normal";
     let load = |_: &str| Ok(text.to_owned());
@@ -132,26 +132,26 @@ fn a_quality_of_service_has_times_and_a_mode_of_its_own() {
     kit.starts(victim, &["n1"]);
     let job = kit.try_submit(of("urgent")).expect("accepted");
     let partition = PartitionName::from("main");
-    let told = |kit: &mut Kit, job: JobId, victim: JobId| {
+    let try_preempt = |kit: &mut Kit, job: JobId, victim: JobId| {
         let (at, attempt) = (kit.now, kit.attempt(job));
         let (partition, victims) = (partition.clone(), vec![(victim, kit.attempt(victim))]);
         kit.apply(&Command::Preempt { at, job, attempt, partition, victims }).reply
     };
     kit.passes(59);
-    assert_eq!(told(&mut kit, job, victim), Reply::Stale);
+    assert_eq!(try_preempt(&mut kit, job, victim), Reply::Stale);
     kit.passes(1);
-    assert_eq!(told(&mut kit, job, victim), Reply::Done);
+    assert_eq!(try_preempt(&mut kit, job, victim), Reply::Done);
     let until = kit.now + Span::secs(30);
-    let room = kit.job(victim).making_room.expect("it was told");
+    let room = kit.job(victim).making_room.expect("in grace time");
     assert_eq!((room.job, room.mode, room.until), (job, PreemptMode::Requeue, until));
     let other = kit.try_submit(of("normal")).expect("accepted");
     kit.starts(job, &["n2"]);
     kit.passes(600);
-    assert_eq!(told(&mut kit, other, job), Reply::Stale);
+    assert_eq!(try_preempt(&mut kit, other, job), Reply::Stale);
 }
 
 #[test]
-fn nobody_gets_more_time_than_was_left() {
+fn grace_time_does_not_extend_the_time_limit() {
     let mut kit = kit(PreemptMode::Cancel, 600, Span(0));
     let victim = kit.runs("n1");
     let (job, end) = (urgent(&mut kit), kit.cluster.time_limit_next());
@@ -166,7 +166,7 @@ fn nobody_gets_more_time_than_was_left() {
 }
 
 #[test]
-fn nobody_makes_room_for_a_lower_priority_where_that_is_the_rule() {
+fn priority_mode_protects_higher_priority_jobs() {
     let rank =
         |tier, priority, by_priority| Rank { tier, priority, by_priority, ..Rank::default() };
     let yields = |ranks: &Ranks, theirs, by_priority| {
@@ -179,5 +179,5 @@ fn nobody_makes_room_for_a_lower_priority_where_that_is_the_rule() {
     assert!(!yields(&tiers.with_priorities(false, true), 4, false));
     let within = Ranks::by_qos(std::collections::BTreeMap::new()).with_priorities(true, false);
     assert!(within.yields(&rank(1, 4, false), &rank(1, 5, false)));
-    assert!(!within.yields(&rank(1, 5, false), &rank(1, 5, false)), "no circle");
+    assert!(!within.yields(&rank(1, 5, false), &rank(1, 5, false)), "equals do not preempt");
 }

@@ -1,8 +1,8 @@
-//! Cores of nodes: what a node has, and which of them a job is given (slurm.conf(5),
-//! `SelectTypeParameters`; srun(1), `--distribution`).
+//! Core layout of nodes and core selection (slurm.conf(5), `SelectTypeParameters`; srun(1),
+//! `--distribution`).
 //!
-//! The planner counts CPUs; which cores they are follows from the state when a job starts. Cores are
-//! numbered socket after socket, without those threads that their CPUs are.
+//! The scheduler only counts CPUs; specific cores are selected when the start is applied. Cores are
+//! numbered socket by socket, and threads are not numbered.
 
 #[cfg(test)]
 mod tests;
@@ -11,15 +11,15 @@ use flurm_base::BitSet;
 
 use crate::NodeConf;
 
-/// Part of a distribution that says how tasks spread over sockets (slurm.h, `SLURM_DIST_SOCKMASK`).
+/// Mask for the socket level of a distribution (slurm.h, `SLURM_DIST_SOCKMASK`).
 const DIST_SOCKETS: u32 = 0x00f0;
 const DIST_SOCKETS_BLOCK: u32 = 0x0020;
 const DIST_SOCKETS_FULL: u32 = 0x0030;
-/// Part of a distribution that is no flag.
+/// Mask that removes the flags from a distribution.
 const DIST_BASE: u32 = 0xffff;
 const DIST_PLANE: u32 = 4;
 
-/// In which order cores are taken from sockets.
+/// The distribution of cores over sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spread {
     /// One socket after the other.
@@ -31,7 +31,7 @@ pub(crate) enum Spread {
 }
 
 impl Spread {
-    /// What a `--distribution` says of sockets; `None` where it says nothing.
+    /// The socket level of a `--distribution`; `None` if unspecified.
     pub(crate) fn of(distribution: u32) -> Option<Self> {
         match distribution & DIST_SOCKETS {
             _ if distribution & DIST_BASE == DIST_PLANE => Some(Self::Block),
@@ -43,16 +43,16 @@ impl Spread {
     }
 }
 
-/// What a job needs of a node's cores.
+/// A job's request for cores on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CoreWish {
+pub(crate) struct CoreRequest {
     /// CPUs.
     pub(crate) cpus: u32,
     /// CPUs of each task.
     pub(crate) cpus_per_task: u32,
     /// `--ntasks-per-socket`.
     pub(crate) tasks_per_socket: Option<u32>,
-    /// How they spread.
+    /// Distribution over sockets.
     pub(crate) spread: Spread,
 }
 
@@ -61,14 +61,14 @@ pub(crate) struct CoreWish {
 pub struct CoreMap {
     /// Sockets.
     pub sockets: u16,
-    /// Cores of each.
+    /// Cores per socket.
     pub per_socket: u16,
-    /// CPUs that each core counts for.
+    /// CPUs per core.
     pub cpus_per_core: u16,
 }
 
 impl CoreMap {
-    /// Of a node. One with more CPUs than its cores can have counts each CPU as a core.
+    /// The layout of a node. If it has more CPUs than hardware threads, each CPU counts as a core.
     pub fn of(conf: &NodeConf) -> Self {
         let (sockets, per_socket) = (conf.sockets.max(1), conf.cores_per_socket.max(1));
         let cores = u32::from(sockets) * u32::from(per_socket);
@@ -80,29 +80,29 @@ impl CoreMap {
         Self { sockets, per_socket, cpus_per_core }
     }
 
-    /// How many cores there are.
+    /// Total number of cores.
     pub fn count(self) -> u32 {
         u32::from(self.sockets) * u32::from(self.per_socket)
     }
 
-    /// Cores that so many CPUs take.
+    /// Number of cores needed for `cpus`.
     pub fn cores_of(self, cpus: u32) -> u32 {
         cpus.div_ceil(u32::from(self.cpus_per_core)).min(self.count())
     }
 
-    /// Cores that jobs may have: the system keeps the last ones of all sockets in turns
-    /// (`CoreSpecCount`).
+    /// Cores available to jobs. The `kept` specialized cores (`CoreSpecCount`) are taken
+    /// round-robin from the end of each socket.
     pub fn usable(self, kept: u16) -> BitSet {
         let mut cores = BitSet::full(self.count() as usize);
         let kept = usize::from(kept).min(self.count() as usize);
-        for core in self.in_turns().rev().take(kept) {
+        for core in self.round_robin().rev().take(kept) {
             cores.remove(core);
         }
         cores
     }
 
-    /// The first cores of all sockets, then the second ones.
-    fn in_turns(self) -> impl DoubleEndedIterator<Item = usize> {
+    /// All cores, round-robin over the sockets.
+    fn round_robin(self) -> impl DoubleEndedIterator<Item = usize> {
         let (sockets, per_socket) = (usize::from(self.sockets), usize::from(self.per_socket));
         (0..sockets * per_socket).map(move |nth| nth % sockets * per_socket + nth / sockets)
     }
@@ -117,17 +117,17 @@ impl CoreMap {
         sockets
     }
 
-    /// The cores that a job gets of those that are free, as many as there are of what it needs.
-    pub(crate) fn choose(self, free: &BitSet, wish: &CoreWish) -> BitSet {
+    /// Selects a job's cores from `free`; fewer than requested if too few are free.
+    pub(crate) fn choose(self, free: &BitSet, request: &CoreRequest) -> BitSet {
         let mut sockets = self.by_socket(free);
-        if let Some(tasks) = wish.tasks_per_socket {
-            let most = self.cores_of(tasks.saturating_mul(wish.cpus_per_task)) as usize;
+        if let Some(tasks) = request.tasks_per_socket {
+            let most = self.cores_of(tasks.saturating_mul(request.cpus_per_task)) as usize;
             sockets.iter_mut().for_each(|cores| cores.truncate(most));
         }
-        let needed = self.cores_of(wish.cpus) as usize;
-        let mut chosen = match wish.spread {
+        let needed = self.cores_of(request.cpus) as usize;
+        let mut chosen = match request.spread {
             Spread::Block => best_fit(&mut sockets, needed),
-            Spread::Cyclic | Spread::Full => self.in_cycles(&mut sockets, wish),
+            Spread::Cyclic | Spread::Full => self.select_cyclic(&mut sockets, request),
         };
         let rest = free.iter().filter(|core| *core < self.count() as usize);
         for core in rest {
@@ -139,20 +139,20 @@ impl CoreMap {
         chosen
     }
 
-    /// Core after core from socket after socket; tasks of several CPUs stay on one as long as whole
-    /// ones fit there (source: `_cyclic_sync_core_bitmap`).
-    fn in_cycles(self, sockets: &mut [Vec<usize>], wish: &CoreWish) -> BitSet {
+    /// Selects cores round-robin over the sockets. Multi-CPU tasks stay on one socket as long as
+    /// whole tasks fit (`_cyclic_sync_core_bitmap`).
+    fn select_cyclic(self, sockets: &mut [Vec<usize>], request: &CoreRequest) -> BitSet {
         let each = u32::from(self.cpus_per_core);
         let room = |cores: &Vec<usize>| u32::try_from(cores.len()).unwrap_or(u32::MAX) * each;
-        let mut left = wish.cpus;
+        let mut left = request.cpus;
         let mut chosen = BitSet::new();
         let mut next = vec![0; sockets.len()];
-        if let Some(tasks) = wish.tasks_per_socket {
-            let limit = tasks.saturating_mul(wish.cpus_per_task);
-            avoid(sockets, room, limit, wish.cpus);
-        } else if wish.cpus_per_task > 1 {
+        if let Some(tasks) = request.tasks_per_socket {
+            let limit = tasks.saturating_mul(request.cpus_per_task);
+            drop_unneeded_sockets(sockets, room, limit, request.cpus);
+        } else if request.cpus_per_task > 1 {
             for (cores, next) in sockets.iter().zip(&mut next) {
-                let mut whole = room(cores) / wish.cpus_per_task * wish.cpus_per_task;
+                let mut whole = room(cores) / request.cpus_per_task * request.cpus_per_task;
                 while whole > 0 && left > 0 {
                     chosen.insert(cores[*next]);
                     *next += 1;
@@ -176,8 +176,8 @@ impl CoreMap {
         }
     }
 
-    /// So many of a job's cores for one of its steps, where each task has `per_task` of them
-    /// (source: `_handle_core_select`).
+    /// Selects `count` of a job's cores for a step with `per_task` cores per task
+    /// (`_handle_core_select`).
     pub(crate) fn pick(
         self,
         from: &BitSet,
@@ -193,7 +193,7 @@ impl CoreMap {
         };
         match spread {
             Spread::Block => from.iter().for_each(take),
-            Spread::Full => self.in_turns().filter(|core| from.contains(*core)).for_each(take),
+            Spread::Full => self.round_robin().filter(|core| from.contains(*core)).for_each(take),
             Spread::Cyclic => {
                 let sockets = self.by_socket(from);
                 let most = sockets.iter().map(Vec::len).max().unwrap_or(0);
@@ -209,8 +209,8 @@ impl CoreMap {
     }
 }
 
-/// The socket that leaves the fewest free is taken first; where none suffices, the largest (source:
-/// `_block_sync_core_bitmap`).
+/// Uses the smallest sufficient socket or, if none suffices, the largest first
+/// (`_block_sync_core_bitmap`).
 fn best_fit(sockets: &mut [Vec<usize>], needed: usize) -> BitSet {
     let mut chosen = BitSet::new();
     while chosen.len() < needed {
@@ -226,8 +226,13 @@ fn best_fit(sockets: &mut [Vec<usize>], needed: usize) -> BitSet {
     chosen
 }
 
-/// Leaves out sockets that are not needed where each has at most so many CPUs to give.
-fn avoid(sockets: &mut [Vec<usize>], room: impl Fn(&Vec<usize>) -> u32, limit: u32, cpus: u32) {
+/// Drops sockets that are not needed when each supplies at most `limit` CPUs.
+fn drop_unneeded_sockets(
+    sockets: &mut [Vec<usize>],
+    room: impl Fn(&Vec<usize>) -> u32,
+    limit: u32,
+    cpus: u32,
+) {
     let mut rooms: Vec<u32> = sockets.iter().map(room).collect();
     let mut total: u32 = rooms.iter().sum();
     for room in &mut rooms {
@@ -244,17 +249,17 @@ fn avoid(sockets: &mut [Vec<usize>], room: impl Fn(&Vec<usize>) -> u32, limit: u
     }
 }
 
-/// Cores of a node that jobs have.
+/// The allocated cores of a node, as a multiset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CoreUse {
-    /// Those that somebody has.
+    /// Cores allocated to at least one job.
     pub(crate) taken: BitSet,
-    /// Those that several jobs have, since one of them was suspended: once for each but the first.
+    /// One sorted entry per additional job on a core (suspension, oversubscription).
     again: Vec<usize>,
 }
 
 impl CoreUse {
-    /// Takes a job's cores in or out.
+    /// Adds or removes a job's cores.
     pub(crate) fn count(&mut self, cores: &BitSet, add: bool) {
         if add && !self.taken.intersects(cores) {
             self.taken.union_with(cores);
@@ -292,8 +297,8 @@ mod unit_tests {
         set.iter().collect()
     }
 
-    fn wish(cpus: u32, cpus_per_task: u32, spread: Spread) -> CoreWish {
-        CoreWish { cpus, cpus_per_task, tasks_per_socket: None, spread }
+    fn request(cpus: u32, cpus_per_task: u32, spread: Spread) -> CoreRequest {
+        CoreRequest { cpus, cpus_per_task, tasks_per_socket: None, spread }
     }
 
     #[test]
@@ -316,35 +321,38 @@ mod unit_tests {
     }
 
     #[test]
-    fn cores_come_from_the_sockets_in_turns() {
+    fn cyclic_distribution_alternates_sockets() {
         let all = TWO_BY_FOUR.usable(0);
-        assert_eq!(list(&TWO_BY_FOUR.choose(&all, &wish(3, 1, Spread::Cyclic))), [0, 1, 4]);
+        assert_eq!(list(&TWO_BY_FOUR.choose(&all, &request(3, 1, Spread::Cyclic))), [0, 1, 4]);
         let free = set(&[1, 2, 3, 7]);
-        assert_eq!(list(&TWO_BY_FOUR.choose(&free, &wish(3, 1, Spread::Cyclic))), [1, 2, 7]);
-        let tasks = wish(4, 2, Spread::Cyclic);
+        assert_eq!(list(&TWO_BY_FOUR.choose(&free, &request(3, 1, Spread::Cyclic))), [1, 2, 7]);
+        let tasks = request(4, 2, Spread::Cyclic);
         assert_eq!(list(&TWO_BY_FOUR.choose(&free, &tasks)), [1, 2, 3, 7], "whole tasks first");
         let threads = CoreMap { sockets: 2, per_socket: 2, cpus_per_core: 2 };
-        assert_eq!(list(&threads.choose(&threads.usable(0), &wish(4, 1, Spread::Cyclic))), [0, 2]);
+        assert_eq!(
+            list(&threads.choose(&threads.usable(0), &request(4, 1, Spread::Cyclic))),
+            [0, 2]
+        );
     }
 
     #[test]
-    fn a_limit_of_tasks_for_each_socket_leaves_out_what_is_not_needed() {
+    fn tasks_per_socket_skips_unneeded_sockets() {
         let all = TWO_BY_FOUR.usable(0);
-        let one = CoreWish { tasks_per_socket: Some(1), ..wish(2, 1, Spread::Cyclic) };
+        let one = CoreRequest { tasks_per_socket: Some(1), ..request(2, 1, Spread::Cyclic) };
         assert_eq!(list(&TWO_BY_FOUR.choose(&all, &one)), [0, 4]);
-        let four = CoreWish { tasks_per_socket: Some(4), ..wish(4, 1, Spread::Cyclic) };
+        let four = CoreRequest { tasks_per_socket: Some(4), ..request(4, 1, Spread::Cyclic) };
         assert_eq!(list(&TWO_BY_FOUR.choose(&all, &four)), [4, 5, 6, 7]);
     }
 
     #[test]
     fn in_blocks_the_tightest_socket_is_taken() {
         let free = set(&[0, 1, 2, 3, 5, 6]);
-        let take = |cpus| list(&TWO_BY_FOUR.choose(&free, &wish(cpus, 1, Spread::Block)));
+        let take = |cpus| list(&TWO_BY_FOUR.choose(&free, &request(cpus, 1, Spread::Block)));
         assert_eq!(take(2), [5, 6]);
         assert_eq!(take(3), [0, 1, 2]);
         assert_eq!(take(5), [0, 1, 2, 3, 5]);
         assert_eq!(take(9), [0, 1, 2, 3, 5, 6], "no more than there are");
-        let one = CoreWish { tasks_per_socket: Some(1), ..wish(2, 1, Spread::Block) };
+        let one = CoreRequest { tasks_per_socket: Some(1), ..request(2, 1, Spread::Block) };
         assert_eq!(list(&TWO_BY_FOUR.choose(&free, &one)), [0, 5]);
     }
 
@@ -359,7 +367,7 @@ mod unit_tests {
     }
 
     #[test]
-    fn cores_that_several_have_stay_taken_until_the_last_one_leaves() {
+    fn shared_cores_stay_allocated_until_the_last_job_ends() {
         let mut used = CoreUse::default();
         used.count(&set(&[0, 1]), true);
         used.count(&set(&[1, 2]), true);

@@ -1,4 +1,4 @@
-//! Cores: every job has its own, and its steps have theirs of these.
+//! Tests of core selection for jobs and steps.
 
 use flurm_base::JobId;
 
@@ -28,7 +28,7 @@ fn cores(kit: &Kit, job: JobId) -> Vec<usize> {
     kit.job(job).allocation.as_ref().unwrap().shares[0].cores.iter().collect()
 }
 
-/// A job that runs with so many CPUs.
+/// Starts a job with `cpus` CPUs.
 fn runs(kit: &mut Kit, cpus: u32, spec: JobSpec) -> JobId {
     let id = kit.try_submit(spec).unwrap();
     let mut start = kit.start_of(id, &["n1"]);

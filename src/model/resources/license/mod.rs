@@ -1,7 +1,7 @@
-//! Licences: how many there are, who has them, and whether a job can have its own.
+//! License validation, usage and allocation.
 //!
-//! A job keeps its licences until nothing of it is left on any node, also while it is suspended. When
-//! a configuration has fewer than are in use, those who have them keep them.
+//! A job keeps its licenses until all its nodes are freed, even while suspended or after the
+//! configured count is reduced.
 
 #[cfg(test)]
 mod tests;
@@ -11,19 +11,19 @@ use flurm_base::license::LicenseList;
 
 use crate::{Cluster, Errno, Job, JobSpec, Refusal};
 
-/// A kind of licence.
+/// The counts of one license.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct License<'a> {
     /// Its name.
     pub name: &'a str,
-    /// How many there are.
+    /// Configured count.
     pub total: u32,
-    /// How many jobs have; more than there are, where a configuration took some away.
+    /// Allocated count; can exceed `total` after a reconfiguration.
     pub used: u32,
 }
 
 impl Cluster {
-    /// All kinds of licences, in the configuration's order.
+    /// All licenses, in configuration order.
     pub fn licenses(&self) -> impl Iterator<Item = License<'_>> {
         let used = |name: &str| self.index.licenses.get(name).copied().unwrap_or(0);
         let license = move |(name, total): &'_ (String, u32)| (*total, used(name));
@@ -33,10 +33,10 @@ impl Cluster {
         })
     }
 
-    /// Refuses a list that means nothing, or that asks for what the cluster does not have.
+    /// Validates a job's `--licenses`.
     ///
     /// # Errors
-    /// What of it there is not.
+    /// If the list is malformed, names an unknown license or exceeds a configured count.
     pub fn check_licenses(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(text) = &spec.requests.licenses else { return Ok(()) };
         let refuse = |text: String| Err(Refusal::new(Errno::InvalidLicenses, text));
@@ -45,9 +45,9 @@ impl Cluster {
         };
         for (name, count) in &list.items {
             match self.settings.licenses.iter().find(|(known, _)| known == name) {
-                None => return refuse(format!("there is no license {name}")),
+                None => return refuse(format!("unknown license {name}")),
                 Some((_, total)) if count > total => {
-                    return refuse(format!("there are {total} licenses {name}"));
+                    return refuse(format!("only {total} {name} licenses are configured"));
                 }
                 Some(_) => {}
             }
@@ -55,7 +55,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The licences that a job would get if it started; `None` where they are not free.
+    /// The licenses that a job would get if it started; `None` if they are unavailable.
     pub(crate) fn licenses_for(&self, at: Time, job: &Job) -> Option<Vec<(String, u32)>> {
         let kept = self.kept_licenses();
         let kept = |name: &str| crate::licenses_kept_from(&kept, &job.spec, at, name);
@@ -66,8 +66,8 @@ impl Cluster {
     }
 }
 
-/// The licences that a job takes of those that are free: all it asks for, or the first of several.
-/// `None` where it must wait.
+/// Selects a job's licenses: all requested ones, or the first available of a `|` list. `None` if
+/// they are unavailable.
 pub fn choose(spec: &JobSpec, free: impl Fn(&str) -> Option<u32>) -> Option<Vec<(String, u32)>> {
     let Some(text) = &spec.requests.licenses else { return Some(Vec::new()) };
     let list = LicenseList::parse(text)?;

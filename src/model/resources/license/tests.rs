@@ -1,4 +1,4 @@
-//! Licences: who gets them, until when, and what a smaller configuration means.
+//! Tests of license validation, allocation and reconfiguration.
 
 use flurm_base::JobId;
 
@@ -34,7 +34,7 @@ fn used(kit: &Kit) -> Vec<String> {
 }
 
 #[test]
-fn what_cannot_be_had_is_refused() {
+fn invalid_requests_are_refused() {
     let mut kit = kit();
     for bad in ["c", "a:4", "a:1 b:1", "a|b,a", "b:2"] {
         assert_eq!(asks(&mut kit, bad).unwrap_err().errno, Errno::InvalidLicenses, "{bad}");
@@ -45,7 +45,7 @@ fn what_cannot_be_had_is_refused() {
 }
 
 #[test]
-fn no_more_are_given_than_there_are_and_they_return_when_nothing_is_left() {
+fn licenses_are_limited_and_freed_after_cleanup() {
     let mut kit = kit();
     let first = asks(&mut kit, "a:2").unwrap();
     let second = asks(&mut kit, "a:2").unwrap();
@@ -61,7 +61,7 @@ fn no_more_are_given_than_there_are_and_they_return_when_nothing_is_left() {
     assert_eq!(starts(&mut kit, second), Ok(()));
     assert_eq!(kit.job(second).licenses, [("a".to_owned(), 2)]);
     let restored = crate::Cluster::restore(&kit.cluster.snapshot()).expect("it is readable");
-    assert!(restored == kit.cluster, "who has licenses is kept");
+    assert!(restored == kit.cluster, "license allocations survive a snapshot");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn one_of_several_is_enough() {
 }
 
 #[test]
-fn who_has_a_license_keeps_it_when_the_site_has_fewer() {
+fn jobs_keep_licenses_when_the_count_is_reduced() {
     let mut kit = kit();
     let first = asks(&mut kit, "a:2").unwrap();
     let waits = asks(&mut kit, "a").unwrap();
@@ -93,6 +93,6 @@ fn who_has_a_license_keeps_it_when_the_site_has_fewer() {
     let next = kit.submits();
     assert_eq!(
         kit.updates(next, ROOT, more),
-        Reply::Refused(Refusal::new(Errno::InvalidLicenses, "there is no license a",))
+        Reply::Refused(Refusal::new(Errno::InvalidLicenses, "unknown license a",))
     );
 }

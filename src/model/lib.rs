@@ -65,7 +65,8 @@ pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_state
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};
 pub use priority::fairshare::{FairShare, standings};
-pub use priority::multifactor::{Factors, Multifactor, PriorityCalculator, priority_flags};
+pub use priority::multifactor::calculator::{Factors, PriorityCalculator};
+pub use priority::multifactor::{Multifactor, priority_flags};
 pub use priority::preempt::{
     PreemptGrace, PreemptMode, PreemptType, Preemption, mode_bits as preempt_bits,
 };

@@ -214,6 +214,33 @@ impl Cluster {
         }
     }
 
+    /// Dispatches node registrations, updates and power commands.
+    fn dispatch_nodes(&mut self, command: &Command, events: &mut Events) -> Outcome {
+        match command {
+            Command::Reboot { at, node, by, asap, next_state, reason } => {
+                let request = (*asap, *next_state, reason.as_deref());
+                self.reboot(*at, node, *by, request, events)
+            }
+            Command::Power { at, step, nodes } => Ok(self.power(*at, *step, nodes, events)),
+            Command::PowerTold { at, program, since, nodes } => {
+                Ok(self.power_program_ran(*at, (*program, *since), nodes, events))
+            }
+            Command::UpdateNode { at, node, by, changes } => {
+                self.update_node(*at, node, *by, changes, events)
+            }
+            Command::NodeResponding { at, node, cpu_load, free_memory_mb } => {
+                self.node_responding(*at, node, *cpu_load, *free_memory_mb, events)
+            }
+            Command::NodeRegistered { at, node, facts, running } => {
+                self.node_registered(*at, node, facts, running, events)
+            }
+            Command::EnergyUsed { at, readings } => Ok(self.energy_used(*at, readings, events)),
+            Command::CreateNodes { at, nodes } => self.create_nodes(*at, nodes, events),
+            Command::DeleteNode { at, node } => self.delete_node(*at, node, events),
+            _ => unreachable!("not a node command"),
+        }
+    }
+
     /// Dispatches commands for allocations and steps.
     fn dispatch_steps(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {

@@ -3,6 +3,8 @@
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Events, Outcome};
+use crate::node::BOOT_TIME_JITTER;
+use crate::node::power::transitions::change_power;
 use crate::node::resume::resume_at;
 use crate::{
     Actor, Cluster, DownCause, Errno, Event, Launch, Node, NodeAllocationState, NodeBase,
@@ -13,8 +15,6 @@ use crate::{
 /// How long after a launch confirmation an older registration, which lacks the attempt, may still
 /// arrive.
 pub(crate) const REGISTRATION_DELAY_MAX: Span = Span::secs(60);
-/// Boot times derive from the node's clock; smaller differences are treated as clock adjustments.
-pub(crate) const BOOT_TIME_JITTER: Span = Span::secs(60);
 /// The reason of a node that exceeded `SlurmdTimeout`.
 pub(crate) const NOT_RESPONDING: &str = "Not responding";
 /// The reason of a node that rebooted unexpectedly.
@@ -553,7 +553,7 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
         | NodeStateChange::PowerUp
         | NodeStateChange::PowerDown
         | NodeStateChange::PowerDownAsap
-        | NodeStateChange::PowerDownForce => crate::node::power::change_power(at, node, by, state),
+        | NodeStateChange::PowerDownForce => change_power(at, node, by, state),
         NodeStateChange::Down => {
             node.base = NodeBase::Down;
             node.operator_down = down_confirms_termination(node);

@@ -11,10 +11,13 @@ pub(crate) mod topology_position;
 
 use std::collections::BTreeSet;
 
-use flurm_base::{AttemptId, BitSet, JobId, Time};
+use flurm_base::{AttemptId, BitSet, JobId, Span, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::NodeName;
+
+/// Boot times derive from the node's clock; smaller differences are treated as clock adjustments.
+pub(crate) const BOOT_TIME_JITTER: Span = Span::secs(60);
 
 /// A node as the configuration describes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,15 +9,14 @@ pub(crate) mod control;
 pub(crate) mod task_set;
 #[cfg(test)]
 mod tests;
+mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
+use flurm_base::JobId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::apply::Events;
-use crate::{Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Start, StartRefusal, TaskSet};
+use crate::{Job, JobBase, TaskSet};
 
 /// `--array` as submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,115 +94,5 @@ pub(crate) fn count(arrays: &mut BTreeMap<JobId, ArrayUse>, job: &Job, add: bool
     array.running -= u32::from(runs);
     if array.records.is_empty() {
         arrays.remove(&membership.job);
-    }
-}
-
-impl Cluster {
-    /// Validates an array request against the configured limits.
-    pub(crate) fn check_array(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let Some(array) = &spec.array else { return Ok(()) };
-        let size_max = self.settings.array_size_max();
-        let refuse = |text: String| Err(Refusal::new(Errno::InvalidArray, text));
-        match array.tasks.last() {
-            None => refuse(String::from("the array has no task")),
-            _ if spec.batch.is_none() => refuse(String::from("only batch jobs can be arrays")),
-            Some(last) if last >= size_max => {
-                refuse(format!("task {last} is not below MaxArraySize, which is {size_max}"))
-            }
-            Some(_) => match self.settings.array_tasks_max {
-                Some(most) if array.tasks.count() > most => {
-                    refuse(format!("the array exceeds max_array_tasks ({most})"))
-                }
-                Some(_) | None => Ok(()),
-            },
-        }
-    }
-
-    /// Whether the job's array has reached its task throttle (`%N`).
-    pub(crate) fn array_is_full(&self, job: &Job) -> bool {
-        if flurm_base::planted::is("model_forgets_array_limits") {
-            return false;
-        }
-        let Some(membership) = &job.array else { return false };
-        let running = self.index.arrays.get(&membership.job).map_or(0, |array| array.running);
-        membership.running_max.is_some_and(|most| running >= most)
-    }
-
-    /// How many tasks the scheduler may start from a record; 1 for a job that is not an array.
-    pub fn startable_tasks(&self, job: &Job) -> u32 {
-        let Some(membership) = &job.array else { return 1 };
-        let waiting = job.tasks_waiting().max(1);
-        let running = self.index.arrays.get(&membership.job).map_or(0, |array| array.running);
-        let forgets = flurm_base::planted::is("model_forgets_array_limits");
-        let most = membership.running_max.filter(|_| !forgets);
-        let room = most.map_or(u32::MAX, |most| most.saturating_sub(running));
-        waiting.min(room)
-    }
-
-    /// If `start` names a meta record, splits off its first task and returns the start of that
-    /// task.
-    pub(crate) fn take_task(
-        &mut self,
-        at: Time,
-        start: &Start,
-        events: &mut Events,
-    ) -> Result<Start, StartRefusal> {
-        let array = self.jobs[&start.job].array.as_ref();
-        let Some(task) = array.and_then(|array| array.undivided.first()) else {
-            return Ok(start.clone());
-        };
-        let job = self.split_task(at, start.job, task, events);
-        let job = job.map_err(|_| StartRefusal::NotPending)?;
-        let attempt = self.jobs[&job].attempt;
-        Ok(Start { job, attempt, ..start.clone() })
-    }
-
-    /// Splits off every task, because each needs its own burst buffer.
-    pub(crate) fn split_all_tasks(&mut self, at: Time, id: JobId, events: &mut Events) {
-        let array = self.jobs[&id].array.as_ref();
-        let tasks: Vec<u32> = array.into_iter().flat_map(|array| array.undivided.iter()).collect();
-        for task in tasks {
-            if self.split_task(at, id, task, events).is_err() {
-                // Job IDs are exhausted: the remaining tasks stay in the meta record.
-                return;
-            }
-        }
-    }
-
-    /// Gives `task`, which must be in the meta record, its own record and job ID. The last task
-    /// takes over the meta record instead.
-    pub(crate) fn split_task(
-        &mut self,
-        at: Time,
-        id: JobId,
-        task: u32,
-        events: &mut Events,
-    ) -> Result<JobId, Refusal> {
-        let last = self.jobs[&id].tasks_waiting() == 1;
-        let new = if last { id } else { self.next_job_id()? };
-        let attempt = if last { self.jobs[&id].attempt } else { self.next_attempt(at) };
-        let forgets = flurm_base::planted::is("model_starts_array_tasks_twice");
-        self.change_job(at, id, |job, _| {
-            let array = job.array.as_mut().expect("only arrays are split");
-            if !forgets || last || at.0 % 3 != 0 {
-                let was_there = array.undivided.remove(task);
-                assert!(was_there, "the task to split is not in the meta record");
-            }
-            array.task = last.then_some(task);
-        });
-        events.push(Event::JobChanged(id));
-        if last {
-            return Ok(id);
-        }
-        let mut own = self.jobs[&id].clone();
-        own.id = new;
-        own.attempt = attempt;
-        own.spec = Arc::clone(&own.spec);
-        let array = own.array.as_mut().expect("it was copied from an array");
-        array.undivided = TaskSet::default();
-        array.task = Some(task);
-        self.add_job(at, own);
-        events.push(Event::JobChanged(new));
-        Ok(new)
     }
 }

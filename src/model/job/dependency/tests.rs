@@ -2,6 +2,7 @@
 
 use flurm_base::JobId;
 
+use super::Dependencies;
 use crate::test_support::{ALICE, Kit, ROOT, spec};
 use crate::{
     ArrayRequest, Cluster, Errno, JobBase, JobChanges, JobSpec, Reason, Refusal, Reply, TaskSet,
@@ -217,4 +218,55 @@ fn dependencies_survive_a_snapshot() {
     kit.cluster = restored;
     kit.finishes(first, "n1", 0);
     assert_eq!(kit.dependency_status(second), waiting("after:1+5(unfulfilled)"));
+}
+
+fn shown(text: &str) -> String {
+    match Dependencies::parse(text, 1001) {
+        Ok(Some(parsed)) => parsed.to_string(),
+        Ok(None) => String::from("nothing"),
+        Err(refusal) => format!("{:?}", refusal.errno),
+    }
+}
+
+#[test]
+fn every_form_is_read_and_shown_as_slurm_shows_it() {
+    assert_eq!(shown("afterok:7"), "afterok:7(unfulfilled)");
+    assert_eq!(shown("AfterAny:7:8"), "afterany:7(unfulfilled),afterany:8(unfulfilled)");
+    assert_eq!(shown("after:7+5"), "after:7+5(unfulfilled)");
+    assert_eq!(shown("7"), "afterany:7(unfulfilled)");
+    assert_eq!(shown("aftercorr:7_*"), "aftercorr:7_*(unfulfilled)");
+    assert_eq!(
+        shown("afternotok:7_[1-2]?singleton"),
+        "afternotok:7_1(unfulfilled)?afternotok:7_2(unfulfilled)?singleton(unfulfilled)"
+    );
+    assert_eq!(
+        shown("afterok:7(failed),afterok:7_3(unfulfilled)"),
+        "afterok:7(failed),afterok:7_3(unfulfilled)"
+    );
+    assert_eq!(shown("afterburstbuffer:7,afterburstbuffer:7"), "afterburstbuffer:7(unfulfilled)");
+    assert_eq!((shown(""), shown("0")), ("nothing".into(), "nothing".into()));
+}
+
+#[test]
+fn nonsense_is_refused() {
+    for bad in [
+        "x",
+        "afterok",
+        "afterok:",
+        "afterok:0",
+        "afterok:x",
+        "after:7+0",
+        "after:7+",
+        "afterok:7,",
+        ",afterok:7",
+        "afterok:7_",
+        "afterok:7_x",
+        "singleton:7",
+        "afterok:7(x",
+        "afterwards:7",
+        "afterok:4294967296",
+    ] {
+        assert_eq!(shown(bad), "Dependency", "{bad}");
+    }
+    assert_eq!(shown("expand:7"), "NotSupported");
 }

@@ -1,7 +1,8 @@
 //! Tests of core selection for jobs and steps.
 
-use flurm_base::JobId;
+use flurm_base::{BitSet, JobId};
 
+use super::{CoreMap, CoreRequest, CoreUse, Spread};
 use crate::test_support::{ALICE, Kit, config, spec};
 use crate::{
     AllocClient, Command, Config, Errno, JobSpec, NodeConf, Reply, SelectUnit, Size, StepSpec,
@@ -126,4 +127,95 @@ fn steps_divide_the_cores_of_their_job() {
     assert_eq!(step(1), Ok(vec![0]));
     assert_eq!(step(3), Ok(vec![1, 2]));
     assert_eq!(step(1), Err(Errno::NodesBusy), "a thread is left, and no core");
+}
+
+const TWO_BY_FOUR: CoreMap = CoreMap { sockets: 2, per_socket: 4, cpus_per_core: 1 };
+
+fn set(cores: &[usize]) -> BitSet {
+    let mut set = BitSet::new();
+    cores.iter().for_each(|core| _ = set.insert(*core));
+    set
+}
+
+fn list(set: &BitSet) -> Vec<usize> {
+    set.iter().collect()
+}
+
+fn request(cpus: u32, cpus_per_task: u32, spread: Spread) -> CoreRequest {
+    CoreRequest { cpus, cpus_per_task, tasks_per_socket: None, spread }
+}
+
+#[test]
+fn a_node_has_as_many_cores_as_its_cpus_need() {
+    let conf = |cpus, sockets, cores_per_socket, threads_per_core| NodeConf {
+        cpus,
+        sockets,
+        cores_per_socket,
+        threads_per_core,
+        ..NodeConf::default()
+    };
+    let short = |conf: &NodeConf| {
+        let map = CoreMap::of(conf);
+        (map.sockets, map.per_socket, map.cpus_per_core)
+    };
+    assert_eq!(short(&conf(8, 2, 2, 2)), (2, 2, 2));
+    assert_eq!(short(&conf(4, 2, 2, 2)), (2, 2, 1), "CPUs= names the cores");
+    assert_eq!(short(&conf(6, 1, 1, 1)), (1, 6, 1), "a record that contradicts itself");
+    assert_eq!(list(&TWO_BY_FOUR.usable(3)), [0, 1, 2, 4, 5], "the last ones in turns");
+}
+
+#[test]
+fn cyclic_distribution_alternates_sockets() {
+    let all = TWO_BY_FOUR.usable(0);
+    assert_eq!(list(&TWO_BY_FOUR.choose(&all, &request(3, 1, Spread::Cyclic))), [0, 1, 4]);
+    let free = set(&[1, 2, 3, 7]);
+    assert_eq!(list(&TWO_BY_FOUR.choose(&free, &request(3, 1, Spread::Cyclic))), [1, 2, 7]);
+    let tasks = request(4, 2, Spread::Cyclic);
+    assert_eq!(list(&TWO_BY_FOUR.choose(&free, &tasks)), [1, 2, 3, 7], "whole tasks first");
+    let threads = CoreMap { sockets: 2, per_socket: 2, cpus_per_core: 2 };
+    assert_eq!(list(&threads.choose(&threads.usable(0), &request(4, 1, Spread::Cyclic))), [0, 2]);
+}
+
+#[test]
+fn tasks_per_socket_skips_unneeded_sockets() {
+    let all = TWO_BY_FOUR.usable(0);
+    let one = CoreRequest { tasks_per_socket: Some(1), ..request(2, 1, Spread::Cyclic) };
+    assert_eq!(list(&TWO_BY_FOUR.choose(&all, &one)), [0, 4]);
+    let four = CoreRequest { tasks_per_socket: Some(4), ..request(4, 1, Spread::Cyclic) };
+    assert_eq!(list(&TWO_BY_FOUR.choose(&all, &four)), [4, 5, 6, 7]);
+}
+
+#[test]
+fn in_blocks_the_tightest_socket_is_taken() {
+    let free = set(&[0, 1, 2, 3, 5, 6]);
+    let take = |cpus| list(&TWO_BY_FOUR.choose(&free, &request(cpus, 1, Spread::Block)));
+    assert_eq!(take(2), [5, 6]);
+    assert_eq!(take(3), [0, 1, 2]);
+    assert_eq!(take(5), [0, 1, 2, 3, 5]);
+    assert_eq!(take(9), [0, 1, 2, 3, 5, 6], "no more than there are");
+    let one = CoreRequest { tasks_per_socket: Some(1), ..request(2, 1, Spread::Block) };
+    assert_eq!(list(&TWO_BY_FOUR.choose(&free, &one)), [0, 5]);
+}
+
+#[test]
+fn steps_take_their_jobs_cores_task_by_task() {
+    let all = TWO_BY_FOUR.usable(0);
+    let pick = |count, per_task, spread| list(&TWO_BY_FOUR.pick(&all, count, per_task, spread));
+    assert_eq!(pick(3, 1, Spread::Cyclic), [0, 1, 4]);
+    assert_eq!(pick(4, 2, Spread::Cyclic), [0, 1, 4, 5]);
+    assert_eq!(pick(3, 2, Spread::Block), [0, 1, 2]);
+    assert_eq!(pick(3, 3, Spread::Full), [0, 1, 4]);
+}
+
+#[test]
+fn shared_cores_stay_allocated_until_the_last_job_ends() {
+    let mut used = CoreUse::default();
+    used.count(&set(&[0, 1]), true);
+    used.count(&set(&[1, 2]), true);
+    used.count(&set(&[1]), true);
+    used.count(&set(&[0, 1]), false);
+    assert_eq!(list(&used.taken), [1, 2]);
+    used.count(&set(&[1]), false);
+    used.count(&set(&[1, 2]), false);
+    assert_eq!(used, CoreUse::default());
 }

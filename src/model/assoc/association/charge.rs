@@ -1,0 +1,129 @@
+//! Charging the usage of jobs to associations and QOS.
+
+use flurm_base::{JobId, Span, Time};
+use flurm_conf::associations::Qos;
+
+use super::{Key, key_of};
+use crate::assoc::usage::{Rates, Usage};
+use crate::{Amounts, Cluster, Job};
+
+impl Cluster {
+    /// Usage per second of a job's allocation.
+    pub(crate) fn rates(&self, job: &Job) -> Rates {
+        let mut amounts = Amounts::held(job);
+        amounts.billing = self.billing(&job.partition, &amounts);
+        let qos = job.spec.qos.as_deref().and_then(|name| self.qos(name));
+        let factor = qos.map_or(1_000, |qos| u64::from(qos.usage_thousandths));
+        Rates { amounts, factor }
+    }
+
+    /// Charges a finished attempt to its association, that association's ancestors and its QOS.
+    pub(crate) fn charge_usage(&mut self, id: JobId) {
+        let job = &self.jobs[&id];
+        let (Some(start), Some(end)) = (job.start, job.end) else { return };
+        let rates = self.rates(job);
+        let names = self.applicable_qos(&job.spec, &job.partition).into_iter();
+        let names: Vec<String> = names.map(|at| self.qos_all()[at].name.clone()).collect();
+        let up = self.association_of(job).into_iter().flat_map(|at| self.associations_up(at));
+        let keys: Vec<Key> = up.map(|at| key_of(&self.associations()[at])).collect();
+        let (since, half_life) = (self.use_counts_since(end), self.half_life());
+        let start = start.max(since);
+        let used = Usage::of_run(start, end, &rates, half_life);
+        for key in keys {
+            let sum = self.usage.entry(key).or_default();
+            *sum = sum.since(since).plus(&used, half_life);
+        }
+        for name in names {
+            let half_life = self.half_life_of(&name);
+            let used = Usage::of_run(start, end, &rates, half_life);
+            let sum = self.qos_usage.entry(name).or_default();
+            *sum = sum.since(since).plus(&used, half_life);
+        }
+    }
+
+    /// Drops usage that has decayed to zero, so that entries of deleted associations disappear.
+    pub(crate) fn purge_decayed_usage(&mut self, at: Time) {
+        let half_life = self.half_life();
+        let since = self.use_counts_since(at);
+        self.usage.retain(|_, usage| !usage.since(since).decayed(at, half_life).is_gone());
+        let mut all = std::mem::take(&mut self.qos_usage);
+        all.retain(|name, usage| {
+            !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
+        });
+        self.qos_usage = all;
+    }
+
+    /// The usage half-life of a QOS; zero (no decay) with the `NoDecay` flag.
+    fn half_life_of(&self, qos: &str) -> Span {
+        let stays = self.qos(qos).is_some_and(|qos| qos.flags.iter().any(|flag| flag == "nodecay"));
+        if stays { Span(0) } else { self.half_life() }
+    }
+
+    /// The start of the current `PriorityUsageResetPeriod`; earlier usage is ignored.
+    fn use_counts_since(&self, at: Time) -> Time {
+        let reset = self.settings.priority.as_ref().and_then(|rules| rules.reset);
+        reset.map_or(Time::default(), |reset| reset.began(at, &self.settings.zone))
+    }
+
+    /// Usage of each QOS at `now`, including running jobs, indexed like [`Self::qos_all`].
+    pub(crate) fn qos_usage_at(&self, now: Time) -> Vec<Usage> {
+        let since = self.use_counts_since(now);
+        let known = |qos: &Qos| {
+            let used = self.qos_usage.get(&qos.name).cloned().unwrap_or_default();
+            used.since(since).decayed(now, self.half_life_of(&qos.name))
+        };
+        let mut all: Vec<Usage> = self.qos_all().iter().map(known).collect();
+        for job in self.holding().filter(|job| job.end.is_none()) {
+            let Some(start) = job.start.map(|start| start.max(since)) else { continue };
+            let rates = self.rates(job);
+            for at in self.applicable_qos(&job.spec, &job.partition) {
+                let half_life = self.half_life_of(&self.qos_all()[at].name);
+                let used = Usage::of_run(start, now.max(start), &rates, half_life);
+                all[at] = all[at].plus(&used, half_life);
+            }
+        }
+        all
+    }
+
+    pub(crate) fn half_life(&self) -> Span {
+        self.settings.priority.as_ref().map_or(Span(0), |rules| rules.half_life)
+    }
+
+    /// Usage that running jobs can still accrue before their time limits, summed over each
+    /// association and its descendants. Indexed like [`Self::associations`].
+    pub fn usage_to_come(&self, now: Time) -> Vec<Usage> {
+        let mut all = vec![Usage::default(); self.associations().len()];
+        for job in self.holding().filter(|job| job.end.is_none()) {
+            let (Some(end), Some(at)) = (job.time_limit_end(), self.association_of(job)) else {
+                continue;
+            };
+            let to_come = Usage::of_run(now, end.max(now), &self.rates(job), Span(0));
+            for at in self.associations_up(at) {
+                all[at] = all[at].plus(&to_come, Span(0));
+            }
+        }
+        all
+    }
+
+    /// Usage of each association at `now`, including running jobs, indexed like
+    /// [`Self::associations`].
+    pub fn usage_at(&self, now: Time) -> Vec<Usage> {
+        let (since, half_life) = (self.use_counts_since(now), self.half_life());
+        let list = &self.settings.accounting.associations.list;
+        let known = |one| self.usage.get(&key_of(one)).cloned().unwrap_or_default();
+        let mut all: Vec<Usage> =
+            list.iter().map(|one| known(one).since(since).decayed(now, half_life)).collect();
+        if list.is_empty() {
+            return all;
+        }
+        for job in self.holding().filter(|job| job.end.is_none()) {
+            let (Some(start), Some(at)) = (job.start, self.association_of(job)) else { continue };
+            let start = start.max(since);
+            let used = Usage::of_run(start, now.max(start), &self.rates(job), half_life);
+            for at in self.associations_up(at) {
+                all[at] = all[at].plus(&used, half_life);
+            }
+        }
+        all
+    }
+}

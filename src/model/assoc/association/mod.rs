@@ -1,0 +1,83 @@
+//! The accounting configuration and its lookup tables.
+
+mod charge;
+mod resolve;
+
+use std::collections::BTreeMap;
+
+use flurm_conf::associations::{AdminLevel, Association, Associations, Rights};
+use serde::{Deserialize, Serialize};
+
+/// `AccountingStorageEnforce` as Slurm's bits (slurm.h, `ACCOUNTING_ENFORCE_*`).
+pub mod enforce {
+    /// A job needs an association.
+    pub const ASSOCIATIONS: u16 = 1 << 0;
+    /// Association and QOS limits are enforced.
+    pub const LIMITS: u16 = 1 << 1;
+    /// A job starts only if it can run to its time limit within the remaining usage limits.
+    pub const SAFE: u16 = 1 << 4;
+    /// A job needs a QOS that its association allows.
+    pub const QOS: u16 = 1 << 3;
+}
+
+/// Accounting configuration: associations, QOS, privileges and their enforcement.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accounting {
+    /// `AccountingStorageEnforce` as bits of [`enforce`].
+    pub enforce: u16,
+    /// Accounts, users and QOS.
+    pub associations: Associations,
+    /// UIDs by user name.
+    pub uids: BTreeMap<String, u32>,
+    /// Admin levels and account coordinators.
+    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+    pub rights: Rights,
+}
+
+impl Accounting {
+    /// The `AdminLevel` of a user, if any.
+    pub fn admin_level(&self, uid: u32) -> Option<AdminLevel> {
+        let mut levels = self.rights.admins.iter();
+        levels.find(|(name, _)| self.is(name, uid)).map(|(_, level)| *level)
+    }
+
+    /// Whether a user coordinates an account or one of its ancestors.
+    pub fn coordinates(&self, uid: u32, account: &str) -> bool {
+        let users = self.rights.coordinators.get(account);
+        users.is_some_and(|users| users.iter().any(|name| self.is(name, uid)))
+    }
+
+    fn is(&self, name: &str, uid: u32) -> bool {
+        self.uids.get(name) == Some(&uid)
+    }
+}
+
+/// An association's account, user and partition; the last two may be empty.
+pub(crate) type Key = (String, String, String);
+
+/// Lookup tables for associations, their parents and user names.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Directory {
+    indexes: BTreeMap<Key, usize>,
+    parents: Vec<Option<usize>>,
+    names: BTreeMap<u32, String>,
+}
+
+impl Directory {
+    pub(crate) fn of(accounting: &Accounting) -> Self {
+        let list = &accounting.associations.list;
+        let indexes: BTreeMap<Key, usize> =
+            list.iter().enumerate().map(|(at, one)| (key_of(one), at)).collect();
+        let parent = |one: &Association| {
+            let parent = (one.parent.clone(), String::new(), String::new());
+            indexes.get(&parent).copied()
+        };
+        let parents = list.iter().map(parent).collect();
+        let names = accounting.uids.iter().map(|(name, uid)| (*uid, name.clone())).collect();
+        Self { indexes, parents, names }
+    }
+}
+
+pub(crate) fn key_of(one: &Association) -> Key {
+    (one.account.clone(), one.user.clone(), one.partition.clone())
+}

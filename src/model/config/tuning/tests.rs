@@ -1,0 +1,35 @@
+//! Tests of runtime overrides.
+
+use flurm_base::Time;
+
+use super::{Tune, Tuning};
+use crate::Command;
+use crate::test_support::{Kit, config};
+
+#[test]
+fn the_last_change_of_a_flag_wins() {
+    let tuning = Tuning::default().with(Tune::DebugFlags { on: 0b011, off: 0b100 });
+    assert_eq!(tuning.flags(0b1100), 0b1011);
+    let tuning = tuning.with(Tune::DebugFlags { on: 0b100, off: 0b001 });
+    assert_eq!(tuning.flags(0b1101), 0b1110);
+}
+
+#[test]
+fn overrides_survive_failover_but_not_reconfigure() {
+    let mut kit = Kit::new(1);
+    let mut config = config(1);
+    config.settings.priority = Some(crate::Multifactor { dampening: 1, ..<_>::default() });
+    let factor = |kit: &Kit| kit.cluster.settings().priority.as_ref().unwrap().dampening;
+    let configure = |by_order| {
+        let config = Box::new(crate::Config { by_order, ..config.clone() });
+        Command::Configure { at: Time(1), config }
+    };
+    kit.apply(&configure(false));
+    kit.apply(&Command::Tune { at: Time(2), tune: Tune::Dampening(5) });
+    kit.apply(&Command::Tune { at: Time(2), tune: Tune::LogLevel(6) });
+    assert_eq!(factor(&kit), 5);
+    kit.apply(&configure(false));
+    assert_eq!((factor(&kit), kit.cluster.tuning().log_level), (5, Some(6)));
+    kit.apply(&configure(true));
+    assert_eq!((factor(&kit), kit.cluster.tuning().log_level), (1, None));
+}

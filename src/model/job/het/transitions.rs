@@ -1,0 +1,368 @@
+//! Submitting, starting, requeueing and ending the components of a hetjob together.
+
+use std::collections::BTreeSet;
+
+use flurm_base::{JobId, RequestKey, Time};
+
+use super::{COMPONENTS_MAX, Het};
+use crate::cluster::Accepted;
+use crate::cluster::apply::{Events, Outcome};
+use crate::job::lifecycle::Ending;
+use crate::signals::SIGKILL;
+use crate::{
+    Actor, AllocClient, Cluster, Errno, Event, Job, JobBase, JobSpec, JobSteps, Node, NodeName,
+    Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal, TaskAct,
+};
+
+/// State restored if a component fails to start.
+struct Checkpoint {
+    jobs: Vec<Job>,
+    steps: Vec<(JobId, JobSteps)>,
+    nodes: Vec<Node>,
+    events: usize,
+}
+
+impl Cluster {
+    /// Looks up a hetjob component by offset.
+    pub fn component(&self, leader: JobId, offset: u32) -> Option<&Job> {
+        let het = self.jobs.get(&leader)?.het.as_ref()?;
+        let member = het.members.get(usize::try_from(offset).ok()?)?;
+        self.jobs.get(member).filter(|_| het.leader == leader)
+    }
+
+    /// All components of the job's hetjob, or just the job if it is not heterogeneous.
+    pub fn components(&self, job: &Job) -> Vec<JobId> {
+        job.het.as_ref().map_or_else(|| vec![job.id], |het| het.members.clone())
+    }
+
+    pub(crate) fn submit_het(
+        &mut self,
+        at: Time,
+        key: Option<RequestKey>,
+        by: Actor,
+        specs: &[JobSpec],
+        client: Option<&AllocClient>,
+        events: &mut Events,
+    ) -> Outcome {
+        if let Some(earlier) = key.and_then(|key| self.requests.get(&key)) {
+            let (job, attempt) = (earlier.job, earlier.attempt);
+            return Ok(Reply::Submitted { job, attempt, repeated: true });
+        }
+        if specs.is_empty() || specs.len() > COMPONENTS_MAX {
+            let text = format!("a hetjob must have 1 to {COMPONENTS_MAX} components");
+            return Err(Refusal::new(Errno::NotSupported, text));
+        }
+        let more = u64::try_from(specs.len()).unwrap_or(u64::MAX);
+        self.check_max_job_count(more)?;
+        let mut settled = Vec::with_capacity(specs.len());
+        for (offset, spec) in specs.iter().enumerate() {
+            let of_component = |refusal: Refusal| name_component(offset, refusal);
+            let component = self.resolve_component(at, spec).map_err(of_component)?;
+            settled.push(component);
+        }
+        // The leader's requeue setting applies to all components.
+        let requeue = settled[0].0.requeue;
+        settled.iter_mut().for_each(|(spec, ..)| spec.requeue = requeue);
+        let members = self.next_job_ids(specs.len())?;
+        let leader = members[0];
+        for ((offset, (spec, partitions, depends)), id) in (0u32..).zip(settled).zip(&members) {
+            let mut job = self.new_job(at, *id, by, spec, partitions);
+            job.depends = depends.map(Box::new);
+            job.het = Some(Box::new(Het { leader, offset, members: members.clone() }));
+            self.add_job(at, job);
+            events.push(Event::JobSubmitted(*id));
+        }
+        let attempt = self.jobs[&leader].attempt;
+        if let Some(key) = key {
+            self.remember(key, Accepted { job: leader, attempt, at });
+        }
+        if let Some(client) = client {
+            self.change_steps(at, leader, |steps| {
+                steps.attempt = attempt;
+                steps.client = Some(client.clone());
+            });
+        }
+        members.iter().for_each(|id| self.judge_dependencies(at, *id, events));
+        Ok(Reply::Submitted { job: leader, attempt, repeated: false })
+    }
+
+    /// Allocates `count` distinct job IDs.
+    pub(crate) fn next_job_ids(&mut self, count: usize) -> Result<Vec<JobId>, Refusal> {
+        let mut ids = Vec::with_capacity(count);
+        for _ in 0..count {
+            ids.push(self.next_job_id()?);
+        }
+        let different: BTreeSet<&JobId> = ids.iter().collect();
+        if different.len() < count {
+            return Err(Refusal::new(Errno::MaxJobCount, "not enough free job IDs"));
+        }
+        Ok(ids)
+    }
+
+    /// Applies an action to all components of a hetjob.
+    pub(crate) fn act_on_het(
+        &mut self,
+        at: Time,
+        by: Actor,
+        leader: JobId,
+        act: &TaskAct,
+        events: &mut Events,
+    ) -> Outcome {
+        let job = self.find_job(leader)?;
+        let Some(het) = job.het.as_ref().filter(|het| het.leader == leader) else {
+            return Err(Refusal::from(Errno::NotHetJobLeader));
+        };
+        let members: Vec<JobId> =
+            het.members.iter().copied().filter(|id| self.jobs.contains_key(id)).collect();
+        match act {
+            TaskAct::Update(changes) => self
+                .for_each(&members, |cluster, id| cluster.update_job(at, id, by, changes, events)),
+            TaskAct::Suspend { resume } => {
+                self.for_each(&members, |cluster, id| cluster.suspend(at, id, *resume, events))
+            }
+            // Cancelling the leader cancels all components.
+            TaskAct::Kill { signal: SIGKILL, flags } if crate::job::control::is_whole(*flags) => {
+                self.kill(at, leader, by, SIGKILL, *flags, events)
+            }
+            TaskAct::Kill { signal, flags } => {
+                let running: Vec<JobId> = members
+                    .into_iter()
+                    .filter(|id| self.jobs[id].base == JobBase::Running || *id == leader)
+                    .collect();
+                self.for_each(&running, |cluster, id| {
+                    cluster.kill(at, id, by, *signal, *flags, events)
+                })
+            }
+            TaskAct::Requeue(flags) => self.requeue_het(at, leader, &members, *flags, events),
+        }
+    }
+
+    /// Applies `act` to every member and returns the first refusal.
+    fn for_each(
+        &mut self,
+        members: &[JobId],
+        mut act: impl FnMut(&mut Self, JobId) -> Outcome,
+    ) -> Outcome {
+        let mut first = None;
+        for id in members {
+            if let Err(refusal) = act(self, *id) {
+                first = first.or(Some(refusal));
+            }
+        }
+        first.map_or(Ok(Reply::Done), Err)
+    }
+
+    fn requeue_het(
+        &mut self,
+        at: Time,
+        leader: JobId,
+        members: &[JobId],
+        flags: RequeueFlags,
+        events: &mut Events,
+    ) -> Outcome {
+        let whole = self.jobs[&leader].het.as_ref().map_or(0, |het| het.members.len());
+        if members.len() < whole {
+            return Err(Refusal::new(Errno::Disabled, "a hetjob component was already purged"));
+        }
+        let reply = self.requeue_by_hand(at, leader, flags, events)?;
+        let again = self.jobs[&leader].base == JobBase::Pending;
+        for id in members.iter().filter(|id| again && **id != leader) {
+            self.queue_companion(at, *id, Reason::Cleaning, events);
+            if flags.hold || flags.special_exit {
+                self.change_job(at, *id, |job, _| {
+                    crate::job::control::mark_requeue_hold(job, flags)
+                });
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Requeues a component along with its leader.
+    fn queue_companion(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
+        match self.jobs[&id].base {
+            JobBase::Pending => {}
+            JobBase::Running | JobBase::Suspended => self.requeue_attempt(at, id, reason, events),
+            _ => {
+                self.change_job(at, id, |job, _| {
+                    job.restarts = job.restarts.saturating_add(1);
+                    job.base = JobBase::Pending;
+                    job.reason = Reason::Cleaning;
+                });
+                self.settle_end(at, id, events);
+                events.push(Event::JobChanged(id));
+            }
+        }
+    }
+
+    /// Whether a job may be requeued automatically. A component follows its leader.
+    pub(crate) fn may_requeue(&self, job: &Job) -> bool {
+        let leader = job.het.as_ref().map_or(job.id, |het| het.leader);
+        let leader = self.jobs.get(&leader).unwrap_or(job);
+        leader.is_batch() && leader.spec.requeue == Some(true)
+    }
+
+    /// Propagates the end of a component's attempt. The leader ends all others; a component that
+    /// was requeued or lost a node ends the leader.
+    pub(crate) fn end_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
+        let job = &self.jobs[&id];
+        let Some(het) = job.het.clone() else { return };
+        let base = job.base;
+        if het.leader != id {
+            let lost = matches!(base, JobBase::Pending | JobBase::NodeFail);
+            let leads = self.jobs.get(&het.leader).is_some_and(runs);
+            if lost && leads {
+                flurm_base::sometimes!("a component was lost and took its whole job with it");
+                self.end_like(at, id, het.leader, events);
+            }
+            return;
+        }
+        for member in het.members.into_iter().filter(|member| *member != id) {
+            let Some(other) = self.jobs.get(&member) else { continue };
+            match (base, runs(other)) {
+                (JobBase::Pending, _) => {
+                    let reason = self.jobs[&id].reason;
+                    self.queue_companion(at, member, reason, events);
+                }
+                (_, true) => self.end_like(at, id, member, events),
+                (_, false) => {}
+            }
+        }
+    }
+
+    /// Ends the attempt of `id` in the same way as that of `like`.
+    fn end_like(&mut self, at: Time, like: JobId, id: JobId, events: &mut Events) {
+        let model = &self.jobs[&like];
+        let (base, reason) = (model.base, model.reason);
+        let (ended_by, failed_node) = (model.ended_by, model.failed_node.clone());
+        let cause = model.end_cause.unwrap_or(crate::EndCause::Killed);
+        let mut ending = Ending::new(base, cause, reason);
+        ending.exit_status = model.exit_status;
+        self.change_job(at, id, |job, _| {
+            job.ended_by = job.ended_by.or(ended_by);
+            job.failed_node = failed_node;
+        });
+        match base {
+            JobBase::Pending => self.requeue_attempt(at, id, reason, events),
+            _ => self.end_attempt(at, id, ending, events),
+        }
+    }
+
+    /// Cancels the other pending components once one is cancelled.
+    pub(crate) fn cancel_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
+        let job = &self.jobs[&id];
+        let (base, ended_by) = (job.base, job.ended_by);
+        let Some(het) = job.het.clone() else { return };
+        for member in het.members {
+            let waits = |job: &Job| job.base == JobBase::Pending;
+            if self.jobs.get(&member).is_some_and(waits) {
+                self.change_job(at, member, |job, _| job.ended_by = ended_by);
+                self.cancel_pending(at, member, base, events);
+            }
+        }
+    }
+
+    /// The next step ID. Hetjob components share one sequence, because a step that spans several
+    /// has a single ID.
+    pub(crate) fn step_number_next(&self, job: &Job) -> u32 {
+        let next = |id: &JobId| self.steps.get(id).map_or(0, |steps| steps.next);
+        self.components(job).iter().map(next).max().unwrap_or(0)
+    }
+
+    /// Whether a finished job may be purged. It must have no mail or burst buffer outstanding; a
+    /// component waits for the whole hetjob, and the record with an array's ID goes last
+    /// (`_test_job_array_purged`).
+    pub(crate) fn may_purge(&self, id: JobId) -> bool {
+        if self.index.mailing.contains(&id) || self.index.bursting.contains(&id) {
+            return false;
+        }
+        if self.index.arrays.get(&id).is_some_and(|array| array.records.len() > 1) {
+            return false;
+        }
+        let Some(het) = self.jobs.get(&id).and_then(|job| job.het.as_ref()) else { return true };
+        het.members.iter().filter_map(|id| self.jobs.get(id)).all(Job::is_finished)
+    }
+
+    /// Number of leading `starts` that belong to the same job or hetjob.
+    pub(crate) fn starts_together(&self, starts: &[Start]) -> usize {
+        let leader = |start: &Start| {
+            let het = self.jobs.get(&start.job).and_then(|job| job.het.as_ref());
+            het.map(|het| het.leader)
+        };
+        let Some(first) = starts.first().and_then(leader) else { return 1.min(starts.len()) };
+        starts.iter().take_while(|start| leader(start) == Some(first)).count()
+    }
+
+    /// Starts all components of a job, or none.
+    pub(crate) fn start_all(
+        &mut self,
+        at: Time,
+        starts: &[Start],
+        events: &mut Events,
+    ) -> Result<(), (JobId, StartRefusal)> {
+        let first = starts[0].job;
+        let known = self.jobs.get(&first).ok_or((first, StartRefusal::NotPending))?;
+        let whole: BTreeSet<JobId> = self.components(known).into_iter().collect();
+        let given: BTreeSet<JobId> = starts.iter().map(|start| start.job).collect();
+        let apart = flurm_base::planted::is("model_starts_components_apart");
+        if !apart && (whole != given || starts.len() != whole.len()) {
+            return Err((first, StartRefusal::NotPending));
+        }
+        // Components must not share nodes.
+        let places = starts.iter().flat_map(|start| start.placements.iter().map(|part| &part.node));
+        let names: BTreeSet<&NodeName> = places.clone().collect();
+        if names.len() < places.count() {
+            return Err((first, StartRefusal::Node));
+        }
+        let before = self.checkpoint(starts, events);
+        for start in starts {
+            if let Err(refusal) = self.check_start(at, start) {
+                self.roll_back(at, before, events);
+                return Err((start.job, refusal));
+            }
+            self.start(at, start, events);
+        }
+        Ok(())
+    }
+
+    fn checkpoint(&self, starts: &[Start], events: &Events) -> Checkpoint {
+        let jobs = starts.iter().filter_map(|start| self.jobs.get(&start.job).cloned());
+        let names: BTreeSet<_> =
+            starts.iter().flat_map(|start| &start.placements).map(|part| &part.node).collect();
+        let nodes = names.into_iter().filter_map(|name| self.nodes.get(name).cloned());
+        let steps = starts
+            .iter()
+            .filter_map(|start| Some(start.job).zip(self.steps.get(&start.job).cloned()));
+        Checkpoint {
+            jobs: jobs.collect(),
+            nodes: nodes.collect(),
+            steps: steps.collect(),
+            events: events.len(),
+        }
+    }
+
+    fn roll_back(&mut self, at: Time, before: Checkpoint, events: &mut Events) {
+        flurm_base::sometimes!("a start of several components was taken back");
+        for saved in before.jobs {
+            self.change_job(at, saved.id, |job, _| *job = saved);
+        }
+        for (id, saved) in before.steps {
+            self.change_steps(at, id, |steps| *steps = saved);
+        }
+        for saved in before.nodes {
+            let name = saved.conf.name.clone();
+            self.change_node(at, &name, events, |node| *node = saved);
+        }
+        events.truncate(before.events);
+    }
+}
+
+fn runs(job: &Job) -> bool {
+    matches!(job.base, JobBase::Running | JobBase::Suspended)
+}
+
+/// Prefixes a refusal's text with the component offset.
+fn name_component(offset: usize, mut refusal: Refusal) -> Refusal {
+    let text = if refusal.text.is_empty() { "refused" } else { refusal.text.as_str() };
+    refusal.text = format!("component {offset}: {text}");
+    refusal
+}

@@ -1,0 +1,430 @@
+//! Finding and applying due power transitions and reboots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::{JobId, Span, Time};
+
+use super::{PowerProgram, PowerStep, next_states};
+use crate::cluster::apply::{Events, Outcome};
+use crate::{
+    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFlags, NodeName, NodeStateChange,
+    Order, PartitionName, Refusal, Reply,
+};
+
+/// The window for `SuspendRate` and `ResumeRate`.
+const RATE_PERIOD: Span = Span::secs(60);
+/// The default reason for a reboot (`proc_req.c`).
+const REBOOT_REQUESTED: &str = "reboot requested";
+
+impl Cluster {
+    /// Power transitions due at `now`, within the rate limits, for [`crate::Command::Power`].
+    pub fn power_due(&self, now: Time) -> BTreeMap<PowerStep, Vec<NodeName>> {
+        let mut due: BTreeMap<PowerStep, Vec<NodeName>> = BTreeMap::new();
+        let saves = self.settings.power.saves;
+        if !saves && self.index.powered.is_empty() {
+            return due;
+        }
+        for name in &self.index.powered {
+            if let Some(step) = self.power_step(&self.nodes[name], now) {
+                due.entry(step).or_default().push(name.clone());
+            }
+        }
+        if saves && self.suspends_idle() {
+            let idle = self.idle_too_long(now);
+            due.entry(PowerStep::Suspend).or_default().extend(idle);
+        }
+        let rules = &self.settings.power;
+        let asked = |read: fn(&Node) -> Option<Time>| {
+            let recent = |node: &&Node| read(node).is_some_and(|at| at + RATE_PERIOD > now);
+            self.nodes.values().filter(recent).count()
+        };
+        let mut throttle = |step, rate: u32, read: fn(&Node) -> Option<Time>| {
+            if let (Some(names), true) = (due.get_mut(&step), rate > 0) {
+                let rate = usize::try_from(rate).unwrap_or(usize::MAX);
+                names.truncate(rate.saturating_sub(asked(read)));
+            }
+        };
+        throttle(PowerStep::Suspend, rules.suspend_rate, |node| node.power.down_asked);
+        throttle(PowerStep::Resume, rules.resume_rate, |node| node.power.boot_asked);
+        due.retain(|_, names| !names.is_empty());
+        due
+    }
+
+    /// Whether the cluster or any partition has a finite `SuspendTime`.
+    fn suspends_idle(&self) -> bool {
+        let finite = |time: Limit| time != Limit::Unlimited;
+        let own = |partition: &crate::Partition| partition.conf.suspend_time_s.is_some_and(finite);
+        finite(self.settings.power.suspend_time_s) || self.partitions.values().any(own)
+    }
+
+    /// Nodes that have been idle or DOWN for their `SuspendTime` and are not excluded.
+    fn idle_too_long(&self, now: Time) -> Vec<NodeName> {
+        let rules = &self.settings.power;
+        let long = |node: &&Node| {
+            let spared = node.flags.0 & rules.spared_flags != 0
+                || (rules.spares_down && node.base == NodeBase::Down);
+            let Limit::Max(seconds) = self.suspend_time(&node.conf.name) else { return false };
+            let due = node.last_busy.map(|busy| busy + Span::secs(u64::from(seconds)));
+            due.is_some_and(|due| due < now) && !spared && self.may_power_down(node)
+        };
+        let mut found: Vec<NodeName> =
+            self.nodes().filter(long).map(|node| node.conf.name.clone()).collect();
+        let members = |name: &PartitionName| self.index.members.get(name);
+        let kept: BTreeSet<&NodeName> =
+            rules.spared_partitions.iter().filter_map(members).flatten().collect();
+        found.retain(|name| !kept.contains(name));
+        for (group, count) in &rules.spared {
+            let count = usize::try_from(*count).unwrap_or(usize::MAX);
+            let is_up = |name: &&NodeName| {
+                self.nodes.get(*name).is_some_and(|node| !node.is_away()) && !found.contains(name)
+            };
+            let up = group.iter().filter(is_up).count();
+            let mut needed = count.saturating_sub(up);
+            found.retain(|name| {
+                let stays = needed > 0 && group.contains(name);
+                needed -= usize::from(stays);
+                !stays
+            });
+        }
+        found
+    }
+
+    /// The highest value that the node's partitions set; it overrides the cluster's.
+    fn partition_override<T: Ord>(
+        &self,
+        name: &NodeName,
+        read: impl Fn(&crate::PartitionConf) -> Option<T>,
+    ) -> Option<T> {
+        let of = self.partitions.values().filter_map(|partition| {
+            let value = read(&partition.conf)?;
+            self.index.members[&partition.conf.name].contains(name).then_some(value)
+        });
+        of.max()
+    }
+
+    /// A node's effective `SuspendTime` in seconds.
+    pub fn suspend_time(&self, name: &NodeName) -> Limit {
+        let own = self.partition_override(name, |conf| conf.suspend_time_s);
+        own.unwrap_or(self.settings.power.suspend_time_s)
+    }
+
+    fn resume_timeout(&self, name: &NodeName) -> Span {
+        let own = self.partition_override(name, |conf| conf.resume_timeout_s);
+        own.map_or(self.settings.power.resume_timeout, |seconds| Span::secs(u64::from(seconds)))
+    }
+
+    fn suspend_timeout(&self, name: &NodeName) -> Span {
+        let own = self.partition_override(name, |conf| conf.suspend_timeout_s);
+        own.map_or(self.settings.power.suspend_timeout, |seconds| Span::secs(u64::from(seconds)))
+    }
+
+    /// Whether a node has no jobs, orphans or power transition, and so can power down.
+    fn may_power_down(&self, node: &Node) -> bool {
+        let known = matches!(node.base, NodeBase::Up | NodeBase::Down);
+        let busy = !self.is_vacant(&node.conf.name) || !node.orphans.is_empty();
+        let blind = flurm_base::planted::is("model_powers_down_busy_nodes");
+        let changes = node.is_away() || node.flags.has(NodeFlags::REBOOT_REQUESTED);
+        known && (!busy || blind) && !changes && !node.removed
+    }
+
+    /// The transition due for a node, other than powering down after `SuspendTime`.
+    fn power_step(&self, node: &Node, now: Time) -> Option<PowerStep> {
+        let name = &node.conf.name;
+        let flags = node.flags;
+        let over = |asked: Option<Time>, limit: Span| asked.is_none_or(|at| at + limit < now);
+        let vacant = self.is_vacant(name) && node.orphans.is_empty();
+        if flags.has(NodeFlags::REBOOT_ISSUED) || flags.has(NodeFlags::POWERING_UP) {
+            let late = over(node.power.boot_asked, self.resume_timeout(name));
+            late.then_some(PowerStep::Late)
+        } else if flags.has(NodeFlags::POWERING_DOWN) {
+            let off = over(node.power.down_asked, self.suspend_timeout(name));
+            off.then_some(PowerStep::Asleep)
+        } else if flags.has(NodeFlags::POWERED_DOWN) {
+            if flags.has(NodeFlags::POWER_DOWN) {
+                return vacant.then_some(PowerStep::Suspend);
+            }
+            let wanted = flags.has(NodeFlags::POWER_UP) || !self.is_vacant(name);
+            wanted.then_some(PowerStep::Resume)
+        } else if flags.has(NodeFlags::REBOOT_REQUESTED) {
+            let down = node.base == NodeBase::Down;
+            (vacant && (node.is_responding() || down)).then_some(PowerStep::Reboot)
+        } else {
+            let due = flags.has(NodeFlags::POWER_DOWN) && self.may_power_down(node);
+            due.then_some(PowerStep::Suspend)
+        }
+    }
+
+    /// Applies `step` to the nodes for which it is still valid.
+    pub(crate) fn power(
+        &mut self,
+        at: Time,
+        step: PowerStep,
+        names: &[NodeName],
+        events: &mut Events,
+    ) -> Reply {
+        let mut done = false;
+        for name in names {
+            let Some(node) = self.nodes.get(name) else { continue };
+            let idle = step == PowerStep::Suspend && self.may_power_down(node);
+            if !idle && self.power_step(node, at) != Some(step) {
+                continue;
+            }
+            done = true;
+            match step {
+                PowerStep::Reboot => self.reboot_now(at, name, events),
+                PowerStep::Suspend => self.power_down_now(at, name, events),
+                PowerStep::Asleep => self.mark_powered_down(at, name, events),
+                PowerStep::Resume => self.power_up_now(at, name, events),
+                PowerStep::Late => self.boot_failed(at, name, events),
+            }
+        }
+        if done { Reply::Done } else { Reply::Stale }
+    }
+
+    fn reboot_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        let uid = self.settings.slurm_uid;
+        self.change_node(at, name, events, |node| {
+            node.base = NodeBase::Down;
+            node.flags.set(NodeFlags::REBOOT_REQUESTED, false);
+            node.flags.set(NodeFlags::REBOOT_ISSUED, true);
+            node.power.boot_asked = Some(at);
+            node.power.untold = Some((PowerProgram::Reboot, at));
+            node.add_reason(at, uid, "reboot issued");
+        });
+    }
+
+    fn power_down_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        let heals = self.settings.power.heals;
+        self.change_node(at, name, events, |node| {
+            // Clear the DRAIN set by POWER_DOWN_ASAP.
+            if node.flags.has(NodeFlags::POWER_DOWN | NodeFlags::DRAIN) {
+                node.flags.set(NodeFlags::DRAIN, false);
+                node.clear_reason();
+            }
+            node.flags.set(
+                NodeFlags::POWER_DOWN | NodeFlags::POWERED_DOWN | NodeFlags::NO_RESPOND,
+                false,
+            );
+            node.flags.set(NodeFlags::POWERING_DOWN, true);
+            node.power.down_asked = Some(at);
+            node.power.untold = Some((PowerProgram::Suspend, at));
+            if heals {
+                node.base = NodeBase::Up;
+                node.flags.set(NodeFlags::DRAIN | NodeFlags::FAIL, false);
+                node.clear_reason();
+            }
+        });
+    }
+
+    fn mark_powered_down(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        self.change_node(at, name, events, |node| {
+            node.flags.set(NodeFlags::POWERING_DOWN | NodeFlags::INVALID_REG, false);
+            node.flags.set(NodeFlags::POWERED_DOWN, true);
+            node.last_busy = None;
+        });
+    }
+
+    fn power_up_now(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        self.change_node(at, name, events, |node| {
+            node.flags.set(NodeFlags::POWER_UP | NodeFlags::POWERED_DOWN, false);
+            node.flags.set(NodeFlags::POWERING_UP | NodeFlags::NO_RESPOND, true);
+            node.power.boot_asked = Some(at);
+            node.power.untold = Some((PowerProgram::Resume, at));
+        });
+    }
+
+    /// Handles a node that did not reboot or power up within `ResumeTimeout`.
+    fn boot_failed(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        flurm_base::sometimes!("a node did not boot in time");
+        let uid = self.settings.slurm_uid;
+        let has_fail_program = self.settings.power.tells_failures;
+        self.change_node(at, name, events, |node| {
+            let powered = node.flags.has(NodeFlags::POWERING_UP);
+            node.base = NodeBase::Down;
+            node.flags.set(NodeFlags::REBOOT_ISSUED | NodeFlags::POWERING_UP, false);
+            node.power.next_state = None;
+            if powered {
+                let gone = NodeFlags::DRAIN | NodeFlags::POWER_DOWN | NodeFlags::NO_RESPOND;
+                node.flags.set(gone, false);
+                node.flags.set(NodeFlags::POWERED_DOWN, true);
+                node.last_busy = None;
+                node.power.untold = has_fail_program.then_some((PowerProgram::ResumeFail, at));
+                node.set_reason(at, uid, "ResumeTimeout reached");
+            } else {
+                node.power.untold = None;
+                node.add_reason(at, uid, "reboot timed out");
+            }
+        });
+        self.fail_jobs_on(at, name, events);
+    }
+
+    /// Handles the first registration after a power-up or reboot, applying `NextState`.
+    pub(crate) fn finish_boot(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        let uid = self.settings.slurm_uid;
+        self.change_node(at, name, events, |node| {
+            let rebooted = node.flags.has(NodeFlags::REBOOT_ISSUED);
+            let away = NodeFlags::POWERED_DOWN
+                | NodeFlags::POWERING_DOWN
+                | NodeFlags::POWERING_UP
+                | NodeFlags::POWER_UP
+                | NodeFlags::REBOOT_ISSUED;
+            node.flags.set(away, false);
+            node.last_busy = Some(at);
+            node.power.untold = None;
+            if !rebooted {
+                return;
+            }
+            let next = node.power.next_state.take();
+            if next.is_some() {
+                node.flags.set(NodeFlags::DRAIN, false);
+            }
+            if next.is_some_and(|next| next & 0xf == next_states::DOWN) {
+                node.add_reason(at, uid, "reboot complete");
+                return;
+            }
+            node.base = NodeBase::Up;
+            if !node.is_barred() {
+                node.clear_reason();
+            }
+        });
+    }
+
+    /// Ends CONFIGURING for the node's jobs whose nodes have all booted.
+    pub(crate) fn configure_jobs_on(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+        let waits = |job: &&crate::Job| job.flags.has(JobFlags::CONFIGURING);
+        let ids: Vec<JobId> = self.jobs_on(name).filter(waits).map(|job| job.id).collect();
+        for id in ids {
+            self.configured(at, id, events);
+            let waits = self.jobs[&id].flags.has(JobFlags::CONFIGURING);
+            flurm_base::sometimes!(!waits, "a job went on when its nodes had booted");
+        }
+    }
+
+    /// `scontrol reboot`.
+    pub(crate) fn reboot(
+        &mut self,
+        at: Time,
+        name: &NodeName,
+        by: Actor,
+        (asap, next, reason): (bool, Option<u32>, Option<&str>),
+        events: &mut Events,
+    ) -> Outcome {
+        let node = self.find_node(name)?;
+        let busy = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
+        let changes = node.is_away() || node.flags.0 & busy != 0;
+        if changes || node.base == NodeBase::Future || node.removed {
+            return Err(Refusal::from(Errno::InvalidNodeState));
+        }
+        self.change_node(at, name, events, |node| {
+            node.flags.set(NodeFlags::REBOOT_REQUESTED, true);
+            node.power.next_state = next;
+            if let Some(reason) = reason {
+                node.set_reason(at, by.uid, reason);
+            }
+            if asap && !node.flags.has(NodeFlags::DRAIN) {
+                node.flags.set(NodeFlags::DRAIN, true);
+                let next = node.power.next_state.unwrap_or(0) | next_states::UNDRAIN;
+                node.power.next_state = Some(next);
+            }
+            if node.reason.is_empty() {
+                let status = if asap { "Reboot ASAP" } else { REBOOT_REQUESTED };
+                node.set_reason(at, by.uid, status);
+            }
+        });
+        Ok(Reply::Done)
+    }
+
+    /// Validates a requested power state change.
+    pub(crate) fn check_power_change(
+        &self,
+        node: &Node,
+        state: NodeStateChange,
+    ) -> Result<(), Refusal> {
+        match state {
+            NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_ISSUED) => {
+                Err(Refusal::from(Errno::RebootInProgress))
+            }
+            NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_REQUESTED) => Ok(()),
+            NodeStateChange::RebootCancel => Err(Refusal::from(Errno::InvalidNodeState)),
+            _ if self.settings.power.saves => Ok(()),
+            _ => {
+                let text = "power saving needs SuspendProgram and ResumeProgram";
+                Err(Refusal::new(Errno::InvalidNodeState, text))
+            }
+        }
+    }
+
+    /// Orders for outstanding power programs, grouping nodes by program and due time.
+    pub(crate) fn power_orders(&self) -> Vec<Order> {
+        let mut due: BTreeMap<(PowerProgram, Time, Option<&NodeName>), Vec<NodeName>> =
+            BTreeMap::new();
+        for name in &self.index.powered {
+            let Some((program, since)) = self.nodes[name].power.untold else { continue };
+            // Each node runs its own RebootProgram.
+            let alone = (program == PowerProgram::Reboot).then_some(name);
+            due.entry((program, since, alone)).or_default().push(name.clone());
+        }
+        let order = |((program, since, _), nodes)| Order::Power { program, since, nodes };
+        due.into_iter().map(order).collect()
+    }
+
+    pub(crate) fn power_program_ran(
+        &mut self,
+        at: Time,
+        confirmed: (PowerProgram, Time),
+        names: &[NodeName],
+        events: &mut Events,
+    ) -> Reply {
+        let mut done = false;
+        for name in names {
+            let due = self.nodes.get(name).is_some_and(|node| node.power.untold == Some(confirmed));
+            if due {
+                done = true;
+                self.change_node(at, name, events, |node| node.power.untold = None);
+            }
+        }
+        if done { Reply::Done } else { Reply::Stale }
+    }
+}
+
+/// Applies an operator's power state change.
+pub(crate) fn change_power(at: Time, node: &mut Node, by: u32, state: NodeStateChange) {
+    match state {
+        NodeStateChange::RebootCancel => {
+            node.flags.set(NodeFlags::REBOOT_REQUESTED, false);
+            let next = node.power.next_state.take();
+            if next.is_some_and(|next| next & next_states::UNDRAIN != 0) {
+                node.flags.set(NodeFlags::DRAIN, false);
+            }
+        }
+        NodeStateChange::PowerUp => {
+            node.flags.set(NodeFlags::POWER_DOWN, false);
+            let off = node.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_DOWN) != 0;
+            node.flags.set(NodeFlags::POWER_UP, off);
+        }
+        NodeStateChange::PowerDown
+        | NodeStateChange::PowerDownAsap
+        | NodeStateChange::PowerDownForce => {
+            if node.flags.has(NodeFlags::POWERING_DOWN) {
+                return;
+            }
+            node.flags.set(NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_UP, false);
+            if state == NodeStateChange::PowerDownAsap && !node.flags.has(NodeFlags::DRAIN) {
+                node.flags.set(NodeFlags::DRAIN, true);
+                node.set_reason(at, by, "POWER_DOWN_ASAP");
+            }
+            if node.flags.has(NodeFlags::REBOOT_ISSUED) {
+                node.flags.set(NodeFlags::REBOOT_ISSUED, false);
+                node.base = NodeBase::Up;
+            }
+            if state == NodeStateChange::PowerDownForce || node.base == NodeBase::Down {
+                let booting = node.flags.has(NodeFlags::POWERING_UP);
+                node.flags.set(NodeFlags::POWERING_UP, false);
+                node.flags
+                    .set(NodeFlags::NO_RESPOND, node.flags.has(NodeFlags::NO_RESPOND) && !booting);
+            }
+            node.flags.set(NodeFlags::POWER_DOWN, true);
+        }
+        _ => unreachable!("not a power state change"),
+    }
+}

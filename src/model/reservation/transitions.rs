@@ -1,0 +1,322 @@
+//! Creating, updating, deleting and expiring reservations.
+
+use std::sync::Arc;
+
+use flurm_base::Time;
+
+use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
+use crate::cluster::apply::{Events, Outcome};
+use crate::{
+    Cluster, Errno, Event, Hold, Job, JobBase, JobFlags, JobSpec, NodeName, Reason, Refusal, Reply,
+};
+
+/// Maximum number of reservations.
+pub(crate) const RESERVATIONS_MAX: usize = 1_000;
+
+impl Cluster {
+    /// All reservations, by name.
+    pub fn reservations(&self) -> impl Iterator<Item = &Reservation> + Clone {
+        self.reservations.values()
+    }
+
+    /// Looks up a reservation by name.
+    pub fn reservation(&self, name: &str) -> Option<&Reservation> {
+        self.reservations.get(name)
+    }
+
+    /// The next time after `now` at which a reservation begins or ends.
+    pub fn reservation_next(&self, now: Time) -> Option<Time> {
+        let purge = |one: &Reservation| one.idle_since.map(|since| since + one.purge_after);
+        let all = self.reservations.values();
+        let times = all.flat_map(|one| [Some(one.start), Some(one.end), purge(one)]).flatten();
+        times.filter(|at| *at > now).min()
+    }
+
+    /// Reservations past their end time, for `Command::ReservationOver`.
+    pub fn reservations_over(&self, now: Time) -> Vec<String> {
+        let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
+        let over = self.reservations.values().filter(ends).filter(|one| one.end <= now);
+        over.map(|one| one.name.clone()).collect()
+    }
+
+    /// Checks that the job's reservations exist and admit it.
+    pub(crate) fn check_reservation(&self, spec: &JobSpec) -> Result<(), Refusal> {
+        let check = |name: &String| match self.reservations.get(name) {
+            None => {
+                let text = format!("unknown reservation {name}");
+                Err(Refusal::new(Errno::ReservationInvalid, text))
+            }
+            Some(own) if !own.lets_in(spec) => {
+                let text = format!("the job has no access to reservation {name}");
+                Err(Refusal::new(Errno::ReservationAccess, text))
+            }
+            Some(_) => Ok(()),
+        };
+        spec.requests.reservations().try_for_each(check)
+    }
+
+    pub(crate) fn put_reservation(
+        &mut self,
+        at: Time,
+        create: bool,
+        wanted: &Reservation,
+        events: &mut Events,
+    ) -> Outcome {
+        let known = self.reservations.contains_key(&wanted.name);
+        match (create, known) {
+            (true, true) => return Err(Refusal::from(Errno::ReservationNameDup)),
+            (false, false) => return Err(Refusal::from(Errno::ReservationInvalid)),
+            (true, false) if self.reservations.len() >= RESERVATIONS_MAX => {
+                let text = format!("at most {RESERVATIONS_MAX} reservations are supported");
+                return Err(Refusal::new(Errno::NotSupported, text));
+            }
+            (true, false) | (false, true) => {}
+        }
+        let mut wanted = wanted.clone();
+        if wanted.end <= wanted.start {
+            return Err(Refusal::from(Errno::InvalidTimeValue));
+        }
+        let users = wanted.users.len() + wanted.groups.len() + wanted.accounts.len();
+        if users + wanted.qos.len() + wanted.partitions_allowed.len() == 0 {
+            return Err(Refusal::from(Errno::ReservationEmpty));
+        }
+        if !wanted.users.is_empty() && !wanted.groups.is_empty() {
+            return Err(Refusal::from(Errno::ReservationUserGroup));
+        }
+        self.check_reserved_licenses(&wanted)?;
+        wanted.weekday = self.weekday(wanted.start);
+        if wanted.has(flags::SKIP) {
+            wanted.flags &= !flags::SKIP;
+            return self.skip_reservation(at, wanted, events);
+        }
+        let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
+        if !has_nodes && wanted.has(flags::ANY_NODES) {
+            if wanted.licenses.is_empty() {
+                return Err(Refusal::from(Errno::ReservationInvalid));
+            }
+        } else if wanted.is_partial() {
+            self.pick_parts(&mut wanted)?;
+        } else if wanted.nodes.is_empty() {
+            let default = || self.partition_default().map(|partition| partition.conf.name.clone());
+            wanted.partition = wanted.partition.take().or_else(default);
+            wanted.nodes = self.pick_nodes(&wanted)?;
+        } else {
+            self.check_reserved_nodes(&wanted)?;
+        }
+        for name in &wanted.nodes {
+            self.touch_node(at, name, events);
+        }
+        self.reservations.insert(wanted.name.clone(), wanted);
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+        Ok(Reply::Done)
+    }
+
+    fn check_reserved_nodes(&self, wanted: &Reservation) -> Result<(), Refusal> {
+        for name in &wanted.nodes {
+            if self.nodes.get(name).is_none_or(|node| node.removed) {
+                return Err(Refusal::from(Errno::InvalidNodeName));
+            }
+            if let Some(other) = self.reserved_by_other(wanted, name) {
+                let text = format!("node {name} is in reservation {} at that time", other.name);
+                return Err(Refusal::new(Errno::ReservationOverlap, text));
+            }
+            if self.is_taken(wanted, name) {
+                let text = format!("node {name} has running jobs at that time");
+                return Err(Refusal::new(Errno::NodesBusy, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Another reservation that holds all of `node` at an overlapping time. As in Slurm, a
+    /// partial-node reservation is not a conflict: jobs get what both leave.
+    pub(crate) fn reserved_by_other(
+        &self,
+        wanted: &Reservation,
+        node: &NodeName,
+    ) -> Option<&Reservation> {
+        if wanted.has(flags::MAINT | flags::OVERLAP) {
+            return None;
+        }
+        let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
+        others.find(|other| {
+            let has_it = other.parts.is_empty() && other.nodes.contains(node);
+            has_it && self.overlap_in_time(wanted, other)
+        })
+    }
+
+    /// Whether two reservations overlap in time.
+    pub(crate) fn overlap_in_time(&self, one: &Reservation, other: &Reservation) -> bool {
+        other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end)
+    }
+
+    /// Whether another reservation holds part of `node` at an overlapping time.
+    fn is_partly_reserved(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
+        others.any(|other| {
+            let has_part = other.parts.iter().any(|(name, _)| name == node);
+            has_part && self.overlap_in_time(wanted, other)
+        })
+    }
+
+    /// Whether an outside job may still be running on `node` when the reservation starts.
+    fn is_taken(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        let blind = flurm_base::planted::is("model_reserves_what_is_taken");
+        if wanted.has(flags::IGNORE_JOBS) || blind {
+            return false;
+        }
+        self.jobs_on(node).any(|job| wanted.conflicts_with(job))
+    }
+
+    fn pick_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let count = wanted.nodes_wanted as usize;
+        if count == 0 {
+            return Err(Refusal::from(Errno::InvalidNodeName));
+        }
+        let mut nodes = self.free_nodes(wanted)?;
+        nodes.truncate(count);
+        if nodes.len() < count {
+            let text = format!("only {} of {count} nodes are free at that time", nodes.len());
+            return Err(Refusal::new(Errno::NodesBusy, text));
+        }
+        Ok(nodes)
+    }
+
+    /// Candidate nodes that are entirely free during the reservation.
+    pub(crate) fn free_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let free = |name: &NodeName| {
+            self.reserved_by_other(wanted, name).is_none()
+                && !self.is_partly_reserved(wanted, name)
+                && !self.is_taken(wanted, name)
+        };
+        let mut nodes = self.candidate_nodes(wanted)?;
+        nodes.retain(free);
+        Ok(nodes)
+    }
+
+    /// Usable nodes that match the reservation's partition and features, whether free or not.
+    pub(crate) fn candidate_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
+        let partition = match &wanted.partition {
+            Some(name) => self.partitions.get(name),
+            None => self.partition_default(),
+        };
+        let partition = partition.ok_or_else(|| Refusal::from(Errno::InvalidPartitionName))?;
+        let members = &self.index.members[&partition.conf.name];
+        let features = wanted.features.as_deref().map(crate::Constraint::parse);
+        if let Some(None) = features {
+            return Err(Refusal::from(Errno::InvalidFeature));
+        }
+        let constraint = features.flatten().unwrap_or_default();
+        let suits = |node: &&crate::Node| {
+            let each = constraint.each.as_ref();
+            let features = each.is_none_or(|each| each.met_by(node.features_active()));
+            members.contains(&node.conf.name) && features && node.is_usable()
+        };
+        Ok(self.nodes().filter(suits).map(|node| node.conf.name.clone()).collect())
+    }
+
+    pub(crate) fn delete_reservation(
+        &mut self,
+        at: Time,
+        name: &str,
+        events: &mut Events,
+    ) -> Outcome {
+        if !self.reservations.contains_key(name) {
+            return Err(Refusal::from(Errno::ReservationInvalid));
+        }
+        let uses = |job: &Job| {
+            let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+            let open = runs || job.flags.has(JobFlags::COMPLETING) || job.base == JobBase::Pending;
+            open && job.reservations().any(|own| own == name)
+        };
+        let blind = flurm_base::planted::is("model_deletes_reservations_in_use");
+        if self.jobs.values().any(uses) && !blind {
+            return Err(Refusal::from(Errno::ReservationBusy));
+        }
+        self.drop_reservation(at, name, events);
+        Ok(Reply::Done)
+    }
+
+    /// Handles a reservation's end: advances a recurring one, or deletes it and holds its pending
+    /// jobs.
+    pub(crate) fn reservation_over(&mut self, at: Time, name: &str, events: &mut Events) -> Reply {
+        let early = flurm_base::planted::is("model_ends_reservations_early");
+        let over = |one: &&mut Reservation| one.end <= at || early;
+        let Some(one) = self.reservations.get_mut(name).filter(over) else {
+            return Reply::Stale;
+        };
+        let (recurs, flexible) = (one.has(flags::COMES_AGAIN), one.has(flags::FLEX));
+        self.queue_reservation_program(name, false);
+        if !flexible {
+            self.end_with_reservation(at, name, events);
+        }
+        if recurs {
+            let one = self.reservations.get_mut(name).expect("looked up above");
+            for _ in 0..PERIODS_MAX {
+                if one.end > at || !one.advance(&self.settings.zone) {
+                    break;
+                }
+            }
+            let nodes = one.nodes.clone();
+            nodes.iter().for_each(|node| self.touch_node(at, node, events));
+            self.updated.config = self.updated.config.max(at);
+            events.push(Event::Configured);
+            return Reply::Done;
+        }
+        self.drop_reservation(at, name, events);
+        Reply::Done
+    }
+
+    /// Sets the reservation's running jobs to end after `ResvOverRun` (`job_time_limit` in Slurm).
+    fn end_with_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+        let runs = |job: &&Job| {
+            matches!(job.base, JobBase::Running | JobBase::Suspended)
+                && job.spec.requests.reservation.as_deref() == Some(name)
+        };
+        let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
+        let leaves_by = Some(at + self.settings.reservation_over_run);
+        for id in running {
+            flurm_base::sometimes!("a job ran when its reservation ended");
+            self.change_job(at, id, |job, _| job.leaves_by = leaves_by);
+            events.push(Event::JobChanged(id));
+        }
+    }
+
+    pub(crate) fn drop_reservation(&mut self, at: Time, name: &str, events: &mut Events) {
+        let gone = self.reservations.remove(name).expect("the reservation to drop exists");
+        for node in &gone.nodes {
+            self.touch_node(at, node, events);
+        }
+        // Running jobs also lose the reservation, so that a requeue does not request it.
+        let waits = |job: &&Job| {
+            !job.base.is_terminal() && job.spec.requests.reservations().any(|own| own == name)
+        };
+        let waiting: Vec<_> = self.jobs.values().filter(waits).map(|job| job.id).collect();
+        let holds = !gone.has(flags::NO_HOLD_JOBS)
+            && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
+        for id in waiting {
+            self.change_job(at, id, |job, _| {
+                let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
+                let waits = job.base == JobBase::Pending && job.hold == Hold::None && !has_other;
+                if holds && waits {
+                    flurm_base::sometimes!("a job was held because its reservation is over");
+                    crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, "");
+                }
+            });
+            events.push(Event::JobChanged(id));
+        }
+        self.updated.config = self.updated.config.max(at);
+        events.push(Event::Configured);
+    }
+
+    /// The bits that reservations set in a node's state at a time (slurm.h, `NODE_STATE_RES` and
+    /// `NODE_STATE_MAINT`).
+    pub fn reserved_state(&self, node: &NodeName, now: Time) -> u32 {
+        let active = self.reservations.values().filter(|one| one.is_active(now));
+        active.filter(|one| one.nodes.contains(node)).fold(0, |bits, one| {
+            let maint = if one.has(flags::MAINT) { crate::NodeFlags::MAINT } else { 0 };
+            bits | crate::NodeFlags::RESERVED | maint
+        })
+    }
+}

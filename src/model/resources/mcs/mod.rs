@@ -1,0 +1,64 @@
+//! Multi-category security (MCS): labels that restrict node sharing (slurm.conf(5), `MCSPlugin`,
+//! `MCSParameters`).
+
+mod labels;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{JobSpec, Sharing};
+
+/// The source of labels: `MCSPlugin`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum McsLabels {
+    /// `mcs/none`: labels are not validated.
+    #[default]
+    None,
+    /// `mcs/user`: the job's user.
+    User,
+    /// `mcs/account`: the job's account.
+    Account,
+    /// `mcs/group`: the first of these groups (name and GID) that the user is in.
+    Group(Vec<(String, u32)>),
+    /// `mcs/label`: any string.
+    Any,
+}
+
+/// Which jobs get nodes exclusive to their label.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum McsSelect {
+    /// `ondemandselect`: those with `--exclusive=mcs`.
+    #[default]
+    OnDemand,
+    /// `noselect`: none.
+    Never,
+    /// `select`: all that have a label.
+    Always,
+}
+
+/// MCS settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct McsRules {
+    /// The source of labels.
+    pub labels: McsLabels,
+    /// `enforced`: every job gets a label.
+    pub enforced: bool,
+    /// Which jobs get nodes exclusive to their label.
+    pub select: McsSelect,
+    /// `privatedata`: a private job is visible to users entitled to its label.
+    pub shown: bool,
+}
+
+impl JobSpec {
+    /// The job's identity for `--exclusive=user` and `--exclusive=mcs`: its UID or a hash of its
+    /// label.
+    pub fn tenant(&self) -> u64 {
+        /// Distinguishes label hashes from UIDs.
+        const LABEL: u64 = 1 << 63;
+        match (self.sharing, &self.requests.mcs_label) {
+            (Some(Sharing::Mcs), Some(label)) => {
+                LABEL | u64::from(flurm_base::fnv1a(label.bytes()))
+            }
+            _ => u64::from(self.uid),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Queueing job mail and confirming its delivery.
+
+use flurm_base::{AttemptId, JobId, Span, Time};
+
+use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
+use crate::cluster::apply::Events;
+use crate::{Cluster, Event, Job, JobBase, Order, Reply};
+
+impl Cluster {
+    /// Attempts that passed a time limit threshold, for `Command::MarkPassed`.
+    pub fn marks_passed(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
+        let due = self.index.marks.iter().take_while(move |(at, _)| *at <= now);
+        due.map(|(_, id)| (*id, self.jobs[id].attempt))
+    }
+
+    /// The earliest time limit threshold of any job.
+    pub fn mark_next(&self) -> Option<Time> {
+        self.index.marks.first().map(|(at, _)| *at)
+    }
+
+    pub(crate) fn mark_passed(&mut self, at: Time, id: JobId, attempt: AttemptId) -> Reply {
+        let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
+        let due = job.and_then(Job::mark_next).filter(|(due, _)| *due <= at);
+        let Some((_, mark)) = due else { return Reply::Stale };
+        self.change_job(at, id, |job, _| job.marks_told |= mark);
+        self.queue_mail(at, id, mark);
+        Reply::Done
+    }
+
+    /// Queues mail if the job's `--mail-type` includes `kind`.
+    pub(crate) fn queue_mail(&mut self, at: Time, id: JobId, kind: u16) {
+        let job = &self.jobs[&id];
+        let types = job.spec.mail.types;
+        let alone = job.array.is_none() || types & mail_types::ARRAY_TASKS != 0;
+        if types & kind == 0 || job.letters.len() >= MAIL_QUEUE_MAX {
+            return;
+        }
+        let of_array = match (alone, self.statuses_of_array(job, kind)) {
+            (true, _) => None,
+            (false, Some(statuses)) => Some(statuses),
+            // Another task reports for the array.
+            (false, None) => return,
+        };
+        let took = match (kind, job.start, job.end) {
+            (mail_types::BEGIN, Some(start), _) => start.since(job.submit),
+            (_, Some(start), end) => end.unwrap_or(at).since(job.counts_from(start)),
+            (_, None, _) => Span(0),
+        };
+        let (base, exit_status) = (job.base, job.exit_status);
+        let event = MailEvent { kind, at, took, base, exit_status, of_array };
+        self.change_job(at, id, |job, _| job.letters.push(event));
+    }
+
+    /// The range of the tasks' wait statuses, if this event is the array's first start or last end.
+    fn statuses_of_array(&self, job: &Job, kind: u16) -> Option<(u32, u32)> {
+        let array = self.index.arrays.get(&job.array.as_ref()?.job)?;
+        let records = array.records.iter().filter_map(|id| self.jobs.get(id));
+        let others = records.clone().filter(|other| other.id != job.id);
+        let whole = match kind {
+            mail_types::BEGIN => others.into_iter().all(|other| other.start.is_none()),
+            _ => others.into_iter().all(|other| other.base.is_terminal()),
+        };
+        let statuses = records.map(|record| record.exit_status);
+        let (low, high) = (statuses.clone().min()?, statuses.max()?);
+        whole.then_some((low, high))
+    }
+
+    /// Queues the `END`, `FAIL` or `REQUEUE` mail that matches the job's state.
+    pub(crate) fn queue_end_mail(&mut self, at: Time, id: JobId) {
+        let kind = match self.jobs[&id].base {
+            JobBase::Pending => mail_types::REQUEUE,
+            JobBase::Completed | JobBase::Cancelled => mail_types::END,
+            _ => mail_types::FAIL,
+        };
+        self.queue_mail(at, id, kind);
+    }
+
+    /// The order for a job's oldest mail; one at a time preserves their sequence.
+    pub(crate) fn mail_order(&self, id: JobId) -> Option<Order> {
+        let event = self.jobs.get(&id)?.letters.first()?;
+        Some(Order::Mail { job: id, kind: event.kind, written: event.at })
+    }
+
+    pub(crate) fn mail_sent(
+        &mut self,
+        at: Time,
+        id: JobId,
+        kind: u16,
+        written: Time,
+        events: &mut Events,
+    ) -> Reply {
+        let first = self.jobs.get(&id).and_then(|job| job.letters.first());
+        if first.is_none_or(|event| (event.kind, event.at) != (kind, written)) {
+            return Reply::Stale;
+        }
+        self.change_job(at, id, |job, _| job.letters.remove(0));
+        events.push(Event::JobChanged(id));
+        Reply::Done
+    }
+}

@@ -1,0 +1,81 @@
+//! Ordering `PrologSlurmctld` and `EpilogSlurmctld`, and handling their results.
+
+use flurm_base::{AttemptId, JobId, Time};
+
+use super::JobProgram;
+use crate::cluster::apply::Events;
+use crate::job::lifecycle::Ending;
+use crate::{Cluster, EndCause, Event, Job, JobBase, JobFlags, Order, Reason, Reply};
+
+impl Cluster {
+    /// Orders for the outstanding programs.
+    pub(crate) fn program_orders(&self) -> impl Iterator<Item = Order> {
+        let jobs = self.index.programs.iter().map(|id| &self.jobs[id]);
+        jobs.flat_map(|job| {
+            let due = |program: &JobProgram| job.programs.since(*program).is_some();
+            let due = [JobProgram::Prolog, JobProgram::Epilog].into_iter().filter(due);
+            due.map(|program| Order::Program { job: job.id, attempt: job.attempt, program })
+        })
+    }
+
+    /// Handles the result of a program.
+    pub(crate) fn program_ran(
+        &mut self,
+        at: Time,
+        id: JobId,
+        attempt: AttemptId,
+        (program, failed): (JobProgram, bool),
+        events: &mut Events,
+    ) -> Reply {
+        let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
+        if job.and_then(|job| job.programs.since(program)).is_none() {
+            return Reply::Stale;
+        }
+        match program {
+            JobProgram::Epilog => {
+                self.change_job(at, id, |job, _| job.programs.epilog = None);
+                events.push(Event::JobChanged(id));
+                self.settle_end(at, id, events);
+            }
+            JobProgram::Prolog if failed => self.fail_prolog(at, id, events),
+            JobProgram::Prolog => {
+                self.change_job(at, id, |job, _| job.programs.prolog = None);
+                self.configured(at, id, events);
+            }
+        }
+        Reply::Done
+    }
+
+    /// Requeues the job if allowed; otherwise cancels it.
+    fn fail_prolog(&mut self, at: Time, id: JobId, events: &mut Events) {
+        if self.may_requeue(&self.jobs[&id]) {
+            flurm_base::sometimes!("a job was requeued because the controller's prolog failed");
+            self.requeue_attempt(at, id, Reason::None, events);
+        } else {
+            let ending = Ending::new(JobBase::Cancelled, EndCause::Killed, Reason::None);
+            self.end_attempt(at, id, ending, events);
+        }
+    }
+
+    /// Clears CONFIGURING once the job's nodes have booted and `PrologSlurmctld` has finished.
+    pub(crate) fn configured(&mut self, at: Time, id: JobId, events: &mut Events) {
+        let job = &self.jobs[&id];
+        if !job.flags.has(JobFlags::CONFIGURING) || self.boots(job) || job.programs.prolog.is_some()
+        {
+            return;
+        }
+        let rules = self.settings.programs;
+        self.change_job(at, id, |job, _| {
+            job.flags.set(JobFlags::CONFIGURING, false);
+            job.start = Some(at);
+            job.update_prolog_reason(rules);
+        });
+        events.push(Event::JobChanged(id));
+    }
+
+    fn boots(&self, job: &Job) -> bool {
+        let shares = job.allocation.iter().flat_map(|all| &all.shares);
+        let mut nodes = shares.filter_map(|share| self.nodes.get(&share.node));
+        nodes.any(crate::Node::boots_for_jobs)
+    }
+}

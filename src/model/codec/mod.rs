@@ -39,36 +39,31 @@ pub(crate) const KIND_COMMAND: u8 = 0xC1;
 pub(crate) const KIND_SNAPSHOT: u8 = 0xC2;
 
 /// A decoding failure. For a stored command or snapshot it must stop the process.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The header is missing or has the wrong kind byte.
+    #[error("{}", describe_kind(*.found))]
     Kind {
         /// The kind byte found; `None` for no bytes.
         found: Option<u8>,
     },
     /// Written by a newer release.
+    #[error("format version {found} is unknown; the newest known is {FORMAT_VERSION}")]
     Version {
         /// The version found.
         found: u8,
     },
     /// Corrupt data, or a command that this release does not know.
+    #[error("unreadable content: {0}")]
     Content(String),
 }
 
-impl std::fmt::Display for CodecError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Kind { found: Some(byte) } => write!(f, "unexpected kind byte {byte:#04x}"),
-            Self::Kind { found: None } => write!(f, "no bytes"),
-            Self::Version { found } => {
-                write!(f, "format version {found} is unknown; the newest known is {FORMAT_VERSION}")
-            }
-            Self::Content(text) => write!(f, "unreadable content: {text}"),
-        }
+fn describe_kind(found: Option<u8>) -> String {
+    match found {
+        Some(byte) => format!("unexpected kind byte {byte:#04x}"),
+        None => String::from("no bytes"),
     }
 }
-
-impl std::error::Error for CodecError {}
 
 /// Encodes `value` after the kind byte and format version.
 pub(crate) fn encode<T: Serialize>(kind: u8, value: &T) -> Vec<u8> {

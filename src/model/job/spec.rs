@@ -338,7 +338,7 @@ pub struct Warning {
     pub flags: u16,
 }
 
-/// Slurm's flag of a `Warning` whose job may borrow nodes of reservations (slurm.h, `KILL_JOB_RESV`).
+/// `Warning` flag: the job may borrow reserved nodes (slurm.h, `KILL_JOB_RESV`).
 const KILL_JOB_RESV: u16 = 1 << 8;
 
 /// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).

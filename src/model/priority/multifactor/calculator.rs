@@ -97,8 +97,8 @@ impl<'a> PriorityCalculator<'a> {
         self.rules
     }
 
-    /// A job's priority: zero while it is held, what an operator has set, or the sum of its factors in
-    /// the first of its partitions.
+    /// A job's priority: zero if held, the value that an operator set, or else the sum of its
+    /// factors in its current partition.
     pub fn priority(&self, job: &Job) -> u32 {
         self.priority_in(job, &job.partition)
     }

@@ -70,6 +70,14 @@ fn logged(cluster: &Cluster, name: &str, text: &str) -> Result<(), String> {
     if log.contains(text) { Ok(()) } else { Err(cluster.tail(name)) }
 }
 
+/// Repeats `scontrol reconfigure` until the controllers accept the new membership.
+fn reconfigure(root: &Client) {
+    eventually("reconfigure succeeds", || {
+        let ran = root.run("scontrol", &["reconfigure"]);
+        if ran.status == 0 { Ok(()) } else { Err(ran) }
+    });
+}
+
 /// Waits until any controller has logged `text`.
 fn wait_logged(cluster: &Cluster, text: &str) {
     eventually(&format!("a controller logs: {text}"), || {
@@ -104,8 +112,8 @@ fn membership_changes_under_load() {
         root.run("scontrol", &["reconfigure"]).ok();
         cluster.start_daemon("c4");
         cluster.start_daemon("c5");
-        wait_logged(&cluster, "c4 votes");
-        wait_logged(&cluster, "c5 votes");
+        wait_logged(&cluster, "c4 promoted to voter");
+        wait_logged(&cluster, "c5 promoted to voter");
         are_up(&root, 5);
         // A quorum of three out of five requires the new members' votes.
         cluster.kill("c1");
@@ -118,17 +126,13 @@ fn membership_changes_under_load() {
 
         // Remove all original members, whichever is leader.
         configure(&cluster, &[4, 5]);
-        eventually("reconfigure succeeds", || {
-            let ran = root.run("scontrol", &["reconfigure"]);
-            if ran.status == 0 { Ok(()) } else { Err(ran) }
-        });
+        reconfigure(&root);
         for name in ["c1", "c2", "c3"] {
             eventually(&format!("{name} stops"), || {
                 let daemon = cluster.daemon(name).expect("it was started");
                 if daemon.alive() { Err(cluster.tail(name)) } else { Ok(()) }
             });
-            logged(&cluster, name, "this controller was taken out of the cluster: it stops")
-                .unwrap();
+            logged(&cluster, name, "removed from the Raft membership; shutting down").unwrap();
         }
         eventually("enough jobs have run", || {
             let ran = fs::read_to_string(cluster.work().join("ran")).unwrap_or_default();
@@ -216,19 +220,16 @@ fn unlisted_controller_runs_until_its_removal_commits() {
     cluster.start_daemon("c3");
     let id = client.sbatch(&[], "exit 0");
     assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
-    logged(&cluster, "c3", "this controller goes on until the others agree that it left").unwrap();
+    logged(&cluster, "c3", "running until removed from the Raft membership").unwrap();
 
     cluster.start_daemon("c1");
     cluster.kill("c3");
-    eventually("reconfigure succeeds", || {
-        let ran = root.run("scontrol", &["reconfigure"]);
-        if ran.status == 0 { Ok(()) } else { Err(ran) }
-    });
-    wait_logged(&cluster, "c3 is no member any more");
+    reconfigure(&root);
+    wait_logged(&cluster, "c3 removed from the membership");
     // c3 was down when it was removed.
     cluster.start_daemon("c3");
-    stops("this controller was taken out of the cluster: it stops");
+    stops("removed from the Raft membership; shutting down");
     cluster.start_daemon("c3");
-    stops("c3 is none of the SlurmctldHost: c1, c2");
+    stops("c3 is not listed in SlurmctldHost: c1, c2");
     cluster.assert_no_panic();
 }

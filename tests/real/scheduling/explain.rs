@@ -38,7 +38,10 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
     let late = client.sbatch(&["-N1", "--exclusive", "-t", "60", "-H"], "exit 0");
     let told = explain(&cluster, &client, first);
     assert!(told.starts_with(&format!("Job {first} (wide) waits in partition ")), "{told}");
-    assert!(told.contains("\n  Resources: it needs room for 2 tasks on 2 or more nodes"), "{told}");
+    assert!(
+        told.contains("\n  Resources: needs resources for 2 task(s) on at least 2 node(s)"),
+        "{told}"
+    );
     assert!(told.contains("expected to start in 00:") && told.contains(" on n[1-2]."), "{told}");
     let told = explain(&cluster, &client, late);
     let hold = format!("\n  JobHeldUser: scontrol release {late}\n");
@@ -88,7 +91,7 @@ fn explain_in_queue_extends_squeue_reasons() {
         let (long, first) = both_nodes(cluster, client);
         eventually("squeue shows the explanation", || {
             let listed = client.run("squeue", &["-h", "-j", &first.to_string(), "-o", "%r"]).ok();
-            let found = listed.starts_with("Resources:") && listed.contains("2 or more nodes");
+            let found = listed.starts_with("Resources:") && listed.contains("at least 2 node(s)");
             if found { Ok(()) } else { Err(listed) }
         });
         client.run("scancel", &[&long.to_string(), &first.to_string()]).ok();

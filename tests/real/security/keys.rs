@@ -235,8 +235,7 @@ fn changed_cred_type_needs_a_restart() {
     let client = cluster.client().user(ALICE);
     cluster.client().run("scontrol", &["reconfigure"]).ok();
     let leader = cluster.wait_leader();
-    let told =
-        "a changed AuthType, AuthAltTypes or CredType counts when the daemon is started again";
+    let told = "a changed AuthType, AuthAltTypes or CredType takes effect after a restart";
     eventually("the warning is logged", || {
         let log = fs::read_to_string(cluster.log(&leader)).unwrap();
         if log.contains(told) { Ok(()) } else { Err("not yet") }

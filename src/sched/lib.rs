@@ -23,7 +23,8 @@ pub use pass::plan::{Explanation, Plan, Planned, REASONS_MAX, STARTS_MAX, plan, 
 pub use pass::queue::first_in_line;
 pub use preempt::gang::{TimeSlices, turns};
 pub use preempt::victims::{Part, Preempt, Room, Victim};
-pub use snapshot::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
+pub use snapshot::view::{ExpectedRelease, JobView, NodeView, PartitionView};
+pub use snapshot::{Snapshot, TopologyPolicy};
 
 // Released names.
 #[doc(hidden)]

@@ -1,9 +1,13 @@
 //! One scheduling pass over the pending jobs.
 
+mod consider;
 pub(crate) mod het;
 pub(crate) mod license;
+mod pending;
+mod placement;
 pub(crate) mod plan;
 pub(crate) mod queue;
 pub(crate) mod quota;
+mod state;
 #[cfg(test)]
 mod tests;

@@ -148,9 +148,9 @@ impl Room {
                     memory_mb: share.memory_mb,
                     whole_node: share.whole_node,
                     shared: share.is_shared(),
-                    gres: crate::snapshot::gres_counts(cluster, share),
+                    gres: crate::snapshot::build::gres_counts(cluster, share),
                     stays: held && (is_aside || mode == Some(PreemptMode::Suspend)),
-                    leaves_at: crate::snapshot::leaves_at(cluster, job, share, now),
+                    leaves_at: crate::snapshot::build::leaves_at(cluster, job, share, now),
                     places: places(cluster, share),
                 };
                 match told || !held {

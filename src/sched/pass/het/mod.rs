@@ -11,7 +11,7 @@ use flurm_model::{Amounts, Reason, Start};
 
 use crate::backfill::plan::Ahead;
 use crate::backfill::timeline::length;
-use crate::pass::plan::Pass;
+use crate::pass::state::Pass;
 use crate::{JobView, NodeView, PartitionView};
 
 /// How often a later common start is looked for: components that still differ keep their own.

@@ -1,0 +1,178 @@
+//! Jobs that cannot start: their pending reasons and the resources set aside for them.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use flurm_model::{Amounts, Hold, Limit, NodeBounds, PartitionState, Reason};
+
+use crate::backfill::plan::Wish;
+use crate::backfill::timeline::length;
+use crate::pass::placement::{VACANT, within};
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::select::place::place;
+use crate::{JobView, PartitionView};
+
+impl<'a> Pass<'a> {
+    /// What keeps a job back that has nothing to do with room.
+    pub(crate) fn waits_for(&self, job: &JobView, partition: &PartitionView) -> Option<Reason> {
+        let conf = &partition.conf;
+        match job.hold {
+            Hold::None => {}
+            // What the hold itself said is worth more than that there is one.
+            Hold::User | Hold::Admin => return Some(job.reason),
+        }
+        if job.depends.is_some() {
+            return job.depends;
+        }
+        if job.spec.begin.is_some_and(|begin| begin > self.snapshot.now) {
+            return Some(Reason::BeginTime);
+        }
+        match conf.state {
+            PartitionState::Up | PartitionState::Drain => {}
+            PartitionState::Down => return Some(Reason::PartitionDown),
+            PartitionState::Inactive => return Some(Reason::PartitionInactive),
+        }
+        let shortest = job.spec.time_min.map_or(job.time_limit, Limit::Max);
+        if !job.time_limit_fixed && !conf.time_max.allows(shortest) {
+            return Some(Reason::PartitionTimeLimit);
+        }
+        let least = Limit::Max(job.spec.size.nodes_min);
+        let most = job.spec.size.nodes_max.unwrap_or(u32::MAX);
+        if !conf.nodes_max.allows(least) || most < conf.nodes_min {
+            return Some(Reason::PartitionNodeLimit);
+        }
+        self.limited(job, partition, Amounts::asked(&job.spec))
+    }
+
+    /// The limit of an account or a quality of service that keeps a job with these resources back.
+    pub(crate) fn limited(
+        &self,
+        job: &JobView,
+        partition: &PartitionView,
+        amounts: Amounts,
+    ) -> Option<Reason> {
+        let ledger = self.ledger.as_ref()?;
+        ledger.refuses(&job.spec, &partition.conf.name, amounts, job.time_limit)
+    }
+
+    /// Gives a job without room the earliest interval that has room for it.
+    pub(crate) fn plan_ahead(
+        &mut self,
+        job: &'a JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+        tasks: u32,
+    ) {
+        let name = partition.conf.name.as_str();
+        let length = length(job.time_limit, self.over(partition));
+        let usable = self.usable(partition);
+        let open = self.beside(Cow::Borrowed(&usable));
+        let from = self.planned_from;
+        let alone = self.apart.is_empty();
+        let within_limit = demand.fenced(&Arc::new(partition.closed.clone()));
+        let wish = Wish {
+            job: job.id,
+            partition: name,
+            demand: &within_limit,
+            length,
+            tasks,
+            from,
+            alone,
+        };
+        let gate = self.gate(job, partition);
+        let ahead = self.ahead.as_mut().expect("this is asked with backfill only");
+        let planned = ahead.plan(&wish, &gate, &open);
+        let allowed = within(&self.nodes, bounds, &usable);
+        let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
+        let look = || place(&fenced[0], &self.vacant, &allowed).is_some();
+        let ahead = self.ahead.as_mut().expect("it was there just now");
+        let waits_for_others = match bounds.is_open() {
+            true => planned || ahead.remembers_possible(name, demand, look),
+            false => look(),
+        };
+        if !waits_for_others {
+            return self.explain_shortfall(job, partition, demand, bounds);
+        }
+        if *self.blocked.entry(name).or_insert(job.id) == job.id {
+            let text = self.shortage(demand, &allowed);
+            self.explain(job, Reason::Resources, text);
+        } else {
+            self.explain(job, Reason::Priority, String::new());
+        }
+    }
+
+    /// A job without room: does it wait for other jobs, or for nodes to return to service?
+    pub(crate) fn find_blocked(
+        &mut self,
+        job: &JobView,
+        partition: &'a PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+    ) {
+        let allowed = within(&self.nodes, bounds, &partition.nodes);
+        let usable: Vec<usize> =
+            allowed.iter().filter(|at| self.nodes[**at].usable).copied().collect();
+        let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
+        if place(&fenced[0], &self.vacant, &usable).is_some() {
+            // Kept from room that is there only by a job that comes first.
+            let behind = place(&fenced[0], &self.nodes, &usable).is_some();
+            let name = partition.conf.name.as_str();
+            self.blocked.entry(name).or_insert(job.id);
+            let suits = usable.iter().filter(|at| demand.suits(&self.nodes[**at]));
+            let reserved: Vec<usize> = suits.copied().collect();
+            self.reserved.extend(reserved);
+            self.candidates.clear();
+            let (reason, text) = match behind {
+                true => (Reason::Priority, String::new()),
+                false => (Reason::Resources, self.shortage(demand, &usable)),
+            };
+            self.explain(job, reason, text);
+            return;
+        }
+        self.explain_shortfall(job, partition, demand, bounds);
+    }
+
+    /// Why a job has no room even among the nodes that are in service.
+    fn explain_shortfall(
+        &mut self,
+        job: &JobView,
+        partition: &PartitionView,
+        demand: &Demand,
+        bounds: &NodeBounds,
+    ) {
+        let allowed = within(&self.nodes, bounds, &partition.nodes);
+        let required = demand.required.iter().any(|name| {
+            let node = self.nodes.iter().find(|node| node.name == *name);
+            node.is_none_or(|node| !node.usable)
+        });
+        let reserved = allowed.len() < partition.nodes.len() || bounds.has_parts();
+        if reserved && place(demand, &self.vacant, &partition.nodes).is_some() {
+            let text = String::from("nodes it needs are reserved");
+            self.explain(job, Reason::RequiredNodeNotAvailable, text);
+        } else if required {
+            let text = String::from("a required node is out of service");
+            self.explain(job, Reason::RequiredNodeNotAvailable, text);
+        } else if place(demand, &self.vacant, &partition.nodes).is_some() {
+            let text = String::from("nodes it needs are DOWN, drained or not responding");
+            self.explain(job, Reason::Resources, text);
+        } else {
+            let text = String::from("no node of its partition can ever satisfy it");
+            self.explain(job, Reason::BadConstraints, text);
+        }
+    }
+
+    fn shortage(&self, demand: &Demand, usable: &[usize]) -> String {
+        let suiting = usable.iter().filter(|at| demand.suits(&self.nodes[**at]));
+        let units = suiting.map(|at| demand.units_on(&self.nodes[*at]));
+        let rooms: Vec<u32> = units.filter(|units| *units > 0).collect();
+        let total: u64 = rooms.iter().map(|units| u64::from(*units)).sum();
+        format!(
+            "it needs room for {} tasks on {} or more nodes; {} nodes have room for {total}",
+            demand.units,
+            demand.nodes_min,
+            rooms.len()
+        )
+    }
+}

@@ -1,0 +1,152 @@
+//! Restricts a job to the nodes it may use in this pass and runs node selection on them.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use flurm_base::{Span, Time};
+use flurm_model::{Limit, NodeBounds, Reason};
+
+use crate::backfill::timeline::Placed;
+use crate::pass::state::Pass;
+use crate::select::demand::Demand;
+use crate::select::place::place;
+use crate::select::reservations::Gate;
+use crate::{JobView, NodeView, PartitionView};
+
+/// Those of some nodes that reservations leave to a job.
+pub(super) fn within<'n>(
+    nodes: &[NodeView],
+    bounds: &NodeBounds,
+    some: &'n [usize],
+) -> Cow<'n, [usize]> {
+    if bounds.is_open() {
+        return Cow::Borrowed(some);
+    }
+    let allowed = |at: &&usize| bounds.allow(&nodes[**at].name);
+    Cow::Owned(some.iter().filter(allowed).copied().collect())
+}
+
+/// A partition's candidates are looked up again when one in so many of them may be full.
+const CANDIDATES_REFRESH: usize = 16;
+
+/// Nodes that are worth a look, and for how long that list is good.
+pub(crate) struct Candidates {
+    nodes: Vec<usize>,
+    made_at: usize,
+    lasts: usize,
+}
+
+/// Whoever runs now is gone by then.
+pub(super) const VACANT: Time = Time(i64::MAX);
+
+impl<'a> Pass<'a> {
+    /// What a job needs, wish by wish.
+    pub(crate) fn demands(&self, job: &JobView, partition: &PartitionView) -> Vec<Demand> {
+        let demands = self.snapshot.demands(&job.spec, &partition.conf, Some(job.submit));
+        match self.is_closed {
+            true => demands.into_iter().map(|demand| demand.of_user(job.spec.tenant())).collect(),
+            false => demands,
+        }
+    }
+
+    /// Minutes that jobs may run over their limit there.
+    pub(crate) fn over(&self, partition: &PartitionView) -> Limit {
+        partition.conf.over_time_limit.unwrap_or(self.snapshot.over_time_limit)
+    }
+
+    /// What reservations leave to a job that starts now.
+    pub(crate) fn bounds(
+        &self,
+        job: &'a JobView,
+        partition: &PartitionView,
+    ) -> Result<NodeBounds, Reason> {
+        self.gate(job, partition).bounds(self.snapshot.now)
+    }
+
+    pub(super) fn gate(&self, job: &'a JobView, partition: &PartitionView) -> Gate<'a> {
+        let limit = match job.time_limit_fixed {
+            true => job.time_limit,
+            false => job.time_limit.min(partition.conf.time_max),
+        };
+        Gate::new(self.snapshot, &job.spec, limit)
+    }
+
+    /// The same demands where parts of nodes are closed to jobs of the partition, by reservations or by
+    /// its own limit, now or at another time.
+    pub(super) fn fenced<'d>(
+        &self,
+        demands: &'d [Demand],
+        partition: &PartitionView,
+        bounds: &NodeBounds,
+        at: Option<Time>,
+    ) -> Cow<'d, [Demand]> {
+        let closed = match at {
+            Some(VACANT) => &partition.closed_when_idle,
+            _ => &partition.closed,
+        };
+        if !bounds.has_parts() && closed.is_empty() {
+            return Cow::Borrowed(demands);
+        }
+        let mut fences = bounds.fences(&self.snapshot.parts, at);
+        flurm_model::close_too(&mut fences, closed);
+        let fences = Arc::new(fences);
+        Cow::Owned(demands.iter().map(|demand| demand.fenced(&fences)).collect())
+    }
+
+    /// Those of some nodes that no other component of the same job has.
+    pub(super) fn beside<'n>(&self, some: Cow<'n, [usize]>) -> Cow<'n, [usize]> {
+        if self.apart.is_empty() {
+            return some;
+        }
+        Cow::Owned(some.iter().filter(|at| !self.apart.contains(at)).copied().collect())
+    }
+
+    /// A place for a job that starts now, wish by wish.
+    pub(crate) fn place_now(
+        &mut self,
+        partition: &'a PartitionView,
+        demands: &[Demand],
+        length: Span,
+        bounds: &NodeBounds,
+    ) -> Option<Placed> {
+        let candidates = self.candidates(partition);
+        let name = partition.conf.name.as_str();
+        let demands = self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
+        let allowed = self.beside(within(&self.nodes, bounds, &candidates.nodes));
+        let known = bounds.is_open() && self.apart.is_empty();
+        let placed = demands.iter().find_map(|demand| match &mut self.ahead {
+            Some(ahead) if known => ahead.place_known(name, demand, &self.nodes, &allowed, length),
+            Some(ahead) => ahead.place_now(demand, &self.nodes, &allowed, length),
+            None => place(demand, &self.nodes, &allowed),
+        });
+        self.candidates.insert(name, candidates);
+        placed
+    }
+
+    /// The nodes of a partition that are in service.
+    pub(super) fn usable(&mut self, partition: &'a PartitionView) -> Rc<Vec<usize>> {
+        let nodes = &self.nodes;
+        let known = self.usable.entry(partition.conf.name.as_str()).or_insert_with(|| {
+            let members = partition.nodes.iter();
+            Rc::new(members.filter(|at| nodes[**at].usable).copied().collect())
+        });
+        Rc::clone(known)
+    }
+
+    /// The nodes of a partition where something may still be free.
+    fn candidates(&mut self, partition: &'a PartitionView) -> Candidates {
+        let known = self.candidates.remove(partition.conf.name.as_str());
+        if let Some(known) = known.filter(|known| known.made_at + known.lasts > self.filled) {
+            return known;
+        }
+        let rows = partition.conf.rows_max();
+        let open = |at: &&usize| {
+            let node = &self.nodes[**at];
+            node.usable && !node.is_full(rows) && !self.reserved.contains(*at)
+        };
+        let nodes: Vec<usize> = partition.nodes.iter().filter(open).copied().collect();
+        let lasts = nodes.len() / CANDIDATES_REFRESH + 1;
+        Candidates { nodes, made_at: self.filled, lasts }
+    }
+}

@@ -1,0 +1,270 @@
+//! Builds a [`Snapshot`] from the replicated state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use flurm_base::{JobId, Span, Time};
+use flurm_model::{
+    Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeName,
+    PriorityCalculator, ReservedParts,
+};
+
+use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
+
+impl Snapshot {
+    /// Copies what matters out of a cluster.
+    pub fn of(cluster: &Cluster, now: Time) -> Self {
+        let nodes: Vec<&Node> = cluster.nodes().collect();
+        Self::with(cluster, now, cluster.pending(), &nodes, cluster.holding().collect())
+    }
+
+    /// The same for those few of the jobs that wait which [`crate::first_in_line`] has named, after a pass
+    /// over all of them: nothing has changed since but what is free. `planned` are the nodes where that pass
+    /// planned starts for them. On others that are full nothing starts, and these jobs lose nothing there.
+    pub fn among(
+        cluster: &Cluster,
+        now: Time,
+        some: &[JobId],
+        planned: &BTreeSet<NodeName>,
+    ) -> Self {
+        let jobs = some.iter().filter_map(|id| cluster.job(*id));
+        let jobs = jobs.filter(|job| job.base == flurm_model::JobBase::Pending);
+        let plans_ahead = cluster.settings().jobs_planned_max > 0;
+        let shares = cluster.partitions().any(|partition| partition.conf.rows_max() > 1);
+        if !plans_ahead || shares || !cluster.ranks().is_off() {
+            let nodes: Vec<&Node> = cluster.nodes().collect();
+            return Self::with(cluster, now, jobs, &nodes, cluster.holding().collect());
+        }
+        let nodes = cluster.nodes_with_room(planned);
+        let there = nodes.iter().flat_map(|node| cluster.jobs_on(&node.conf.name));
+        let mut running: Vec<&Job> = there.collect();
+        running.sort_unstable_by_key(|job| job.id);
+        running.dedup_by_key(|job| job.id);
+        Self::with(cluster, now, jobs, &nodes, running)
+    }
+
+    fn with<'c>(
+        cluster: &'c Cluster,
+        now: Time,
+        jobs: impl Iterator<Item = &'c Job>,
+        nodes: &[&Node],
+        running: Vec<&Job>,
+    ) -> Self {
+        let weigher = PriorityCalculator::new(cluster, now);
+        let mut pending: Vec<JobView> =
+            jobs.map(|job| job_view(cluster, &weigher, job, now)).collect();
+        if weigher.rules().is_some() {
+            pending.sort_by_key(|job| (Reverse(job.priority), job.submit, job.id));
+        }
+        let mut hardware = Self::hardware(cluster, now, nodes);
+        for partition in &mut hardware.partitions {
+            partition.closed = cluster.socket_fences(&partition.conf.name);
+        }
+        for partition in
+            hardware.partitions.iter_mut().filter(|one| crate::pass::quota::is_limited(one))
+        {
+            let of = |node: &Node| cluster.partition_cpus(&partition.conf.name, &node.conf.name);
+            let taken = nodes.iter().map(|node| (node.conf.name.clone(), of(node)));
+            partition.taken = taken.filter(|(_, cpus)| *cpus > 0).collect();
+        }
+        let plans_ahead = hardware.planned_max > 0;
+        let leaves = if plans_ahead { leaves(cluster, now, nodes, &running) } else { Vec::new() };
+        let reservations = cluster.reservations().cloned().collect();
+        let room = crate::Room::of(cluster, now);
+        let parts = cluster.reserved_parts();
+        Self { pending, leaves, reservations, parts, room, ..hardware }
+    }
+
+    /// A cluster with every node in service and nothing on it or waiting: what could ever be.
+    pub fn idle(cluster: &Cluster, now: Time) -> Self {
+        Self::idle_of(cluster, now, &cluster.nodes().collect::<Vec<_>>())
+    }
+
+    /// The same of some nodes, which are in the configuration's order.
+    pub(crate) fn idle_of(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
+        let mut idle = Self::hardware(cluster, now, nodes);
+        for node in &mut idle.nodes {
+            node.usable = true;
+            node.vacate();
+        }
+        idle
+    }
+
+    fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
+        let topology = &cluster.settings().topology;
+        let ways = topology.ways_up();
+        let way = |node: &Node| ways.get(&node.conf.name).map(|way| Arc::from(&way[..]));
+        let view = |node: &&Node| NodeView {
+            way_up: way(node).unwrap_or_default(),
+            ..node_view(cluster, node)
+        };
+        let views: Vec<NodeView> = nodes.iter().map(view).collect();
+        let partitions = cluster.partitions().map(|partition| {
+            let is_member = |at: &usize| cluster.has_member(&partition.conf.name, nodes[*at]);
+            let mut members: Vec<usize> = (0..nodes.len()).filter(is_member).collect();
+            members.sort_by_key(|at| (views[*at].weight, *at));
+            let closed_when_idle = cluster.socket_fences_when_idle(&partition.conf.name);
+            PartitionView {
+                conf: Arc::clone(&partition.conf),
+                nodes: members,
+                taken: BTreeMap::new(),
+                closed: closed_when_idle.clone(),
+                closed_when_idle,
+            }
+        });
+        let partitions = partitions.collect();
+        let select = cluster.settings().select;
+        let planned_max = cluster.settings().jobs_planned_max;
+        let over_time_limit = cluster.settings().over_time_limit;
+        let licenses = crate::Licenses::of(cluster, now);
+        Self {
+            now,
+            select,
+            planned_max,
+            over_time_limit,
+            leaves: Vec::new(),
+            nodes: views,
+            partitions,
+            pending: Vec::new(),
+            licenses,
+            reservations: Vec::new(),
+            parts: ReservedParts::default(),
+            room: crate::Room::default(),
+            near: TopologyPolicy {
+                connected: !topology.is_flat(),
+                optional: topology.optional,
+                wait_max: Span::secs(u64::from(topology.wait_max_s)),
+                block_size: topology.block_size,
+            },
+        }
+    }
+}
+
+/// Added to the weight of nodes that have to boot first: they come after all others.
+const ASLEEP: u32 = 1 << 31;
+
+fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
+    let used = cluster.node_use(&node.conf.name);
+    NodeView {
+        name: node.conf.name.clone(),
+        index: node.index,
+        weight: if node.boots_for_jobs() { ASLEEP } else { 0 } | node.conf.weight,
+        usable: node.is_usable(),
+        cpus: node.conf.usable_cpus(),
+        cpus_kept: node.conf.cpus - node.conf.usable_cpus(),
+        sockets: u32::from(node.conf.sockets.max(1)),
+        threads_per_core: u32::from(node.conf.threads_per_core.max(1)),
+        cores_per_socket: u32::from(node.conf.cores_per_socket.max(1)),
+        cpus_per_core: u32::from(CoreMap::of(&node.conf).cpus_per_core),
+        memory_mb: node.conf.usable_memory_mb(),
+        tmp_disk_mb: node.conf.tmp_disk_mb,
+        features: node.features_active().to_vec(),
+        cpus_used: used.cpus_of(&node.conf),
+        cpus_alone: used.cpus_of(&node.conf).saturating_sub(used.shared),
+        memory_used_mb: used.memory_mb,
+        jobs: used.jobs,
+        whole_node_taken: used.whole_node_jobs > 0,
+        tenants: cluster.tenants(&node.conf.name),
+        gres: cluster.gres_shared(&node.conf.name),
+        gres_used: gres_used(cluster, &node.conf.name),
+        way_up: Arc::default(),
+        room: cluster.room_of(&node.conf.name).map(Arc::new),
+    }
+}
+
+/// How many of each part of a node's generic resources jobs have.
+fn gres_used(cluster: &Cluster, name: &NodeName) -> Vec<u64> {
+    let Some(used) = cluster.gres_use(name) else { return Vec::new() };
+    let of = |part: &GresPart| used.get(&part.key()).map_or(0, |used| used.count);
+    cluster.gres_of(name).iter().map(of).collect()
+}
+
+/// How long what ends, or is over its limit already, is taken to go on.
+const ENDING: Span = Span::secs(60);
+
+/// When these jobs leave these nodes.
+fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {
+    let positions: BTreeMap<&NodeName, usize> =
+        nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
+    let mut leaves = Vec::new();
+    let aside = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
+    for job in jobs {
+        let Some(allocation) = &job.allocation else { continue };
+        for share in allocation.all().filter(|share| share.is_open()) {
+            let at = leaves_at(cluster, job, share, now);
+            let (Some(at), Some(node)) = (at, positions.get(&share.node)) else { continue };
+            leaves.push(ExpectedRelease {
+                job: job.id,
+                at,
+                node: *node,
+                cpus: aside.left_by(job, share),
+                memory_mb: share.memory_mb,
+                whole_node: share.whole_node,
+                shared: share.is_shared(),
+                gres: gres_counts(cluster, share),
+            });
+        }
+    }
+    leaves
+}
+
+/// How long a job that stands aside may still run; `None` without a limit.
+fn time_left(job: &Job) -> Option<Span> {
+    let Limit::Max(minutes) = job.time_limit else { return None };
+    let limit = Span::secs(u64::from(minutes) * 60);
+    Some(Span(limit.0.saturating_sub(job.ran_before().0)))
+}
+
+/// When a job leaves a node at the latest.
+pub(crate) fn leaves_at(
+    cluster: &Cluster,
+    job: &Job,
+    share: &NodeAllocation,
+    now: Time,
+) -> Option<Time> {
+    let ends = match share.state {
+        NodeAllocationState::Ending { .. } => now,
+        // It goes on some time: this is the earliest.
+        NodeAllocationState::Held if job.stands_aside() => now + time_left(job)?,
+        NodeAllocationState::Held | NodeAllocationState::Freed => cluster.ends_by(job)?,
+    };
+    Some(if ends <= now { now + ENDING } else { ends })
+}
+
+/// What a share has, in the order of its node's parts.
+pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64> {
+    if share.gres.is_empty() {
+        return Vec::new();
+    }
+    let of = |part: &GresPart| {
+        let mut like = share.gres.iter();
+        let held = like.find(|held| held.name == part.name && held.kind == part.kind);
+        held.map_or(0, |held| held.count)
+    };
+    cluster.gres_of(&share.node).iter().map(of).collect()
+}
+
+fn job_view(cluster: &Cluster, weigher: &PriorityCalculator<'_>, job: &Job, now: Time) -> JobView {
+    let each = || job.partitions.iter().map(|partition| weigher.priority_in(job, partition));
+    let differ = job.partitions.len() > 1 && weigher.rules().is_some();
+    JobView {
+        id: job.id,
+        attempt: job.attempt,
+        spec: Arc::clone(&job.spec),
+        priority: weigher.priority(job),
+        priorities: if differ { each().collect() } else { Vec::new() },
+        submit: job.submit,
+        hold: job.hold,
+        partitions: job.partitions.clone(),
+        time_limit: job.time_limit_from(now),
+        time_limit_fixed: job.time_limit_fixed,
+        reason: job.reason,
+        depends: job.dependency_reason(now).or_else(|| cluster.burst_reason(job)),
+        tasks: job.tasks_waiting().max(1),
+        tasks_startable: cluster.startable_tasks(job),
+        het: job.het.clone(),
+        elsewhere: Vec::new(),
+    }
+    .in_each_reservation()
+}

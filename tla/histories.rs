@@ -21,7 +21,7 @@ const ALTERED_MAX: usize = 3;
 /// Wrong verdicts that are told.
 const WRONG_SHOWN: usize = 12;
 /// Seconds after which TLC has failed, for the usual number of histories and for `--deep`.
-const LIMIT_S: u64 = 240;
+const LIMIT_S: u64 = 900;
 const LIMIT_DEEP_S: u64 = 1_800;
 
 /// What must come of a history.

@@ -36,7 +36,8 @@ pub(crate) fn tlc(tools: &Tools, run: Run, limit_s: u64, work: &Path) -> Command
     }
     command.args(["-Xss64m", "-Xmx2g", "-Xmn400m"]);
     command.arg(format!("-Djava.io.tmpdir={}", work.display())).arg("-cp").arg(&tools.jar);
-    command.args(["tlc2.TLC", "-workers", "1", "-deadlock", "-metadir"]).arg(work);
+    // A fixed fingerprint polynomial makes runs reproducible; by default TLC picks one at random.
+    command.args(["tlc2.TLC", "-fp", "0", "-workers", "1", "-deadlock", "-metadir"]).arg(work);
     command
 }
 

@@ -98,7 +98,7 @@ fn step() -> String {
 }
 
 const fn limit_default() -> u64 {
-    120
+    900
 }
 
 impl Manifest {

@@ -1,8 +1,7 @@
-//! The planner: which waiting jobs start now, where, and why the others wait.
+//! The scheduler: decides which pending jobs start, on which nodes, and why the others do not.
 //!
-//! Input: a snapshot of the cluster with its time. Output: decisions and explanations. Pure: no
-//! clock, no randomness, no memory between calls. Refuses to change anything: its decisions become
-//! a command that the cluster validates again.
+//! Maps a [`Snapshot`] to a [`Plan`]. Pure: no clock, randomness or state between calls. A plan
+//! takes effect as a command, which the replicated state validates again.
 
 mod analysis;
 mod backfill;
@@ -15,19 +14,22 @@ mod test_support;
 
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
 pub use analysis::feasible::{could_run, feasible};
-pub use analysis::forecast::{Asked, Forecast, forecast};
-pub use analysis::metrics::{Measures, Served, measure};
-pub use analysis::replay::{Fate, Recorded, replay};
+pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
+pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
+pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
 pub use pass::license::Licenses;
-pub use pass::plan::{Explanation, Plan, Planned, REASONS_MAX, STARTS_MAX, plan, plan_within};
+pub use pass::plan::{Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_within};
 pub use pass::queue::first_in_line;
 pub use preempt::gang::{TimeSlices, turns};
-pub use preempt::victims::{Part, Preempt, Room, Victim};
+pub use preempt::victims::{Preempt, PreemptCandidates, Victim, VictimAllocation};
 pub use snapshot::view::{ExpectedRelease, JobView, NodeView, PartitionView};
 pub use snapshot::{Snapshot, TopologyPolicy};
 
 // Released names.
 #[doc(hidden)]
 pub use self::{
-    ExpectedRelease as Leave, Suggestion as WayOut, TimeSlices as Turns, TopologyPolicy as Nearness,
+    CompletedJob as Served, ExpectedRelease as Leave, ForecastTarget as Asked,
+    PlannedStart as Planned, PreemptCandidates as Room, QueueMetrics as Measures,
+    RecordedJob as Recorded, ReplayOutcome as Fate, Suggestion as WayOut, TimeSlices as Turns,
+    TopologyPolicy as Nearness, VictimAllocation as Part,
 };

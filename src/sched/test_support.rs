@@ -1,4 +1,4 @@
-//! What the tests share: small clusters as the planner sees them.
+//! Snapshot builders for tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) fn cluster(cpus: &[u32]) -> Snapshot {
         licenses: crate::Licenses::default(),
         reservations: Vec::new(),
         parts: flurm_model::ReservedParts::default(),
-        room: crate::Room::default(),
+        room: crate::PreemptCandidates::default(),
         near: crate::TopologyPolicy::default(),
     };
     add_partition(&mut snapshot, "main", 0..cpus.len(), |_| {});
@@ -78,14 +78,14 @@ pub(crate) fn add_partition(
     });
 }
 
-/// A job of so many tasks, in `main` unless changed; earlier ones come first.
+/// Adds a job with `tasks` tasks, by default in `main`, at the end of the queue.
 pub(crate) fn add_job(
     snapshot: &mut Snapshot,
     tasks: u32,
     change: impl FnOnce(&mut JobView, &mut JobSpec),
 ) -> JobId {
     let number = u32::try_from(snapshot.pending.len()).expect("few jobs") + 1;
-    // A job that names no memory would take all of its nodes'.
+    // Without a memory request the job would take all memory of its nodes.
     let memory = Some(Memory::PerNode(1));
     let size = Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() };
     let mut spec = JobSpec { size, ..JobSpec::default() };
@@ -115,22 +115,22 @@ pub(crate) fn add_job(
 }
 
 /// `n1:2 n2:1` for each started job, in order, and the reason of each other.
-pub(crate) fn told(plan: &Plan) -> BTreeMap<u32, String> {
-    let mut told = BTreeMap::new();
+pub(crate) fn summary(plan: &Plan) -> BTreeMap<u32, String> {
+    let mut summary = BTreeMap::new();
     for start in &plan.starts {
         let parts: Vec<String> =
             start.placements.iter().map(|part| format!("{}:{}", part.node, part.cpus)).collect();
-        told.insert(start.job.0, parts.join(" "));
+        summary.insert(start.job.0, parts.join(" "));
     }
     for why in &plan.waiting {
-        told.insert(why.job.0, String::from(why.reason.text()));
+        summary.insert(why.job.0, String::from(why.reason.text()));
     }
-    told
+    summary
 }
 
-/// The same as one line.
+/// Runs a pass and formats its summary as one line.
 pub(crate) fn line(snapshot: &Snapshot) -> String {
-    let told = told(&crate::plan(snapshot));
-    let parts: Vec<String> = told.into_iter().map(|(id, what)| format!("{id}={what}")).collect();
+    let summary = summary(&crate::plan(snapshot));
+    let parts: Vec<String> = summary.into_iter().map(|(id, what)| format!("{id}={what}")).collect();
     parts.join(", ")
 }

@@ -1,4 +1,4 @@
-//! Whether a job could ever run: with every node in service and nothing on it.
+//! Feasibility: whether a job could run if every node were usable and idle.
 
 use std::sync::Arc;
 
@@ -9,20 +9,20 @@ use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::{PartitionView, Snapshot};
 
-/// So many nodes of a partition are looked at first, beside as many as a job asks for.
+/// Nodes sampled per partition in addition to the job's minimum node count.
 const FEW: usize = 16;
 
-/// Whether a job could ever run in any of the partitions of a cluster.
+/// Checks that a job could ever run in one of `partitions`.
 ///
-/// Nearly every job fits on any few nodes, and whoever submits one waits for the answer: only where it does not
-/// fit on these, all are looked at.
+/// This is on the submit path and nearly every job fits on a small sample of nodes, so all nodes
+/// are examined only if the sample fails.
 pub fn could_run(
     cluster: &Cluster,
     now: Time,
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<(), Refusal> {
-    // Nodes that are neighbours among these few need not be neighbours.
+    // Nodes adjacent in the sample need not be contiguous.
     if !spec.contiguous {
         let nodes = few_nodes(cluster, spec, partitions);
         if feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok() {
@@ -32,7 +32,7 @@ pub fn could_run(
     feasible(&Snapshot::idle(cluster, now), spec, partitions)
 }
 
-/// Some nodes of each partition, from all over it, and those that the job names.
+/// An evenly spaced sample of each partition, plus the job's required nodes.
 fn few_nodes<'c>(
     cluster: &'c Cluster,
     spec: &JobSpec,
@@ -51,8 +51,7 @@ fn few_nodes<'c>(
     nodes
 }
 
-/// Whether a job could ever run in any of the partitions: with every node in service and idle.
-/// `snapshot` is what [`Snapshot::idle`] gives.
+/// Checks that a job fits in one of `partitions`. `snapshot` comes from [`Snapshot::idle`].
 pub fn feasible(
     snapshot: &Snapshot,
     spec: &JobSpec,
@@ -78,7 +77,7 @@ pub fn feasible(
     Err(refusal)
 }
 
-/// A partition whose node limits do not count: a job over them waits, it is not impossible.
+/// Drops the partition's node limits: a job that violates them stays pending but is feasible.
 fn relaxed(partition: &PartitionView) -> flurm_model::PartitionConf {
     let mut conf = (*partition.conf).clone();
     conf.nodes_max = Limit::Unlimited;
@@ -97,11 +96,11 @@ fn never(demand: &Demand, snapshot: &Snapshot, partition: &PartitionView) -> Ref
     let total: u64 = units.iter().map(|units| u64::from(*units)).sum();
     let name = &partition.conf.name;
     if demand.segment > 0 {
-        let text = format!("no segments of {} nodes make it up within blocks", demand.segment);
+        let text = format!("segments of {} nodes do not fit the topology blocks", demand.segment);
         return Refusal::new(Errno::RequestedTopoConfigUnavailable, text);
     }
     let text = format!(
-        "it needs {} tasks on {} or more nodes; in partition {name} {} nodes fit, with room for \
+        "needs {} task(s) on at least {} node(s); in partition {name}, {} node(s) can fit \
          {total}",
         demand.units,
         demand.nodes_min,

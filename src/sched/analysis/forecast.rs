@@ -1,7 +1,6 @@
-//! When a job would start, if every job runs as long as it may and nothing else comes.
+//! Start time estimates, assuming that jobs run to their limits and no new jobs arrive.
 //!
-//! The planner is asked again and again, at each time at which a running job ends or a waiting one
-//! may begin, and what it would start is put into a copy of the cluster.
+//! Runs a pass at each job end and begin time, applying the starts to a copy of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -14,27 +13,27 @@ use flurm_model::{
 use crate::plan;
 use crate::{ExpectedRelease, JobView, NodeView, Snapshot};
 
-/// How long a job without a time limit is taken to run, as Slurm shows it.
+/// Assumed run time of an unlimited job, as Slurm displays it.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
-/// Looks at waiting jobs that one forecast may take: a forecast beyond it ignores those that wait.
+/// Budget of pending job visits per forecast; beyond it, other pending jobs are ignored.
 const LOOKS_MAX: usize = 200_000;
-/// Times that one forecast looks at, however few jobs wait.
+/// Minimum number of passes that the budget must allow for the whole queue to be simulated.
 const TIMES_MIN: usize = 50;
-/// The number of a job that does not exist yet.
+/// Placeholder ID for a hypothetical job.
 const NOT_YET: JobId = JobId(u32::MAX);
 
 /// When and where a job would start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
-    /// When.
+    /// Estimated start time.
     pub start: Time,
-    /// In which partition.
+    /// Selected partition.
     pub partition: PartitionName,
-    /// On what.
+    /// Selected resources.
     pub placements: Vec<Placement>,
 }
 
-/// What takes room, and until when.
+/// Resources held by a running job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Occupant {
     job: JobId,
@@ -42,22 +41,22 @@ struct Occupant {
     licenses: Vec<(String, u32)>,
 }
 
-/// The job whose start is asked for.
+/// The job to estimate.
 #[derive(Clone, Copy, Debug)]
-pub enum Asked<'a> {
-    /// One that waits.
+pub enum ForecastTarget<'a> {
+    /// A pending job.
     Waiting(JobId),
-    /// One that might be submitted to these partitions: it would come last.
+    /// A hypothetical submission to these partitions, with the lowest priority.
     New(&'a JobSpec, &'a [PartitionName]),
 }
 
-/// When and where a job would start; `None` when that cannot be foreseen, because nodes are out of
-/// service, or because it is held or waits for other jobs.
-pub fn forecast(cluster: &Cluster, now: Time, asked: Asked<'_>) -> Option<Forecast> {
+/// Estimates when and where a job starts. Returns `None` if that is unpredictable because of
+/// unavailable nodes, a hold or a dependency.
+pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Option<Forecast> {
     let mut snapshot = Snapshot::of(cluster, now);
     let job = match asked {
-        Asked::Waiting(job) => job,
-        Asked::New(spec, partitions) => {
+        ForecastTarget::Waiting(job) => job,
+        ForecastTarget::New(spec, partitions) => {
             snapshot.pending.push(view_of(spec, partitions, now));
             NOT_YET
         }
@@ -65,14 +64,14 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: Asked<'_>) -> Option<Foreca
     let until = occupants(cluster, &snapshot);
     let looks = LOOKS_MAX / snapshot.pending.len().max(1);
     if looks >= TIMES_MIN {
-        return Future { snapshot, until }.start_of(job, looks);
+        return Projection { snapshot, until }.start_of(job, looks);
     }
-    // Too many jobs wait: the first time at which there is room for it, if all others kept waiting.
+    // The queue is too long to simulate: find the earliest fit, ignoring other pending jobs.
     snapshot.pending.retain(|waiting| waiting.id == job);
-    Future { snapshot, until }.start_of(job, LOOKS_MAX)
+    Projection { snapshot, until }.start_of(job, LOOKS_MAX)
 }
 
-/// A job that comes last.
+/// View of a hypothetical job with the lowest priority.
 fn view_of(spec: &JobSpec, partitions: &[PartitionName], now: Time) -> JobView {
     JobView {
         id: NOT_YET,
@@ -102,7 +101,7 @@ fn end_of(start: Time, limit: Limit) -> Time {
     }
 }
 
-/// What holds room of a cluster, by the time until when it may.
+/// Current allocations, keyed by expected end.
 fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Occupant> {
     let named = snapshot.nodes.iter().enumerate().map(|(at, node)| (&node.name, at));
     let places: BTreeMap<&NodeName, usize> = named.collect();
@@ -126,7 +125,7 @@ fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Oc
     let occupant = |(nth, job): (u64, &Job)| {
         let shares = job.allocation.iter().flat_map(|all| all.all());
         let parts = shares.filter(|share| share.is_open()).filter_map(part).collect();
-        // What has run over its time, or is being ended, is about to go.
+        // Jobs that are past their limit or completing are about to end.
         let soon = snapshot.now + Span::secs(1);
         let until = match job.base {
             JobBase::Running => {
@@ -141,17 +140,17 @@ fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Oc
     (0..).zip(holding).map(occupant).collect()
 }
 
-/// A cluster as it will be.
-struct Future {
+/// Simulated future state of the cluster.
+struct Projection {
     snapshot: Snapshot,
-    /// What takes room, by the time until when; the second number tells those of one time apart.
+    /// Allocations by end time; the second key breaks ties.
     until: BTreeMap<(Time, u64), Occupant>,
 }
 
-impl Future {
+impl Projection {
     fn start_of(mut self, job: JobId, times_max: usize) -> Option<Forecast> {
         for _ in 0..times_max {
-            self.tell_leaves();
+            self.update_releases();
             let plan = plan(&self.snapshot);
             if let Some(start) = plan.starts.iter().find(|start| start.job == job) {
                 let Start { partition, placements, .. } = start.clone();
@@ -165,8 +164,8 @@ impl Future {
         None
     }
 
-    /// Tells the planner until when there is no room.
-    fn tell_leaves(&mut self) {
+    /// Rebuilds the snapshot's expected releases.
+    fn update_releases(&mut self) {
         let nodes = &self.snapshot.nodes;
         let leave = |job: JobId, at: Time, node: usize, part: &Placement| ExpectedRelease {
             job,
@@ -208,7 +207,7 @@ impl Future {
         let mut parts = Vec::with_capacity(start.placements.len());
         for part in start.placements {
             let place = self.snapshot.nodes.iter().position(|node| node.name == part.node);
-            let place = place.expect("the planner places on nodes of its snapshot");
+            let place = place.expect("placements name nodes of the snapshot");
             let node = &mut self.snapshot.nodes[place];
             node.take(&part);
             node.tenants = node.tenants.with(who, closed);
@@ -218,7 +217,7 @@ impl Future {
         self.until.insert((end, nth), Occupant { job: start.job, parts, licenses });
     }
 
-    /// Goes on to the next time at which something changes; `None` when nothing will.
+    /// Advances to the next job end or begin time; `None` if there is none.
     fn advance(&mut self) -> Option<()> {
         let now = self.snapshot.now;
         let begins = self.snapshot.pending.iter().filter_map(|job| job.spec.begin);
@@ -260,8 +259,8 @@ mod tests {
     use super::*;
     use crate::test_support::{NOW, add_job, cluster};
 
-    fn future(snapshot: Snapshot) -> Future {
-        Future { snapshot, until: BTreeMap::new() }
+    fn future(snapshot: Snapshot) -> Projection {
+        Projection { snapshot, until: BTreeMap::new() }
     }
 
     fn after(forecast: Option<Forecast>) -> Option<u64> {
@@ -288,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_takes_room_leaves_when_its_time_is_over() {
+    fn resources_are_released_at_the_time_limit() {
         let mut s = cluster(&[4, 4]);
         add_job(&mut s, 8, |_, _| {});
         s.nodes[1].cpus_used = 4;

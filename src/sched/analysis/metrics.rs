@@ -1,56 +1,54 @@
-//! How well a queue was served: waiting times, use of the machines, fairness between users.
+//! Scheduling metrics: wait times, utilisation and fairness between users.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
 
-/// A job that ran, as far as measuring needs it.
+/// Input record for [`measure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Served {
-    /// Whose it is.
+pub struct CompletedJob {
+    /// Job owner.
     pub uid: u32,
-    /// When it could have started.
+    /// Eligible time.
     pub arrived: Time,
-    /// When it did.
+    /// Start time.
     pub started: Time,
-    /// How long it ran.
+    /// Run time.
     pub ran: Span,
-    /// CPUs that it had.
+    /// Allocated CPUs.
     pub cpus: u32,
 }
 
-/// Figures of a queue.
+/// Aggregate metrics of a workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Measures {
+pub struct QueueMetrics {
     /// Jobs that ran.
     pub jobs: usize,
-    /// Their waiting time, seconds: the mean.
+    /// Mean wait, seconds.
     pub wait_mean_s: f64,
-    /// Half of them waited no longer.
+    /// Median wait, seconds.
     pub wait_median_s: u64,
-    /// Nineteen of twenty waited no longer.
+    /// 95th percentile wait, seconds.
     pub wait_95_s: u64,
-    /// The longest.
+    /// Maximum wait, seconds.
     pub wait_max_s: u64,
-    /// Waiting and running time over running time, which counts as ten seconds at least: the mean
-    /// ("bounded slowdown").
+    /// Mean bounded slowdown: (wait + run time) / run time, with a divisor of at least ten seconds.
     pub slowdown_mean: f64,
     /// From the first arrival to the last end, seconds.
     pub span_s: u64,
-    /// Part of the CPUs that jobs had in that time, 0 to 1.
+    /// Fraction of CPU time allocated over that span, 0 to 1.
     pub utilisation: f64,
-    /// How alike users' mean slowdowns are: 1 where all are served the same, near 0 where one is
-    /// served badly beside all others (Jain's index of their inverses).
+    /// Jain's index of the inverse mean slowdown per user: 1 if all are equal, lower otherwise.
     pub fairness: f64,
 }
 
-/// Jobs that run shorter than this count as running so long: their slowdown means little.
+/// Lower bound on the slowdown divisor, so that very short jobs do not dominate.
 const RUN_MIN_S: f64 = 10.0;
 
-/// Measures how jobs were served by a cluster with so many CPUs.
-pub fn measure(served: &[Served], cpus: u64) -> Measures {
+/// Computes the metrics of a workload on a cluster with `cpus` CPUs.
+pub fn measure(served: &[CompletedJob], cpus: u64) -> QueueMetrics {
     let Some(first) = served.iter().map(|job| job.arrived).min() else {
-        return Measures::default();
+        return QueueMetrics::default();
     };
     let last = served.iter().map(|job| job.started + job.ran).max().unwrap_or(first);
     let mut waits: Vec<u64> =
@@ -66,7 +64,7 @@ pub fn measure(served: &[Served], cpus: u64) -> Measures {
         *count += 1;
     }
     let speeds = users.values().map(|(sum, count)| f64::from(*count) / sum);
-    Measures {
+    QueueMetrics {
         jobs: served.len(),
         wait_mean_s: waits.iter().sum::<u64>() as f64 / served.len() as f64,
         wait_median_s: part(&waits, 50),
@@ -79,12 +77,12 @@ pub fn measure(served: &[Served], cpus: u64) -> Measures {
     }
 }
 
-fn slowdown(job: &Served) -> f64 {
+fn slowdown(job: &CompletedJob) -> f64 {
     let (wait, ran) = (job.started.since(job.arrived).as_secs() as f64, job.ran.as_secs() as f64);
     ((wait + ran) / ran.max(RUN_MIN_S)).max(1.0)
 }
 
-/// The value that so many percent of sorted ones do not exceed.
+/// Nearest-rank percentile.
 fn part(sorted: &[u64], percent: usize) -> u64 {
     let at = (sorted.len() * percent).div_ceil(100).max(1) - 1;
     sorted.get(at).copied().unwrap_or(0)
@@ -102,9 +100,9 @@ fn jain(values: &[f64]) -> f64 {
 mod tests {
     use super::*;
 
-    fn job(uid: u32, arrived: i64, started: i64, ran: u64) -> Served {
+    fn job(uid: u32, arrived: i64, started: i64, ran: u64) -> CompletedJob {
         let (arrived, started) = (Time::from_secs(arrived), Time::from_secs(started));
-        Served { uid, arrived, started, ran: Span::secs(ran), cpus: 2 }
+        CompletedJob { uid, arrived, started, ran: Span::secs(ran), cpus: 2 }
     }
 
     #[test]
@@ -128,6 +126,6 @@ mod tests {
 
     #[test]
     fn nothing_served_is_nothing_measured() {
-        assert_eq!(measure(&[], 4), Measures::default());
+        assert_eq!(measure(&[], 4), QueueMetrics::default());
     }
 }

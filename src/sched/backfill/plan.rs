@@ -1,64 +1,62 @@
-//! What a pass plans ahead: intervals of the future that belong to waiting jobs, and what it
-//! remembers of demands so as not to look twice.
+//! Backfill bookings of one pass, with caches that avoid repeating searches.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Span, Time};
 
-use crate::backfill::start_bounds::Floors;
+use crate::backfill::start_bounds::StartBounds;
 use crate::backfill::timeline::{Booking, Placed, Timeline, User};
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::select::reservations::Gate;
-use crate::{NodeView, Planned, Snapshot};
+use crate::select::reservations::ReservationFilter;
+use crate::{NodeView, PlannedStart, Snapshot};
 
-/// Tasks of one array for which a start is planned ahead, at most
-/// (`bf_max_job_array_resv` in slurm.conf(5)).
+/// Maximum bookings per job array (`bf_max_job_array_resv` in slurm.conf(5)).
 const ARRAY_PLANNED_MAX: u32 = 20;
 
-/// The user of what is planned ahead: it is not there yet.
+/// Placeholder user for future bookings, which do not affect current node ownership.
 const NOBODY: User = (u64::MAX, false);
 
-/// What a pass learnt of a demand in a partition. Room only shrinks while a pass goes on, except
-/// where a booking is given back.
+/// Cached results for a demand in a partition. They stay valid because free resources only shrink
+/// during a pass, unless a booking is cancelled.
 #[derive(Clone, Default)]
-struct Learnt {
-    /// A job so long, or longer, has no room now.
+struct DemandCache {
+    /// Jobs of at least this duration cannot start now.
     hopeless: Option<Span>,
-    /// Whether the nodes in service could take it if nothing else ran.
+    /// Whether the demand fits on the usable nodes when they are idle.
     possible: Option<bool>,
 }
 
-/// What a start is planned for.
+/// A request for a backfill booking.
 #[derive(Clone, Copy)]
-pub(crate) struct Wish<'a, 'd> {
+pub(crate) struct BackfillRequest<'a, 'd> {
     pub(crate) job: JobId,
     pub(crate) partition: &'a str,
     pub(crate) demand: &'d Demand,
     pub(crate) length: Span,
     /// Tasks of an array; 1 for a job.
     pub(crate) tasks: u32,
-    /// No earlier than this: the components of a heterogeneous job wait for each other.
+    /// Earliest allowed start; aligns hetjob components.
     pub(crate) from: Time,
-    /// It has not to keep off the nodes of other components.
+    /// No nodes are excluded for other hetjob components.
     pub(crate) alone: bool,
 }
 
-/// The future, as far as it is given away.
+/// Backfill state of one pass.
 #[derive(Clone)]
-pub(crate) struct Ahead<'a> {
+pub(crate) struct Backfill<'a> {
     snapshot: &'a Snapshot,
-    /// Made when the first job finds no room; what was started before is kept for it.
+    /// Built lazily when the first job does not fit; until then `started` buffers the starts.
     timeline: Option<Timeline>,
     started: Vec<(Placed, Span, User)>,
     bookings: BTreeMap<JobId, Vec<Booking>>,
     planned: u32,
-    learnt: BTreeMap<&'a str, BTreeMap<Demand, Learnt>>,
-    floors: BTreeMap<&'a str, Floors>,
+    learnt: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
+    floors: BTreeMap<&'a str, StartBounds>,
 }
 
-impl<'a> Ahead<'a> {
-    /// Nothing is planned yet.
+impl<'a> Backfill<'a> {
+    /// Creates the state without bookings.
     pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
         Self {
             snapshot,
@@ -71,15 +69,15 @@ impl<'a> Ahead<'a> {
         }
     }
 
-    fn learnt(&mut self, partition: &'a str, demand: &Demand) -> &mut Learnt {
+    fn learnt(&mut self, partition: &'a str, demand: &Demand) -> &mut DemandCache {
         let of_partition = self.learnt.entry(partition).or_default();
         if !of_partition.contains_key(demand) {
-            of_partition.insert(demand.clone(), Learnt::default());
+            of_partition.insert(demand.clone(), DemandCache::default());
         }
-        of_partition.get_mut(demand).expect("it was put there if it was missing")
+        of_partition.get_mut(demand).expect("inserted above")
     }
 
-    /// A place for a job that starts now and leaves alone what is planned.
+    /// Finds an immediate placement that disturbs no booking.
     pub(crate) fn place_now(
         &mut self,
         demand: &Demand,
@@ -93,7 +91,7 @@ impl<'a> Ahead<'a> {
         }
     }
 
-    /// The same for a job that no reservation bounds: what was learnt of its demand holds.
+    /// Like [`Self::place_now`], but caches failures. Only for jobs unaffected by reservations.
     pub(crate) fn place_known(
         &mut self,
         partition: &'a str,
@@ -112,7 +110,7 @@ impl<'a> Ahead<'a> {
         placed
     }
 
-    /// A job, or a task of it, starts now.
+    /// Records the immediate start of a job or array task.
     pub(crate) fn start(&mut self, job: JobId, placed: &Placed, length: Span, user: User) {
         match &mut self.timeline {
             None => self.started.push((placed.clone(), length, user)),
@@ -120,13 +118,13 @@ impl<'a> Ahead<'a> {
                 timeline.book(self.snapshot.now, length, placed.clone(), user);
             }
         }
-        // What was planned for it in another partition is nobody's now.
+        // Cancel its booking in another partition.
         if self.bookings.contains_key(&job) {
             self.give_back(job);
         }
     }
 
-    /// Whether a node is given away for later, in part or as a whole.
+    /// Whether the node has a future booking.
     pub(crate) fn is_booked(&self, node: usize) -> bool {
         self.timeline.as_ref().is_some_and(|timeline| timeline.is_booked(node))
     }
@@ -136,7 +134,7 @@ impl<'a> Ahead<'a> {
         self.bookings.get(&job)?.first().map(|booking| booking.from)
     }
 
-    /// Where it is planned to start.
+    /// Node indices of the job's first booking.
     pub(crate) fn places_of(&self, job: JobId) -> impl Iterator<Item = usize> + '_ {
         let first = self.bookings.get(&job).and_then(|bookings| bookings.first());
         first.into_iter().flat_map(|booking| booking.placed.iter().map(|(at, _)| *at))
@@ -158,23 +156,28 @@ impl<'a> Ahead<'a> {
         self.floors.clear();
     }
 
-    /// Plans starts for so many tasks of a job. Whether one is planned: false also when there were
-    /// enough before, or when no future has room.
-    pub(crate) fn plan(&mut self, wish: &Wish<'a, '_>, gate: &Gate<'_>, usable: &[usize]) -> bool {
-        if let Some(before) = self.bookings.get(&wish.job) {
+    /// Books starts for the requested tasks. Returns false if the job has no booking, because the
+    /// booking limit is reached or it never fits.
+    pub(crate) fn plan(
+        &mut self,
+        request: &BackfillRequest<'a, '_>,
+        gate: &ReservationFilter<'_>,
+        usable: &[usize],
+    ) -> bool {
+        if let Some(before) = self.bookings.get(&request.job) {
             let before = before.first().map(|booking| booking.from);
-            if wish.tasks == 1 {
-                self.move_earlier(wish, gate, usable, before);
+            if request.tasks == 1 {
+                self.move_earlier(request, gate, usable, before);
             }
             return true;
         }
         let mut is_planned = false;
-        for _ in 0..wish.tasks.min(ARRAY_PLANNED_MAX) {
+        for _ in 0..request.tasks.min(ARRAY_PLANNED_MAX) {
             if self.planned >= self.snapshot.planned_max {
                 break;
             }
-            let Some((from, placed)) = self.earliest(wish, gate, usable) else { break };
-            self.book(wish, from, placed);
+            let Some((from, placed)) = self.earliest(request, gate, usable) else { break };
+            self.book(request, from, placed);
             is_planned = true;
         }
         is_planned
@@ -183,42 +186,43 @@ impl<'a> Ahead<'a> {
     /// Plans a job in this partition instead of another, if it starts earlier here.
     fn move_earlier(
         &mut self,
-        wish: &Wish<'a, '_>,
-        gate: &Gate<'_>,
+        request: &BackfillRequest<'a, '_>,
+        gate: &ReservationFilter<'_>,
         usable: &[usize],
         before: Option<Time>,
     ) {
-        let found = self.earliest(wish, gate, usable);
+        let found = self.earliest(request, gate, usable);
         let Some((from, placed)) = found.filter(|(from, _)| Some(*from) < before) else { return };
-        self.give_back(wish.job);
-        self.book(wish, from, placed);
+        self.give_back(request.job);
+        self.book(request, from, placed);
     }
 
-    fn book(&mut self, wish: &Wish<'a, '_>, from: Time, mut placed: Placed) {
-        // Who will be there beside it is not known: it is planned to be alone.
-        placed.iter_mut().for_each(|(_, part)| part.whole_node |= wish.demand.user_only);
-        let booking = self.timeline().book(from, wish.length, placed, NOBODY);
-        self.bookings.entry(wish.job).or_default().push(booking);
+    fn book(&mut self, request: &BackfillRequest<'a, '_>, from: Time, mut placed: Placed) {
+        // The other users at that time are unknown, so a user-exclusive job books whole nodes.
+        placed.iter_mut().for_each(|(_, part)| part.whole_node |= request.demand.user_only);
+        let booking = self.timeline().book(from, request.length, placed, NOBODY);
+        self.bookings.entry(request.job).or_default().push(booking);
         self.planned += 1;
     }
 
     fn earliest(
         &mut self,
-        wish: &Wish<'a, '_>,
-        gate: &Gate<'_>,
+        request: &BackfillRequest<'a, '_>,
+        gate: &ReservationFilter<'_>,
         usable: &[usize],
     ) -> Option<(Time, Placed)> {
-        let Wish { partition, demand, length, .. } = *wish;
+        let BackfillRequest { partition, demand, length, .. } = *request;
         let now = self.snapshot.now;
-        // There is no room now, or it would have started: what numbers say of now is not all.
-        let from = match demand.is_particular() && wish.from <= now {
+        // The job failed to start now on core or device layout, which the timeline's counts do not
+        // show.
+        let from = match demand.is_particular() && request.from <= now {
             true => self.timeline().change_after(now)?,
-            false => wish.from,
+            false => request.from,
         };
         if from > now {
             return self.timeline().earliest(demand, usable, length, from, gate);
         }
-        if !gate.is_open() || !wish.alone {
+        if !gate.is_open() || !request.alone {
             return self.timeline().earliest(demand, usable, length, now, gate);
         }
         let floor = self.floors.get(partition).and_then(|floors| floors.below(demand, length));
@@ -237,11 +241,11 @@ impl<'a> Ahead<'a> {
             }
             self.timeline = Some(timeline);
         }
-        self.timeline.as_mut().expect("it was made if it was missing")
+        self.timeline.as_mut().expect("initialized above")
     }
 
-    /// Whether a demand could be met by idle nodes: asked once.
-    pub(crate) fn remembers_possible(
+    /// Whether the demand fits on idle nodes; calls `look` once per demand and partition.
+    pub(crate) fn is_feasible_cached(
         &mut self,
         partition: &'a str,
         demand: &Demand,
@@ -251,12 +255,12 @@ impl<'a> Ahead<'a> {
     }
 
     /// When and where jobs are expected to start; `nodes` are the snapshot's.
-    pub(crate) fn planned(self, nodes: &[NodeView]) -> BTreeMap<JobId, Planned> {
+    pub(crate) fn planned(self, nodes: &[NodeView]) -> BTreeMap<JobId, PlannedStart> {
         let forecast = |booking: &Booking| {
             let mut places: Vec<usize> = booking.placed.iter().map(|(at, _)| *at).collect();
             places.sort_unstable();
             let names = places.into_iter().map(|at| nodes[at].name.clone());
-            Planned { start: booking.from, nodes: names.collect() }
+            PlannedStart { start: booking.from, nodes: names.collect() }
         };
         let first = self.bookings.iter().filter_map(|(job, all)| Some((*job, all.first()?)));
         first.map(|(job, booking)| (job, forecast(booking))).collect()

@@ -1,27 +1,27 @@
-//! What one node gives away over time, in exact intervals.
+//! Resource usage of one node over time, as a step function.
 
 use flurm_base::Time;
 
-/// After everything.
+/// The end of time.
 const END: Time = Time(i64::MAX);
 
-/// What is taken of a node at one moment, or at most during a span.
+/// Usage of a node at an instant, or its peak over an interval.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Use {
     pub(crate) counts: Counts,
-    /// Generic resources, in the order of the node's parts; what is left out is none.
+    /// Counts, indexed like the node's GRES entries; missing entries are zero.
     pub(crate) gres: Vec<u64>,
 }
 
-/// What every node has. It is looked at millions of times in a pass.
+/// Usage other than GRES. Kept small: a pass reads it millions of times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) cpus: u32,
-    /// Those of them that no other job may have.
+    /// CPUs that cannot be oversubscribed.
     pub(crate) apart: u32,
     pub(crate) memory_mb: u64,
     pub(crate) jobs: u32,
-    /// Jobs that keep others off.
+    /// Number of exclusive jobs.
     pub(crate) alone: u32,
 }
 
@@ -67,28 +67,28 @@ fn each(one: &[u64], other: &[u64], with: impl Fn(u64, u64) -> u64) -> Vec<u64> 
 pub(crate) struct Profile {
     begins: Vec<Time>,
     counts: Vec<Counts>,
-    /// As long as the others; empty while nothing was ever taken of any.
+    /// Parallel to `begins`; empty until any GRES is used.
     gres: Vec<Vec<u64>>,
 }
 
 impl Profile {
-    /// What is taken from `now` on, before anything leaves.
+    /// Creates a profile with constant usage from `now` on.
     pub(crate) fn new(now: Time, taken: Use) -> Self {
         let gres = if taken.gres.is_empty() { Vec::new() } else { vec![taken.gres] };
         Self { begins: vec![now], counts: vec![taken.counts], gres }
     }
 
-    /// Takes a part during `from..until`.
+    /// Adds usage during `from..until`.
     pub(crate) fn take(&mut self, from: Time, until: Time, part: &Use) {
         self.change(from, until, part, Counts::plus, u64::saturating_add);
     }
 
-    /// Gives back what [`Self::take`] took.
+    /// Reverts [`Self::take`].
     pub(crate) fn give(&mut self, from: Time, until: Time, part: &Use) {
         self.change(from, until, part, Counts::minus, u64::saturating_sub);
     }
 
-    /// From `at` on, a part is not taken any more.
+    /// Removes usage from `at` on.
     pub(crate) fn leave(&mut self, at: Time, part: &Use) {
         self.change(at, END, part, Counts::minus, u64::saturating_sub);
     }
@@ -118,7 +118,7 @@ impl Profile {
         }
     }
 
-    /// Makes a step begin at a time; its position. A time before now is now.
+    /// Ensures that a step begins at `at` and returns its index. Past times map to the first step.
     fn cut(&mut self, at: Time) -> usize {
         let after = self.begins.partition_point(|begin| *begin <= at);
         let Some(before) = after.checked_sub(1) else { return 0 };
@@ -140,13 +140,13 @@ impl Profile {
         first..first + 1 + later.count()
     }
 
-    /// The most that is taken of each resource during `from..until`.
+    /// Peak usage of each resource during `from..until`.
     pub(crate) fn over(&self, from: Time, until: Time) -> Use {
         let counts = self.counts_over(from, until, u32::MAX).unwrap_or_default();
         Use { counts, gres: self.gres_over(from, until) }
     }
 
-    /// The same without generic resources; `None` if so many CPUs, or more, are taken at some time.
+    /// Peak usage without GRES; `None` if CPU usage reaches `cpus`.
     pub(crate) fn counts_over(&self, from: Time, until: Time, cpus: u32) -> Option<Counts> {
         let first = self.begins.partition_point(|begin| *begin <= from).saturating_sub(1);
         let mut most = self.counts[first];
@@ -159,13 +159,13 @@ impl Profile {
         (most.cpus < cpus).then_some(most)
     }
 
-    /// Until when so many CPUs, or more, are taken without a break; the first moment if they never are.
+    /// First time at which fewer than `cpus` CPUs are in use.
     pub(crate) fn full_until(&self, cpus: u32) -> Time {
         let full = self.counts.iter().take_while(|taken| taken.cpus >= cpus).count();
         self.begins.get(full).copied().unwrap_or(END)
     }
 
-    /// The most that is taken of each generic resource.
+    /// Peak usage of each GRES entry.
     pub(crate) fn gres_over(&self, from: Time, until: Time) -> Vec<u64> {
         if self.gres.is_empty() {
             return Vec::new();

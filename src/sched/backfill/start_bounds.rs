@@ -1,5 +1,5 @@
-//! What searches for room found out for later ones of the same pass: who asks as much as another job, or
-//! more, for as long or longer, starts no earlier than that one could.
+//! Lower bounds on start times within a pass: a job at least as large and as long as an earlier one
+//! cannot start before it.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +7,22 @@ use flurm_base::{Span, Time};
 
 use crate::select::demand::{Amount, Demand};
 
-/// A search that ended: nothing like this, or larger, begins before.
+/// Result of a search: no request of at least this size starts before `from`.
 #[derive(Clone, Copy, Debug)]
-struct Floor {
+struct StartBound {
     amount: Amount,
     length: Span,
     from: Time,
 }
 
-/// Searches in one partition, by what was asked, whatever the amount.
+/// Search results of one partition, keyed by the demand without its size.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Floors {
-    known: BTreeMap<Demand, Vec<Floor>>,
+pub(crate) struct StartBounds {
+    known: BTreeMap<Demand, Vec<StartBound>>,
 }
 
-impl Floors {
-    /// The earliest time worth a look; `None` where nothing is known.
+impl StartBounds {
+    /// Returns the best known lower bound on the start time.
     pub(crate) fn below(&self, demand: &Demand, length: Span) -> Option<Time> {
         let (kind, amount) = demand.measured();
         let floors = self.known.get(&kind)?.iter();
@@ -31,9 +31,9 @@ impl Floors {
         smaller.map(|floor| floor.from).max()
     }
 
-    /// Remembers when a job of this size begins at the earliest.
+    /// Records the earliest start found for a demand.
     pub(crate) fn learn(&mut self, demand: &Demand, length: Span, from: Time) {
         let (kind, amount) = demand.measured();
-        self.known.entry(kind).or_default().push(Floor { amount, length, from });
+        self.known.entry(kind).or_default().push(StartBound { amount, length, from });
     }
 }

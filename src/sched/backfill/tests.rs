@@ -1,4 +1,4 @@
-//! What is planned ahead, in sentences, and against a reference that looks at every minute.
+//! Backfill examples, and property tests against a minute-by-minute reference.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use crate::backfill::timeline::Timeline;
 use crate::plan;
 use crate::select::demand::Demand;
-use crate::select::reservations::Gate;
+use crate::select::reservations::ReservationFilter;
 use crate::select::tests::could_start;
 use crate::test_support::{NOW, add_job, add_partition, cluster, line};
 use crate::{ExpectedRelease, JobView, NodeView, Plan, Snapshot};
@@ -20,7 +20,7 @@ fn minutes(minutes: u64) -> Span {
     Span::secs(minutes * 60)
 }
 
-/// Takes CPUs of a node until so many minutes have passed.
+/// Allocates CPUs of a node for `until` minutes.
 fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, until: u64) {
     let memory_mb = u64::from(cpus);
     let view = &mut snapshot.nodes[node];
@@ -42,7 +42,7 @@ fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, until: u64) {
 
 /// `1@10:n1,n2` for each job with a forecast: minutes from now, and nodes.
 fn forecasts(plan: &Plan) -> String {
-    let one = |(job, forecast): (&JobId, &crate::Planned)| {
+    let one = |(job, forecast): (&JobId, &crate::PlannedStart)| {
         let nodes: Vec<&str> = forecast.nodes.iter().map(|name| name.as_str()).collect();
         format!("{}@{}:{}", job.0, forecast.start.since(NOW).as_secs() / 60, nodes.join(","))
     };
@@ -174,7 +174,7 @@ fn a_plan_that_begins_where_a_window_ended_is_seen_by_the_next_window() {
         &[0, 1],
         minutes(7),
         NOW,
-        &Gate::new(&s, &s.pending[0].spec, Limit::Unlimited),
+        &ReservationFilter::new(&s, &s.pending[0].spec, Limit::Unlimited),
     );
     assert_eq!(found.map(|(from, _)| from), Some(NOW + minutes(14)));
 }
@@ -223,7 +223,7 @@ fn starts_are_planned_around_reservations() {
 }
 
 #[test]
-fn so_many_jobs_are_planned_ahead_and_no_more() {
+fn backfill_depth_is_limited() {
     let mut s = backfilled(&[1]);
     s.planned_max = 2;
     occupy(&mut s, 0, 1, 10);
@@ -243,7 +243,7 @@ fn tasks_of_an_array_are_planned_one_after_the_other() {
     assert_eq!(forecasts(&plan(&s)), "1@10:n1 2@40:n1");
 }
 
-/// A short life of a cluster: jobs that end earlier than they may, planned again at each event.
+/// Drains the queue with jobs that end early, checking that the top job is never delayed.
 fn live(snapshot: &mut Snapshot, lengths: &[u64]) -> Result<(), TestCaseError> {
     let mut running: Vec<(Time, Vec<Placement>, Time)> = Vec::new();
     let mut promised: BTreeMap<JobId, Time> = BTreeMap::new();
@@ -306,7 +306,7 @@ fn show(snapshot: &mut Snapshot, running: &[(Time, Vec<Placement>, Time)]) {
 /// Bookings of single nodes: node, CPUs, first minute, minutes.
 type Booked = Vec<(usize, u32, u64, u64)>;
 
-/// The nodes with the most that is taken of each in `from..from + length`, minute by minute.
+/// Peak usage of each node in `from..from + length`, computed minute by minute.
 fn naive(snapshot: &Snapshot, booked: &Booked, from: u64, length: u64) -> Vec<NodeView> {
     let mut nodes = snapshot.nodes.clone();
     for (at, node) in nodes.iter_mut().enumerate() {
@@ -387,7 +387,7 @@ proptest! {
         let conf = snapshot.partitions[0].conf.clone();
         let select = Select { unit: SelectUnit::Core, memory: true };
         let demand = Demand::of(&job.spec, &conf, select).pop().expect("it has no constraint");
-        let gate = Gate::new(&snapshot, &job.spec, Limit::Unlimited);
+        let gate = ReservationFilter::new(&snapshot, &job.spec, Limit::Unlimited);
         let found = timeline.earliest(&demand, &snapshot.partitions[0].nodes, minutes(length), NOW, &gate);
         let expected = (0..60).find(|from| could_start(&job.spec, &naive(&snapshot, &booked, *from, length)));
         prop_assert_eq!(found.map(|(from, _)| from.since(NOW).as_secs() / 60), expected);

@@ -1,4 +1,4 @@
-//! All nodes over time: what runs until its limit, and what is planned ahead.
+//! Usage of all nodes over time: running jobs until their limits, plus backfill bookings.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,16 +10,16 @@ use flurm_model::{Limit, Placement};
 use crate::backfill::profile::{Counts, Profile, Use};
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::select::reservations::Gate;
+use crate::select::reservations::ReservationFilter;
 use crate::{NodeView, Snapshot};
 
-/// As long as a job without a limit is taken to run: past every plan.
+/// Assumed duration of an unlimited job; beyond every booking.
 const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
 
-/// Parts of nodes, each with its node's position.
+/// Per-node placements with their node indices.
 pub(crate) type Placed = Vec<(usize, Placement)>;
 
-/// How long a job is taken to run.
+/// Assumed duration of a job: its time limit plus `OverTimeLimit`.
 pub(crate) fn length(limit: Limit, over: Limit) -> Span {
     match (limit, over) {
         (Limit::Max(minutes), Limit::Max(over)) => {
@@ -29,10 +29,10 @@ pub(crate) fn length(limit: Limit, over: Limit) -> Span {
     }
 }
 
-/// A job's user, and whether the job keeps others off.
+/// A job's user, and whether the job excludes other users.
 pub(crate) type User = (u64, bool);
 
-/// A part of the future that belongs to a job.
+/// Resources set aside for a job during an interval.
 #[derive(Clone, Debug)]
 pub(crate) struct Booking {
     pub(crate) from: Time,
@@ -40,21 +40,20 @@ pub(crate) struct Booking {
     pub(crate) placed: Placed,
 }
 
-/// What is taken when.
+/// Usage profiles of all nodes.
 #[derive(Clone)]
 pub(crate) struct Timeline {
     now: Time,
     profiles: Vec<Profile>,
-    /// When something changes, and where.
+    /// Nodes whose usage changes at each time.
     changes: BTreeMap<Time, Vec<usize>>,
-    /// Bookings of each node that do not begin now: only there less may be free later than now.
+    /// Future bookings per node. Only on such nodes can usage exceed its current value.
     booked: Vec<u32>,
-    /// Until when each node has no CPU left. Beside the nodes themselves it is small enough to be at hand.
+    /// Time until which each node has no free CPU. A separate array for cache locality.
     full_until: Vec<Time>,
-    /// The nodes as they are now; where something is planned for later, what that leaves while a place is
-    /// looked for.
+    /// Current node state. During `place_now`, booked nodes temporarily show their peak usage.
     present: Vec<NodeView>,
-    /// The nodes as they were during the window that was looked at last.
+    /// Scratch node state for the window last examined.
     window: Vec<NodeView>,
 }
 
@@ -91,12 +90,12 @@ fn show_counts(node: &mut NodeView, taken: Counts) {
     node.memory_used_mb = taken.memory_mb;
     node.jobs = taken.jobs;
     node.whole_node_taken = taken.alone > 0;
-    // Of the future only numbers are known.
+    // Future usage is tracked by count only.
     node.room = None;
 }
 
 impl Timeline {
-    /// What runs and leaves, before anything is planned.
+    /// Builds the timeline of the running jobs.
     pub(crate) fn new(snapshot: &Snapshot) -> Self {
         let now = snapshot.now;
         let nodes = &snapshot.nodes;
@@ -115,7 +114,7 @@ impl Timeline {
             profiles[leave.node].leave(leave.at, &part);
             changes.entry(leave.at).or_default().push(leave.node);
         }
-        // Where reservations end there is something to be had.
+        // Reservation boundaries are candidate start times.
         for reservation in &snapshot.reservations {
             for time in [reservation.start, reservation.end] {
                 changes.entry(time.max(now)).or_default();
@@ -133,7 +132,7 @@ impl Timeline {
         self.full_until[node] = self.profiles[node].full_until(self.present[node].cpus);
     }
 
-    /// Takes parts of nodes for a job, from a time on.
+    /// Books `placed` for `length`, starting at `from`.
     pub(crate) fn book(&mut self, from: Time, length: Span, placed: Placed, user: User) -> Booking {
         let until = from + length;
         for (at, placement) in &placed {
@@ -155,7 +154,7 @@ impl Timeline {
         Booking { from, until, placed }
     }
 
-    /// Gives a booking back. Who was to come keeps counting as a tenant where it began now.
+    /// Cancels a booking. If it started now, its user still counts as a tenant of the nodes.
     pub(crate) fn unbook(&mut self, booking: &Booking) {
         for (at, placement) in &booking.placed {
             let part = part_of(&self.present[*at], placement);
@@ -169,13 +168,13 @@ impl Timeline {
         }
     }
 
-    /// Whether something on a node is planned for later.
+    /// Whether the node has a future booking.
     pub(crate) fn is_booked(&self, node: usize) -> bool {
         self.booked[node] > 0
     }
 
-    /// A place for a job that begins now and takes so long, beside everything that is planned.
-    /// `candidates` are nodes in service, lightest first; `nodes` are they as they are now.
+    /// Finds an immediate placement for `length` that disturbs no booking. `candidates` are usable
+    /// nodes by ascending weight; `nodes` is the current state.
     pub(crate) fn place_now(
         &mut self,
         demand: &Demand,
@@ -208,24 +207,25 @@ impl Timeline {
         self.changes.range((Excluded(at), Unbounded)).next().map(|(time, _)| *time)
     }
 
-    /// The earliest time, not before `from`, at which a job that takes so long has room from its
-    /// start to its end, and where. `None` when there is none, ever.
+    /// Finds the earliest start at or after `from`, and its placement, such that the job fits for
+    /// all of `length`. Returns `None` if it never fits.
     pub(crate) fn earliest(
         &mut self,
         demand: &Demand,
         members: &[usize],
         length: Span,
         from: Time,
-        gate: &Gate<'_>,
+        gate: &ReservationFilter<'_>,
     ) -> Option<(Time, Placed)> {
         let suits = |at: &&usize| demand.suits(&self.present[**at]);
-        let suiting: Cow<'_, [usize]> = match demand.is_choosy() {
+        let suiting: Cow<'_, [usize]> = match demand.filters_nodes() {
             true => members.iter().filter(suits).copied().collect(),
             false => Cow::Borrowed(members),
         };
-        let mut rooms = Rooms::new(self.profiles.len());
+        let mut rooms = Capacities::new(self.profiles.len());
         let (profiles, full_until) = (&self.profiles, &self.full_until);
-        let mut look = Look { demand, length, profiles, full_until, window: &mut self.window };
+        let mut look =
+            WindowSearch { demand, length, profiles, full_until, window: &mut self.window };
         for at in suiting.iter() {
             rooms.is_member[*at] = true;
             look.measure(*at, from, &mut rooms);
@@ -255,8 +255,8 @@ impl Timeline {
     }
 }
 
-/// A search for room for one job.
-struct Look<'t> {
+/// Sliding-window search for one job.
+struct WindowSearch<'t> {
     demand: &'t Demand,
     length: Span,
     profiles: &'t [Profile],
@@ -264,9 +264,15 @@ struct Look<'t> {
     window: &'t mut [NodeView],
 }
 
-impl Look<'_> {
-    /// A place on the nodes as they were measured, if the job may begin at that time.
-    fn place(&self, suiting: &[usize], rooms: &Rooms, gate: &Gate<'_>, at: Time) -> Option<Placed> {
+impl WindowSearch<'_> {
+    /// Tries a placement in the current window, if reservations allow a start at `at`.
+    fn place(
+        &self,
+        suiting: &[usize],
+        rooms: &Capacities,
+        gate: &ReservationFilter<'_>,
+        at: Time,
+    ) -> Option<Placed> {
         let bounds = gate.bounds(at).ok()?;
         let allows = |node: &usize| bounds.is_open() || bounds.allow(&self.window[*node].name);
         let open = suiting.iter().copied().filter(|node| rooms.units[*node] > 0);
@@ -279,7 +285,7 @@ impl Look<'_> {
         }
     }
 
-    fn measure_all(&mut self, nodes: &[usize], from: Time, rooms: &mut Rooms) {
+    fn measure_all(&mut self, nodes: &[usize], from: Time, rooms: &mut Capacities) {
         for node in nodes {
             if rooms.is_member[*node] {
                 self.measure(*node, from, rooms);
@@ -287,10 +293,9 @@ impl Look<'_> {
         }
     }
 
-    /// Looks at one node from a time on, for as long as the job takes.
-    fn measure(&mut self, node: usize, from: Time, rooms: &mut Rooms) {
-        // Most nodes of a busy cluster are full at first, or at some time of the window: no need to look
-        // further.
+    /// Computes a node's capacity for the window that starts at `from`.
+    fn measure(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
+        // Fast path: most nodes of a busy cluster are full at some point of the window.
         let alone = self.demand.rows < 2;
         if alone && from < self.full_until[node] {
             return rooms.put(node, 0);
@@ -309,17 +314,17 @@ impl Look<'_> {
     }
 }
 
-/// How much the nodes could give: enough to tell when a closer look is worth it.
-struct Rooms {
+/// Capacity per node in the current window; a cheap filter before node selection.
+struct Capacities {
     is_member: Vec<bool>,
     units: Vec<u32>,
     total: u64,
     open: u32,
-    /// Some node can give more than when a place was last looked for.
+    /// A node's capacity grew since the last placement attempt.
     grew: bool,
 }
 
-impl Rooms {
+impl Capacities {
     fn new(nodes: usize) -> Self {
         let (is_member, units) = (vec![false; nodes], vec![0; nodes]);
         Self { is_member, units, total: 0, open: 0, grew: false }

@@ -7,12 +7,12 @@ use crate::backfill::timeline::{Placed, length};
 use crate::pass::placement::within;
 use crate::pass::plan::STARTS_MAX;
 use crate::pass::state::Pass;
-use crate::preempt::requests::{Answer, Wanting};
+use crate::preempt::requests::{PreemptOutcome, PreemptRequest};
 use crate::select::demand::Demand;
-use crate::select::reservations::Gate;
+use crate::select::reservations::ReservationFilter;
 use crate::{JobView, PartitionView};
 
-/// A job without a time limit is shortened to so many minutes at most: a year.
+/// Upper bound when shortening an unlimited job: one year, in minutes.
 const MINUTES_MAX: u32 = 365 * 24 * 60;
 
 impl<'a> Pass<'a> {
@@ -28,7 +28,7 @@ impl<'a> Pass<'a> {
             return self.explain(job, reason, String::new());
         }
         let first = self.blocked.get(partition.conf.name.as_str());
-        if self.ahead.is_none() && first.is_some_and(|first| *first != job.id) {
+        if self.backfill.is_none() && first.is_some_and(|first| *first != job.id) {
             return self.explain(job, Reason::Priority, String::new());
         }
         if self.quotas.is_spent(partition) {
@@ -40,7 +40,7 @@ impl<'a> Pass<'a> {
         };
         let demands = self.demands(job, partition);
         if demands.is_empty() {
-            let text = String::from("its constraint cannot be read");
+            let text = String::from("invalid feature constraint");
             return self.explain(job, Reason::BadConstraints, text);
         }
         let length = length(job.time_limit, self.over(partition));
@@ -63,7 +63,7 @@ impl<'a> Pass<'a> {
                     self.start(job, partition, placed, length);
                 }
                 None if self.waits_for_quota(partition, &demands, length, &bounds) => {
-                    let text = String::from("its partition has its CPUs of each node");
+                    let text = String::from("the partition has reached MaxCPUsPerNode");
                     return self.explain(job, Reason::Resources, text);
                 }
                 None => {
@@ -72,11 +72,11 @@ impl<'a> Pass<'a> {
                     }
                     let asked = (nth, &licenses[..]);
                     if self.waits_for_switches(partition, &demands, length, &bounds) {
-                        let text = String::from("it waits for nodes on fewer switches");
+                        let text = String::from("waiting for nodes on fewer switches (--switches)");
                         return self.explain(job, Reason::Resources, text);
                     }
                     let demands = crate::select::switches::anywhere(&demands);
-                    return self.wait_for_room(job, partition, &demands, &bounds, asked);
+                    return self.wait_for_resources(job, partition, &demands, &bounds, asked);
                 }
             }
         }
@@ -85,7 +85,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Whether a job could start if its partition had no limit of CPUs.
+    /// Whether only `MaxCPUsPerNode` prevents the start.
     fn waits_for_quota(
         &mut self,
         partition: &'a PartitionView,
@@ -105,7 +105,7 @@ impl<'a> Pass<'a> {
         waits
     }
 
-    /// Whether a job could start, but on more switches than it wants. It keeps nobody back.
+    /// Whether only `--switches` prevents the start. Such a job blocks no other.
     fn waits_for_switches(
         &mut self,
         partition: &'a PartitionView,
@@ -118,9 +118,9 @@ impl<'a> Pass<'a> {
         limited && self.place_now(partition, &anywhere, length, bounds).is_some()
     }
 
-    /// A job, or a task of an array, that finds no room: jobs that run may have to make it.
-    /// `nth` tasks of it have started.
-    fn wait_for_room(
+    /// Handles a job that does not fit: tries preemption, then books or blocks resources for it.
+    /// `nth` of its array tasks have started.
+    fn wait_for_resources(
         &mut self,
         job: &'a JobView,
         partition: &'a PartitionView,
@@ -128,42 +128,42 @@ impl<'a> Pass<'a> {
         bounds: &NodeBounds,
         (nth, licenses): (u32, &[(String, u32)]),
     ) {
-        match self.ask_for_room(job, partition, demands, bounds, nth) {
-            Answer::Told(preempt) => {
+        match self.request_preemption(job, partition, demands, bounds, nth) {
+            PreemptOutcome::Preempt(preempt) => {
                 self.preempt = Some(preempt);
-                let text = String::from("jobs that come after it make room");
+                let text = String::from("waiting for preempted jobs to release resources");
                 return self.explain(job, Reason::Resources, text);
             }
-            Answer::Starts(start) => {
+            PreemptOutcome::Starts(start) => {
                 self.starts.push(start);
-                self.stands_over = true;
+                self.starts_on_suspended = true;
                 return;
             }
-            // Nobody else may have what it needs beside the room.
-            Answer::Promised => {
+            // Hold its licenses until the nodes are released.
+            PreemptOutcome::Promised => {
                 self.awaited.insert(job.id);
                 self.licenses.take(licenses);
             }
-            Answer::Nobody => {}
+            PreemptOutcome::Nobody => {}
         }
-        let demand = demands.last().expect("the caller looked");
-        match self.ahead.is_some() {
-            true => self.plan_ahead(job, partition, demand, bounds, job.tasks_startable - nth),
+        let demand = demands.last().expect("the caller checked that there is a demand");
+        match self.backfill.is_some() {
+            true => self.plan_backfill(job, partition, demand, bounds, job.tasks_startable - nth),
             false => self.find_blocked(job, partition, demand, bounds),
         }
     }
 
-    /// Whether jobs make room for one that finds none.
-    fn ask_for_room(
+    /// Tries to obtain resources for the job by preemption.
+    fn request_preemption(
         &mut self,
         job: &'a JobView,
         partition: &'a PartitionView,
         demands: &[Demand],
         bounds: &NodeBounds,
         started: u32,
-    ) -> Answer {
-        if self.asking.is_idle() {
-            return Answer::Nobody;
+    ) -> PreemptOutcome {
+        if self.preemption.is_idle() {
+            return PreemptOutcome::Nobody;
         }
         let usable = self.usable(partition);
         let open = |at: &usize| !self.reserved.contains(at);
@@ -171,9 +171,10 @@ impl<'a> Pass<'a> {
         let allowed: Vec<usize> = allowed.iter().copied().filter(open).collect();
         let fenced = self.fenced(demands, partition, bounds, Some(self.snapshot.now));
         let demands = &self.quotas.beside(partition, fenced);
-        let booked = |at: &usize| self.ahead.as_ref().is_some_and(|ahead| ahead.is_booked(*at));
+        let booked =
+            |at: &usize| self.backfill.as_ref().is_some_and(|backfill| backfill.is_booked(*at));
         let unbooked: Vec<usize> = allowed.iter().copied().filter(|at| !booked(at)).collect();
-        let wanting = Wanting {
+        let request = PreemptRequest {
             job,
             partition,
             demands,
@@ -182,10 +183,10 @@ impl<'a> Pass<'a> {
             bounded: !bounds.is_open(),
             started,
         };
-        self.asking.ask(&wanting, &self.nodes)
+        self.preemption.ask(&request, &self.nodes)
     }
 
-    /// Starts a job with less time than its limit, if that helps and it takes that.
+    /// Starts the job with a reduced time limit if `--time-min` allows that and it then fits.
     fn start_shortened(
         &mut self,
         job: &'a JobView,
@@ -193,7 +194,7 @@ impl<'a> Pass<'a> {
         demands: &[Demand],
         licenses: &[(String, u32)],
     ) -> bool {
-        if self.ahead.is_none() {
+        if self.backfill.is_none() {
             return false;
         }
         let over = self.over(partition);
@@ -202,13 +203,13 @@ impl<'a> Pass<'a> {
         };
         self.licenses.take(licenses);
         self.start(job, partition, placed, length(Limit::Max(minutes), over));
-        let start = self.starts.last_mut().expect("it was just put there");
+        let start = self.starts.last_mut().expect("a start was just recorded");
         start.time_limit = Some(minutes);
         true
     }
 
-    /// A place for a job that would start now if it had less time than its limit, and the most
-    /// minutes, not less than `--time-min`, that it can have there.
+    /// Finds the longest reduced time limit, at least `--time-min`, with which the job starts now.
+    /// Returns the placement and the limit in minutes.
     fn shorten(
         &mut self,
         job: &'a JobView,
@@ -223,7 +224,7 @@ impl<'a> Pass<'a> {
         }
         let mut attempt = |minutes: u32| {
             let limit = Limit::Max(minutes);
-            let gate = Gate::new(self.snapshot, &job.spec, limit);
+            let gate = ReservationFilter::new(self.snapshot, &job.spec, limit);
             let bounds = gate.bounds(self.snapshot.now).ok()?;
             self.place_now(partition, demands, length(limit, over), &bounds)
         };

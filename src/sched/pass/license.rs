@@ -1,16 +1,16 @@
-//! Licences that are free, as a pass gives them away.
+//! License accounting during a pass.
 
 use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_model::{Cluster, JobSpec, KeptLicenses};
 
-/// How many of each licence are free, and what reservations keep of them.
+/// Free count of each license, and the counts held by reservations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Licenses(BTreeMap<String, u32>, KeptLicenses, Time);
 
 impl Licenses {
-    /// Of a cluster as it is.
+    /// Reads the cluster's current license usage.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
         let free = |one: flurm_model::License<'_>| {
             (one.name.to_owned(), one.total.saturating_sub(one.used))
@@ -18,7 +18,7 @@ impl Licenses {
         Self(cluster.licenses().map(free).collect(), cluster.kept_licenses(), now)
     }
 
-    /// What a job would take; `None` where it is not free.
+    /// Selects licenses for a job; `None` if too few are free.
     pub(crate) fn choose(&self, spec: &JobSpec) -> Option<Vec<(String, u32)>> {
         let kept = |name: &str| flurm_model::licenses_kept_from(&self.1, spec, self.2, name);
         flurm_model::choose_licenses(spec, |name| {
@@ -26,7 +26,7 @@ impl Licenses {
         })
     }
 
-    /// Gives them away.
+    /// Marks licenses as used.
     pub(crate) fn take(&mut self, licenses: &[(String, u32)]) {
         for (name, count) in licenses {
             if let Some(free) = self.0.get_mut(name) {
@@ -35,7 +35,7 @@ impl Licenses {
         }
     }
 
-    /// Takes them back.
+    /// Releases licenses.
     pub(crate) fn give_back(&mut self, licenses: &[(String, u32)]) {
         for (name, count) in licenses {
             if let Some(free) = self.0.get_mut(name) {

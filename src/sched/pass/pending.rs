@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flurm_model::{Amounts, Hold, Limit, NodeBounds, PartitionState, Reason};
 
-use crate::backfill::plan::Wish;
+use crate::backfill::plan::BackfillRequest;
 use crate::backfill::timeline::length;
 use crate::pass::placement::{VACANT, within};
 use crate::pass::state::Pass;
@@ -14,12 +14,12 @@ use crate::select::place::place;
 use crate::{JobView, PartitionView};
 
 impl<'a> Pass<'a> {
-    /// What keeps a job back that has nothing to do with room.
+    /// Returns a pending reason unrelated to free resources, if one applies.
     pub(crate) fn waits_for(&self, job: &JobView, partition: &PartitionView) -> Option<Reason> {
         let conf = &partition.conf;
         match job.hold {
             Hold::None => {}
-            // What the hold itself said is worth more than that there is one.
+            // The reason recorded with the hold is the most specific.
             Hold::User | Hold::Admin => return Some(job.reason),
         }
         if job.depends.is_some() {
@@ -45,7 +45,7 @@ impl<'a> Pass<'a> {
         self.limited(job, partition, Amounts::asked(&job.spec))
     }
 
-    /// The limit of an account or a quality of service that keeps a job with these resources back.
+    /// Returns the association or QOS limit that `amounts` would exceed.
     pub(crate) fn limited(
         &self,
         job: &JobView,
@@ -56,8 +56,8 @@ impl<'a> Pass<'a> {
         ledger.refuses(&job.spec, &partition.conf.name, amounts, job.time_limit)
     }
 
-    /// Gives a job without room the earliest interval that has room for it.
-    pub(crate) fn plan_ahead(
+    /// Books the earliest interval in which the job fits and records its pending reason.
+    pub(crate) fn plan_backfill(
         &mut self,
         job: &'a JobView,
         partition: &'a PartitionView,
@@ -72,7 +72,7 @@ impl<'a> Pass<'a> {
         let from = self.planned_from;
         let alone = self.apart.is_empty();
         let within_limit = demand.fenced(&Arc::new(partition.closed.clone()));
-        let wish = Wish {
+        let wish = BackfillRequest {
             job: job.id,
             partition: name,
             demand: &within_limit,
@@ -82,14 +82,14 @@ impl<'a> Pass<'a> {
             alone,
         };
         let gate = self.gate(job, partition);
-        let ahead = self.ahead.as_mut().expect("this is asked with backfill only");
-        let planned = ahead.plan(&wish, &gate, &open);
+        let backfill = self.backfill.as_mut().expect("backfill is enabled");
+        let planned = backfill.plan(&wish, &gate, &open);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], &self.vacant, &allowed).is_some();
-        let ahead = self.ahead.as_mut().expect("it was there just now");
+        let backfill = self.backfill.as_mut().expect("backfill is enabled");
         let waits_for_others = match bounds.is_open() {
-            true => planned || ahead.remembers_possible(name, demand, look),
+            true => planned || backfill.is_feasible_cached(name, demand, look),
             false => look(),
         };
         if !waits_for_others {
@@ -103,7 +103,8 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// A job without room: does it wait for other jobs, or for nodes to return to service?
+    /// Without backfill: blocks the partition and reserves suitable nodes, unless the job needs
+    /// unavailable nodes.
     pub(crate) fn find_blocked(
         &mut self,
         job: &JobView,
@@ -116,7 +117,7 @@ impl<'a> Pass<'a> {
             allowed.iter().filter(|at| self.nodes[**at].usable).copied().collect();
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         if place(&fenced[0], &self.vacant, &usable).is_some() {
-            // Kept from room that is there only by a job that comes first.
+            // If it fits on the free resources, only a higher-priority job blocks it.
             let behind = place(&fenced[0], &self.nodes, &usable).is_some();
             let name = partition.conf.name.as_str();
             self.blocked.entry(name).or_insert(job.id);
@@ -134,7 +135,7 @@ impl<'a> Pass<'a> {
         self.explain_shortfall(job, partition, demand, bounds);
     }
 
-    /// Why a job has no room even among the nodes that are in service.
+    /// Records why a job would not fit even if all usable nodes were idle.
     fn explain_shortfall(
         &mut self,
         job: &JobView,
@@ -149,16 +150,16 @@ impl<'a> Pass<'a> {
         });
         let reserved = allowed.len() < partition.nodes.len() || bounds.has_parts();
         if reserved && place(demand, &self.vacant, &partition.nodes).is_some() {
-            let text = String::from("nodes it needs are reserved");
+            let text = String::from("required nodes are reserved");
             self.explain(job, Reason::RequiredNodeNotAvailable, text);
         } else if required {
             let text = String::from("a required node is out of service");
             self.explain(job, Reason::RequiredNodeNotAvailable, text);
         } else if place(demand, &self.vacant, &partition.nodes).is_some() {
-            let text = String::from("nodes it needs are DOWN, drained or not responding");
+            let text = String::from("required nodes are DOWN, drained or not responding");
             self.explain(job, Reason::Resources, text);
         } else {
-            let text = String::from("no node of its partition can ever satisfy it");
+            let text = String::from("no nodes in the partition can ever satisfy the request");
             self.explain(job, Reason::BadConstraints, text);
         }
     }
@@ -169,7 +170,7 @@ impl<'a> Pass<'a> {
         let rooms: Vec<u32> = units.filter(|units| *units > 0).collect();
         let total: u64 = rooms.iter().map(|units| u64::from(*units)).sum();
         format!(
-            "it needs room for {} tasks on {} or more nodes; {} nodes have room for {total}",
+            "needs resources for {} task(s) on at least {} node(s); {} node(s) can fit {total}",
             demand.units,
             demand.nodes_min,
             rooms.len()

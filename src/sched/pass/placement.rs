@@ -11,10 +11,10 @@ use crate::backfill::timeline::Placed;
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::select::reservations::Gate;
+use crate::select::reservations::ReservationFilter;
 use crate::{JobView, NodeView, PartitionView};
 
-/// Those of some nodes that reservations leave to a job.
+/// Filters `some` to the nodes that reservations allow.
 pub(super) fn within<'n>(
     nodes: &[NodeView],
     bounds: &NodeBounds,
@@ -27,21 +27,21 @@ pub(super) fn within<'n>(
     Cow::Owned(some.iter().filter(allowed).copied().collect())
 }
 
-/// A partition's candidates are looked up again when one in so many of them may be full.
+/// A partition's candidate list is rebuilt when one in this many of its nodes may have filled up.
 const CANDIDATES_REFRESH: usize = 16;
 
-/// Nodes that are worth a look, and for how long that list is good.
+/// Cached nodes with free CPUs; valid until `lasts` more nodes have filled up.
 pub(crate) struct Candidates {
     nodes: Vec<usize>,
     made_at: usize,
     lasts: usize,
 }
 
-/// Whoever runs now is gone by then.
+/// A time at which all running jobs have ended.
 pub(super) const VACANT: Time = Time(i64::MAX);
 
 impl<'a> Pass<'a> {
-    /// What a job needs, wish by wish.
+    /// Returns the job's alternative demands, most preferred first.
     pub(crate) fn demands(&self, job: &JobView, partition: &PartitionView) -> Vec<Demand> {
         let demands = self.snapshot.demands(&job.spec, &partition.conf, Some(job.submit));
         match self.is_closed {
@@ -50,12 +50,12 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Minutes that jobs may run over their limit there.
+    /// Effective `OverTimeLimit` of the partition, in minutes.
     pub(crate) fn over(&self, partition: &PartitionView) -> Limit {
         partition.conf.over_time_limit.unwrap_or(self.snapshot.over_time_limit)
     }
 
-    /// What reservations leave to a job that starts now.
+    /// Returns the nodes that reservations allow a job starting now.
     pub(crate) fn bounds(
         &self,
         job: &'a JobView,
@@ -64,16 +64,19 @@ impl<'a> Pass<'a> {
         self.gate(job, partition).bounds(self.snapshot.now)
     }
 
-    pub(super) fn gate(&self, job: &'a JobView, partition: &PartitionView) -> Gate<'a> {
+    pub(super) fn gate(
+        &self,
+        job: &'a JobView,
+        partition: &PartitionView,
+    ) -> ReservationFilter<'a> {
         let limit = match job.time_limit_fixed {
             true => job.time_limit,
             false => job.time_limit.min(partition.conf.time_max),
         };
-        Gate::new(self.snapshot, &job.spec, limit)
+        ReservationFilter::new(self.snapshot, &job.spec, limit)
     }
 
-    /// The same demands where parts of nodes are closed to jobs of the partition, by reservations or by
-    /// its own limit, now or at another time.
+    /// Restricts `demands` by partial-node reservations and `MaxCPUsPerSocket`, now or at `at`.
     pub(super) fn fenced<'d>(
         &self,
         demands: &'d [Demand],
@@ -94,7 +97,7 @@ impl<'a> Pass<'a> {
         Cow::Owned(demands.iter().map(|demand| demand.fenced(&fences)).collect())
     }
 
-    /// Those of some nodes that no other component of the same job has.
+    /// Removes the nodes used by other components of the current hetjob.
     pub(super) fn beside<'n>(&self, some: Cow<'n, [usize]>) -> Cow<'n, [usize]> {
         if self.apart.is_empty() {
             return some;
@@ -102,7 +105,7 @@ impl<'a> Pass<'a> {
         Cow::Owned(some.iter().filter(|at| !self.apart.contains(at)).copied().collect())
     }
 
-    /// A place for a job that starts now, wish by wish.
+    /// Finds an immediate placement for the first demand that fits.
     pub(crate) fn place_now(
         &mut self,
         partition: &'a PartitionView,
@@ -115,9 +118,11 @@ impl<'a> Pass<'a> {
         let demands = self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
         let allowed = self.beside(within(&self.nodes, bounds, &candidates.nodes));
         let known = bounds.is_open() && self.apart.is_empty();
-        let placed = demands.iter().find_map(|demand| match &mut self.ahead {
-            Some(ahead) if known => ahead.place_known(name, demand, &self.nodes, &allowed, length),
-            Some(ahead) => ahead.place_now(demand, &self.nodes, &allowed, length),
+        let placed = demands.iter().find_map(|demand| match &mut self.backfill {
+            Some(backfill) if known => {
+                backfill.place_known(name, demand, &self.nodes, &allowed, length)
+            }
+            Some(backfill) => backfill.place_now(demand, &self.nodes, &allowed, length),
             None => place(demand, &self.nodes, &allowed),
         });
         self.candidates.insert(name, candidates);
@@ -134,7 +139,7 @@ impl<'a> Pass<'a> {
         Rc::clone(known)
     }
 
-    /// The nodes of a partition where something may still be free.
+    /// Returns the partition's nodes that may have free CPUs.
     fn candidates(&mut self, partition: &'a PartitionView) -> Candidates {
         let known = self.candidates.remove(partition.conf.name.as_str());
         if let Some(known) = known.filter(|known| known.made_at + known.lasts > self.filled) {

@@ -1,12 +1,11 @@
-//! Decisions of one pass over the waiting jobs.
+//! Entry point and result of a scheduling pass.
 //!
-//! Jobs are looked at by partition tier, then priority, then age. A job that waits for something
-//! else than room (a hold, its begin time, a limit, nodes out of service) keeps nobody back.
+//! Jobs are considered by partition tier, then priority, then age. A job pending for a reason other
+//! than busy resources (a hold, its begin time, a limit, unavailable nodes) blocks no other job.
 //!
-//! With backfill, a job that finds no room is given the earliest interval that has room for it,
-//! and whatever comes later may start now if it leaves all such intervals alone: nothing delays
-//! the top job. Without (`sched/builtin`), a job that finds no room blocks its partition, and no
-//! later job may take a node that it could use.
+//! With backfill, a job that does not fit is booked into the earliest interval that fits it. Later
+//! jobs start only if they disturb no booking, so the top job is never delayed. With
+//! `sched/builtin`, such a job blocks its partition and all nodes that it could use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,47 +17,47 @@ use crate::pass::queue::queue;
 use crate::pass::state::Pass;
 use crate::preempt::victims::Preempt;
 
-/// Why a job waits, in Slurm's word and in a sentence.
+/// A job's pending reason, with details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     /// The job.
     pub job: JobId,
     /// Slurm's reason.
     pub reason: Reason,
-    /// A sentence that names what is missing; empty where the reason says all.
+    /// Description of the missing resources; empty if the reason suffices.
     pub text: String,
-    /// Whether the reason differs from what the job was last said to wait for.
+    /// Whether the reason differs from the job's recorded one.
     pub is_news: bool,
 }
 
-/// When and where a waiting job is expected to start if every job runs as long as it may.
+/// Expected start of a pending job, assuming that every job runs to its time limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
-    /// The start.
+pub struct PlannedStart {
+    /// Expected start time.
     pub start: Time,
-    /// The nodes, in their order.
+    /// Expected nodes, in configuration order.
     pub nodes: Vec<NodeName>,
 }
 
-/// What one pass decided.
+/// Result of one scheduling pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Jobs to start, in order.
     pub starts: Vec<Start>,
-    /// Why each of the others waits.
+    /// Reasons of the jobs that stay pending.
     pub waiting: Vec<Explanation>,
-    /// When those are expected to start for whom a start was planned ahead.
-    pub planned: BTreeMap<JobId, Planned>,
-    /// Who makes room for whom; the rest of the queue is looked at again once they were told.
+    /// Expected starts of the jobs with a backfill booking.
+    pub planned: BTreeMap<JobId, PlannedStart>,
+    /// Preemption to commit; the rest of the queue is left to the next pass.
     pub preempt: Option<Preempt>,
-    /// When to plan again at the latest, for jobs that may have to make room then.
+    /// Deadline for the next pass: a job becomes preemptable or a `--switches` wait expires.
     pub again_at: Option<Time>,
-    /// Jobs for which room is being made.
+    /// Jobs waiting for resources that are already being released.
     pub awaited: BTreeSet<JobId>,
 }
 
 impl Plan {
-    /// The plan as a command; `None` when there is nothing to start and nothing new to say.
+    /// Returns the `Schedule` command, or `None` if no job starts and no reason changed.
     pub fn command(&self, at: Time) -> Option<Command> {
         let news = self.waiting.iter().filter(|why| why.is_news);
         let reasons: Vec<_> = news.map(|why| (why.job, why.reason)).take(REASONS_MAX).collect();
@@ -68,25 +67,24 @@ impl Plan {
         Some(Command::Schedule { at, starts: self.starts.clone(), reasons })
     }
 
-    /// That jobs are to make room, as a command.
+    /// Returns the `Preempt` command, if the pass chose victims.
     pub fn preempt_command(&self, at: Time) -> Option<Command> {
         let Preempt { job, attempt, partition, victims } = self.preempt.clone()?;
         Some(Command::Preempt { at, job, attempt, partition, victims })
     }
 }
 
-/// Jobs that one pass starts at most: a command has to fit an entry of the log. The next pass goes
-/// on from there.
+/// Maximum starts per pass, so that the command fits one log entry. The next pass continues.
 pub const STARTS_MAX: usize = 1_000;
-/// Reasons that one command carries at most; the others are news again in the next pass.
+/// Maximum changed reasons per command; the next pass reports the rest.
 pub const REASONS_MAX: usize = 10_000;
 
-/// Plans one pass without limits of accounts.
+/// Runs one pass, ignoring association and QOS limits.
 pub fn plan(snapshot: &Snapshot) -> Plan {
     plan_within(snapshot, None)
 }
 
-/// Plans one pass. `ledger` knows what accounts and qualities of service allow.
+/// Runs one pass, enforcing the association and QOS limits in `ledger`.
 pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan {
     let mut pass = Pass::new(snapshot, ledger);
     for (job, partition) in queue(snapshot) {
@@ -95,13 +93,13 @@ pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan 
             break;
         }
         if job.het.is_some() && !flurm_base::planted::is("model_starts_components_apart") {
-            pass.consider_together(job);
+            pass.consider_hetjob(job);
         } else {
             pass.consider(job, partition);
         }
-        if pass.preempt.is_some() || pass.stands_over {
-            // Nobody may take what the victims leave: the next pass knows who is going. Nor does this one
-            // know how much is left where some stand aside.
+        if pass.preempt.is_some() || pass.starts_on_suspended {
+            // Later jobs must not take the victims' resources, and free capacity is unknown after a
+            // start over suspended jobs. The next pass has accurate state for both.
             pass.is_cut = true;
             break;
         }

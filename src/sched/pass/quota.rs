@@ -1,7 +1,8 @@
-//! `MaxCPUsPerNode`: the most CPUs of a node that the jobs of a partition have together (slurm.conf(5)).
+//! `MaxCPUsPerNode`: limits the CPUs that a partition's jobs use together on a node
+//! (slurm.conf(5)).
 //!
-//! A job that waits for nothing else keeps nobody back but those of its own partition that come after it:
-//! what it cannot have is for others.
+//! A job pending only on this limit blocks later jobs of its own partition. The remaining CPUs stay
+//! available to other partitions.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,14 +14,14 @@ use crate::backfill::timeline::Placed;
 use crate::select::demand::Demand;
 use crate::{PartitionView, Snapshot};
 
-/// CPUs that the jobs of a partition have, by node.
+/// CPUs allocated to a partition's jobs, per node.
 pub(crate) type Taken = BTreeMap<NodeName, u32>;
 
-/// What partitions with such a limit have, in one pass.
+/// Usage of the limited partitions during one pass.
 #[derive(Default)]
 pub(crate) struct Quotas<'a> {
     taken: BTreeMap<&'a str, Arc<Taken>>,
-    /// Partitions in which somebody waits for the limit.
+    /// Partitions in which a job is pending on the limit.
     spent: BTreeSet<&'a str>,
 }
 
@@ -31,7 +32,7 @@ impl<'a> Quotas<'a> {
         Self { taken: taken.collect(), spent: BTreeSet::new() }
     }
 
-    /// The same demands beside what the partition's jobs have.
+    /// Attaches the partition's current usage to `demands`.
     pub(crate) fn beside<'d>(
         &self,
         partition: &PartitionView,
@@ -45,17 +46,17 @@ impl<'a> Quotas<'a> {
         }
     }
 
-    /// Whether the limit is all that a job which found no place may wait for.
+    /// Whether the limit could be the cause of a failed placement.
     pub(crate) fn may_be_why(&self, partition: &PartitionView) -> bool {
         self.taken.get(partition.conf.name.as_str()).is_some_and(|taken| !taken.is_empty())
     }
 
-    /// A job waits for the limit.
+    /// Records that a job is pending on the limit.
     pub(crate) fn spend(&mut self, partition: &'a PartitionView) {
         self.spent.insert(partition.conf.name.as_str());
     }
 
-    /// Whether a job that comes first waits for it.
+    /// Whether an earlier job is pending on the limit.
     pub(crate) fn is_spent(&self, partition: &PartitionView) -> bool {
         self.spent.contains(partition.conf.name.as_str())
     }
@@ -70,7 +71,7 @@ impl<'a> Quotas<'a> {
     }
 }
 
-/// Whether a partition has such a limit.
+/// Whether the partition sets `MaxCPUsPerNode`.
 pub(crate) fn is_limited(partition: &PartitionView) -> bool {
     matches!(partition.conf.cpus_per_node_max, Limit::Max(_))
 }

@@ -6,21 +6,21 @@ use std::rc::Rc;
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{Amounts, Hold, LimitUsage, Reason, Sharing, Start, Tenants};
 
-use crate::backfill::plan::Ahead;
+use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
 use crate::pass::quota::Quotas;
-use crate::preempt::requests::Asking;
+use crate::preempt::requests::PreemptPlanner;
 use crate::preempt::victims::Preempt;
 use crate::{JobView, NodeView, PartitionView, Snapshot};
 
-/// Whether a job shares its nodes with jobs of its own user only: it or its partition says so.
+/// Whether the job or its partition excludes other users from the job's nodes.
 pub(crate) fn keeps_others_off(job: &JobView, partition: &PartitionView) -> bool {
     job.spec.sharing.is_some_and(Sharing::keeps_others_off) || partition.conf.exclusive_user
 }
 
-/// Whether any job keeps other users off its nodes, or would.
+/// Whether any running or pending job excludes other users from its nodes.
 fn is_closed(snapshot: &Snapshot) -> bool {
     let closed = |node: &NodeView| matches!(node.tenants, Tenants::One { closed: true, .. });
     snapshot.nodes.iter().any(closed)
@@ -31,46 +31,46 @@ fn is_closed(snapshot: &Snapshot) -> bool {
             .any(|job| job.spec.sharing.is_some_and(Sharing::keeps_others_off))
 }
 
-/// What a pass knows so far.
+/// Mutable state of one pass.
 pub(crate) struct Pass<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) nodes: Vec<NodeView>,
     pub(crate) licenses: crate::Licenses,
     pub(crate) ledger: Option<LimitUsage<'a>>,
-    /// What partitions may have of each node.
+    /// `MaxCPUsPerNode` accounting.
     pub(super) quotas: Quotas<'a>,
-    /// Users decide about nodes.
+    /// Whether placement depends on the job's user.
     pub(super) is_closed: bool,
-    /// The same nodes with nothing on them.
+    /// Copy of the nodes without allocations.
     pub(super) vacant: Vec<NodeView>,
-    /// How many tasks of each job start; a job is one.
+    /// Array tasks started per job; a plain job counts as one.
     pub(crate) started: BTreeMap<JobId, u32>,
-    /// Partitions in which somebody waits for room, and who was first.
+    /// The first job pending for resources in each partition.
     pub(crate) blocked: BTreeMap<&'a str, JobId>,
     pub(super) reserved: BTreeSet<usize>,
     pub(crate) candidates: BTreeMap<&'a str, Candidates>,
     /// How many times a node became full in this pass.
     pub(crate) filled: usize,
     pub(crate) starts: Vec<Start>,
-    /// The rest of the queue was not looked at.
+    /// The pass ended before the end of the queue.
     pub(crate) is_cut: bool,
     pub(crate) reasons: BTreeMap<JobId, (Reason, String)>,
     pub(super) usable: BTreeMap<&'a str, Rc<Vec<usize>>>,
-    /// What is planned ahead; `None` without backfill.
-    pub(crate) ahead: Option<Ahead<'a>>,
-    /// Starts are planned for then or later.
+    /// Backfill state; `None` with `sched/builtin`.
+    pub(crate) backfill: Option<Backfill<'a>>,
+    /// Lower bound for backfill bookings.
     pub(crate) planned_from: Time,
-    /// Heterogeneous jobs that were looked at, by their leaders.
+    /// Leaders of the hetjobs already considered.
     pub(crate) together: BTreeSet<JobId>,
-    /// Nodes of the other components of the one that is looked at: each has its own.
+    /// Nodes of the current hetjob's other components; components do not share nodes.
     pub(crate) apart: BTreeSet<usize>,
-    /// Who may have to make room.
-    pub(super) asking: Asking<'a>,
+    /// Victim selection state.
+    pub(super) preemption: PreemptPlanner<'a>,
     pub(super) preempt: Option<Preempt>,
-    /// Jobs for which room is being made.
+    /// Jobs waiting for resources that are already being released.
     pub(super) awaited: BTreeSet<JobId>,
-    /// A job starts where others stand aside.
-    pub(super) stands_over: bool,
+    /// A job starts on the cores of suspended jobs.
+    pub(super) starts_on_suspended: bool,
 }
 
 impl<'a> Pass<'a> {
@@ -81,7 +81,7 @@ impl<'a> Pass<'a> {
             snapshot,
             nodes: snapshot.nodes.clone(),
             licenses: snapshot.licenses.clone(),
-            asking: Asking::new(snapshot, &ledger),
+            preemption: PreemptPlanner::new(snapshot, &ledger),
             ledger,
             quotas: Quotas::new(snapshot),
             is_closed: is_closed(snapshot),
@@ -95,10 +95,10 @@ impl<'a> Pass<'a> {
             is_cut: false,
             reasons: BTreeMap::new(),
             usable: BTreeMap::new(),
-            ahead: (snapshot.planned_max > 0).then(|| Ahead::new(snapshot)),
+            backfill: (snapshot.planned_max > 0).then(|| Backfill::new(snapshot)),
             preempt: None,
             awaited: BTreeSet::new(),
-            stands_over: false,
+            starts_on_suspended: false,
             planned_from: snapshot.now,
             together: BTreeSet::new(),
             apart: BTreeSet::new(),
@@ -118,10 +118,10 @@ impl<'a> Pass<'a> {
         }
         self.quotas.start(partition, &placed);
         let user = (job.spec.tenant(), keeps_others_off(job, partition));
-        if let Some(ahead) = &mut self.ahead {
-            ahead.start(job.id, &placed, length, user);
+        if let Some(backfill) = &mut self.backfill {
+            backfill.start(job.id, &placed, length, user);
         }
-        self.asking.start(&placed);
+        self.preemption.start(&placed);
         for (at, part) in &placed {
             let node = &mut self.nodes[*at];
             node.start(&job.spec, part);
@@ -129,12 +129,12 @@ impl<'a> Pass<'a> {
             self.filled += usize::from(node.is_full(1));
             let planted = flurm_base::planted::is("model_grants_more_than_a_node_has");
             let over = node.cpus_used > node.cpus + node.cpus_kept && !part.shared;
-            assert!(!over || planted, "a node was given out twice");
+            assert!(!over || planted, "a node's CPUs are overallocated");
         }
         let started = self.started.entry(job.id).or_default();
         *started += 1;
         if *started >= job.tasks {
-            // It waited in another partition or reservation, and does no longer.
+            // The job may have blocked another partition or reservation earlier in this pass.
             self.blocked.retain(|_, first| *first != job.id);
         }
         self.reasons.remove(&job.id);
@@ -147,7 +147,7 @@ impl<'a> Pass<'a> {
         });
     }
 
-    /// The first reason counts: a job in several partitions is explained by the best of them.
+    /// Records a pending reason. The first one wins, so a job's best partition determines it.
     pub(crate) fn explain(&mut self, job: &JobView, reason: Reason, text: String) {
         self.reasons.entry(job.id).or_insert((reason, text));
     }
@@ -160,12 +160,15 @@ impl<'a> Pass<'a> {
             let (reason, text) = match self.reasons.remove(&job.id) {
                 Some(why) => why,
                 None if self.is_cut => continue,
-                None => (Reason::PartitionConfig, String::from("it has no partition left")),
+                None => {
+                    (Reason::PartitionConfig, String::from("none of the job's partitions exists"))
+                }
             };
             let is_news = reason != job.reason && job.hold == Hold::None;
             waiting.push(Explanation { job: job.id, reason, text, is_news });
         }
-        let planned = self.ahead.map(|ahead| ahead.planned(&self.nodes)).unwrap_or_default();
+        let planned =
+            self.backfill.map(|backfill| backfill.planned(&self.nodes)).unwrap_or_default();
         let room = self.snapshot.room.again_at.filter(|_| !waiting.is_empty());
         let again_at = room.into_iter().chain(self.snapshot.switch_waits()).min();
         let (starts, preempt, awaited) = (self.starts, self.preempt, self.awaited);

@@ -1,4 +1,4 @@
-//! What the planner decides, in sentences.
+//! Examples of scheduling decisions.
 
 use flurm_base::Span;
 use flurm_model::{
@@ -108,7 +108,7 @@ fn a_job_that_only_lacks_nodes_in_service_blocks_nobody() {
     add_job(&mut s, 1, |_, _| {});
     assert_eq!(line(&s), "1=Resources, 2=ReqNodeNotAvail, 3=n1:1");
     let waiting = plan(&s).waiting;
-    assert_eq!(waiting[0].text, "nodes it needs are DOWN, drained or not responding");
+    assert_eq!(waiting[0].text, "required nodes are DOWN, drained or not responding");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn tasks_per_node_and_cpus_per_task_shape_the_placement() {
     assert_eq!(line(&s), "1=n1:6 n2:6");
     let tasks: Vec<u32> = plan(&s).starts[0].placements.iter().map(|part| part.tasks).collect();
     assert_eq!(tasks, [2, 2]);
-    // Every node has room for as many, also for the last one, as in Slurm.
+    // As in Slurm, every node gets CPUs for `--ntasks-per-node` tasks, including the last.
     let mut s = cluster(&[8, 8, 8]);
     s.nodes[0].cpus_used = 5;
     add_job(&mut s, 5, |_, spec| spec.size.tasks_per_node = Some(4));
@@ -334,7 +334,7 @@ fn contiguous_nodes_are_neighbours() {
 }
 
 #[test]
-fn a_reason_is_sent_only_when_it_is_news() {
+fn only_changed_reasons_are_proposed() {
     let mut s = cluster(&[1]);
     add_job(&mut s, 1, |_, _| {});
     add_job(&mut s, 1, |job, _| job.reason = Reason::Resources);
@@ -350,7 +350,7 @@ fn a_reason_is_sent_only_when_it_is_news() {
 }
 
 #[test]
-fn what_can_never_be_is_refused_with_the_closest_fit() {
+fn infeasible_job_is_refused_with_the_closest_fit() {
     let s = cluster(&[2, 4]);
     let main = [PartitionName::from("main")];
     let wants = |tasks, nodes| {
@@ -361,8 +361,7 @@ fn what_can_never_be_is_refused_with_the_closest_fit() {
     assert_eq!(feasible(&s, &wants(6, None), &main), Ok(()));
     let refusal = feasible(&s, &wants(7, None), &main).expect_err("7 CPUs of 6");
     assert_eq!(refusal.errno, Errno::RequestedNodeConfigUnavailable);
-    let text =
-        "it needs 7 tasks on 1 or more nodes; in partition main 2 nodes fit, with room for 6";
+    let text = "needs 7 task(s) on at least 1 node(s); in partition main, 2 node(s) can fit 6";
     assert_eq!(refusal.text, text);
     assert!(feasible(&s, &wants(5, Some(1)), &main).is_err());
     let odd = JobSpec { features: Some(String::from("a|")), ..wants(1, None) };
@@ -456,7 +455,7 @@ fn jobs_of_a_partition_have_so_many_cpus_of_a_node_together() {
     let few = |job: &mut JobView, _: &mut JobSpec| job.partitions = vec!["few".into()];
     add_job(&mut s, 3, few);
     add_job(&mut s, 3, few);
-    // Who comes after the one that waits waits too, and others do not.
+    // Later jobs of the same partition are blocked; those of other partitions are not.
     add_job(&mut s, 1, few);
     add_job(&mut s, 5, |_, _| {});
     assert_eq!(line(&s), "1=n1:3, 2=Resources, 3=Priority, 4=n1:5");

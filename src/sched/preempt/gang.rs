@@ -1,9 +1,9 @@
-//! Whose turn it is on CPUs that several jobs have: gang scheduling (slurm.conf(5), `PreemptMode=GANG`), and
-//! the return of jobs that made room by standing aside.
+//! Gang scheduling (slurm.conf(5), `PreemptMode=GANG`) and resumption of jobs suspended by
+//! preemption.
 //!
-//! Jobs of higher partitions come first. Among equals, whoever has stood aside longest is next, once all that
-//! run on its cores have had their turn. Cores that are free meanwhile serve whoever fits there, but not
-//! before somebody who has waited for a whole turn.
+//! Higher partition tiers go first. Within a tier, the job suspended longest resumes once all jobs
+//! on its cores have used their time slice. Meanwhile idle cores go to any job that fits, unless a
+//! job ahead of it has waited a full slice for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +12,19 @@ use flurm_model::{Cluster, Command, Job, JobBase, Launch, NodeName, StopCause};
 
 use crate::preempt::suspended::tier;
 
-/// Who stops, and who goes on.
+/// Jobs to suspend and resume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimeSlices {
-    /// They have had their turn.
+    /// Jobs to suspend.
     pub stop: BTreeMap<JobId, AttemptId>,
-    /// Their cores are free.
+    /// Jobs to resume; their cores are free.
     pub go: BTreeMap<JobId, AttemptId>,
-    /// When the next turn is over.
+    /// End of the next time slice.
     pub again_at: Option<Time>,
 }
 
 impl TimeSlices {
-    /// The same as a command; `None` where everybody stays as he is.
+    /// Returns the command, or `None` if nothing changes.
     pub fn command(&self, at: Time) -> Option<Command> {
         if self.stop.is_empty() && self.go.is_empty() {
             return None;
@@ -54,18 +54,18 @@ impl<'c> Cores<'c> {
     }
 }
 
-/// When somebody who runs on another's cores stops.
+/// When a job running on a suspended job's cores will release them.
 enum Stops {
-    /// It was told to, or ends.
+    /// It is already being suspended or is ending.
     Soon,
-    /// When its turn is over.
+    /// At the end of its time slice.
     At(Time),
-    /// Not for this one.
+    /// It does not yield to this job.
     Never,
 }
 
-/// Whose turn it is. `awaited` are jobs for which room is being made: whoever stands aside for one of them
-/// stays where he is.
+/// Decides which jobs to suspend and resume. Jobs suspended for a preemptor in `awaited` stay
+/// suspended.
 pub fn turns(cluster: &Cluster, now: Time, awaited: &BTreeSet<JobId>) -> TimeSlices {
     let mut turns = TimeSlices::default();
     stop_surplus(cluster, &mut turns);
@@ -113,7 +113,7 @@ pub fn turns(cluster: &Cluster, now: Time, awaited: &BTreeSet<JobId>) -> TimeSli
     turns
 }
 
-/// When a job stops that runs on the cores of one that stands aside.
+/// Determines when `running` yields its cores to the suspended job `waiting`.
 fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
     if running.base != JobBase::Running {
         return Stops::Soon;
@@ -124,15 +124,15 @@ fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
     }
     let began = running.suspend.or(running.start).unwrap_or(Time(0));
     match (own < other, running.launch) {
-        // What is still to be launched could not be stopped yet.
+        // A job cannot be suspended before its launch.
         (_, Launch::Needed { since }) => Stops::At(since + cluster.settings().preemption.slice),
         (true, _) => Stops::At(began),
         (false, _) => Stops::At(began + cluster.settings().preemption.slice),
     }
 }
 
-/// Jobs that run at once on the same cores, since the rules were others when they started: only the first
-/// of them keeps on.
+/// Suspends all but the first of the jobs that run on the same cores because they started under
+/// another configuration.
 fn stop_surplus(cluster: &Cluster, turns: &mut TimeSlices) {
     if !cluster.settings().preemption.gang || flurm_base::planted::is("model_runs_all_at_once") {
         return;

@@ -1,8 +1,8 @@
-//! Asks jobs that run to make room for one that waits.
+//! Decides whether to preempt running jobs for a pending one.
 //!
-//! What is being given up already is counted first, and promised to one job only. Where it does not
-//! suffice, victims are chosen, and the pass is rehearsed without them: they are told to go only if
-//! the job starts then. Where jobs stand aside already, the rehearsal says where it starts.
+//! Resources already being released are counted first and promised to one job only. If they do not
+//! suffice, victims are chosen and a dry run of the pass without them must confirm that the job
+//! starts. If the victims are already suspended, the dry run supplies the placement.
 
 use std::collections::BTreeSet;
 
@@ -11,30 +11,30 @@ use flurm_model::{Limit, LimitUsage, PartitionName, Rank, Start};
 
 use crate::backfill::timeline::Placed;
 use crate::pass::queue::queue;
-use crate::preempt::victims::{Later, Preempt, Room, Victim};
+use crate::preempt::victims::{Preempt, PreemptCandidates, ProjectedNodes, Victim};
 use crate::select::demand::Demand;
 use crate::{JobView, NodeView, PartitionView, Snapshot};
 
-/// So often is a pass rehearsed at most; whoever asks after that asks again in the next one.
-const REHEARSALS_MAX: u32 = 20;
+/// Maximum dry runs per pass; further requests are left to the next pass.
+const DRY_RUNS_MAX: u32 = 20;
 
-/// A job that finds no room in a partition.
-pub(crate) struct Wanting<'p> {
+/// A job that does not fit in a partition.
+pub(crate) struct PreemptRequest<'p> {
     pub(crate) job: &'p JobView,
     pub(crate) partition: &'p PartitionView,
     pub(crate) demands: &'p [Demand],
-    /// Nodes that it may have, lightest first.
+    /// Allowed nodes, by ascending weight.
     pub(crate) allowed: &'p [usize],
-    /// Those of them where nothing is planned for later.
+    /// Allowed nodes without a backfill booking.
     pub(crate) unbooked: &'p [usize],
-    /// Reservations keep it off some nodes.
+    /// Reservations exclude some nodes.
     pub(crate) bounded: bool,
     /// Tasks of it that start in this pass.
     pub(crate) started: u32,
 }
 
-impl Wanting<'_> {
-    /// Where the job stands among those that may make room.
+impl PreemptRequest<'_> {
+    /// The job's preemption rank.
     fn rank(&self, snapshot: &Snapshot) -> Rank {
         let (job, conf) = (self.job, &self.partition.conf);
         let own = job.spec.requests.reservation.as_ref();
@@ -45,110 +45,116 @@ impl Wanting<'_> {
     }
 }
 
-/// What a job is told that asks for room.
-pub(crate) enum Answer {
-    /// What is being given up already suffices for it.
+/// Result of a preemption request.
+pub(crate) enum PreemptOutcome {
+    /// Resources already being released suffice.
     Promised,
-    /// These jobs make room.
-    Told(Preempt),
-    /// It starts where others stand aside.
+    /// These jobs must be preempted.
+    Preempt(Preempt),
+    /// The job starts on the cores of suspended jobs.
     Starts(Start),
-    /// Nobody makes room.
+    /// Preemption does not help.
     Nobody,
 }
 
-/// What no victims help: a partition, a rank, a demand and a time limit.
-type Vain = (PartitionName, Rank, Demand, Limit);
+/// Cache key of a request that no set of victims satisfies.
+type FailedRequest = (PartitionName, Rank, Demand, Limit);
 
-/// Who may have to make room, and what was learnt of it in a pass.
-pub(crate) struct Asking<'a> {
+/// Preemption state of one pass.
+pub(crate) struct PreemptPlanner<'a> {
     snapshot: &'a Snapshot,
-    /// As it was when the pass began.
+    /// Limit usage at the start of the pass.
     ledger: Option<LimitUsage<'a>>,
-    later: Option<Later>,
-    rehearsals: u32,
-    vain: BTreeSet<Vain>,
+    later: Option<ProjectedNodes>,
+    dry_runs: u32,
+    vain: BTreeSet<FailedRequest>,
 }
 
-impl<'a> Asking<'a> {
+impl<'a> PreemptPlanner<'a> {
     pub(crate) fn new(snapshot: &'a Snapshot, ledger: &Option<LimitUsage<'a>>) -> Self {
         let ledger = ledger.as_ref().filter(|_| !snapshot.room.ranks.is_off()).cloned();
-        Self { snapshot, ledger, later: None, rehearsals: 0, vain: BTreeSet::new() }
+        Self { snapshot, ledger, later: None, dry_runs: 0, vain: BTreeSet::new() }
     }
 
-    /// Whether nobody has anything to give up.
+    /// Whether preemption is off or no resources can be released.
     pub(crate) fn is_idle(&self) -> bool {
         let room = &self.snapshot.room;
         room.ranks.is_off() || room.victims.is_empty() && room.going.is_empty()
     }
 
-    /// A job starts.
+    /// Records a start.
     pub(crate) fn start(&mut self, placed: &Placed) {
         if let Some(later) = &mut self.later {
             later.promise(placed);
         }
     }
 
-    /// Room for a job, or for the tasks of an array that are next. `nodes` are as they are after all
-    /// starts before.
-    pub(crate) fn ask(&mut self, wanting: &Wanting<'_>, nodes: &[NodeView]) -> Answer {
+    /// Seeks resources for a job or its next array tasks. `nodes` reflects all earlier starts.
+    pub(crate) fn ask(
+        &mut self,
+        request: &PreemptRequest<'_>,
+        nodes: &[NodeView],
+    ) -> PreemptOutcome {
         let room = &self.snapshot.room;
-        self.later.get_or_insert_with(|| Later::new(nodes, room));
-        let aside = self.aside_for(wanting);
-        for nth in wanting.started..wanting.job.tasks_startable {
-            let later = self.later.as_mut().expect("it was made just now");
-            let placed = later.place_without(wanting.demands, wanting.allowed, &aside);
+        self.later.get_or_insert_with(|| ProjectedNodes::new(nodes, room));
+        let aside = self.suspended_for(request);
+        for nth in request.started..request.job.tasks_startable {
+            let later = self.later.as_mut().expect("initialized above");
+            let placed = later.place_without(request.demands, request.allowed, &aside);
             if placed.is_some()
                 && !aside.is_empty()
-                && let Some(start) = self.rehearse(wanting, &aside, nth, false)
+                && let Some(start) = self.dry_run(request, &aside, nth, false)
             {
                 flurm_base::sometimes!("a job starts where another stands aside");
-                return Answer::Starts(start);
+                return PreemptOutcome::Starts(start);
             }
             let Some(placed) = placed else {
-                let told = self.tell(wanting, nth);
-                let promised =
-                    if nth > wanting.started { Answer::Promised } else { Answer::Nobody };
-                return told.map_or(promised, Answer::Told);
+                let summary = self.choose_victims(request, nth);
+                let promised = if nth > request.started {
+                    PreemptOutcome::Promised
+                } else {
+                    PreemptOutcome::Nobody
+                };
+                return summary.map_or(promised, PreemptOutcome::Preempt);
             };
-            let later = self.later.as_mut().expect("it was made just now");
+            let later = self.later.as_mut().expect("initialized above");
             later.promise(&placed);
         }
-        Answer::Promised
+        PreemptOutcome::Promised
     }
 
-    /// Jobs that stand aside, and would for this one.
-    fn aside_for(&self, wanting: &Wanting<'_>) -> Vec<&'a Victim> {
-        let (room, rank) = (&self.snapshot.room, wanting.rank(self.snapshot));
+    /// Suspended jobs that this job may preempt.
+    fn suspended_for(&self, request: &PreemptRequest<'_>) -> Vec<&'a Victim> {
+        let (room, rank) = (&self.snapshot.room, request.rank(self.snapshot));
         let yields = |one: &&Victim| one.is_aside && room.ranks.yields(&one.rank, &rank);
         room.victims.iter().filter(yields).collect()
     }
 
-    /// Victims that let one more task start beside `before`.
-    fn tell(&mut self, wanting: &Wanting<'_>, before: u32) -> Option<Preempt> {
-        let Wanting { job, partition, demands, .. } = *wanting;
+    /// Chooses victims so that one more task starts after the first `before`.
+    fn choose_victims(&mut self, request: &PreemptRequest<'_>, before: u32) -> Option<Preempt> {
+        let PreemptRequest { job, partition, demands, .. } = *request;
         let later = self.later.as_mut()?;
-        let rank = wanting.rank(self.snapshot);
+        let rank = request.rank(self.snapshot);
         let last = demands.last()?.clone();
         let vain = (partition.conf.name.clone(), rank.clone(), last, job.time_limit);
-        if !wanting.bounded && self.vain.contains(&vain) {
+        if !request.bounded && self.vain.contains(&vain) {
             return None;
         }
         let room = &self.snapshot.room;
-        // Where something is planned for later there may be room, and yet no time.
-        let some = later.victims(demands, wanting.unbooked, room, &rank);
-        let all = match wanting.unbooked.len() < wanting.allowed.len() {
-            true => later.victims(demands, wanting.allowed, room, &rank),
+        // Prefer unbooked nodes: a booked one may not stay free long enough.
+        let some = later.victims(demands, request.unbooked, room, &rank);
+        let all = match request.unbooked.len() < request.allowed.len() {
+            true => later.victims(demands, request.allowed, room, &rank),
             false => None,
         };
         for victims in [some, all].into_iter().flatten() {
-            if self.rehearsals >= REHEARSALS_MAX {
+            if self.dry_runs >= DRY_RUNS_MAX {
                 return None;
             }
-            self.rehearsals += 1;
+            self.dry_runs += 1;
             let gone: Vec<&Victim> =
-                victims.iter().copied().chain(self.aside_for(wanting)).collect();
-            if self.rehearse(wanting, &gone, before, true).is_some() {
+                victims.iter().copied().chain(self.suspended_for(request)).collect();
+            if self.dry_run(request, &gone, before, true).is_some() {
                 flurm_base::sometimes!("the planner asked jobs to make room");
                 let victims = victims.into_iter().map(|one| (one.job, one.attempt)).collect();
                 let partition = partition.conf.name.clone();
@@ -156,17 +162,18 @@ impl<'a> Asking<'a> {
             }
         }
         flurm_base::sometimes!("no victims would help a job");
-        if !wanting.bounded {
+        if !request.bounded {
             self.vain.insert(vain);
         }
         None
     }
 
-    /// How the job, or one more task of it, starts when the victims are gone, and all that goes anyway
-    /// where `later`: with everything that comes before it in the queue, and its limits.
-    fn rehearse(
+    /// Runs a pass over the job and its predecessors, with limits, as if `victims` were gone. With
+    /// `later`, pending releases count as free too. Returns the start that follows the first
+    /// `before`.
+    fn dry_run(
         &self,
-        wanting: &Wanting<'_>,
+        request: &PreemptRequest<'_>,
         victims: &[&Victim],
         before: u32,
         later: bool,
@@ -178,7 +185,7 @@ impl<'a> Asking<'a> {
             part.give_back(&mut nodes);
             part.forget(&mut leaves);
         }
-        let (id, name) = (wanting.job.id, &wanting.partition.conf.name);
+        let (id, name) = (request.job.id, &request.partition.conf.name);
         let is_it = |(job, partition): &(&JobView, &PartitionView)| {
             job.id == id && partition.conf.name == *name
         };
@@ -197,7 +204,10 @@ impl<'a> Asking<'a> {
             licenses: snapshot.licenses.clone(),
             reservations: snapshot.reservations.clone(),
             parts: snapshot.parts.clone(),
-            room: Room { ranks: snapshot.room.ranks.clone(), ..Room::default() },
+            room: PreemptCandidates {
+                ranks: snapshot.room.ranks.clone(),
+                ..PreemptCandidates::default()
+            },
             near: snapshot.near,
         };
         let plan = crate::plan_within(&rehearsal, self.ledger.clone());

@@ -1,7 +1,7 @@
-//! CPUs to which jobs that stand aside have a claim, while others may have them.
+//! Accounting for the cores of jobs suspended by preemption or gang scheduling.
 //!
-//! A node counts a core once, however many jobs claim it. So a job that leaves gives back only what is not
-//! claimed by one that stands aside there, and that one gives back all it has when it leaves in turn.
+//! A node counts a core once, however many jobs claim it. An ending job therefore frees only cores
+//! that no suspended job claims; the rest are freed when the suspended job ends.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use flurm_base::{BitSet, JobId};
 use flurm_model::{Cluster, CoreMap, Job, NodeAllocation, NodeName};
 
-/// Who stands aside, node by node, those of higher tiers first.
+/// Suspended jobs and their cores per node, highest tier first.
 pub(crate) struct Claims<'c> {
     cluster: &'c Cluster,
     by_node: BTreeMap<&'c NodeName, Vec<(JobId, &'c BitSet)>>,
@@ -20,7 +20,7 @@ impl<'c> Claims<'c> {
         Self::among(cluster, cluster.holding())
     }
 
-    /// The same where only these jobs matter.
+    /// Collects the claims of `jobs` only.
     pub(crate) fn among(cluster: &'c Cluster, jobs: impl Iterator<Item = &'c Job>) -> Self {
         let mut standing: Vec<&Job> = jobs.filter(|job| job.stands_aside()).collect();
         standing.sort_by_key(|job| (Reverse(tier(cluster, job)), job.id));
@@ -34,7 +34,7 @@ impl<'c> Claims<'c> {
         Self { cluster, by_node }
     }
 
-    /// CPUs that nobody else has or claims once the job has left.
+    /// CPUs that become free and unclaimed when the job ends.
     pub(crate) fn left_by(&self, job: &Job, share: &NodeAllocation) -> u32 {
         let Some(claims) = self.by_node.get(&share.node).filter(|_| !share.is_shared()) else {
             return share.cpus;
@@ -45,7 +45,7 @@ impl<'c> Claims<'c> {
         self.cpus_of(share, &cores)
     }
 
-    /// CPUs of a job that stands aside which nobody has meanwhile, nor claims before it.
+    /// CPUs of a suspended job that are neither in use nor subject to an earlier claim.
     pub(crate) fn unused_by(&self, job: &Job, share: &NodeAllocation) -> u32 {
         if share.is_shared() {
             return share.cpus;
@@ -71,7 +71,7 @@ impl<'c> Claims<'c> {
     }
 }
 
-/// `PriorityTier` of the partition where a job has its nodes.
+/// `PriorityTier` of the partition in which the job runs.
 pub(crate) fn tier(cluster: &Cluster, job: &Job) -> u16 {
     cluster.partition(&job.partition).map_or(0, |partition| partition.conf.priority_tier)
 }

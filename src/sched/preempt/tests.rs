@@ -1,4 +1,4 @@
-//! Preemption: who is asked to make room, in sentences and against a look at every set of victims.
+//! Preemption examples, and a property test that victim sets are sufficient and minimal.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use flurm_model::{Limit, Rank, Ranks};
 use proptest::prelude::*;
 
 use crate::plan;
-use crate::preempt::victims::{Later, Part, Victim};
+use crate::preempt::victims::{ProjectedNodes, Victim, VictimAllocation};
 use crate::test_support::{NOW, add_job, add_partition, cluster};
 use crate::{ExpectedRelease, Snapshot};
 
-/// `main` makes room for `urgent`.
+/// A cluster in which partition `urgent` preempts `main`.
 fn cluster_with_ranks(cpus: &[u32]) -> Snapshot {
     let mut s = cluster(cpus);
     s.planned_max = 100;
@@ -29,7 +29,7 @@ fn runs(s: &mut Snapshot, parts: &[(usize, u32)], tier: u16, minutes: u64) -> u3
         view.memory_used_mb += u64::from(*cpus);
         view.jobs += 1;
         let (node, cpus, memory_mb) = (*node, *cpus, u64::from(*cpus));
-        Part {
+        VictimAllocation {
             job: JobId(number),
             node,
             cpus,
@@ -56,7 +56,7 @@ fn runs(s: &mut Snapshot, parts: &[(usize, u32)], tier: u16, minutes: u64) -> u3
     number
 }
 
-/// The same for a job on one node that is over in so many minutes.
+/// Adds a running single-node job that ends in `minutes`.
 fn runs_for(s: &mut Snapshot, node: usize, tier: u16, minutes: u64) -> u32 {
     let number = runs(s, &[(node, 4)], tier, 5);
     let at = NOW + Span::secs(minutes * 60);
@@ -81,8 +81,8 @@ fn asks(s: &mut Snapshot, tasks: u32) {
     add_job(s, tasks, |job, _| job.partitions = vec!["urgent".into()]);
 }
 
-/// `1: 100 101`: who makes room for whom.
-fn told(s: &Snapshot) -> String {
+/// Formats preemptor and victims as `1: 100 101`.
+fn summary(s: &Snapshot) -> String {
     let Some(preempt) = plan(s).preempt else { return String::from("nobody") };
     let mut victims: Vec<u32> = preempt.victims.iter().map(|(job, _)| job.0).collect();
     victims.sort_unstable();
@@ -91,16 +91,16 @@ fn told(s: &Snapshot) -> String {
 }
 
 #[test]
-fn nobody_makes_room_where_there_is_room_or_for_an_equal() {
+fn no_preemption_with_free_resources_or_equal_rank() {
     let mut s = cluster_with_ranks(&[4]);
     runs(&mut s, &[(0, 2)], 1, 5);
     asks(&mut s, 2);
-    assert_eq!(told(&s), "nobody");
+    assert_eq!(summary(&s), "nobody");
     assert_eq!(plan(&s).starts.len(), 1);
     let mut s = cluster_with_ranks(&[4]);
     runs(&mut s, &[(0, 2)], 9, 5);
     asks(&mut s, 4);
-    assert_eq!(told(&s), "nobody");
+    assert_eq!(summary(&s), "nobody");
 }
 
 #[test]
@@ -110,44 +110,44 @@ fn one_that_suffices_goes_alone_the_lowest_and_youngest_first() {
     runs(&mut s, &[(0, 2)], 1, 1);
     let big = runs(&mut s, &[(1, 4)], 2, 3);
     asks(&mut s, 4);
-    assert_eq!(told(&s), format!("1: {big}"));
+    assert_eq!(summary(&s), format!("1: {big}"));
     let mut s = cluster_with_ranks(&[4, 4]);
     runs(&mut s, &[(0, 4)], 1, 5);
     let young = runs(&mut s, &[(1, 4)], 1, 1);
     asks(&mut s, 3);
-    assert_eq!(told(&s), format!("1: {young}"));
+    assert_eq!(summary(&s), format!("1: {young}"));
 }
 
 #[test]
-fn nobody_goes_where_it_would_not_help() {
+fn no_preemption_unless_the_job_can_start() {
     let mut s = cluster_with_ranks(&[4]);
     runs(&mut s, &[(0, 2)], 1, 5);
     runs(&mut s, &[(0, 2)], 9, 5);
     asks(&mut s, 4);
-    assert_eq!(told(&s), "nobody");
-    // Its partition has all CPUs of the node that it may have.
+    assert_eq!(summary(&s), "nobody");
+    // The partition has reached `MaxCPUsPerNode`.
     let mut s = cluster_with_ranks(&[8]);
     runs(&mut s, &[(0, 5)], 1, 5);
     let urgent = Arc::make_mut(&mut s.partitions[1].conf);
     urgent.cpus_per_node_max = Limit::Max(4);
     runs(&mut s, &[(0, 2)], 9, 5);
     asks(&mut s, 4);
-    assert_eq!(told(&s), "1: 100");
+    assert_eq!(summary(&s), "1: 100");
     s.partitions[1].taken = [("n1".into(), 2)].into();
-    assert_eq!(told(&s), "nobody");
+    assert_eq!(summary(&s), "nobody");
 }
 
 #[test]
-fn what_is_given_up_already_is_promised_to_one_job_only() {
+fn pending_release_is_promised_to_one_job_only() {
     let mut s = cluster_with_ranks(&[4, 4]);
     runs(&mut s, &[(0, 4)], 9, 5);
     let going = s.room.victims.remove(0);
     s.room.going.extend(going.parts);
     let victim = runs(&mut s, &[(1, 4)], 1, 5);
     asks(&mut s, 4);
-    assert_eq!(told(&s), "nobody");
+    assert_eq!(summary(&s), "nobody");
     asks(&mut s, 4);
-    assert_eq!(told(&s), format!("2: {victim}"));
+    assert_eq!(summary(&s), format!("2: {victim}"));
 }
 
 #[test]
@@ -156,12 +156,12 @@ fn nobody_takes_what_victims_leave_in_the_same_pass() {
     let victim = runs(&mut s, &[(0, 2)], 1, 5);
     asks(&mut s, 4);
     add_job(&mut s, 2, |_, _| {});
-    assert_eq!(told(&s), format!("1: {victim}"));
+    assert_eq!(summary(&s), format!("1: {victim}"));
     assert!(plan(&s).starts.is_empty());
 }
 
 #[test]
-fn nobody_goes_for_a_job_that_would_be_in_the_way_of_an_earlier_one() {
+fn no_preemption_that_delays_an_earlier_job() {
     let asks_for = |minutes: u32| {
         let mut s = cluster_with_ranks(&[4, 4]);
         runs_for(&mut s, 0, 9, 60);
@@ -171,7 +171,7 @@ fn nobody_goes_for_a_job_that_would_be_in_the_way_of_an_earlier_one() {
             job.partitions = vec!["urgent".into()];
             job.time_limit = Limit::Max(minutes);
         });
-        told(&s)
+        summary(&s)
     };
     assert_eq!(asks_for(50), "2: 101");
     assert_eq!(asks_for(70), "nobody", "the first job has both nodes in an hour");
@@ -191,14 +191,14 @@ fn each_task_of_an_array_asks_for_itself() {
         job.partitions = vec!["urgent".into()];
         (job.tasks, job.tasks_startable) = (5, 2);
     });
-    assert_eq!(told(&s), format!("1: {victim}"));
+    assert_eq!(summary(&s), format!("1: {victim}"));
 }
 
 fn of_qos(s: &mut Snapshot, qos: &str) {
     add_job(s, 4, |_, spec| spec.qos = Some(qos.into()));
 }
 
-/// `first` before `second`, `third` before both by way of it; `one` and `other` name each other.
+/// `third` preempts `second`, which preempts `first`; `one` and `other` list each other.
 fn lists() -> Ranks {
     let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let lists = [
@@ -211,7 +211,7 @@ fn lists() -> Ranks {
 }
 
 #[test]
-fn a_job_is_served_before_those_that_would_make_room_for_it() {
+fn preemptor_is_queued_before_its_preemptees() {
     let mut s = cluster(&[4]);
     s.room.ranks = lists();
     for qos in ["one", "first", "other", "third", "second"] {
@@ -222,7 +222,7 @@ fn a_job_is_served_before_those_that_would_make_room_for_it() {
 }
 
 #[test]
-fn qualities_of_service_make_room_as_their_lists_say() {
+fn qos_preemption_follows_preempt_lists() {
     let yields = |victim: &str, other: &str| {
         let rank = |qos: &str| Rank { tier: 1, qos: qos.to_owned(), ..Rank::default() };
         lists().yields(&rank(victim), &rank(other))
@@ -237,8 +237,8 @@ fn qualities_of_service_make_room_as_their_lists_say() {
 }
 
 proptest! {
-    /// Some lower jobs together would suffice exactly when somebody is asked; those who are asked
-    /// suffice, none of them could stay, none is an equal, and one goes alone where one can.
+    /// Preemption happens exactly when lower-ranked jobs suffice. The victims are sufficient,
+    /// minimal and of lower rank, and a single victim is chosen if one suffices.
     #[test]
     fn victims_suffice_and_none_of_them_could_stay(
         jobs in prop::collection::vec((0usize..3, 1u32..4, 1u16..11), 1..7),
@@ -256,7 +256,7 @@ proptest! {
             let mut t = s.clone();
             t.room.victims.clear();
             t.room.going = gone.iter().flat_map(|one| one.parts.clone()).collect();
-            t.nodes = Later::new(&t.nodes, &t.room).into_nodes();
+            t.nodes = ProjectedNodes::new(&t.nodes, &t.room).into_nodes();
             t.room.going.clear();
             crate::plan(&t).starts.len() == 1
         };

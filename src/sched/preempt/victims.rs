@@ -1,7 +1,7 @@
-//! Room that running jobs make for a job that comes before them.
+//! Victim selection for preemption.
 //!
-//! Victims are as few, as low and as young as possible: one that suffices alone, or those that do
-//! together, of which none could stay. Who asks, and what for, is a matter of `asking.rs`.
+//! Prefers few, low-ranked and young victims: a single job if one suffices, otherwise a minimal
+//! set. `requests.rs` decides when to preempt.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,12 +19,12 @@ use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::{ExpectedRelease, NodeView};
 
-/// How many victims are tried alone at most.
+/// Maximum candidates tried as the sole victim.
 const ALONE_MAX: usize = 1_000;
 
-/// A part of a node that a job has.
+/// Resources that a preemptable or ending job holds on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct VictimAllocation {
     /// The job.
     pub job: JobId,
     /// Position in `Snapshot::nodes`.
@@ -33,22 +33,22 @@ pub struct Part {
     pub cpus: u32,
     /// Memory, MB.
     pub memory_mb: u64,
-    /// Whether the job keeps others off the node.
+    /// Whether the allocation is exclusive.
     pub whole_node: bool,
-    /// Whether other jobs may have the same CPUs.
+    /// Whether the CPUs can be oversubscribed.
     pub shared: bool,
-    /// Generic resources, in the order of the node's parts.
+    /// Counts, indexed like the node's GRES entries.
     pub gres: Vec<u64>,
-    /// The job stands aside, or would: it gives up its CPUs only.
+    /// The job is or would be suspended, so it releases only its CPUs.
     pub stays: bool,
-    /// When the job leaves at the latest, as `Snapshot::leaves` has it.
+    /// Expected release time, as in `Snapshot::leaves`.
     pub leaves_at: Option<Time>,
-    /// Which cores and devices these are, where that matters.
+    /// The specific cores and devices, if placement depends on them.
     pub places: Option<Arc<Chosen>>,
 }
 
-impl Part {
-    /// Gives a job's part of a node back.
+impl VictimAllocation {
+    /// Releases these resources in `nodes`.
     pub(crate) fn give_back(&self, nodes: &mut [NodeView]) {
         let node = &mut nodes[self.node];
         let mut room = node.room.take();
@@ -62,7 +62,7 @@ impl Part {
         }
         node.room = room.filter(|_| self.places.is_some());
         node.jobs = node.jobs.saturating_sub(1);
-        // A job that keeps others off is alone there.
+        // An exclusive job is the only job on its node.
         node.whole_node_taken &= !self.whole_node;
         if node.jobs == 0 {
             node.tenants = flurm_model::Tenants::Nobody;
@@ -75,7 +75,7 @@ impl Part {
         taken.for_each(|(used, less)| *used = used.saturating_sub(*less));
     }
 
-    /// What is still to leave when its time comes.
+    /// Removes the released resources from the expected releases.
     pub(crate) fn forget(&self, leaves: &mut Vec<ExpectedRelease>) {
         let same = |leave: &ExpectedRelease| (leave.job, leave.node) == (self.job, self.node);
         let Some(at) = leaves.iter().position(same) else { return };
@@ -86,42 +86,42 @@ impl Part {
     }
 }
 
-/// A job that runs and may have to make room.
+/// A preemptable job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Victim {
     /// The job.
     pub job: JobId,
     /// Its attempt.
     pub attempt: AttemptId,
-    /// Where it stands.
+    /// Preemption rank.
     pub rank: Rank,
-    /// `PriorityTier`, or the priority of its quality of service: lower ones make room first.
+    /// `PriorityTier` or QOS priority; lower values are preempted first.
     pub worth: u32,
     /// When it started.
     pub start: Time,
-    /// It stands aside already: nobody has to be told.
+    /// The job is already suspended and needs no command.
     pub is_aside: bool,
-    /// What it has.
-    pub parts: Vec<Part>,
+    /// Its resources per node.
+    pub parts: Vec<VictimAllocation>,
 }
 
-/// Who may have to make room. Empty without preemption.
+/// Preemptable jobs and pending releases. Empty if preemption is off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Room {
-    /// Who comes before whom.
+pub struct PreemptCandidates {
+    /// Preemption order.
     pub ranks: Ranks,
     /// `youngest_first`.
     pub youngest_first: bool,
-    /// Those that may be told now, the first to go first.
+    /// Jobs that can be preempted now, in order of preference.
     pub victims: Vec<Victim>,
-    /// What jobs give up that end or were told to make room.
-    pub going: Vec<Part>,
-    /// When the next job has had its exempt time.
+    /// Resources of jobs that are ending or already being preempted.
+    pub going: Vec<VictimAllocation>,
+    /// Next expiry of a job's `PreemptExemptTime`.
     pub again_at: Option<Time>,
 }
 
-impl Room {
-    /// Who may have to make room in a cluster.
+impl PreemptCandidates {
+    /// Collects the cluster's preemption candidates.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
         let ranks = cluster.ranks();
         let mut room = Self { ranks, ..Self::default() };
@@ -136,12 +136,12 @@ impl Room {
             let Some(allocation) = &job.allocation else { continue };
             let mode = cluster.preempt_mode(job);
             let is_aside = job.stands_aside();
-            let told = job.making_room.is_some() || is_aside && !job.is_told();
+            let summary = job.making_room.is_some() || is_aside && !job.is_told();
             let mut parts = Vec::new();
             for share in allocation.shares.iter().filter(|share| share.is_open()) {
                 let Some(node) = positions.get(&share.node) else { continue };
                 let held = share.state == NodeAllocationState::Held;
-                let part = Part {
+                let part = VictimAllocation {
                     job: job.id,
                     node: *node,
                     cpus: if is_aside { claims.unused_by(job, share) } else { share.cpus },
@@ -153,15 +153,15 @@ impl Room {
                     leaves_at: crate::snapshot::build::leaves_at(cluster, job, share, now),
                     places: places(cluster, share),
                 };
-                match told || !held {
+                match summary || !held {
                     true => room.going.push(part),
                     false => parts.push(part),
                 }
             }
             let runs = job.base == flurm_model::JobBase::Running || is_aside;
-            // Who waits for a turn makes room only where it would stand aside for that.
+            // A gang-suspended job is a candidate only if its preempt mode is suspend.
             let makes_room = mode.is_some_and(|mode| !is_aside || mode == PreemptMode::Suspend);
-            if !runs || told || !makes_room {
+            if !runs || summary || !makes_room {
                 continue;
             }
             let (Some(start), Some(from)) = (job.start, cluster.preemptable_from(job)) else {
@@ -181,7 +181,7 @@ impl Room {
         room
     }
 
-    /// The first to go first.
+    /// Sorts the victims by preference.
     pub(crate) fn sort(&mut self) {
         let youngest_first = self.youngest_first;
         self.victims.sort_by_key(|one| {
@@ -191,33 +191,33 @@ impl Room {
     }
 }
 
-/// The cores and devices of a share, of a node where it matters which they are.
+/// The allocation's cores and devices, if placement on its node depends on them.
 fn places(cluster: &Cluster, share: &NodeAllocation) -> Option<Arc<Chosen>> {
     let matters = cluster.has_places(&share.node);
     let chosen = || Chosen { cores: share.cores.clone(), gres: share.gres.clone() };
     matters.then(|| Arc::new(chosen()))
 }
 
-/// Who makes room for whom.
+/// A preemption decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preempt {
-    /// The job that waits.
+    /// The pending preemptor.
     pub job: JobId,
     /// Its attempt.
     pub attempt: AttemptId,
-    /// Where it is to start.
+    /// Partition in which it will start.
     pub partition: PartitionName,
-    /// Who makes room.
+    /// Jobs to preempt.
     pub victims: Vec<(JobId, AttemptId)>,
 }
 
-/// The nodes as they will be when everything that goes is gone, but for what is promised.
-pub(crate) struct Later {
+/// Node state after all pending releases, minus the resources promised to pending jobs.
+pub(crate) struct ProjectedNodes {
     nodes: Vec<NodeView>,
 }
 
-impl Later {
-    pub(crate) fn new(nodes: &[NodeView], room: &Room) -> Self {
+impl ProjectedNodes {
+    pub(crate) fn new(nodes: &[NodeView], room: &PreemptCandidates) -> Self {
         let mut nodes = nodes.to_vec();
         room.going.iter().for_each(|part| part.give_back(&mut nodes));
         Self { nodes }
@@ -228,19 +228,19 @@ impl Later {
         self.nodes
     }
 
-    /// Promises a place to a job.
+    /// Sets a placement aside for a job.
     pub(crate) fn promise(&mut self, placed: &Placed) {
         for (at, part) in placed {
             self.nodes[*at].take(part);
         }
     }
 
-    /// A place in what is being given up already.
+    /// Finds a placement that needs no further preemption.
     pub(crate) fn place(&self, demands: &[Demand], allowed: &[usize]) -> Option<Placed> {
         demands.iter().find_map(|demand| place(demand, &self.nodes, allowed))
     }
 
-    /// A place in that, and in what these jobs have.
+    /// Finds a placement as if the jobs in `gone` were also preempted.
     pub(crate) fn place_without(
         &mut self,
         demands: &[Demand],
@@ -259,12 +259,12 @@ impl Later {
         placed
     }
 
-    /// Victims that have to go so that a job finds a place: none of them could stay.
+    /// Returns a minimal set of victims that lets the job fit.
     pub(crate) fn victims<'r>(
         &mut self,
         demands: &[Demand],
         allowed: &[usize],
-        room: &'r Room,
+        room: &'r PreemptCandidates,
         rank: &Rank,
     ) -> Option<Vec<&'r Victim>> {
         let places: BTreeSet<usize> = allowed.iter().copied().collect();
@@ -273,7 +273,7 @@ impl Later {
             there && room.ranks.yields(&one.rank, rank)
         };
         let lower: Vec<&Victim> = room.victims.iter().filter(lower).collect();
-        // Who stands aside already is no loss.
+        // Jobs that are already suspended cost nothing to preempt.
         let (aside, lower): (Vec<&Victim>, Vec<&Victim>) =
             lower.into_iter().partition(|one| one.is_aside);
         let mut suffices = |gone: &[&Victim]| {
@@ -286,7 +286,7 @@ impl Later {
         if let Some(alone) = lower.iter().take(ALONE_MAX).find(|one| suffices(&[**one])) {
             return Some(vec![alone]);
         }
-        // As many of the first ones as are needed.
+        // Binary search for the shortest sufficient prefix.
         let (mut least, mut most) = (1, lower.len());
         while least < most {
             let middle = least + (most - least) / 2;
@@ -299,7 +299,7 @@ impl Later {
         if !suffices(&gone) {
             gone = lower;
         }
-        // Whoever can stay does, the most worthy first.
+        // Spare unnecessary victims, most valuable first.
         for nth in (0..gone.len()).rev() {
             let mut fewer = gone.clone();
             fewer.remove(nth);

@@ -1,4 +1,4 @@
-//! Nodes for one job: the lightest that suffice, and of those as few as possible.
+//! Selects nodes for one job: lowest weights first, then as few nodes as possible.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -8,17 +8,17 @@ use flurm_model::Placement;
 use crate::NodeView;
 use crate::select::demand::Demand;
 
-/// A node with room, and how much.
+/// A candidate node and the number of units that fit on it.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct NodeCapacity {
     at: usize,
     units: u32,
     weight: u32,
     required: bool,
 }
 
-/// Places a job on some of the nodes at `candidates` (lightest first), or says `None`. Each
-/// placement comes with its node's position.
+/// Places a job on a subset of `candidates`, which are sorted by weight. Returns placements with
+/// their node indices, or `None` if it does not fit.
 pub(crate) fn place(
     demand: &Demand,
     nodes: &[NodeView],
@@ -31,7 +31,7 @@ pub(crate) fn place(
     }
 }
 
-/// Where a partition has `LLN=YES`: of nodes of equal weight those with the most idle CPUs come first.
+/// With `LLN=YES`, sorts nodes of equal weight by descending idle CPUs.
 fn emptiest_first<'c>(
     demand: &Demand,
     nodes: &[NodeView],
@@ -45,15 +45,15 @@ fn emptiest_first<'c>(
     Cow::Owned(sorted)
 }
 
-/// How many units a node can give to a job.
+/// Units that fit on node `at`; 0 if it is unsuitable.
 pub(crate) fn units_at(demand: &Demand, nodes: &[NodeView], at: usize) -> u32 {
     room(demand, nodes, at).map_or(0, |room| room.units)
 }
 
-/// Places a job no matter how its nodes are connected.
+/// Places a job ignoring topology.
 ///
-/// Nodes are taken in groups of equal weight, lightest first, until those at hand suffice; within
-/// them as few nodes as possible, the first ones if they do, else the roomiest.
+/// Adds groups of equal weight in ascending order until they suffice. Then picks as few nodes as
+/// possible: the first ones if they suffice, otherwise those with the most capacity.
 pub(crate) fn place_anywhere(
     demand: &Demand,
     nodes: &[NodeView],
@@ -68,7 +68,7 @@ pub(crate) fn place_anywhere(
     if demand.has_totals() {
         return crate::select::totals::place(demand, nodes, candidates);
     }
-    let mut rooms: Vec<Room> = Vec::new();
+    let mut rooms: Vec<NodeCapacity> = Vec::new();
     let named = demand.contiguous || !demand.required.is_empty();
     for at in candidates {
         let Some(room) = room(demand, nodes, *at) else { continue };
@@ -80,7 +80,7 @@ pub(crate) fn place_anywhere(
         {
             return Some(distribute(demand, nodes, chosen));
         }
-        // Lighter nodes together did not suffice, and no set has fewer nodes than one.
+        // Lower weights did not suffice, and a single node is optimal.
         if !named && demand.nodes_wanted == 1 && room.units >= demand.units {
             return Some(distribute(demand, nodes, vec![room]));
         }
@@ -96,7 +96,7 @@ pub(crate) fn place_anywhere(
     chosen.map(|chosen| distribute(demand, nodes, chosen))
 }
 
-/// All nodes share one of some features: the first that does.
+/// Handles `[a|b]`: all nodes must share the first alternative that fits.
 fn place_alike(
     demand: &Demand,
     nodes: &[NodeView],
@@ -111,8 +111,8 @@ fn place_alike(
     })
 }
 
-/// So many nodes with these features, so many with those: the lightest of each, and what else the
-/// job needs beside them.
+/// Handles feature counts such as `[a*2&b*1]`: requires the lowest-weight nodes with each feature,
+/// then places the rest.
 fn place_counted(
     demand: &Demand,
     nodes: &[NodeView],
@@ -130,15 +130,15 @@ fn place_counted(
     place_anywhere(&plain, nodes, candidates)
 }
 
-fn room(demand: &Demand, nodes: &[NodeView], at: usize) -> Option<Room> {
+fn room(demand: &Demand, nodes: &[NodeView], at: usize) -> Option<NodeCapacity> {
     let node = &nodes[at];
     let units = if demand.suits(node) { demand.units_on(node) } else { 0 };
     let required = demand.required.contains(&node.name);
-    (units > 0).then_some(Room { at, units, weight: node.weight, required })
+    (units > 0).then_some(NodeCapacity { at, units, weight: node.weight, required })
 }
 
-/// All required nodes, and of the others the lightest that make them suffice.
-fn choose_named(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
+/// Selects all required nodes plus the lowest-weight others that are needed.
+fn choose_named(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
     let required = rooms.iter().filter(|room| room.required).count();
     if required < demand.required.len() {
         return None;
@@ -148,7 +148,7 @@ fn choose_named(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
         let weight = rooms[end].weight;
         end += rooms[end..].iter().take_while(|room| room.weight == weight).count();
         let later = rooms[end..].iter().filter(|room| room.required);
-        let at_hand: Vec<Room> = rooms[..end].iter().chain(later).copied().collect();
+        let at_hand: Vec<NodeCapacity> = rooms[..end].iter().chain(later).copied().collect();
         if let Some(chosen) = choose(demand, &at_hand)
             && (chosen.len() >= demand.nodes_wanted as usize || end == rooms.len())
         {
@@ -158,12 +158,12 @@ fn choose_named(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
     None
 }
 
-/// As few of the rooms as suffice, or as many as are wanted; all required ones among them.
-fn choose(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
-    let must: Vec<Room> = rooms.iter().filter(|room| room.required).copied().collect();
-    let mut free: Vec<Room> = rooms.iter().filter(|room| !room.required).copied().collect();
+/// Selects the fewest nodes that suffice, or the preferred count, including all required ones.
+fn choose(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
+    let must: Vec<NodeCapacity> = rooms.iter().filter(|room| room.required).copied().collect();
+    let mut free: Vec<NodeCapacity> = rooms.iter().filter(|room| !room.required).copied().collect();
     if let Some(first) = must.first().map(|room| room.at) {
-        // Neighbours of what is required, upwards first.
+        // Prefer nodes near the first required one, higher indices first.
         free.sort_by_key(|room| (room.weight, room.at < first, room.at.abs_diff(first)));
     }
     let mut roomy = free.clone();
@@ -186,26 +186,26 @@ fn choose(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
     let wanted = (demand.nodes_wanted as usize).saturating_sub(must.len());
     extra = extra.max(wanted.min(most));
     if must.is_empty() && extra == 1 {
-        let enough = |room: &&Room| room.units >= demand.units;
+        let enough = |room: &&NodeCapacity| room.units >= demand.units;
         return rooms.iter().find(enough).map(|room| vec![*room]);
     }
     let first = &free[..extra];
     let suffices = fixed + units_of(first) >= u64::from(demand.units);
     let picked = if suffices { first } else { &roomy[..extra] };
-    let mut chosen: Vec<Room> = must.into_iter().chain(picked.iter().copied()).collect();
+    let mut chosen: Vec<NodeCapacity> = must.into_iter().chain(picked.iter().copied()).collect();
     chosen.sort_by_key(|room| room.at);
     Some(chosen)
 }
 
-/// The first run of neighbouring nodes that suffices, of as many as are wanted if there is one.
-fn neighbours(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
+/// Selects the first contiguous run that suffices, as close to the preferred count as possible.
+fn neighbours(demand: &Demand, rooms: &[NodeCapacity]) -> Option<Vec<NodeCapacity>> {
     if rooms.iter().filter(|room| room.required).count() < demand.required.len() {
         return None;
     }
     let mut sorted = rooms.to_vec();
     sorted.sort_by_key(|room| room.at);
     let mut found = run_of(demand, &sorted, demand.nodes_min)?;
-    // Where there is a run of so many there is one of fewer, so the boundary can be halved towards.
+    // A longer run implies a shorter one, so binary search works.
     let most = demand.nodes_wanted.min(u32::try_from(rooms.len()).unwrap_or(u32::MAX));
     let (mut low, mut high) = (demand.nodes_min + 1, most);
     while low <= high {
@@ -218,11 +218,11 @@ fn neighbours(demand: &Demand, rooms: &[Room]) -> Option<Vec<Room>> {
     Some(found)
 }
 
-/// The first run of at least so many neighbours that suffices.
-fn run_of(demand: &Demand, sorted: &[Room], least: u32) -> Option<Vec<Room>> {
+/// The first sufficient run of at least `least` contiguous nodes.
+fn run_of(demand: &Demand, sorted: &[NodeCapacity], least: u32) -> Option<Vec<NodeCapacity>> {
     let must = sorted.iter().filter(|room| room.required).count();
     for start in 0..sorted.len() {
-        let mut run: Vec<Room> = Vec::new();
+        let mut run: Vec<NodeCapacity> = Vec::new();
         for room in &sorted[start..] {
             let adjacent = run.last().is_none_or(|last| last.at + 1 == room.at);
             if !adjacent || run.len() >= demand.nodes_max as usize {
@@ -239,16 +239,16 @@ fn run_of(demand: &Demand, sorted: &[Room], least: u32) -> Option<Vec<Room>> {
     None
 }
 
-fn units_of(rooms: &[Room]) -> u64 {
+fn units_of(rooms: &[NodeCapacity]) -> u64 {
     rooms.iter().map(|room| u64::from(room.units)).sum()
 }
 
-/// How many units each chosen node gets: as many as it has to give, and then as many as fit, in order or in
-/// turns.
-fn units_each(demand: &Demand, nodes: &[NodeView], chosen: &[Room]) -> Vec<u32> {
+/// Distributes units: each node gets its minimum, and the rest fill nodes in order (round-robin
+/// with `--spread-job`).
+fn units_each(demand: &Demand, nodes: &[NodeView], chosen: &[NodeCapacity]) -> Vec<u32> {
     let step = demand.step;
     let count = u32::try_from(chosen.len()).expect("chosen nodes are within a u32 limit");
-    let first = |room: &Room| demand.units_first(&nodes[room.at], count).min(room.units);
+    let first = |room: &NodeCapacity| demand.units_first(&nodes[room.at], count).min(room.units);
     let mut each: Vec<u32> = chosen.iter().map(first).collect();
     let all = u64::from(demand.units_over(count)).min(units_of(chosen));
     let all = u32::try_from(all).expect("no more than a u32 limit");
@@ -266,7 +266,11 @@ fn units_each(demand: &Demand, nodes: &[NodeView], chosen: &[Room]) -> Vec<u32> 
     each
 }
 
-fn distribute(demand: &Demand, nodes: &[NodeView], chosen: Vec<Room>) -> Vec<(usize, Placement)> {
+fn distribute(
+    demand: &Demand,
+    nodes: &[NodeView],
+    chosen: Vec<NodeCapacity>,
+) -> Vec<(usize, Placement)> {
     let units = units_each(demand, nodes, &chosen);
     let parts = chosen.iter().zip(units);
     let mut placements: Vec<Placement> =

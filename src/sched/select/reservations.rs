@@ -1,36 +1,36 @@
-//! What reservations leave to one job, whenever it would start.
+//! Restrictions that reservations place on a job, by start time.
 
 use flurm_base::Time;
 use flurm_model::{Fences, JobSpec, Limit, NodeBounds, Reason, Reservation, ReservedParts};
 
 use crate::Snapshot;
 
-/// Judges nodes by the time at which a job would start there.
+/// Filters nodes for one job by its prospective start time.
 #[derive(Clone, Copy)]
-pub(crate) struct Gate<'a> {
+pub(crate) struct ReservationFilter<'a> {
     reservations: &'a [Reservation],
     parts: &'a ReservedParts,
     spec: &'a JobSpec,
     limit: Limit,
 }
 
-impl<'a> Gate<'a> {
+impl<'a> ReservationFilter<'a> {
     /// For a job that runs no longer than `limit`.
     pub(crate) fn new(snapshot: &'a Snapshot, spec: &'a JobSpec, limit: Limit) -> Self {
         Self { reservations: &snapshot.reservations, parts: &snapshot.parts, spec, limit }
     }
 
-    /// Whether no reservation says anything, at any time.
+    /// Whether reservations never restrict the job.
     pub(crate) fn is_open(&self) -> bool {
         self.reservations.is_empty() && self.spec.requests.reservation.is_none()
     }
 
-    /// Whether a reservation ends just then.
+    /// Whether a reservation starts or ends at `at`.
     pub(crate) fn opens_at(&self, at: Time) -> bool {
         self.reservations.iter().any(|one| one.end == at || one.start == at)
     }
 
-    /// What is left to the job if it starts then, or why it cannot.
+    /// Returns the nodes allowed for a start at `at`, or the reason that forbids it.
     pub(crate) fn bounds(&self, at: Time) -> Result<NodeBounds, Reason> {
         if self.is_open() {
             return Ok(NodeBounds::default());
@@ -38,7 +38,7 @@ impl<'a> Gate<'a> {
         flurm_model::node_bounds(self.reservations.iter(), self.spec, self.limit, at)
     }
 
-    /// What that is of nodes on which reservations have parts.
+    /// Returns the availability of partially reserved nodes at `at`.
     pub(crate) fn fences(&self, bounds: &NodeBounds, at: Time) -> Fences {
         bounds.fences(self.parts, Some(at))
     }

@@ -1,8 +1,8 @@
-//! Jobs get nodes that are near each other (`TopologyPlugin=topology/tree`).
+//! Topology-aware placement (`topology/tree` and `topology/block`).
 //!
-//! A job takes the lowest switch below which it fits; of several the one with the lightest nodes, then
-//! the one that it uses up the most. Where that connects other switches, it takes from as few of the
-//! lowest as suffice (source: `_eval_nodes_topo`, which goes by numbers of nodes only).
+//! A job is placed under the lowest switch that fits it; ties go to the lowest node weight, then
+//! the tightest fit. Under a higher switch it uses as few leaf switches as possible (source:
+//! `_eval_nodes_topo`, which considers node counts only).
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -14,7 +14,7 @@ use crate::NodeView;
 use crate::select::demand::Demand;
 use crate::select::place::{place_anywhere, units_at};
 
-/// Nodes that hang together at some level, by a number that only they have.
+/// Nodes grouped by `(true, switch)`, or `(false, node)` if they have no switch.
 type Groups = BTreeMap<(bool, usize), Vec<usize>>;
 
 /// Places a job by the switches of its nodes; each placement comes with its node's position.
@@ -49,8 +49,8 @@ pub(crate) fn place(
     None
 }
 
-/// A place in parts of so many nodes, each within one block: on as few blocks as suffice, and of those with
-/// enough for the rest on the tightest.
+/// Places segments, each within one block, on as few blocks as possible. The last block is the
+/// tightest that fits the remainder.
 fn place_segments(
     demand: &Demand,
     nodes: &[NodeView],
@@ -75,7 +75,7 @@ fn place_segments(
     place_anywhere(demand, nodes, &taken)
 }
 
-/// The same for a job that takes as many switches as it needs.
+/// Returns `demands` without the `--switches` limit.
 pub(crate) fn anywhere(demands: &[Demand]) -> Cow<'_, [Demand]> {
     if demands.iter().all(|demand| demand.switches_max.is_none()) {
         return Cow::Borrowed(demands);
@@ -85,7 +85,7 @@ pub(crate) fn anywhere(demands: &[Demand]) -> Cow<'_, [Demand]> {
     Cow::Owned(open)
 }
 
-/// Nodes by their switch at a level. One that no switch connects is alone.
+/// Groups nodes by their switch at `level`. A node without a switch forms its own group.
 fn groups(nodes: &[NodeView], some: &[usize], level: usize) -> Groups {
     let mut groups = Groups::new();
     for at in some {
@@ -94,7 +94,7 @@ fn groups(nodes: &[NodeView], some: &[usize], level: usize) -> Groups {
         let key = match (switch, level) {
             (Some(key), _) => key,
             (None, 0) => (false, *at),
-            // Its top was looked at before.
+            // Its root switch was tried at a lower level.
             (None, _) => continue,
         };
         groups.entry(key).or_default().push(*at);
@@ -102,14 +102,13 @@ fn groups(nodes: &[NodeView], some: &[usize], level: usize) -> Groups {
     groups
 }
 
-/// How many of the lowest switches a placement uses.
+/// Number of leaf switches that a placement spans.
 fn groups_of(nodes: &[NodeView], placed: &[(usize, Placement)]) -> usize {
     let leaves: BTreeSet<_> = placed.iter().map(|(at, _)| nodes[*at].way_up.first()).collect();
     leaves.len()
 }
 
-/// A place on as few of the lowest switches as suffice: the largest first, until one of them can take
-/// the rest, and of those the tightest.
+/// Places a job on few leaf switches: the largest first, then the tightest that fits the remainder.
 fn gather(demand: &Demand, nodes: &[NodeView], group: &[usize]) -> Option<Vec<(usize, Placement)>> {
     let mut leaves: Vec<Vec<usize>> = groups(nodes, group, 0).into_values().collect();
     let requires =
@@ -151,7 +150,7 @@ mod tests {
     use crate::test_support::{NOW, add_job, cluster, line};
     use crate::{Snapshot, TopologyPolicy};
 
-    /// Nodes of one CPU, so many at each switch, all below one.
+    /// Single-CPU nodes, `leaves[i]` on leaf switch `i`, under one root.
     fn connected(leaves: &[usize]) -> Snapshot {
         let count = leaves.iter().sum();
         let mut snapshot = cluster(&vec![1; count]);
@@ -212,8 +211,8 @@ mod tests {
                 spec.requests.segment = segment;
             });
         }
-        // Four in the largest block and two in one that they use up; the next has a part in each of two
-        // others; what is left are two nodes apart, and one.
+        // Job 1 fills the blocks of four and two. Job 2 takes a segment in each other block, which
+        // leaves two isolated nodes.
         assert_eq!(
             line(&snapshot),
             "1=n4:1 n5:1 n9:1 n10:1 n11:1 n12:1, 2=n1:1 n2:1 n6:1 n7:1, 3=Resources"

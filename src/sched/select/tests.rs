@@ -1,4 +1,4 @@
-//! The planner against a reference that tries every way to place a job.
+//! Property tests of node selection against exhaustive search.
 
 use std::collections::BTreeMap;
 
@@ -61,15 +61,14 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
     })
 }
 
-/// Whether so many tasks fit on a node, written from the user's side and without rounding: the
-/// nodes here have one thread per core.
+/// Reference check that `tasks` fit on a node. No rounding: these nodes have one thread per core.
 fn fits(spec: &JobSpec, node: &NodeView, tasks: u32) -> bool {
     let alone = spec.sharing.is_some();
     if node.whole_node_taken || (alone && node.jobs > 0) {
         return false;
     }
     let each = u32::from(spec.size.cpus_per_task.unwrap_or(1));
-    // `--ntasks-per-node` wants room for so many on every node of a job that has several tasks.
+    // A multi-task job needs CPUs for `--ntasks-per-node` tasks on every node.
     let many = spec.size.tasks.is_some_and(|all| all > 1);
     let room = spec.size.tasks_per_node.filter(|_| many).map_or(0, u32::from);
     let needed = tasks.max(room) * each;
@@ -90,7 +89,7 @@ pub(crate) fn could_start(spec: &JobSpec, nodes: &[NodeView]) -> bool {
     could_start_on(spec, nodes, u32::MAX, u32::MAX)
 }
 
-/// The same with so many nodes of such a weight at most.
+/// Like `could_start`, with at most `count` nodes of at most `weight`.
 fn could_start_on(spec: &JobSpec, nodes: &[NodeView], weight: u32, count: u32) -> bool {
     let most = spec.size.nodes_max.unwrap_or(u32::MAX).min(count);
     // Every node of a job has at least one task.
@@ -118,9 +117,8 @@ fn spreads(spec: &JobSpec, nodes: &[&NodeView], tasks: u32) -> bool {
     }
 }
 
-/// Lighter nodes would not have sufficed, and fewer as light would not either; of a range, more
-/// could not be had.
-fn judge_choice(nodes: &[NodeView], plan: &Plan, job: &JobView) {
+/// Asserts that neither lower weights nor fewer nodes suffice, and that a range got all it could.
+fn assert_best_choice(nodes: &[NodeView], plan: &Plan, job: &JobView) {
     let start = plan.starts.iter().find(|start| start.job == job.id).expect("it starts");
     let of = |name: &NodeName| nodes.iter().find(|node| node.name == *name).expect("a real node");
     let weights = start.placements.iter().map(|part| of(&part.node).weight);
@@ -141,7 +139,7 @@ fn judge_choice(nodes: &[NodeView], plan: &Plan, job: &JobView) {
     assert!(!could_start_on(&job.spec, nodes, heaviest, count - 1), "fewer nodes suffice");
 }
 
-/// Takes over a start, checking that it breaks nothing.
+/// Applies a start and checks that it is valid.
 fn occupy(nodes: &mut [NodeView], plan: &Plan, job: &JobView) {
     let start = plan.starts.iter().find(|start| start.job == job.id).expect("it starts");
     let mut cpus = 0;
@@ -168,7 +166,7 @@ fn occupy(nodes: &mut [NodeView], plan: &Plan, job: &JobView) {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The first in line get by themselves what a whole pass gives them.
+    /// A pass over the head of the queue agrees with a full pass.
     #[test]
     fn a_pass_over_the_first_in_line_serves_them_as_a_whole_one(snapshot in snapshot(), most in 1usize..5) {
         let snapshot = Snapshot { planned_max: 100 * (most as u32 % 2), ..snapshot };
@@ -192,7 +190,7 @@ proptest! {
             let expected = !blocked && could_start(&job.spec, &nodes);
             prop_assert_eq!(starts, expected, "job {} of {:?}", job.id, &snapshot);
             if starts {
-                judge_choice(&nodes, &plan, job);
+                assert_best_choice(&nodes, &plan, job);
                 occupy(&mut nodes, &plan, job);
             } else {
                 blocked |= could_start(&job.spec, &empty);
@@ -228,7 +226,7 @@ proptest! {
     }
 
     #[test]
-    fn who_asks_for_less_of_the_same_finds_room_wherever_more_does(snapshot in snapshot()) {
+    fn smaller_demand_fits_wherever_larger_one_does(snapshot in snapshot()) {
         let demand = |job: &JobView| {
             snapshot.demands(&job.spec, &snapshot.partitions[0].conf, None).pop().expect("one")
         };
@@ -289,7 +287,7 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
 }
 
 #[test]
-fn an_idle_cluster_is_what_could_ever_be() {
+fn feasibility_ignores_node_state() {
     let mut small = cluster(&[4]);
     small.nodes[0].usable = false;
     let (real, _) = replicated(&small);
@@ -306,7 +304,7 @@ fn an_idle_cluster_is_what_could_ever_be() {
 
 #[test]
 fn what_could_run_is_found_among_few_nodes_or_all() {
-    // One large node, which a look at some of them misses, and a small one that parts its neighbours.
+    // One large node that sampling misses, and small nodes that break contiguous runs.
     let mut cpus = [4; 100];
     cpus[57] = 64;
     cpus[30] = 1;
@@ -331,8 +329,8 @@ fn what_could_run_is_found_among_few_nodes_or_all() {
         (wants(49, 2, true), true),
         (wants(50, 2, true), false),
     ] {
-        let told = could_run(&real, small.now, &spec, &main);
-        assert_eq!(told, feasible(&idle, &spec, &main), "{:?}", spec.size);
-        assert_eq!(told.is_ok(), runs, "{:?}", spec.size);
+        let summary = could_run(&real, small.now, &spec, &main);
+        assert_eq!(summary, feasible(&idle, &spec, &main), "{:?}", spec.size);
+        assert_eq!(summary.is_ok(), runs, "{:?}", spec.size);
     }
 }

@@ -13,15 +13,17 @@ use flurm_model::{
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
 
 impl Snapshot {
-    /// Copies what matters out of a cluster.
+    /// Takes a snapshot of the whole cluster.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
         let nodes: Vec<&Node> = cluster.nodes().collect();
         Self::with(cluster, now, cluster.pending(), &nodes, cluster.holding().collect())
     }
 
-    /// The same for those few of the jobs that wait which [`crate::first_in_line`] has named, after a pass
-    /// over all of them: nothing has changed since but what is free. `planned` are the nodes where that pass
-    /// planned starts for them. On others that are full nothing starts, and these jobs lose nothing there.
+    /// Takes a reduced snapshot for the jobs returned by [`crate::first_in_line`].
+    ///
+    /// Valid if only free resources changed since the last full pass. `planned` are the nodes which
+    /// that pass booked for these jobs. Other full nodes can be omitted: nothing starts there, and
+    /// these jobs have no booking there to protect.
     pub fn among(
         cluster: &Cluster,
         now: Time,
@@ -51,10 +53,10 @@ impl Snapshot {
         nodes: &[&Node],
         running: Vec<&Job>,
     ) -> Self {
-        let weigher = PriorityCalculator::new(cluster, now);
+        let calculator = PriorityCalculator::new(cluster, now);
         let mut pending: Vec<JobView> =
-            jobs.map(|job| job_view(cluster, &weigher, job, now)).collect();
-        if weigher.rules().is_some() {
+            jobs.map(|job| job_view(cluster, &calculator, job, now)).collect();
+        if calculator.rules().is_some() {
             pending.sort_by_key(|job| (Reverse(job.priority), job.submit, job.id));
         }
         let mut hardware = Self::hardware(cluster, now, nodes);
@@ -71,17 +73,17 @@ impl Snapshot {
         let plans_ahead = hardware.planned_max > 0;
         let leaves = if plans_ahead { leaves(cluster, now, nodes, &running) } else { Vec::new() };
         let reservations = cluster.reservations().cloned().collect();
-        let room = crate::Room::of(cluster, now);
+        let room = crate::PreemptCandidates::of(cluster, now);
         let parts = cluster.reserved_parts();
         Self { pending, leaves, reservations, parts, room, ..hardware }
     }
 
-    /// A cluster with every node in service and nothing on it or waiting: what could ever be.
+    /// Takes a snapshot for feasibility checks: all nodes usable and idle, no pending jobs.
     pub fn idle(cluster: &Cluster, now: Time) -> Self {
         Self::idle_of(cluster, now, &cluster.nodes().collect::<Vec<_>>())
     }
 
-    /// The same of some nodes, which are in the configuration's order.
+    /// Like [`Self::idle`], restricted to `nodes`, which must be in configuration order.
     pub(crate) fn idle_of(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
         let mut idle = Self::hardware(cluster, now, nodes);
         for node in &mut idle.nodes {
@@ -130,7 +132,7 @@ impl Snapshot {
             licenses,
             reservations: Vec::new(),
             parts: ReservedParts::default(),
-            room: crate::Room::default(),
+            room: crate::PreemptCandidates::default(),
             near: TopologyPolicy {
                 connected: !topology.is_flat(),
                 optional: topology.optional,
@@ -173,17 +175,17 @@ fn node_view(cluster: &Cluster, node: &Node) -> NodeView {
     }
 }
 
-/// How many of each part of a node's generic resources jobs have.
+/// Allocated count of each of the node's GRES entries.
 fn gres_used(cluster: &Cluster, name: &NodeName) -> Vec<u64> {
     let Some(used) = cluster.gres_use(name) else { return Vec::new() };
     let of = |part: &GresPart| used.get(&part.key()).map_or(0, |used| used.count);
     cluster.gres_of(name).iter().map(of).collect()
 }
 
-/// How long what ends, or is over its limit already, is taken to go on.
+/// Assumed remaining time of a job that is completing or past its limit.
 const ENDING: Span = Span::secs(60);
 
-/// When these jobs leave these nodes.
+/// Expected releases of `jobs` on `nodes`.
 fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<ExpectedRelease> {
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().enumerate().map(|(at, node)| (&node.conf.name, at)).collect();
@@ -209,14 +211,14 @@ fn leaves(cluster: &Cluster, now: Time, nodes: &[&Node], jobs: &[&Job]) -> Vec<E
     leaves
 }
 
-/// How long a job that stands aside may still run; `None` without a limit.
+/// Remaining run time of a suspended job; `None` without a limit.
 fn time_left(job: &Job) -> Option<Span> {
     let Limit::Max(minutes) = job.time_limit else { return None };
     let limit = Span::secs(u64::from(minutes) * 60);
     Some(Span(limit.0.saturating_sub(job.ran_before().0)))
 }
 
-/// When a job leaves a node at the latest.
+/// Time by which the job is expected to release the node; `None` without a limit.
 pub(crate) fn leaves_at(
     cluster: &Cluster,
     job: &Job,
@@ -225,14 +227,14 @@ pub(crate) fn leaves_at(
 ) -> Option<Time> {
     let ends = match share.state {
         NodeAllocationState::Ending { .. } => now,
-        // It goes on some time: this is the earliest.
+        // The resume time is unknown, so this is a lower bound.
         NodeAllocationState::Held if job.stands_aside() => now + time_left(job)?,
         NodeAllocationState::Held | NodeAllocationState::Freed => cluster.ends_by(job)?,
     };
     Some(if ends <= now { now + ENDING } else { ends })
 }
 
-/// What a share has, in the order of its node's parts.
+/// GRES counts of an allocation, indexed like its node's GRES entries.
 pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64> {
     if share.gres.is_empty() {
         return Vec::new();
@@ -245,14 +247,19 @@ pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64>
     cluster.gres_of(&share.node).iter().map(of).collect()
 }
 
-fn job_view(cluster: &Cluster, weigher: &PriorityCalculator<'_>, job: &Job, now: Time) -> JobView {
-    let each = || job.partitions.iter().map(|partition| weigher.priority_in(job, partition));
-    let differ = job.partitions.len() > 1 && weigher.rules().is_some();
+fn job_view(
+    cluster: &Cluster,
+    calculator: &PriorityCalculator<'_>,
+    job: &Job,
+    now: Time,
+) -> JobView {
+    let each = || job.partitions.iter().map(|partition| calculator.priority_in(job, partition));
+    let differ = job.partitions.len() > 1 && calculator.rules().is_some();
     JobView {
         id: job.id,
         attempt: job.attempt,
         spec: Arc::clone(&job.spec),
-        priority: weigher.priority(job),
+        priority: calculator.priority(job),
         priorities: if differ { each().collect() } else { Vec::new() },
         submit: job.submit,
         hold: job.hold,

@@ -9,52 +9,52 @@ use flurm_model::{JobSpec, Limit, PartitionConf, ReservedParts, Select};
 use crate::select::demand::Demand;
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView};
 
-/// What the planner sees of a cluster.
+/// The cluster state that a scheduling pass reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// The time to plan for.
     pub now: Time,
-    /// What is handed out.
+    /// Consumable resources (`SelectTypeParameters`).
     pub select: Select,
-    /// For how many waiting jobs a start is planned ahead; zero without backfill.
+    /// Maximum number of backfill bookings; zero disables backfill.
     pub planned_max: u32,
-    /// Minutes that jobs may run over their limit, where their partition does not say.
+    /// Cluster-wide `OverTimeLimit`, minutes; partitions may override it.
     pub over_time_limit: Limit,
-    /// When running jobs leave at the latest. Jobs without a limit are not among them.
+    /// Latest release times of running jobs, excluding jobs without a time limit.
     pub leaves: Vec<ExpectedRelease>,
     /// Nodes, in the configuration's order.
     pub nodes: Vec<NodeView>,
     /// Partitions, in the configuration's order.
     pub partitions: Vec<PartitionView>,
-    /// Waiting jobs: higher priority first, then older, then smaller number.
+    /// Pending jobs by descending priority, then submit time, then job ID.
     pub pending: Vec<JobView>,
-    /// Licences that are free.
+    /// Free licenses.
     pub licenses: crate::Licenses,
     /// Reservations.
     pub reservations: Vec<flurm_model::Reservation>,
-    /// What they have of nodes that they do not have as a whole.
+    /// Resources of partial-node reservations.
     pub parts: ReservedParts,
-    /// Who may have to make room for others.
-    pub room: crate::Room,
-    /// Whether jobs get nodes that are near each other.
+    /// Preemptable jobs.
+    pub room: crate::PreemptCandidates,
+    /// Topology-aware placement settings.
     pub near: TopologyPolicy,
 }
 
-/// Whether jobs get nodes that are near each other.
+/// Topology-aware placement settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TopologyPolicy {
     /// Nodes are connected by switches.
     pub connected: bool,
-    /// Only jobs that ask for few switches go by them.
+    /// Topology applies only to jobs that request `--switches`.
     pub optional: bool,
-    /// The longest that a job waits for fewer switches.
+    /// Maximum wait for `--switches` (`max_switch_wait`).
     pub wait_max: Span,
-    /// Nodes of a block; 0 where there are switches.
+    /// Nodes per block; 0 for a tree topology.
     pub block_size: u32,
 }
 
 impl TopologyPolicy {
-    /// Until when a job waits for no more than so many switches (`--switches`), given when it came.
+    /// Returns the job's `--switches` count and the time at which it stops applying.
     pub(crate) fn wait_of(&self, spec: &JobSpec, submit: Time) -> Option<(u32, Time)> {
         let (count, seconds) = spec.requests.switches.filter(|_| self.connected)?;
         let wait = seconds.map_or(self.wait_max, |seconds| Span::secs(u64::from(seconds)));
@@ -63,8 +63,8 @@ impl TopologyPolicy {
 }
 
 impl Snapshot {
-    /// What a job needs in a partition, wish by wish. `submit` is when it came; without that it is asked
-    /// what could ever be.
+    /// Returns a job's alternative demands in a partition, most preferred first. Feasibility checks
+    /// pass no `submit` time, which disables the `--switches` limit.
     pub(crate) fn demands(
         &self,
         spec: &JobSpec,
@@ -86,7 +86,7 @@ impl Snapshot {
         demands
     }
 
-    /// When jobs that wait have waited long enough for fewer switches.
+    /// Future times at which `--switches` waits expire.
     pub(crate) fn switch_waits(&self) -> impl Iterator<Item = Time> {
         let waits = self.pending.iter().filter_map(|job| self.near.wait_of(&job.spec, job.submit));
         waits.map(|(_, until)| until).filter(|until| *until > self.now)

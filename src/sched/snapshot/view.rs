@@ -9,18 +9,18 @@ use flurm_model::{
     NodeRoom, PartitionConf, PartitionName, Reason, Tenants,
 };
 
-/// A node's room.
+/// A node's capacity and current usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its name.
+    /// Node name.
     pub name: NodeName,
-    /// Place in the configuration.
+    /// Index in the configuration.
     pub index: u32,
-    /// Lighter nodes are taken first.
+    /// Scheduling weight; lower weights are selected first.
     pub weight: u32,
-    /// Whether new work may be placed there.
+    /// Whether the node accepts new jobs.
     pub usable: bool,
-    /// CPUs that jobs may take.
+    /// Allocatable CPUs.
     pub cpus: u32,
     /// CPUs that are kept for the system (`CoreSpecCount`).
     pub cpus_kept: u32,
@@ -30,49 +30,49 @@ pub struct NodeView {
     pub threads_per_core: u32,
     /// Cores of each socket.
     pub cores_per_socket: u32,
-    /// CPUs that each core counts for: a job takes whole cores.
+    /// CPUs per core; jobs are allocated whole cores.
     pub cpus_per_core: u32,
-    /// Memory that jobs may take, MB.
+    /// Allocatable memory, MB.
     pub memory_mb: u64,
     /// Scratch disk, MB.
     pub tmp_disk_mb: u32,
     /// Features that are active.
     pub features: Vec<String>,
-    /// CPUs taken.
+    /// Allocated CPUs.
     pub cpus_used: u32,
-    /// Those of them that no other job may have.
+    /// Allocated CPUs that cannot be oversubscribed.
     pub cpus_alone: u32,
-    /// Memory taken, MB.
+    /// Allocated memory, MB.
     pub memory_used_mb: u64,
-    /// Jobs there.
+    /// Number of jobs on the node.
     pub jobs: u32,
-    /// Whether a job there keeps others off.
+    /// Whether the node is allocated exclusively.
     pub whole_node_taken: bool,
-    /// Whose jobs they are.
+    /// Owners of the jobs on the node.
     pub tenants: Tenants,
     /// Generic resources; `None` where it has none.
     pub gres: Option<Arc<[GresPart]>>,
-    /// How many of each part are taken; parts that are left out are free.
+    /// Allocated count per entry of `gres`; missing entries are zero.
     pub gres_used: Vec<u64>,
-    /// The switches between it and the top, the nearest first; empty where none connects it.
+    /// Switches from the leaf to the root; empty if the node is outside the topology.
     pub way_up: Arc<[u16]>,
-    /// Which cores and devices are free, where that matters and is known.
+    /// Free cores and devices, if placement depends on them and they are known.
     pub room: Option<Arc<NodeRoom>>,
 }
 
 impl NodeView {
-    /// Whether no job can get anything here any more, where so many may have the same CPUs.
+    /// Whether no CPU is available when up to `rows` jobs may share each.
     pub(crate) fn is_full(&self, rows: u16) -> bool {
         self.whole_node_taken || self.cpus_free(rows) == 0
     }
 
-    /// CPUs that are left to a job that shares each of them with so many jobs.
+    /// CPUs available when up to `rows` jobs may share each.
     pub(crate) fn cpus_free(&self, rows: u16) -> u32 {
         let shared = self.cpus_used.saturating_sub(self.cpus_alone);
         flurm_model::NodeUse::free(self.cpus, self.cpus_used, shared, rows)
     }
 
-    /// Takes CPUs, memory and generic resources of a job. Which they are is not known.
+    /// Allocates CPUs, memory and GRES by count, discarding the core and device map.
     pub(crate) fn take(&mut self, part: &flurm_model::Placement) {
         self.room = None;
         self.cpus_used = self.cpus_used.saturating_add(part.cpus);
@@ -83,7 +83,7 @@ impl NodeView {
         self.take_gres(&part.gres);
     }
 
-    /// Takes what a job will be given, with the very cores and devices.
+    /// Allocates a placement, including its specific cores and devices.
     pub(crate) fn start(&mut self, spec: &JobSpec, part: &flurm_model::Placement) {
         let room = self.room.take();
         self.take(part);
@@ -100,14 +100,14 @@ impl NodeView {
         self.room = Some(room);
     }
 
-    /// Gives CPUs back. Which they are is not known.
+    /// Releases CPUs by count, discarding the core and device map.
     pub(crate) fn give_back_cpus(&mut self, cpus: u32, shared: bool) {
         self.room = None;
         self.cpus_used = self.cpus_used.saturating_sub(cpus);
         self.cpus_alone = self.cpus_alone.saturating_sub(if shared { 0 } else { cpus });
     }
 
-    /// Forgets what runs there.
+    /// Removes all allocations.
     pub(crate) fn vacate(&mut self) {
         (self.cpus_used, self.cpus_alone) = (0, 0);
         self.memory_used_mb = 0;
@@ -118,18 +118,18 @@ impl NodeView {
         self.room.iter_mut().for_each(|room| Arc::make_mut(room).vacate());
     }
 
-    /// Its parts of generic resources.
+    /// The node's GRES entries.
     pub(crate) fn gres_parts(&self) -> &[GresPart] {
         self.gres.as_deref().unwrap_or_default()
     }
 
-    /// How many of a part, by its position, are free.
+    /// Free count of the GRES entry at index `at`.
     pub(crate) fn gres_free(&self, at: usize) -> u64 {
         let used = self.gres_used.get(at).copied().unwrap_or(0);
         self.gres_parts().get(at).map_or(0, |part| part.count.saturating_sub(used))
     }
 
-    /// Takes generic resources.
+    /// Allocates GRES.
     pub(crate) fn take_gres(&mut self, taken: &[GresGrant]) {
         if taken.is_empty() {
             return;
@@ -140,7 +140,7 @@ impl NodeView {
         sums.for_each(|(sum, more)| *sum = sum.saturating_add(more));
     }
 
-    /// Gives them back.
+    /// Releases GRES.
     pub(crate) fn give_back_gres(&mut self, taken: &[GresGrant]) {
         if taken.is_empty() {
             return;
@@ -150,7 +150,7 @@ impl NodeView {
         sums.for_each(|(sum, less)| *sum = sum.saturating_sub(less));
     }
 
-    /// What is taken, in the order of the parts.
+    /// Converts grants to counts, indexed like the node's GRES entries.
     pub(crate) fn gres_counts(&self, taken: &[GresGrant]) -> Vec<u64> {
         if taken.is_empty() {
             return Vec::new();
@@ -163,29 +163,29 @@ impl NodeView {
     }
 }
 
-/// A partition's rules.
+/// A partition's configuration, nodes and per-node usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionView {
     /// The configuration.
     pub conf: Arc<PartitionConf>,
-    /// Positions in `Snapshot::nodes`, lightest first, then in the configuration's order.
+    /// Indices into `Snapshot::nodes`, by ascending weight, then configuration order.
     pub nodes: Vec<usize>,
-    /// CPUs that its jobs have on each node, where it has a limit of them (`MaxCPUsPerNode`).
+    /// CPUs allocated to its jobs per node; filled only with `MaxCPUsPerNode`.
     pub taken: BTreeMap<NodeName, u32>,
-    /// What `MaxCPUsPerSocket` leaves of nodes now.
+    /// Current node availability under `MaxCPUsPerSocket`.
     pub closed: Fences,
-    /// And where nothing runs.
+    /// Availability of idle nodes under `MaxCPUsPerSocket`.
     pub closed_when_idle: Fences,
 }
 
-/// A waiting job.
+/// A pending job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobView {
-    /// Its number.
+    /// Job ID.
     pub id: JobId,
     /// The attempt to start.
     pub attempt: AttemptId,
-    /// What it asks.
+    /// The submitted request.
     pub spec: Arc<JobSpec>,
     /// Its priority.
     pub priority: u32,
@@ -193,30 +193,30 @@ pub struct JobView {
     pub priorities: Vec<u32>,
     /// When it was submitted.
     pub submit: Time,
-    /// Who holds it.
+    /// Hold state.
     pub hold: Hold,
     /// Partitions it may start in.
     pub partitions: Vec<PartitionName>,
-    /// Minutes it may run.
+    /// Time limit, minutes.
     pub time_limit: Limit,
-    /// An operator set that: partitions' limits do not bound it.
+    /// An operator set the time limit, so partition limits do not apply.
     pub time_limit_fixed: bool,
-    /// Why it was last said to wait.
+    /// Last recorded pending reason.
     pub reason: Reason,
-    /// Why other jobs keep it waiting.
+    /// Pending reason from an unmet dependency or burst buffer staging.
     pub depends: Option<Reason>,
-    /// Array tasks that it stands for; 1 for a job.
+    /// Pending array tasks in this record; 1 for a plain job.
     pub tasks: u32,
-    /// How many of them may start: fewer where the array's own limit says so.
+    /// Tasks that the array's throttle allows to start.
     pub tasks_startable: u32,
-    /// Its place in a heterogeneous job: it starts with all of that or not at all.
+    /// Hetjob membership; all components start together.
     pub het: Option<Box<flurm_model::Het>>,
-    /// The same job in the other reservations that it names.
+    /// Copies of the job for its alternative reservations.
     pub elsewhere: Vec<JobView>,
 }
 
 impl JobView {
-    /// The same with what it is in the other reservations that it names.
+    /// Fills `elsewhere` with one copy per alternative reservation.
     pub(crate) fn in_each_reservation(mut self) -> Self {
         let requests = &self.spec.requests;
         let names = requests.reservations_any.iter();
@@ -231,12 +231,12 @@ impl JobView {
     }
 }
 
-/// A part of a node that a running job gives back at its limit, if not earlier.
+/// Resources of one node that a running job releases by its time limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedRelease {
     /// The job.
     pub job: JobId,
-    /// When. Later than `Snapshot::now`.
+    /// Release time; later than `Snapshot::now`.
     pub at: Time,
     /// Position in `Snapshot::nodes`.
     pub node: usize,
@@ -244,10 +244,10 @@ pub struct ExpectedRelease {
     pub cpus: u32,
     /// Memory, MB.
     pub memory_mb: u64,
-    /// Whether the job keeps others off the node.
+    /// Whether the allocation is exclusive.
     pub whole_node: bool,
-    /// Whether other jobs may have the same CPUs.
+    /// Whether the CPUs can be oversubscribed.
     pub shared: bool,
-    /// Generic resources, in the order of the node's parts.
+    /// Counts, indexed like the node's GRES entries.
     pub gres: Vec<u64>,
 }

@@ -1,9 +1,7 @@
-//! Why one job waits: everything that keeps it back, not only what Slurm's one word says, and what
-//! its user could change so that it starts at once.
+//! Explains a pending job: all its obstacles, and changes that would let it start immediately.
 //!
-//! The planner itself answers. It is asked about the job as if nobody else waited; what it names is
-//! taken away, and it is asked again, until the job starts: those are the obstacles. Then it is asked
-//! about the whole queue with the job a little changed: those are the ways out.
+//! Obstacles are found by scheduling the job alone and removing each reported cause until it
+//! starts. Suggestions are found by scheduling the whole queue with a modified copy of the job.
 
 #[cfg(test)]
 mod tests;
@@ -19,13 +17,13 @@ use crate::pass::queue::queue;
 use crate::plan;
 use crate::{JobView, NodeView, Snapshot, plan_within};
 
-/// Obstacles that are looked for: more than a job can have.
+/// Bound on the obstacle search; exceeds the number a job can have.
 const OBSTACLES_MAX: usize = 24;
-/// Jobs and nodes that the search for ways out may look at, over all its trials.
+/// Budget of jobs and nodes visited over all suggestion trials.
 const LOOKS_MAX: usize = 100_000;
-/// Trials, however small the cluster.
+/// Maximum suggestion trials, regardless of cluster size.
 const TRIALS_MAX: usize = 48;
-/// Jobs that come first and are named.
+/// Maximum number of preceding jobs listed by ID.
 const NAMED_MAX: usize = 5;
 /// Longest time limit that is tried for a job without one, minutes: a year.
 const MINUTES_MAX: u32 = 365 * 24 * 60;
@@ -33,49 +31,49 @@ const MINUTES_MAX: u32 = 365 * 24 * 60;
 /// Something that has to change before the job can start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Slurm's word for it.
+    /// Slurm's pending reason.
     pub reason: Reason,
-    /// What is missing, where the word does not say it.
+    /// Details, if the reason does not suffice.
     pub text: String,
 }
 
-/// A change with which the job would start at once, and nobody else later.
+/// A change that would start the job immediately without delaying preceding jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Suggestion {
-    /// A time limit of so many minutes, or less.
+    /// Reduce the time limit to this many minutes.
     TimeLimit(u32),
-    /// So many tasks, or fewer.
+    /// Reduce the task count to this value.
     Tasks(u32),
-    /// Another partition.
+    /// Use this partition.
     Partition(PartitionName),
-    /// No constraint on features.
+    /// Drop the feature constraint.
     AnyFeatures,
-    /// No list of nodes to take or to leave out.
+    /// Drop the required and excluded node lists.
     AnyNodes,
-    /// Nodes that others use too.
+    /// Drop the request for exclusive nodes.
     SharedNodes,
 }
 
-/// What there is to say about a waiting job.
+/// Diagnosis of a pending job.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// All that keeps it back, in the order in which the planner meets it.
+    /// All obstacles, in the order in which the scheduler checks them.
     pub obstacles: Vec<Obstacle>,
-    /// How many jobs that could start as well come before it.
+    /// Number of eligible jobs ahead of it in the queue.
     pub before: usize,
-    /// The first of them.
+    /// IDs of the first few of those jobs.
     pub before_first: Vec<JobId>,
-    /// What would let it start at once.
+    /// Changes that would start it immediately.
     pub ways_out: Vec<Suggestion>,
 }
 
-/// Looks into why a job waits; `None` for one that does not.
+/// Diagnoses a pending job; `None` if it is not pending.
 pub fn findings(cluster: &Cluster, now: Time, job: JobId) -> Option<Findings> {
     let whole = Snapshot::of(cluster, now);
     find(&whole, || Some(LimitUsage::new(cluster, now)), job)
 }
 
-/// `ledger` makes a fresh ledger of what accounts use.
+/// Diagnoses a job in a snapshot. `ledger` supplies fresh limit usage for each pass.
 pub(crate) fn find<'a>(
     whole: &Snapshot,
     ledger: impl Fn() -> Option<LimitUsage<'a>>,
@@ -90,7 +88,7 @@ pub(crate) fn find<'a>(
         before_first: before.into_iter().take(NAMED_MAX).collect(),
         ways_out: Vec::new(),
     };
-    let by_room = |obstacle: &Obstacle| is_about_room(obstacle.reason);
+    let by_room = |obstacle: &Obstacle| is_resource_reason(obstacle.reason);
     if found.obstacles.iter().all(by_room) {
         let mut trials = Trials::new(whole, at);
         if !trials.starts(|_| {}) {
@@ -100,8 +98,8 @@ pub(crate) fn find<'a>(
     Some(found)
 }
 
-/// Whether a job could help itself by asking for less, or elsewhere.
-fn is_about_room(reason: Reason) -> bool {
+/// Whether a smaller request or another partition could resolve the reason.
+fn is_resource_reason(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::Resources
@@ -116,7 +114,7 @@ fn is_about_room(reason: Reason) -> bool {
     )
 }
 
-/// Jobs that the planner looks at before this one, in its partitions, and that only wait for room.
+/// Eligible jobs that precede `job` in the queue.
 fn before(whole: &Snapshot, job: JobId) -> Vec<JobId> {
     let mut first = Vec::new();
     for (view, _) in queue(whole).into_iter().take_while(|(view, _)| view.id != job) {
@@ -129,8 +127,7 @@ fn before(whole: &Snapshot, job: JobId) -> Vec<JobId> {
     first
 }
 
-/// What the planner names, one after the other, while what it named is taken away. `alone` has the one
-/// job.
+/// Collects pending reasons by removing one cause at a time. `alone` holds a single pending job.
 fn obstacles<'a>(
     alone: &mut Snapshot,
     ledger: impl Fn() -> Option<LimitUsage<'a>>,
@@ -155,7 +152,8 @@ fn obstacles<'a>(
     found
 }
 
-/// Takes away what the planner named. False where nothing could: the job can never start then.
+/// Removes the cause of `reason`. Returns false if it cannot, in which case the job can never
+/// start.
 fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
     let now = alone.now;
     let Snapshot { pending, partitions, nodes, leaves, reservations, .. } = alone;
@@ -203,12 +201,12 @@ fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
             };
             out || asked
         }
-        // Limits of accounts and services are many, and taken away together.
+        // All association and QOS limits are lifted at once.
         _ => std::mem::replace(limited, false) && is_limit(reason),
     }
 }
 
-/// Whether a reason is that of a limit of an account or a quality of service.
+/// Whether the reason is an association or QOS limit.
 fn is_limit(reason: Reason) -> bool {
     let text = reason.text();
     ["Assoc", "QOS", "Max"].iter().any(|start| text.starts_with(start))
@@ -233,7 +231,7 @@ fn change_partitions(
     changed
 }
 
-/// Asks the planner about the whole queue with one job changed.
+/// Trial passes over the whole queue with one job modified.
 struct Trials<'s> {
     whole: &'s Snapshot,
     at: usize,
@@ -246,7 +244,7 @@ impl<'s> Trials<'s> {
         Self { whole, at, left: (LOOKS_MAX / size.max(1)).min(TRIALS_MAX) }
     }
 
-    /// Whether the job would start now if it were changed so. False when enough was tried.
+    /// Whether the modified job would start now. False once the trial budget is spent.
     fn starts(&mut self, change: impl FnOnce(&mut JobView)) -> bool {
         if self.left == 0 {
             return false;
@@ -265,7 +263,7 @@ impl<'s> Trials<'s> {
         let spec = &job.spec;
         let mut ways = Vec::new();
         let partitions: Vec<_> = whole.partitions.iter().map(|view| &view.conf).collect();
-        for conf in partitions.into_iter().filter(|conf| is_for_everybody(conf)) {
+        for conf in partitions.into_iter().filter(|conf| is_unrestricted(conf)) {
             let name = &conf.name;
             let other = !job.partitions.contains(name);
             if other && self.starts(|job| job.partitions = vec![name.clone()]) {
@@ -296,7 +294,7 @@ impl<'s> Trials<'s> {
         ways
     }
 
-    /// The largest number up to `most` with which the job would start, if there is one above 0.
+    /// Finds the largest value in `1..=most` with which the job would start.
     fn most(&mut self, most: u32, change: impl Fn(&mut JobView, u32)) -> Option<u32> {
         if most == 0 || !self.starts(|job| change(job, 1)) {
             return None;
@@ -310,7 +308,7 @@ impl<'s> Trials<'s> {
     }
 }
 
-/// Makes a job smaller: so many tasks, on no more nodes than that.
+/// Reduces the job to `tasks` tasks, lowering its CPU and node minimums to match.
 fn shrink(job: &mut JobView, tasks: u32) {
     let size = &mut Arc::make_mut(&mut job.spec).size;
     let each = size.cpus_per_task_or_default();
@@ -319,8 +317,8 @@ fn shrink(job: &mut JobView, tasks: u32) {
     size.nodes_min = size.nodes_min.min(tasks);
 }
 
-/// Whether a partition takes jobs of everybody: nobody is sent to one that may refuse them.
-fn is_for_everybody(conf: &PartitionConf) -> bool {
+/// Whether a partition accepts all users; only such partitions are suggested.
+fn is_unrestricted(conf: &PartitionConf) -> bool {
     let lists = [
         &conf.allow_groups,
         &conf.allow_accounts,
@@ -333,7 +331,7 @@ fn is_for_everybody(conf: &PartitionConf) -> bool {
 }
 
 impl Suggestion {
-    /// Leaves out what the job asks for, where that is the way.
+    /// Applies a suggestion that drops a requirement.
     fn apply(&self, spec: &mut JobSpec) {
         match self {
             Self::AnyFeatures => spec.features = None,

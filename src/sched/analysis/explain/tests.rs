@@ -1,4 +1,4 @@
-//! What is found out about waiting jobs.
+//! Tests of pending job diagnosis.
 
 use flurm_base::Span;
 use flurm_model::{Hold, Limit, Reason};
@@ -15,7 +15,7 @@ fn words(found: &Findings) -> Vec<&'static str> {
     found.obstacles.iter().map(|one| one.reason.text()).collect()
 }
 
-/// A cluster of one node of four CPUs that is taken for an hour, with backfill.
+/// One node with four CPUs, allocated for an hour; backfill is on.
 fn taken() -> Snapshot {
     let mut s = cluster(&[4]);
     s.planned_max = 500;
@@ -36,7 +36,7 @@ fn taken() -> Snapshot {
 }
 
 #[test]
-fn everything_that_keeps_a_job_back_is_named_not_only_the_first() {
+fn all_obstacles_are_reported() {
     let mut s = taken();
     let job = add_job(&mut s, 2, |job, spec| {
         job.hold = Hold::User;
@@ -117,7 +117,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
 }
 
 #[test]
-fn who_does_not_wait_is_not_explained() {
+fn unknown_job_has_no_findings() {
     let s = cluster(&[4]);
     assert_eq!(find(&s, || None, flurm_base::JobId(7)), None);
 }

@@ -1,8 +1,7 @@
-//! What would have become of a recorded queue under another configuration.
+//! Replays a recorded workload under another configuration.
 //!
-//! Recorded jobs arrive at their times and run as long as they did; the replicated state and the
-//! planner decide when and where, as they do in a controller. Nothing is approximated but the nodes:
-//! they start and clean up at once.
+//! Jobs keep their arrival and run times; the real state machine and scheduler place them. Only
+//! nodes are approximated: they launch and clean up instantly.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -18,47 +17,47 @@ use flurm_model::{
 
 use crate::{Snapshot, plan_within};
 
-/// A job of the past.
+/// A job of a recorded workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recorded {
-    /// When it could have started: submitted, and with nothing left to wait for but its turn.
+pub struct RecordedJob {
+    /// Eligible time.
     pub arrived: Time,
-    /// When it did start; `None` where that is not known.
+    /// Actual start time, if known.
     pub started: Option<Time>,
     /// How long it ran.
     pub ran: Span,
-    /// What it asked for. Arrays are recorded task by task.
+    /// The request. Arrays are recorded per task.
     pub spec: JobSpec,
 }
 
-/// What became of the recorded jobs, in their order.
+/// Outcome of one replayed job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// It started then, with so many CPUs.
+pub enum ReplayOutcome {
+    /// Started at this time with this many CPUs.
     Started(Time, u32),
-    /// The configuration refuses it, in these words.
+    /// Rejected at submission with this message.
     Refused(String),
-    /// It never started.
+    /// Never started; holds the last pending reason.
     Waits(String),
 }
 
-/// Planning passes are at least so far apart, as those of Slurm are.
+/// Minimum interval between scheduling passes, as in Slurm.
 const PASS_EVERY: Span = Span::secs(1);
-/// Passes at one time: each that does not end the planning has other jobs make room.
+/// Maximum passes at one instant; each preemption needs another pass.
 const PASSES_MAX: u32 = 64;
-/// Passes without any change before the rest is given up: nothing can start any more.
+/// Consecutive rounds without events after which the remaining jobs count as unschedulable.
 const IDLE_MAX: u32 = 3;
 
-/// Runs recorded jobs through a configuration.
+/// Replays jobs under `config` and returns their outcomes in input order.
 ///
 /// # Errors
-/// When the configuration itself is refused.
-pub fn replay(config: &Config, recorded: &[Recorded]) -> Result<Vec<Fate>, String> {
+/// The configuration is rejected.
+pub fn replay(config: &Config, recorded: &[RecordedJob]) -> Result<Vec<ReplayOutcome>, String> {
     let mut order: Vec<usize> = (0..recorded.len()).collect();
     order.sort_by_key(|at| (recorded[*at].arrived, *at));
     let begin = order.first().map_or(Time(0), |at| recorded[*at].arrived);
     let mut world = World::new(config, begin)?;
-    let mut fates: Vec<Option<Fate>> = vec![None; recorded.len()];
+    let mut fates: Vec<Option<ReplayOutcome>> = vec![None; recorded.len()];
     let mut arriving = order.into_iter().peekable();
     let mut idle = 0;
     while idle < IDLE_MAX {
@@ -69,30 +68,30 @@ pub fn replay(config: &Config, recorded: &[Recorded]) -> Result<Vec<Fate>, Strin
         match arrival.into_iter().chain(end).chain(begins).chain(limit).min() {
             Some(next) => (world.now, idle) = (next.max(world.now + PASS_EVERY), 0),
             None if world.cluster.pending_count() == 0 => break,
-            // Limits of accounts may loosen as use fades.
+            // Usage decay may lift association limits.
             None => (world.now, idle) = (world.now + Span::secs(3_600), idle + 1),
         }
         world.end_jobs();
         while let Some(at) = arriving.next_if(|at| recorded[*at].arrived <= world.now) {
             if let Err(text) = world.submit(at, &recorded[at]) {
-                fates[at] = Some(Fate::Refused(text));
+                fates[at] = Some(ReplayOutcome::Refused(text));
             }
         }
         for (at, start, cpus) in world.plan(recorded) {
-            fates[at] = Some(Fate::Started(start, cpus));
+            fates[at] = Some(ReplayOutcome::Started(start, cpus));
         }
     }
-    let waits = |at: usize| Fate::Waits(world.reason_of(at));
+    let waits = |at: usize| ReplayOutcome::Waits(world.reason_of(at));
     Ok(fates.into_iter().enumerate().map(|(at, fate)| fate.unwrap_or_else(|| waits(at))).collect())
 }
 
-/// The cluster as it would have been.
+/// The simulated cluster.
 pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) now: Time,
-    /// Which recorded job each is.
+    /// Index of each job in the recording.
     jobs: BTreeMap<JobId, usize>,
-    /// What runs, by its end.
+    /// Running jobs by end time.
     pub(crate) running: BTreeMap<(Time, JobId), AttemptId>,
 }
 
@@ -125,9 +124,9 @@ impl World {
         Ok(world)
     }
 
-    pub(crate) fn submit(&mut self, at: usize, job: &Recorded) -> Result<(), String> {
+    pub(crate) fn submit(&mut self, at: usize, job: &RecordedJob) -> Result<(), String> {
         let mut spec = Box::new(job.spec.clone());
-        // What it waited for is over, and what it ran does not matter.
+        // The job is already eligible, and its script is irrelevant.
         (spec.begin, spec.deadline, spec.array) = (None, None, None);
         spec.requests.dependency = None;
         spec.requests.reserve(None);
@@ -145,28 +144,29 @@ impl World {
         }
     }
 
-    /// Plans until there is nothing more to do; tells which recorded jobs started.
-    pub(crate) fn plan(&mut self, recorded: &[Recorded]) -> Vec<(usize, Time, u32)> {
-        let mut told = Vec::new();
+    /// Schedules until no preemption remains. Returns index, start time and CPUs of the started
+    /// jobs.
+    pub(crate) fn plan(&mut self, recorded: &[RecordedJob]) -> Vec<(usize, Time, u32)> {
+        let mut summary = Vec::new();
         for _ in 0..PASSES_MAX {
             let snapshot = Snapshot::of(&self.cluster, self.now);
             let plan = plan_within(&snapshot, Some(LimitUsage::new(&self.cluster, self.now)));
             if let Some(command) = plan.command(self.now) {
                 let events = self.cluster.apply(&command).events;
-                told.extend(events.into_iter().filter_map(|event| self.start(event, recorded)));
+                summary.extend(events.into_iter().filter_map(|event| self.start(event, recorded)));
             }
             let Some(preempt) = plan.preempt_command(self.now) else { break };
             self.cluster.apply(&preempt);
             self.clean_up();
         }
-        told
+        summary
     }
 
-    /// A job runs until it did end, or until its limit.
+    /// Handles a start event: the job ends after its recorded run time or at its limit.
     pub(crate) fn start(
         &mut self,
         event: Event,
-        recorded: &[Recorded],
+        recorded: &[RecordedJob],
     ) -> Option<(usize, Time, u32)> {
         let Event::JobStarted(job, attempt) = event else { return None };
         let at = *self.jobs.get(&job)?;
@@ -180,7 +180,7 @@ impl World {
         Some((at, self.now, cpus))
     }
 
-    /// Ends what has run its time, with all that follows on its nodes.
+    /// Completes and cleans up the jobs that are due.
     pub(crate) fn end_jobs(&mut self) {
         while let Some(entry) = self.running.first_entry() {
             if entry.key().0 > self.now {
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// Nodes confirm at once that nothing is left of what ends.
+    /// Completes all outstanding epilogs immediately.
     fn clean_up(&mut self) {
         let ending =
             |share: &&NodeAllocation| matches!(share.state, NodeAllocationState::Ending { .. });
@@ -233,7 +233,7 @@ impl World {
     }
 }
 
-/// What a node would say of itself if it were just as configured.
+/// Registration data that matches the node's configuration.
 fn facts(node: &Node, begin: Time) -> NodeFacts {
     let conf = &node.conf;
     NodeFacts {

@@ -1,4 +1,4 @@
-//! Queues of the past under configurations of today.
+//! Tests of workload replay.
 
 use flurm_base::{Span, Time};
 use flurm_model::{
@@ -7,11 +7,11 @@ use flurm_model::{
 };
 
 use crate::replay;
-use crate::{Fate, Recorded};
+use crate::{RecordedJob, ReplayOutcome};
 
 const BEGIN: Time = Time::from_secs(1_000_000);
 
-/// So many nodes of four CPUs, all in `main`.
+/// `nodes` nodes with four CPUs each, all in `main`.
 pub(crate) fn config(nodes: u32, backfill: bool) -> Config {
     let node = |number: u32| NodeConf {
         name: NodeName::from(format!("n{number}")),
@@ -32,21 +32,21 @@ pub(crate) fn config(nodes: u32, backfill: bool) -> Config {
     Config { settings, nodes, partitions: vec![main], by_order: false }
 }
 
-/// A job that arrives after so many seconds and runs for so many, within ten minutes.
-pub(crate) fn job(after_s: i64, tasks: u32, ran_s: u64) -> Recorded {
+/// A job with a ten-minute limit that arrives at `after_s` and runs for `ran_s`.
+pub(crate) fn job(after_s: i64, tasks: u32, ran_s: u64) -> RecordedJob {
     let memory = Some(Memory::PerNode(1));
     let size = Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() };
     let time_limit = Some(Limit::Max(10));
     let spec = JobSpec { uid: 1_000, gid: 1_000, time_limit, size, ..JobSpec::default() };
     let arrived = Time::from_secs(BEGIN.secs() + after_s);
-    Recorded { arrived, started: None, ran: Span::secs(ran_s), spec }
+    RecordedJob { arrived, started: None, ran: Span::secs(ran_s), spec }
 }
 
 /// Seconds after the beginning at which each started.
-fn starts(fates: &[Fate]) -> Vec<Option<i64>> {
-    let start = |fate: &Fate| match fate {
-        Fate::Started(at, _) => Some(at.secs() - BEGIN.secs()),
-        Fate::Refused(_) | Fate::Waits(_) => None,
+fn starts(fates: &[ReplayOutcome]) -> Vec<Option<i64>> {
+    let start = |fate: &ReplayOutcome| match fate {
+        ReplayOutcome::Started(at, _) => Some(at.secs() - BEGIN.secs()),
+        ReplayOutcome::Refused(_) | ReplayOutcome::Waits(_) => None,
     };
     fates.iter().map(start).collect()
 }
@@ -76,18 +76,18 @@ fn backfill_lets_the_small_job_pass_and_order_alone_does_not() {
 }
 
 #[test]
-fn what_the_configuration_does_not_take_is_told() {
+fn rejected_and_unschedulable_jobs_are_reported() {
     let mut other = job(0, 1, 10);
     other.spec.partitions = vec![PartitionName::from("gone")];
     let fates = replay(&config(1, true), &[other, job(0, 64, 10), job(0, 1, 10)]).unwrap();
-    assert!(matches!(fates[0], Fate::Refused(_)), "{fates:?}");
-    assert!(matches!(&fates[1], Fate::Waits(why) if why == "BadConstraints"), "{fates:?}");
-    assert!(matches!(fates[2], Fate::Started(_, 1)), "{fates:?}");
+    assert!(matches!(fates[0], ReplayOutcome::Refused(_)), "{fates:?}");
+    assert!(matches!(&fates[1], ReplayOutcome::Waits(why) if why == "BadConstraints"), "{fates:?}");
+    assert!(matches!(fates[2], ReplayOutcome::Started(_, 1)), "{fates:?}");
 }
 
 #[test]
-fn the_same_past_gives_the_same_answer() {
-    let past: Vec<Recorded> =
+fn replay_is_deterministic() {
+    let past: Vec<RecordedJob> =
         (0..40).map(|at| job(at * 7 % 90, 1 + (at as u32 * 5) % 4, 30 + at as u64)).collect();
     let config = config(2, true);
     assert_eq!(replay(&config, &past), replay(&config, &past));

@@ -1,5 +1,4 @@
-//! Heterogeneous jobs: all components start in one pass, or each is given room at the same later
-//! time.
+//! Heterogeneous jobs: all components start in one pass or are booked for a common start time.
 
 #[cfg(test)]
 mod tests;
@@ -9,28 +8,28 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_model::{Amounts, Reason, Start};
 
-use crate::backfill::plan::Ahead;
+use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::length;
 use crate::pass::state::Pass;
 use crate::{JobView, NodeView, PartitionView};
 
-/// How often a later common start is looked for: components that still differ keep their own.
+/// Maximum attempts to align the components' bookings; after that they stay unaligned.
 const ROUNDS_MAX: u32 = 4;
 
-/// What a pass is taken back to when a component has no room.
-struct Before<'a> {
+/// Checkpoint restored if a hetjob component does not fit.
+struct Checkpoint<'a> {
     nodes: Vec<NodeView>,
     licenses: crate::Licenses,
     ledger: Option<flurm_model::LimitUsage<'a>>,
-    ahead: Option<Ahead<'a>>,
+    backfill: Option<Backfill<'a>>,
     started: BTreeMap<JobId, u32>,
     filled: usize,
     starts: Vec<Start>,
 }
 
 impl<'a> Pass<'a> {
-    /// Looks at all components of the job that one belongs to, once.
-    pub(crate) fn consider_together(&mut self, job: &'a JobView) {
+    /// Schedules all components of the hetjob that `job` belongs to, once per pass.
+    pub(crate) fn consider_hetjob(&mut self, job: &'a JobView) {
         let Some(het) = &job.het else { return };
         if !self.together.insert(het.leader) {
             return;
@@ -42,20 +41,20 @@ impl<'a> Pass<'a> {
             // An earlier attempt of another component is still being cleaned up.
             return members.iter().for_each(|one| self.explain(one, Reason::None, String::new()));
         }
-        if let Some(reason) = members.iter().find_map(|one| self.kept_back(one)) {
+        if let Some(reason) = members.iter().find_map(|one| self.blocking_reason(one)) {
             return members.iter().for_each(|one| {
-                let own = self.kept_back(one).unwrap_or(reason);
+                let own = self.blocking_reason(one).unwrap_or(reason);
                 self.explain(one, own, String::new());
             });
         }
-        let before = self.remember();
+        let before = self.checkpoint();
         let start = members.iter().all(|one| self.start_anywhere(one));
         self.apart.clear();
         if start {
             flurm_base::sometimes!("the components of a heterogeneous job start together");
             return;
         }
-        self.take_back(before);
+        self.roll_back(before);
         self.wait_together(&members);
     }
 
@@ -64,8 +63,9 @@ impl<'a> Pass<'a> {
         job.partitions.iter().filter_map(|name| snapshot.partition(name.as_str())).collect()
     }
 
-    /// Why none of its partitions lets a component start, other than for want of room.
-    fn kept_back(&self, job: &'a JobView) -> Option<Reason> {
+    /// Returns a reason other than busy resources if one applies in all of the component's
+    /// partitions.
+    fn blocking_reason(&self, job: &'a JobView) -> Option<Reason> {
         let mut first = None;
         for partition in self.partitions_of(job) {
             let why = self.waits_for(job, partition).or(self.bounds(job, partition).err());
@@ -83,7 +83,7 @@ impl<'a> Pass<'a> {
 
     fn start_in(&mut self, job: &'a JobView, partition: &'a PartitionView) -> bool {
         let blocked = self.blocked.contains_key(partition.conf.name.as_str());
-        if self.waits_for(job, partition).is_some() || (self.ahead.is_none() && blocked) {
+        if self.waits_for(job, partition).is_some() || (self.backfill.is_none() && blocked) {
             return false;
         }
         let Ok(bounds) = self.bounds(job, partition) else { return false };
@@ -103,18 +103,18 @@ impl<'a> Pass<'a> {
         true
     }
 
-    /// Plans all components for the time when the last of them has room.
+    /// Books all components for the time at which the last one fits.
     fn wait_together(&mut self, members: &[&'a JobView]) {
         for _ in 0..ROUNDS_MAX {
             for one in members {
                 self.wait_alone(one);
-                let planned = self.ahead.iter().flat_map(|ahead| ahead.places_of(one.id));
+                let planned = self.backfill.iter().flat_map(|backfill| backfill.places_of(one.id));
                 self.apart.extend(planned);
             }
             self.apart.clear();
             let starts = || {
-                let ahead = self.ahead.as_ref()?;
-                let all = members.iter().map(|one| ahead.start_of(one.id));
+                let backfill = self.backfill.as_ref()?;
+                let all = members.iter().map(|one| backfill.start_of(one.id));
                 all.collect::<Option<Vec<Time>>>()
             };
             let Some(starts) = starts() else { break };
@@ -122,8 +122,8 @@ impl<'a> Pass<'a> {
             if starts.iter().all(|start| *start == latest) {
                 break;
             }
-            let Some(ahead) = &mut self.ahead else { break };
-            members.iter().for_each(|one| ahead.give_back(one.id));
+            let Some(backfill) = &mut self.backfill else { break };
+            members.iter().for_each(|one| backfill.give_back(one.id));
             self.planned_from = latest;
         }
         self.planned_from = self.snapshot.now;
@@ -139,30 +139,30 @@ impl<'a> Pass<'a> {
             if self.licenses.choose(&job.spec).is_none() {
                 return self.explain(job, Reason::Licenses, String::new());
             }
-            match self.ahead.is_some() {
-                true => self.plan_ahead(job, partition, last, &bounds, 1),
+            match self.backfill.is_some() {
+                true => self.plan_backfill(job, partition, last, &bounds, 1),
                 false => self.find_blocked(job, partition, last, &bounds),
             }
         }
     }
 
-    fn remember(&self) -> Before<'a> {
-        Before {
+    fn checkpoint(&self) -> Checkpoint<'a> {
+        Checkpoint {
             nodes: self.nodes.clone(),
             licenses: self.licenses.clone(),
             ledger: self.ledger.clone(),
-            ahead: self.ahead.clone(),
+            backfill: self.backfill.clone(),
             started: self.started.clone(),
             filled: self.filled,
             starts: self.starts.clone(),
         }
     }
 
-    fn take_back(&mut self, before: Before<'a>) {
+    fn roll_back(&mut self, before: Checkpoint<'a>) {
         self.nodes = before.nodes;
         self.licenses = before.licenses;
         self.ledger = before.ledger;
-        self.ahead = before.ahead;
+        self.backfill = before.backfill;
         self.started = before.started;
         self.filled = before.filled;
         self.starts = before.starts;

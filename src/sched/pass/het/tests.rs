@@ -4,10 +4,10 @@ use flurm_base::JobId;
 use flurm_model::{Het, Limit};
 
 use crate::plan;
-use crate::test_support::{NOW, add_job, cluster, told};
+use crate::test_support::{NOW, add_job, cluster, summary};
 use crate::{ExpectedRelease, Snapshot};
 
-/// Adds a job whose components have so many tasks.
+/// Adds a hetjob with the given task count per component.
 fn add_together(s: &mut Snapshot, tasks: &[u32]) -> JobId {
     let ids = tasks.iter().map(|tasks| add_job(s, *tasks, |_, _| {}));
     let ids: Vec<JobId> = ids.collect();
@@ -41,7 +41,7 @@ fn components_that_have_room_start_in_one_plan() {
         let mut s = Snapshot { planned_max, ..cluster(&[4, 4, 2]) };
         add_together(&mut s, &[3, 1, 2]);
         let plan = plan(&s);
-        assert_eq!(plan.starts.len(), 3, "{:?}", told(&plan));
+        assert_eq!(plan.starts.len(), 3, "{:?}", summary(&plan));
         let nodes = plan.starts.iter().map(|start| start.placements[0].node.as_str());
         assert_eq!(nodes.collect::<Vec<_>>(), ["n1", "n2", "n3"], "each has its own");
     }
@@ -57,7 +57,7 @@ fn none_starts_while_one_has_no_room_and_all_wait_for_the_same_time() {
     add_job(&mut s, 4, |job, _| job.time_limit = Limit::Max(21));
     let plan = plan(&s);
     let started: Vec<JobId> = plan.starts.iter().map(|start| start.job).collect();
-    assert_eq!(started, [short], "{:?}", told(&plan));
+    assert_eq!(started, [short], "{:?}", summary(&plan));
     let planned = [JobId(1), JobId(2)].map(|id| plan.planned[&id].start.since(NOW).as_secs() / 60);
     assert_eq!(planned, [20, 20]);
 }

@@ -1,4 +1,4 @@
-//! The order in which waiting jobs are served.
+//! Queue order of pending jobs.
 
 #[cfg(test)]
 mod tests;
@@ -14,8 +14,8 @@ use crate::{JobView, PartitionView, Snapshot};
 
 type Entry<'s> = (&'s JobView, &'s PartitionView);
 
-/// Jobs with each of their partitions: higher tier first, then higher priority, then older. Where
-/// qualities of service decide who makes room for whom, they outrank both.
+/// Returns (job, partition) pairs by tier, then priority, then age. QOS preemption order takes
+/// precedence over tier and priority.
 pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
     let by_name: BTreeMap<&str, &PartitionView> =
         snapshot.partitions.iter().map(|view| (view.conf.name.as_str(), view)).collect();
@@ -40,10 +40,10 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
     by_rank(entries, &snapshot.room.ranks)
 }
 
-/// The first jobs of the queue that wait for room, in their order.
+/// Returns up to `most` jobs from the head of the queue, skipping held and dependent ones.
 ///
-/// A pass over these alone decides of them what a pass over the whole queue would: nobody is served for the
-/// sake of who comes later. It ends before the first heterogeneous job, whose components stand apart.
+/// A pass over only these jobs treats them as a full pass would, since later jobs never affect
+/// earlier ones. The list ends before the first hetjob, whose components need not be adjacent.
 pub fn first_in_line(snapshot: &Snapshot, most: usize) -> Vec<JobId> {
     let mut first: Vec<JobId> = Vec::new();
     for (job, _) in queue(snapshot) {
@@ -58,8 +58,8 @@ pub fn first_in_line(snapshot: &Snapshot, most: usize) -> Vec<JobId> {
     first
 }
 
-/// Puts every job before all that would have to make room for it, and changes the order no more than
-/// that. Otherwise a job that was requeued could take its room back, to lose it again, for ever.
+/// Moves each job ahead of all jobs it can preempt, otherwise preserving order. Without this a
+/// requeued victim could restart and be preempted again indefinitely.
 fn by_rank<'s>(entries: Vec<Entry<'s>>, ranks: &Ranks) -> Vec<Entry<'s>> {
     let qos = |entry: &Entry<'s>| entry.0.spec.qos.as_deref().unwrap_or_default().to_owned();
     let mut first: BTreeMap<String, usize> = BTreeMap::new();
@@ -68,7 +68,8 @@ fn by_rank<'s>(entries: Vec<Entry<'s>>, ranks: &Ranks) -> Vec<Entry<'s>> {
             first.entry(qos(entry)).or_insert(at);
         }
     }
-    // The first place among those below, and how many stand below: more below come first.
+    // First queue index among the QOS it can preempt, and their number; a larger number sorts
+    // first.
     let lift = |name: &String| {
         let below = ranks.below(name)?;
         let place = below.iter().filter_map(|other| first.get(other)).min()?;

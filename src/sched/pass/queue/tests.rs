@@ -1,4 +1,4 @@
-//! What the first in line get at once, before a whole pass looks at everybody.
+//! Tests of the quick pass over the head of the queue.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::analysis::replay::World;
 use crate::analysis::replay::tests::{config, job};
 use crate::plan;
-use crate::{Plan, Recorded, Snapshot, first_in_line};
+use crate::{Plan, RecordedJob, Snapshot, first_in_line};
 
 /// Jobs of 1 to 12 CPUs that end before their ten minutes are over.
 fn queue() -> impl Strategy<Value = Vec<(u32, u64)>> {
@@ -25,8 +25,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn whoever_comes_first_does_not_wait_longer_for_it(queue in queue()) {
-        let recorded: Vec<Recorded> =
+    fn quick_pass_never_delays_the_top_job(queue in queue()) {
+        let recorded: Vec<RecordedJob> =
             queue.into_iter().map(|(tasks, ran_s)| job(0, tasks, ran_s)).collect();
         let mut world = World::new(&config(6, true), Time::from_secs(1_000_000)).unwrap();
         for (at, one) in recorded.iter().enumerate() {

@@ -1,8 +1,7 @@
-//! What a job needs of a node, and how much of it one node can give.
+//! A job's resource requirements, and how much of them one node can satisfy.
 //!
-//! A job is placed in units: a unit is one task with its CPUs. CPUs are handed out in the
-//! smallest part that the site's `SelectTypeParameters` name; a job that asks for fewer takes the
-//! whole part, and `--mem-per-cpu` counts every CPU taken.
+//! A job is placed in units of one task with its CPUs. CPUs are rounded up to the granularity set
+//! by `SelectTypeParameters`, and `--mem-per-cpu` counts every allocated CPU.
 
 #[cfg(test)]
 mod tests;
@@ -24,10 +23,10 @@ use crate::pass::quota::Taken;
 pub(crate) const USE_MIN_NODES: u64 = 1 << 9;
 /// `--spread-job` among a job's flags (slurm.h).
 const SPREAD_JOB: u64 = 1 << 8;
-/// Stands for memory that nothing asks for by CPU.
+/// Sentinel for per-CPU memory: the job requests memory only through GRES.
 const NO_MEMORY: u64 = u64::MAX;
 
-/// How much a job asks for, beside what it asks for.
+/// The size of a demand, separate from its shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Amount {
     units: u32,
@@ -35,30 +34,29 @@ pub(crate) struct Amount {
 }
 
 impl Amount {
-    /// Whether it is no more than another.
+    /// Whether no component exceeds that of `other`.
     pub(crate) fn is_within(self, other: Self) -> bool {
         self.units <= other.units && self.memory_mb <= other.memory_mb
     }
 }
 
-/// What a job needs, in one partition.
+/// A job's requirements in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Demand {
     /// Units to place.
     pub(crate) units: u32,
-    /// Nodes, at least.
+    /// Minimum node count.
     pub(crate) nodes_min: u32,
-    /// Nodes, at most.
+    /// Maximum node count.
     pub(crate) nodes_max: u32,
-    /// Nodes that it takes if it can have them at once, within those limits: the most where a user
-    /// gives a range, as in Slurm.
+    /// Preferred node count if immediately available: the top of a requested range, as in Slurm.
     pub(crate) nodes_wanted: u32,
-    /// Nodes that must be among them.
+    /// Required nodes (`--nodelist`).
     pub(crate) required: BTreeSet<NodeName>,
-    /// Neighbours in the configuration's order only.
+    /// Nodes must be contiguous in configuration order.
     pub(crate) contiguous: bool,
     excluded: BTreeSet<NodeName>,
-    /// What the nodes must have together.
+    /// Feature constraint.
     pub(crate) constraint: Constraint,
     cpus_per_unit: u32,
     units_per_node_max: u32,
@@ -72,62 +70,63 @@ pub(crate) struct Demand {
     cores_per_socket: u32,
     threads_per_core: u32,
     whole_node: bool,
-    /// Jobs that may have each of its CPUs, itself included.
+    /// Maximum jobs per CPU, including this one.
     pub(crate) rows: u16,
-    /// Jobs of other users are kept off its nodes.
+    /// Excludes other users' jobs from its nodes.
     pub(crate) user_only: bool,
-    /// Its user, where that decides about nodes.
+    /// The job's user, if placement depends on it.
     user: Option<u64>,
     select: Select,
     tasks: u32,
-    /// Tasks on each node where the user asked for nodes only: more of those mean more tasks.
+    /// Tasks per node if only nodes were requested; the task count then grows with the node count.
     tasks_each: Option<u32>,
     overcommit: bool,
     /// `--spread-job`: over as many nodes as it has tasks, and evenly.
     pub(crate) spreads: bool,
     /// Generic resources.
     pub(crate) gres: Vec<GresRequest>,
-    /// Its nodes are to be near each other.
+    /// Placement is topology-aware.
     pub(crate) near: bool,
-    /// The most of the lowest switches that it takes.
+    /// Maximum leaf switches while the `--switches` wait lasts.
     pub(crate) switches_max: Option<u32>,
-    /// The same for good: as many blocks as it needs (`topology/block`).
+    /// Maximum blocks (`topology/block`); never relaxed.
     pub(crate) blocks_max: Option<u32>,
-    /// Nodes of each part that has to be within one block (`--segment`); 0 for none.
+    /// Nodes per segment, each within one block (`--segment`); 0 for none.
     pub(crate) segment: u32,
-    /// Of nodes of equal weight, those come first that have the most idle CPUs.
+    /// Among equal weights, prefer the nodes with the most idle CPUs (`LLN`).
     pub(crate) least_loaded: bool,
-    /// Units come in so many (`--ntasks-per-gpu`).
+    /// Units are placed in multiples of this (`--ntasks-per-gpu`).
     pub(crate) step: u32,
-    /// Where on a node it wants to be.
+    /// Core and device layout within a node.
     layout: Layout,
-    /// `--core-spec`: cores that are kept from it on each node.
+    /// Specialized cores per node (`--core-spec`).
     cores_kept: Option<u16>,
     threads_kept: u32,
-    /// What reservations leave to it of nodes on which they have parts.
+    /// Availability of partially reserved nodes.
     fences: Arc<Fences>,
-    /// What its partition's jobs have of nodes, where that has a limit.
+    /// The partition's usage per node, for `MaxCPUsPerNode`.
     taken: Arc<Taken>,
 }
 
-/// How many tasks a node may have whose devices are each for so many of them.
+/// Tasks per node allowed by `--ntasks-per-gpu` with a per-node device count.
 fn tasks_max(gres: &[GresRequest]) -> u32 {
-    let counted = gres.iter().filter(|wish| wish.tasks_each > 0 && wish.per_node > 0);
-    let most = counted.map(|wish| wish.per_node.saturating_mul(u64::from(wish.tasks_each))).min();
+    let counted = gres.iter().filter(|request| request.tasks_each > 0 && request.per_node > 0);
+    let most =
+        counted.map(|request| request.per_node.saturating_mul(u64::from(request.tasks_each))).min();
     most.and_then(|most| u32::try_from(most).ok()).unwrap_or(u32::MAX)
 }
 
-/// Whether a job has its nodes to itself.
+/// Whether the job is allocated whole nodes.
 fn has_all(spec: &JobSpec, conf: &PartitionConf, select: Select) -> bool {
-    // `OverSubscribe=FORCE` leaves nobody the choice (slurm.conf(5)).
+    // `OverSubscribe=FORCE` overrides `--exclusive` (slurm.conf(5)).
     let wants_all = spec.sharing == Some(Sharing::Exclusive) && conf.rows(spec) < 2;
     let gives_all = conf.over_subscribe == OverSubscribe::Exclusive;
     let specialized = spec.size.core_spec.is_some();
     wants_all || gives_all || specialized || select.unit == SelectUnit::Node
 }
 
-/// How many nodes a job takes if it can have them at once: of a range the most, but for who wants so many of
-/// something in all, and takes the nodes that it needs for that (source: `get_node_cnts`).
+/// Preferred node count: the top of a range, except that a job with per-job GRES takes only the
+/// nodes it needs (source: `get_node_cnts`).
 fn nodes_wanted(spec: &JobSpec, units: u32, has_totals: bool, (min, max): (u32, u32)) -> u32 {
     let (size, flags) = (&spec.size, spec.requests.bitflags);
     let spreads = flags & SPREAD_JOB != 0;
@@ -141,11 +140,11 @@ fn nodes_wanted(spec: &JobSpec, units: u32, has_totals: bool, (min, max): (u32, 
 }
 
 impl Demand {
-    /// What `spec` needs in a partition, wish by wish: what it would prefer, then what it must
-    /// have. Empty when its constraint cannot be read.
+    /// Returns the demands to try in order: with `--prefer`, then with `--constraint`. Unparsable
+    /// expressions are omitted.
     pub(crate) fn of(spec: &JobSpec, conf: &PartitionConf, select: Select) -> Vec<Self> {
         let wishes = spec.requests.prefer.as_ref().map(Some).into_iter();
-        let read = |wish: Option<&String>| match wish {
+        let read = |request: Option<&String>| match request {
             Some(text) => Constraint::parse(text),
             None => Some(Constraint::default()),
         };
@@ -168,16 +167,16 @@ impl Demand {
         let tasks = size.tasks_or_default().max(1);
         let by_cpus = size.cpus_min.div_ceil(cpus_per_unit);
         let units = if size.overcommit { tasks } else { tasks.max(by_cpus) };
-        // What cannot be read was refused when it came.
+        // Invalid GRES requests are rejected at submission.
         let gres = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
-        let beside = gres.iter().any(|wish| wish.memory_each_mb > 0);
-        // Where only generic resources bring memory with them, that is all there is.
+        let beside = gres.iter().any(|request| request.memory_each_mb > 0);
+        // A job that requests memory only per GRES gets no other memory.
         let by_gres = if beside { Memory::PerCpu(NO_MEMORY) } else { Memory::PerNode(0) };
         let nodes_min = size.nodes_min.max(conf.nodes_min).max(constraint.nodes_counted()).max(1);
         let units = units.max(nodes_min);
         let nodes_max = size.nodes_max.unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
-        let has_totals = gres.iter().any(|wish| wish.per_job > 0);
-        let step = gres.iter().map(|wish| wish.tasks_each).max().unwrap_or(0).max(1);
+        let has_totals = gres.iter().any(|request| request.per_job > 0);
+        let step = gres.iter().map(|request| request.tasks_each).max().unwrap_or(0).max(1);
         let per_node_max = size.tasks_per_node.map_or(u32::MAX, u32::from).min(tasks_max(&gres));
         Self {
             units,
@@ -194,7 +193,8 @@ impl Demand {
             tasks_per_core: size.tasks_per_core.map(u32::from).filter(|count| *count > 0),
             cpus_per_node_min: size.cpus_on_each_node(),
             cpus_per_node_max: conf.cpus_per_node_max,
-            // Where memory is handed out, a job that names none gets all of each node's, as in Slurm.
+            // If memory is consumable, a job that requests none gets all of each node's, as in
+            // Slurm.
             memory: select.memory.then(|| size.memory.unwrap_or(by_gres)),
             tmp_disk_mb: size.tmp_disk_mb,
             sockets: size.sockets_per_node.map_or(0, u32::from),
@@ -224,7 +224,7 @@ impl Demand {
         }
     }
 
-    /// The same where parts of nodes are closed to it, beside those that were.
+    /// Returns a copy further restricted by `fences`.
     pub(crate) fn fenced(&self, fences: &Arc<Fences>) -> Self {
         if self.fences.is_empty() {
             return Self { fences: Arc::clone(fences), ..self.clone() };
@@ -234,12 +234,12 @@ impl Demand {
         Self { fences: Arc::new(all), ..self.clone() }
     }
 
-    /// The same beside what the jobs of its partition have.
+    /// Returns a copy that accounts for the partition's current usage.
     pub(crate) fn beside(&self, taken: &Arc<Taken>) -> Self {
         Self { taken: Arc::clone(taken), ..self.clone() }
     }
 
-    /// CPUs of a node that it may have if nobody else is there.
+    /// CPUs available to the job on the idle node.
     fn cpus_all(&self, node: &NodeView) -> u32 {
         let kept = |cores: u16| u32::from(cores).saturating_mul(node.cpus_per_core);
         let all = node.cpus + node.cpus_kept;
@@ -247,29 +247,29 @@ impl Demand {
         all.saturating_sub(self.threads_kept)
     }
 
-    /// CPUs of a node that it may have beside what runs there.
+    /// CPUs currently available to the job on the node.
     fn cpus_free(&self, node: &NodeView) -> u32 {
         let free = match self.cores_kept {
             Some(_) if node.jobs == 0 => self.cpus_all(node),
             Some(_) | None => node.cpus_free(self.rows),
         };
         match self.fences.get(&node.name) {
-            // Who wants all of a node cannot have one that somebody has reserved a part of.
+            // A partially reserved node cannot be allocated whole.
             Some(_) if self.whole_node => 0,
             Some(fence) => fence.cpus(free, node.cpus_per_core),
             None => free,
         }
     }
 
-    /// How many of a part of a node's generic resources, by its position, it may have.
+    /// Count of GRES entry `at` available to the job.
     fn gres_free(&self, node: &NodeView, at: usize) -> u64 {
         let free = node.gres_free(at);
         let fence = self.fences.get(&node.name).zip(node.gres_parts().get(at));
         fence.map_or(free, |(fence, part)| fence.gres(part, free))
     }
 
-    /// The same without its size, and that. Where a smaller one may find no room although a larger one does,
-    /// the size stays in it.
+    /// Splits the demand into shape and size. The size stays in the shape if fitting is not
+    /// monotonic, that is, if a smaller demand can fail where a larger one fits.
     pub(crate) fn measured(&self) -> (Self, Amount) {
         let picks = self.contiguous
             || self.spreads
@@ -282,7 +282,7 @@ impl Demand {
         if picks || together || particular || self.nodes_wanted != self.nodes_min {
             return (self.clone(), Amount { units: 0, memory_mb: 0 });
         }
-        // Neither of these is an amount: all of a node's, and none.
+        // The sentinels for all memory and no memory are not sizes.
         let is_amount = |memory: u64| memory != 0 && memory != NO_MEMORY;
         let (memory, memory_mb) = match self.memory {
             Some(Memory::PerCpu(each)) if is_amount(each) => (Some(Memory::PerCpu(1)), each),
@@ -293,26 +293,26 @@ impl Demand {
         (Self { units: 0, tasks: 0, memory, ..self.clone() }, amount)
     }
 
-    /// Whether more than numbers decides if it has room.
+    /// Whether fitting depends on specific cores and devices rather than counts.
     pub(crate) fn is_particular(&self) -> bool {
         self.layout.is_strict(&self.gres)
     }
 
-    /// The same where some node keeps users off: whose job it is decides then.
+    /// Sets the user, for clusters with user-exclusive nodes.
     pub(crate) fn of_user(mut self, who: u64) -> Self {
         self.user = Some(who);
         self
     }
 
-    /// Whether there are nodes of a kind that the job could not use.
-    pub(crate) fn is_choosy(&self) -> bool {
+    /// Whether [`Self::suits`] can reject a node.
+    pub(crate) fn filters_nodes(&self) -> bool {
         let shape = [self.sockets, self.cores_per_socket, self.threads_per_core, self.tmp_disk_mb];
         self.constraint.each.is_some()
             || shape.iter().any(|least| *least > 0)
             || !self.excluded.is_empty()
     }
 
-    /// Whether the node is of a kind that the job could use, whatever runs there.
+    /// Whether the node meets the static requirements, regardless of usage.
     pub(crate) fn suits(&self, node: &NodeView) -> bool {
         let each = self.constraint.each.as_ref();
         let features = each.is_none_or(|each| each.met_by(&node.features));
@@ -325,7 +325,7 @@ impl Demand {
             && !self.excluded.contains(&node.name)
     }
 
-    /// How many units the node can give beside what runs there; 0 when none.
+    /// Number of units that fit on the node's free resources.
     pub(crate) fn units_on(&self, node: &NodeView) -> u32 {
         if node.whole_node_taken || (self.whole_node && node.jobs > 0) {
             return 0;
@@ -342,7 +342,7 @@ impl Demand {
             true => node.cpus,
             false => self.cpus_free(node),
         };
-        // What fits shrinks as units grow, so the boundary can be halved towards. Mostly CPUs are it.
+        // Fitting is monotonic, so binary search works. CPUs are usually the limit: try that first.
         let (mut low, mut high) = (0, most.min(free / self.cpus_per_unit));
         if self.fits(node, high) {
             low = high;
@@ -362,23 +362,23 @@ impl Demand {
         self.fits_with(node, units, &self.gres_least(node, units))
     }
 
-    /// How many of each wish so many units take at least, where the job has no more to spread.
+    /// Minimum count of each GRES request for `units`, before per-job totals are distributed.
     fn gres_least(&self, node: &NodeView, units: u32) -> Vec<u64> {
-        let least = |wish: &GresRequest| {
-            let by_socket = match wish.per_socket {
+        let least = |request: &GresRequest| {
+            let by_socket = match request.per_socket {
                 0 => 0,
                 each => each.saturating_mul(u64::from(self.sockets_on(node, units))),
             };
-            wish.on_node(units).max(u64::from(wish.per_job > 0)).max(by_socket)
+            request.on_node(units).max(u64::from(request.per_job > 0)).max(by_socket)
         };
         self.gres.iter().map(least).collect()
     }
 
-    /// The parts of a node that so many of each wish are; `None` where it has too few of them.
+    /// Grants `counts` of each GRES request; `None` if the node has too few.
     fn gres_on(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresGrant>> {
         if self.whole_node && !node.gres_parts().is_empty() {
-            // Who has a node to itself has all that belongs to it (sbatch(1), `--exclusive`), and of shared
-            // devices as much as it asks for: then these are not whole ones besides.
+            // An exclusive job gets all GRES of the node (sbatch(1), `--exclusive`). Of shared GRES
+            // it gets the requested amount, and then no whole GPUs.
             let mut taken = self.gres_asked(node, counts)?;
             taken.retain(|take| is_shared_gres(&take.name));
             let is_apart = |name: &str| taken.is_empty() || name != "gpu";
@@ -396,14 +396,13 @@ impl Demand {
 
     fn gres_asked(&self, node: &NodeView, counts: &[u64]) -> Option<Vec<GresGrant>> {
         let mut taken = Vec::new();
-        for (wish, count) in self.gres.iter().zip(counts) {
-            taken.extend(wish.take(node.gres_parts(), |at| self.gres_free(node, at), *count)?);
+        for (request, count) in self.gres.iter().zip(counts) {
+            taken.extend(request.take(node.gres_parts(), |at| self.gres_free(node, at), *count)?);
         }
         Some(taken)
     }
 
-    /// What a job gets of a node where it matters which cores and devices those are; `None` where they
-    /// cannot be had as it wants them.
+    /// Selects specific cores and devices; `None` if the layout cannot be satisfied.
     fn places_on(
         &self,
         (node, room): (&NodeView, &NodeRoom),
@@ -426,7 +425,7 @@ impl Demand {
         Some(chosen.gres.into_iter().map(take).collect())
     }
 
-    /// How many of a wish, by its position, a node can give beside so many units and what these take.
+    /// Largest count of GRES request `nth`, up to `cap`, that fits together with `units`.
     pub(crate) fn gres_most(&self, node: &NodeView, units: u32, nth: usize, cap: u64) -> u64 {
         let mut counts = self.gres_least(node, units);
         let (mut low, mut high) = (counts[nth], cap.max(counts[nth]));
@@ -438,7 +437,7 @@ impl Demand {
         low
     }
 
-    /// Whether a node has room for so many units and so many of each wish.
+    /// Whether `units` and the GRES `counts` fit on the node.
     pub(crate) fn fits_with(&self, node: &NodeView, units: u32, counts: &[u64]) -> bool {
         let cpus = self.cpus_on(node, units, counts);
         let memory_mb = self.memory_on(node, cpus, counts);
@@ -455,35 +454,36 @@ impl Demand {
         let cpus_free = self.cpus_free(node);
         let memory_free = node.memory_mb.saturating_sub(node.memory_used_mb);
         let particular = |room: &&Arc<NodeRoom>| room.is_particular(&self.layout, &self.gres);
-        // With all of a node come all of its devices; of a shared one nobody has more than there is.
-        let shares = self.gres.iter().any(|wish| is_shared_gres(&wish.name));
+        // A whole node includes all devices, but the capacity of shared ones must still be checked.
+        let shares = self.gres.iter().any(|request| is_shared_gres(&request.name));
         let room = node.room.as_ref().filter(particular).filter(|_| !self.whole_node || shares);
         let has_room = |room: &Arc<NodeRoom>| self.places_on((node, room), cpus, counts).is_some();
         allowed && cpus <= cpus_free && memory_mb <= memory_free && room.is_none_or(has_room)
     }
 
-    /// CPUs that so many units take of a node.
+    /// CPUs allocated for `units`, after rounding.
     fn cpus_on(&self, node: &NodeView, units: u32, counts: &[u64]) -> u32 {
         let needed = self.cpus_needed(node, units).max(self.cpus_beside(counts));
         if self.whole_node {
             return self.cpus_all(node).max(needed);
         }
         let part = match self.select.unit {
-            // CR_CPU too gives no core to two jobs (slurm.conf(5)).
+            // Even CR_CPU never splits a core between jobs (slurm.conf(5)).
             SelectUnit::Cpu | SelectUnit::Core => node.cpus_per_core,
             SelectUnit::Socket => node.cpus_per_core * node.cores_per_socket,
             SelectUnit::Node => node.cpus,
         };
-        // A node whose CPUs are no multiple of the part counts its rest as one.
+        // If the CPU count is not a multiple of the granularity, the remainder is allocated as one
+        // piece.
         let part = part.clamp(1, node.cpus.max(1));
         let cpus = needed.div_ceil(part).saturating_mul(part);
         if cpus > node.cpus && needed <= node.cpus { node.cpus } else { cpus }
     }
 
-    /// CPUs that go with so many of each wish (`--cpus-per-gpu`).
+    /// CPUs implied by the GRES `counts` (`--cpus-per-gpu`).
     fn cpus_beside(&self, counts: &[u64]) -> u32 {
         let each = self.gres.iter().zip(counts);
-        let cpus = each.map(|(wish, count)| u64::from(wish.cpus_each).saturating_mul(*count));
+        let cpus = each.map(|(request, count)| u64::from(request.cpus_each).saturating_mul(*count));
         u32::try_from(cpus.fold(0, u64::saturating_add)).unwrap_or(u32::MAX)
     }
 
@@ -501,7 +501,7 @@ impl Demand {
         needed.div_ceil(used).max(cores).saturating_mul(node.cpus_per_core)
     }
 
-    /// Sockets that so many units take: as many as `--sockets-per-node` says, or more if they need them.
+    /// Sockets needed for `units`; at least `--sockets-per-node`.
     fn sockets_on(&self, node: &NodeView, units: u32) -> u32 {
         let each = node.cpus_per_core.saturating_mul(node.cores_per_socket).max(1);
         self.cpus_needed(node, units).div_ceil(each).max(self.sockets)
@@ -516,15 +516,16 @@ impl Demand {
     }
 
     fn memory_on(&self, node: &NodeView, cpus: u32, counts: &[u64]) -> u64 {
-        // Who has a node to itself has all devices of it, and the memory that goes with each.
-        let all = |wish: &GresRequest| {
+        // An exclusive job gets all devices of the node and the memory for each.
+        let all = |request: &GresRequest| {
             let parts = node.gres_parts().iter().filter(|_| self.whole_node);
-            let own = parts.filter(|part| wish.is_met_by(&part.name, part.kind.as_deref()));
+            let own = parts.filter(|part| request.is_met_by(&part.name, part.kind.as_deref()));
             own.map(|part| part.count).sum::<u64>()
         };
         let beside = self.gres.iter().zip(counts);
-        let beside =
-            beside.map(|(wish, count)| wish.memory_each_mb.saturating_mul(all(wish).max(*count)));
+        let beside = beside.map(|(request, count)| {
+            request.memory_each_mb.saturating_mul(all(request).max(*count))
+        });
         match self.memory {
             None => 0,
             Some(Memory::PerCpu(NO_MEMORY)) => beside.fold(0, u64::saturating_add),
@@ -536,12 +537,12 @@ impl Demand {
         }
     }
 
-    /// The placement of so many units.
+    /// Builds the placement of `units` with the minimum GRES.
     pub(crate) fn placement(&self, node: &NodeView, units: u32) -> Placement {
         self.placement_with(node, units, &self.gres_least(node, units))
     }
 
-    /// The placement of so many units and so many of each wish.
+    /// Builds the placement of `units` with the GRES `counts`.
     pub(crate) fn placement_with(&self, node: &NodeView, units: u32, counts: &[u64]) -> Placement {
         let cpus = self.cpus_on(node, units, counts);
         let room = node.room.as_ref().filter(|_| !self.whole_node && !self.gres.is_empty());
@@ -557,17 +558,17 @@ impl Demand {
         }
     }
 
-    /// Whether the job wants so many of something on all its nodes together.
+    /// Whether the job requests GRES per job, as with `--gpus`.
     pub(crate) fn has_totals(&self) -> bool {
-        self.gres.iter().any(|wish| wish.per_job > 0)
+        self.gres.iter().any(|request| request.per_job > 0)
     }
 
-    /// Units to place on so many nodes.
+    /// Total units when the job spans `nodes` nodes.
     pub(crate) fn units_over(&self, nodes: u32) -> u32 {
         self.units.max(self.tasks_each.map_or(0, |each| each.saturating_mul(nodes)))
     }
 
-    /// Units that a node has at least: what it has to give anyhow, if the job has as many for each.
+    /// Initial units for a node: enough to fill its minimum allocation, up to an even share.
     pub(crate) fn units_first(&self, node: &NodeView, nodes: u32) -> u32 {
         let cpus = self.cpus_per_node_min.max(self.used_per_core(node));
         let least = cpus / self.cpus_per_unit;
@@ -575,7 +576,7 @@ impl Demand {
         (least - least % self.step).max(self.step)
     }
 
-    /// Tasks to tell of: a job that asked for CPUs only has fewer tasks than units.
+    /// Reduces units to the real task count, which is lower if the job requested only CPUs.
     pub(crate) fn trim_tasks(&self, placements: &mut [Placement]) {
         let nodes = u32::try_from(placements.len()).unwrap_or(u32::MAX);
         let tasks = self.tasks_each.map_or(self.tasks, |each| each.saturating_mul(nodes));

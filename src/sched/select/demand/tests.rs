@@ -1,4 +1,4 @@
-//! Generic resources: who gets them, against a reference that tries everything.
+//! GRES allocation examples, and a property test against exhaustive search.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use flurm_model::{GresPart, JobSpec};
 use proptest::prelude::*;
 
 use crate::plan;
-use crate::test_support::{NOW, add_job, cluster, told};
+use crate::test_support::{NOW, add_job, cluster, summary};
 use crate::{ExpectedRelease, NodeView, Snapshot};
 
 fn gpus(node: &mut NodeView, parts: &str, used: &[u64]) {
@@ -52,7 +52,7 @@ fn types_are_kept_apart_and_any_type_will_do() {
     assert_eq!(*first, list(&[("kepler", 1), ("net", 2)]));
     assert_eq!(*second, list(&[("tesla", 2), ("kepler", 1)]));
     assert_eq!(*third, list(&[("net", 2)]));
-    assert_eq!(told(&plan(&s))[&3], "n2:1", "the first has no two left");
+    assert_eq!(summary(&plan(&s))[&3], "n2:1", "the first has no two left");
 }
 
 #[test]
@@ -88,14 +88,14 @@ fn cpus_and_memory_come_with_each() {
 }
 
 #[test]
-fn who_has_a_node_to_itself_has_all_of_it() {
+fn exclusive_job_gets_all_gres() {
     let mut s = two_nodes();
     wants(&mut s, 1, |spec| spec.sharing = Some(flurm_model::Sharing::Exclusive));
     assert_eq!(amounts(&s), [list(&[("tesla", 2), ("kepler", 2), ("net", 3)])]);
 }
 
 #[test]
-fn what_is_planned_ahead_keeps_its_devices() {
+fn backfill_reserves_gres() {
     let mut s = two_nodes();
     s.planned_max = 10;
     for at in 0..2 {
@@ -113,18 +113,18 @@ fn what_is_planned_ahead_keeps_its_devices() {
         shared: false,
         gres: vec![3],
     });
-    // The first waits five minutes for n1; whoever needs a device there longer must not delay it.
+    // The first job is booked on n1 in five minutes; longer jobs must not take a GPU there.
     wants(&mut s, 1, |spec| spec.requests.tres_per_node = Some("gpu:4".into()));
     wants(&mut s, 1, |spec| spec.requests.tres_per_node = Some("gpu:1".into()));
     wants(&mut s, 1, |spec| spec.requests.tres_per_node = Some("gpu:1".into()));
     let plan = plan(&s);
-    let told = told(&plan);
-    assert_eq!((told[&1].as_str(), told[&2].as_str()), ("Resources", "n2:1"));
-    assert_eq!(told[&3], "Priority", "the one that is free on n1 is planned for");
+    let summary = summary(&plan);
+    assert_eq!((summary[&1].as_str(), summary[&2].as_str()), ("Resources", "n2:1"));
+    assert_eq!(summary[&3], "Priority", "the one that is free on n1 is planned for");
     assert_eq!(plan.planned[&flurm_base::JobId(1)].start, at);
 }
 
-/// Tasks, kind of wish, its count, the device it names, nodes at least, nodes at most.
+/// Tasks, request kind, count, device type, minimum and maximum nodes.
 type JobShape = (u32, u8, u64, u8, u32, Option<u32>);
 
 fn job_shape() -> impl Strategy<Value = JobShape> {
@@ -160,7 +160,7 @@ fn world() -> impl Strategy<Value = Snapshot> {
     })
 }
 
-/// How many devices like that are free on a node.
+/// Free devices of the given type on a node.
 fn free(node: &NodeView, device: usize) -> u64 {
     let parts: &[GresPart] = node.gres.as_deref().unwrap_or_default();
     let each = parts.iter().zip(&node.gres_used);

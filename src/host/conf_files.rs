@@ -1,9 +1,8 @@
-//! Reads slurm.conf and flurm.conf with everything they include.
+//! Reads slurm.conf, its companion files and their includes.
 //!
-//! A file of the same bytes says the same, so a text is parsed once for as long as a process
-//! remembers it: a reconfiguration or a new term with unchanged files costs their reading only, and
-//! the many daemons of a simulated cluster share one parse. Files are read in the same order whether
-//! something is remembered or not.
+//! Parse results are cached per process by file content: a reconfiguration or new term with
+//! unchanged files only reads them, and simulated daemons share one parse. Files are read in the
+//! same order on a hit and a miss.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -19,52 +18,52 @@ use flurm_conf::{
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
 
-/// Files looked at while reading a configuration, includes counted.
+/// Maximum files read per configuration, including includes.
 const READS_MAX: usize = 2 * flurm_conf::FILES_MAX;
-/// Configurations of one kind that a process remembers.
-const KNOWN_MAX: usize = 4;
+/// Cache capacity per file type.
+const CACHED_MAX: usize = 4;
 
-static CONFS: Known<Conf> = Known::new();
-static ASSOCIATIONS: Known<Parsed> = Known::new();
-static FLURM_CONFS: Known<FlurmConf> = Known::new();
-static GRES_CONFS: Known<GresConf> = Known::new();
-static CGROUP_CONFS: Known<CgroupConf> = Known::new();
-static BURST_CONFS: Known<BurstConf> = Known::new();
-static OCI_CONFS: Known<OciConf> = Known::new();
-static TOPOLOGIES: Known<TopologyConf> = Known::new();
+static CONFS: ParseCache<Conf> = ParseCache::new();
+static ASSOCIATIONS: ParseCache<Parsed> = ParseCache::new();
+static FLURM_CONFS: ParseCache<FlurmConf> = ParseCache::new();
+static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
+static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
+static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
+static OCI_CONFS: ParseCache<OciConf> = ParseCache::new();
+static TOPOLOGIES: ParseCache<TopologyConf> = ParseCache::new();
 
-/// A file's path, and its text or why there is none.
+/// A file's path and its text or read error.
 type File = (String, Result<String, String>);
 
-/// One parse and what it is a function of.
-struct Remembered<T> {
+/// A parse result and its inputs.
+struct CacheEntry<T> {
     /// In the order in which the parser asked for them.
     files: Vec<File>,
-    /// The configuration that this one was read for.
+    /// The slurm.conf that the result depends on.
     basis: Option<Arc<Conf>>,
     value: Arc<T>,
 }
 
-/// The newest parses, the last one at the end.
-struct Known<T> {
-    parsed: Mutex<Vec<Remembered<T>>>,
+/// Recent parse results, oldest first.
+struct ParseCache<T> {
+    parsed: Mutex<Vec<CacheEntry<T>>>,
 }
 
-/// What is known of a configuration whose first files are at hand.
+/// Result of a cache lookup with the files read so far.
 enum Next<T> {
     Whole(Arc<T>),
     Wants(String),
     Unknown,
 }
 
-impl<T> Known<T> {
+impl<T> ParseCache<T> {
     const fn new() -> Self {
         Self { parsed: Mutex::new(Vec::new()) }
     }
 
     fn after(&self, files: &[File], basis: Option<&Arc<Conf>>) -> Next<T> {
         let parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
-        let same_basis = |one: &&Remembered<T>| match (&one.basis, basis) {
+        let same_basis = |one: &&CacheEntry<T>| match (&one.basis, basis) {
             (None, None) => true,
             (Some(known), Some(given)) => Arc::ptr_eq(known, given),
             (None, Some(_)) | (Some(_), None) => false,
@@ -81,11 +80,11 @@ impl<T> Known<T> {
 
     fn keep(&self, files: Vec<File>, basis: Option<&Arc<Conf>>, value: &Arc<T>) {
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
-        if KNOWN_MAX <= parsed.len() {
+        if CACHED_MAX <= parsed.len() {
             parsed.remove(0);
         }
-        parsed.push(Remembered { files, basis: basis.cloned(), value: value.clone() });
-        assert!(parsed.len() <= KNOWN_MAX, "what is remembered has a bound");
+        parsed.push(CacheEntry { files, basis: basis.cloned(), value: value.clone() });
+        assert!(parsed.len() <= CACHED_MAX, "the parse cache is bounded");
     }
 }
 
@@ -107,7 +106,7 @@ pub(crate) async fn read_flurm_conf<E: Env>(
     conf: &Arc<Conf>,
 ) -> Result<Arc<FlurmConf>, String> {
     let path = conf_path.with_file_name("flurm.conf");
-    if !is_there(env, &path).await? {
+    if !exists(env, &path).await? {
         if let Next::Whole(flurm) = FLURM_CONFS.after(&[], Some(conf)) {
             return Ok(flurm);
         }
@@ -130,7 +129,7 @@ pub(crate) async fn read_associations<E: Env>(
     conf_path: &Path,
 ) -> Result<Associations, String> {
     let path = conf_path.with_file_name("associations.conf");
-    if !is_there(env, &path).await? {
+    if !exists(env, &path).await? {
         return Ok(Associations::default());
     }
     let root = path.to_string_lossy().into_owned();
@@ -148,7 +147,7 @@ pub(crate) async fn read_gres_conf<E: Env>(
     conf_path: &Path,
 ) -> Result<Arc<GresConf>, String> {
     let path = conf_path.with_file_name("gres.conf");
-    if !is_there(env, &path).await? {
+    if !exists(env, &path).await? {
         return Ok(Arc::default());
     }
     let root = path.to_string_lossy().into_owned();
@@ -162,7 +161,7 @@ pub(crate) async fn read_cgroup_conf<E: Env>(
     conf_path: &Path,
 ) -> Result<Arc<CgroupConf>, String> {
     let path = conf_path.with_file_name("cgroup.conf");
-    if !is_there(env, &path).await? {
+    if !exists(env, &path).await? {
         return Ok(Arc::default());
     }
     let root = path.to_string_lossy().into_owned();
@@ -177,7 +176,7 @@ pub(crate) async fn read_burst_conf<E: Env>(
 ) -> Result<Arc<BurstConf>, String> {
     for name in ["burst_buffer.conf", "burst_buffer_lua.conf"] {
         let path = conf_path.with_file_name(name);
-        if is_there(env, &path).await? {
+        if exists(env, &path).await? {
             let root = path.to_string_lossy().into_owned();
             let parse = |load: Loader<'_>| BurstConf::parse(load, &root);
             return read(env, &root, None, &BURST_CONFS, parse).await;
@@ -192,7 +191,7 @@ pub(crate) async fn read_oci_conf<E: Env>(
     conf_path: &Path,
 ) -> Result<Option<Arc<OciConf>>, String> {
     let path = conf_path.with_file_name("oci.conf");
-    if !is_there(env, &path).await? {
+    if !exists(env, &path).await? {
         return Ok(None);
     }
     let root = path.to_string_lossy().into_owned();
@@ -200,7 +199,7 @@ pub(crate) async fn read_oci_conf<E: Env>(
     read(env, &root, None, &OCI_CONFS, parse).await.map(Some)
 }
 
-/// How the nodes are connected: topology.conf beside slurm.conf, where the site wants it.
+/// Reads topology.conf beside slurm.conf if a topology plugin is configured.
 pub(crate) async fn read_topology<E: Env>(
     env: &E,
     conf_path: &Path,
@@ -224,9 +223,9 @@ pub(crate) async fn read_topology<E: Env>(
     Ok(flurm_ctld::topology(conf, &tree))
 }
 
-/// Whether an optional file exists. One that cannot be opened is an error: a site's limits must not
-/// vanish with a right to read, or with a fault of the disk.
-async fn is_there<E: Env>(env: &E, path: &Path) -> Result<bool, String> {
+/// Whether an optional file exists. Other open errors propagate, so that a permission or disk
+/// problem cannot silently drop a site's limits.
+async fn exists<E: Env>(env: &E, path: &Path) -> Result<bool, String> {
     match env.fs().open(path, flurm_rt::OpenMode::Read).await {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -239,7 +238,7 @@ async fn read<E: Env, T>(
     env: &E,
     root: &str,
     basis: Option<&Arc<Conf>>,
-    known: &Known<T>,
+    known: &ParseCache<T>,
     parse: impl Fn(Loader<'_>) -> Result<T, Vec<Diagnostic>> + Send,
 ) -> Result<Arc<T>, String> {
     let mut files: Vec<File> = Vec::new();
@@ -301,7 +300,7 @@ mod tests {
 
     #[test]
     fn the_same_files_are_known_and_others_are_not() {
-        let known: Known<u8> = Known::new();
+        let known: ParseCache<u8> = ParseCache::new();
         let (main, part) = (file("a", "Include b"), file("b", "x"));
         known.keep(vec![main.clone(), part.clone()], None, &Arc::new(1));
         let wants = known.after(std::slice::from_ref(&main), None);
@@ -313,8 +312,8 @@ mod tests {
 
     #[test]
     fn only_the_newest_are_remembered() {
-        let known: Known<usize> = Known::new();
-        for number in 0..=KNOWN_MAX {
+        let known: ParseCache<usize> = ParseCache::new();
+        for number in 0..=CACHED_MAX {
             known.keep(vec![file("a", &number.to_string())], None, &Arc::new(number));
         }
         assert!(matches!(known.after(&[file("a", "0")], None), Next::Unknown));

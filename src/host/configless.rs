@@ -1,4 +1,4 @@
-//! Getting the configuration from a controller, for a node that has no files of its own.
+//! Configless mode: fetches a node's configuration from a controller.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,24 +14,24 @@ use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Own};
 use crate::net::rpc::{Rpc, return_code};
 
-/// A node daemon asks (slurm_protocol_defs.h, `CONFIG_REQUEST_*`).
-const ASKER_SLURMD: u32 = 1;
-/// How long a controller may take to answer: it may be holding the request through an election.
+/// Marks the requester as a node daemon (slurm_protocol_defs.h).
+const CONFIG_REQUEST_SLURMD: u32 = 1;
+/// Reply timeout; the controller may hold the request during an election.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// One file of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its name, without a folder.
+    /// File name without a directory.
     pub name: String,
-    /// What it says.
+    /// File content.
     pub text: String,
-    /// Whether it is a program.
+    /// Whether the file is executable.
     pub executable: bool,
 }
 
-/// Asks the controller at `addr` for all files that a node needs, with auth/slurm where this machine
-/// has a key of it, else with munge. `socket` is munged's, where it is not in its usual place.
+/// Fetches a node's files from the controller at `addr`, using auth/slurm if a key is present and
+/// MUNGE otherwise. `socket` overrides munged's socket path.
 pub async fn fetch<E: Env>(
     env: E,
     addr: SocketAddr,
@@ -40,8 +40,8 @@ pub async fn fetch<E: Env>(
 ) -> Result<Vec<File>, String> {
     let settings = AuthSettings::without_conf(&env, socket, own).await;
     let auth = Auth::load(env.clone(), settings).await?;
-    let message = Message::RequestConfig(ConfigRequest { flags: ASKER_SLURMD, port: 0 });
-    // Who SlurmUser is stands in the very files that are asked for.
+    let message = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
+    // SlurmUser is unknown until the configuration arrives.
     let reply = Rpc::new(env, AuthCell::new(auth)).call(addr, &message, UID_ANY, ANSWER_MAX).await;
     match reply.map_err(|error| error.to_string())? {
         Message::ResponseConfig(response) => {
@@ -54,8 +54,8 @@ pub async fn fetch<E: Env>(
     }
 }
 
-/// A file as sent; `None` for one that does not exist there. A name that leads out of the folder is
-/// refused with all the rest.
+/// Converts a received file; `None` if the controller does not have it. An unsafe name fails the
+/// whole fetch.
 fn file(sent: ConfigFile) -> Option<Result<File, String>> {
     if !sent.exists {
         return None;
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stay_in_their_folder() {
+    fn names_cannot_escape_the_directory() {
         assert_eq!(sent("gres.conf", true).unwrap().unwrap().name, "gres.conf");
         assert_eq!(sent("gres.conf", false), None);
         for name in ["", "..", ".hidden", "../slurm.conf", "/etc/passwd", "a\0"] {

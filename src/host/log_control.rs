@@ -1,4 +1,4 @@
-//! How much a daemon logs: its component says it, and whoever owns the log obeys, while both run.
+//! Run-time log level changes, passed from a daemon component to the owner of the logger.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,12 +10,12 @@ use crate::notify::Notify;
 /// Slurm's level "info".
 const INFO: u8 = 3;
 
-/// What a log is to hold.
+/// Logging settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLevels {
     /// By Slurm's numbers: 0 quiet to 9 debug5.
     pub level: u8,
-    /// An administrator has set it: what the daemon's command line adds does not count.
+    /// The level was set by an administrator and overrides command-line verbosity.
     pub by_hand: bool,
     /// `DebugFlags`, by the bits of `flurm_conf::words::DEBUG_FLAGS`.
     pub flags: u64,
@@ -24,7 +24,7 @@ pub struct LogLevels {
 }
 
 impl LogLevels {
-    /// What slurm.conf says, `key` being the daemon's own level, and what was set by hand since.
+    /// Combines slurm.conf with the run-time overrides in `tuning`. `key` names the daemon's level.
     pub fn of(conf: &Conf, key: &str, tuning: &Tuning) -> Self {
         let configured = conf.number(key).and_then(|level| u8::try_from(level).ok());
         let scheduler = conf.number("SlurmSchedLogLevel").is_some_and(|level| level > 0);
@@ -37,41 +37,41 @@ impl LogLevels {
     }
 }
 
-/// Turned by a component, watched by the owner of its log. Clones are the same dial.
+/// Watch channel for [`LogLevels`]. Clones share state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogControl {
-    shown: Shown,
-    bell: Notify,
+    current: SharedLevels,
+    changed: Notify,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Shown(Arc<Mutex<Option<LogLevels>>>);
+struct SharedLevels(Arc<Mutex<Option<LogLevels>>>);
 
-/// Dials are equal if they are the same, which their bells say.
-impl PartialEq for Shown {
+/// Compares by identity.
+impl PartialEq for SharedLevels {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Shown {}
+impl Eq for SharedLevels {}
 
 impl LogControl {
-    /// Sets what the log is to hold. Nobody wakes where that is nothing new.
+    /// Sets the levels and wakes the watcher if they changed.
     pub fn turn(&self, to: LogLevels) {
-        let before = self.shown.0.lock().unwrap_or_else(PoisonError::into_inner).replace(to);
+        let before = self.current.0.lock().unwrap_or_else(PoisonError::into_inner).replace(to);
         if before != Some(to) {
-            self.bell.ring();
+            self.changed.ring();
         }
     }
 
-    /// Waits until it was turned since the last time, and says to what. One task watches at a time.
+    /// Waits for a change and returns the new levels. Supports one watcher.
     pub async fn turned(&self) -> LogLevels {
         loop {
-            self.bell.heard().await;
-            let shown = *self.shown.0.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(loudness) = shown {
-                return loudness;
+            self.changed.heard().await;
+            let current = *self.current.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(levels) = current {
+                return levels;
             }
         }
     }

@@ -1,12 +1,12 @@
-//! A bell: whoever holds one may ring it, and the task that waits for it wakes.
+//! A wake-up notification for a single waiting task.
 //!
-//! Rings that nobody has heard yet count as one. Knows no runtime, so that a signal handler, another
-//! task and a simulated operator ring alike.
+//! Pending notifications coalesce. It is runtime-independent, so signal handling, other tasks and
+//! the simulator can all use it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
-/// Asks a component to read its files again. Clones are the same bell.
+/// Wakes a task, for example to reload its configuration. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Notify {
     state: Arc<Mutex<State>>,
@@ -14,16 +14,16 @@ pub struct Notify {
 
 #[derive(Debug, Default)]
 struct State {
-    rung: bool,
+    pending: bool,
     listener: Option<Waker>,
 }
 
 impl Notify {
-    /// Rings. Never waits.
+    /// Sends a notification without waiting.
     pub fn ring(&self) {
         let listener = {
             let mut state = self.lock();
-            state.rung = true;
+            state.pending = true;
             state.listener.take()
         };
         if let Some(listener) = listener {
@@ -31,11 +31,11 @@ impl Notify {
         }
     }
 
-    /// Waits for a ring since the last one heard. One task listens at a time: of two, the later.
+    /// Waits for a notification and consumes it. Only the most recent waiter is woken.
     pub async fn heard(&self) {
         std::future::poll_fn(|context| {
             let mut state = self.lock();
-            if std::mem::take(&mut state.rung) {
+            if std::mem::take(&mut state.pending) {
                 return Poll::Ready(());
             }
             state.listener = Some(context.waker().clone());
@@ -49,7 +49,7 @@ impl Notify {
     }
 }
 
-/// A bell is equal to itself alone.
+/// Compares by identity.
 impl PartialEq for Notify {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.state, &other.state)
@@ -76,17 +76,17 @@ mod tests {
     }
 
     #[test]
-    fn rings_are_heard_once_whether_before_or_after_listening() {
-        let bell = Notify::default();
+    fn notifications_coalesce_and_are_never_lost() {
+        let notify = Notify::default();
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(woken.clone());
         let mut context = Context::from_waker(&waker);
-        bell.ring();
-        bell.clone().ring();
-        assert!(pin!(bell.heard()).poll(&mut context).is_ready());
-        let mut listening = pin!(bell.heard());
+        notify.ring();
+        notify.clone().ring();
+        assert!(pin!(notify.heard()).poll(&mut context).is_ready());
+        let mut listening = pin!(notify.heard());
         assert!(listening.as_mut().poll(&mut context).is_pending());
-        bell.ring();
+        notify.ring();
         assert_eq!(woken.0.load(Ordering::Relaxed), 1);
         assert!(listening.poll(&mut context).is_ready());
     }

@@ -1,4 +1,4 @@
-//! Runs a program of the site for a daemon: about jobs, about nodes.
+//! Runs site-configured job and node programs on behalf of a daemon.
 
 use crate::log_target::SITE_PROGRAM;
 use std::path::PathBuf;
@@ -7,29 +7,29 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Child, Container, Env, Output, Proc, Select2, Spawn};
 
-/// How often it is looked whether a program is still wanted.
-static LOOK_PAUSE: Knob<Duration> = Knob::new(
+/// Interval between checks for cancellation.
+static POLL_INTERVAL: Knob<Duration> = Knob::new(
     "host.site_program.look_pause",
     Duration::from_millis(500),
     Duration::from_millis(20),
     Duration::from_secs(2),
 );
 
-/// A program, with all that it is given.
+/// One invocation of a site program.
 pub(crate) struct SiteProgram {
     /// The container in which it runs; at most one of a name at a time.
     pub(crate) container: String,
-    /// The program as configured: its path, and arguments behind it.
+    /// The configured path, optionally followed by arguments.
     pub(crate) command: String,
     /// Further arguments.
     pub(crate) arguments: Vec<String>,
     /// Its environment, `NAME=value`.
     pub(crate) environment: Vec<String>,
-    /// How long it may run.
+    /// Timeout.
     pub(crate) limit: Duration,
 }
 
-/// How a program is started as the daemon itself, without input and output.
+/// Spawn options to run a program as the daemon's user, without standard I/O.
 pub(crate) fn as_daemon(
     program: PathBuf,
     argv: Vec<String>,
@@ -39,25 +39,25 @@ pub(crate) fn as_daemon(
     Spawn { environment, container: Some(container), ..Spawn::new(program, argv) }
 }
 
-/// The same for `flurmlua`, which tells by its standard output and logs by its standard error.
+/// Spawn options for `flurmlua`, which replies on stdout and logs to stderr.
 pub(crate) fn as_lua(program: PathBuf, argv: Vec<String>, container: String) -> Spawn {
     let environment = vec!["PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin".into()];
     let spawn = as_daemon(program, argv, environment, container);
     Spawn { stdout: Output::Pipe, stderr: Output::Inherit, ..spawn }
 }
 
-/// Runs it as the daemon itself and waits for its end. What it leaves running goes on.
+/// Runs the program as the daemon's user and waits for it. Its background processes survive.
 ///
 /// # Errors
-/// Why it did not run, did not succeed or took too long, in words.
+/// It cannot be started, fails or times out.
 pub(crate) async fn run<E: Env>(env: &E, site: SiteProgram) -> Result<(), String> {
     run_while(env, site, || true).await
 }
 
-/// The same for a program that is killed once nobody wants it any more.
+/// Like [`run`], but kills the program once `wanted` returns false.
 ///
 /// # Errors
-/// Why it did not run, did not succeed, took too long or was not wanted, in words.
+/// It cannot be started, fails, times out or is cancelled.
 pub(crate) async fn run_while<E: Env>(
     env: &E,
     site: SiteProgram,
@@ -78,7 +78,7 @@ pub(crate) async fn run_while<E: Env>(
         }
     };
     if let Err(error) = container.remove().await {
-        tracing::debug!(target: SITE_PROGRAM, "{program} has left something running: {error}");
+        tracing::debug!(target: SITE_PROGRAM, "{program} left processes running: {error}");
     }
     outcome
 }
@@ -91,7 +91,7 @@ async fn waited<E: Env>(
 ) -> Result<(), String> {
     let over = async {
         while wanted() {
-            E::Rt::sleep(LOOK_PAUSE.get()).await;
+            E::Rt::sleep(POLL_INTERVAL.get()).await;
         }
     };
     let ends = E::Rt::select2(Box::pin(child.wait()), Box::pin(over));
@@ -99,7 +99,7 @@ async fn waited<E: Env>(
         Ok(Select2::First(Ok(status))) if status.0 == 0 => return Ok(()),
         Ok(Select2::First(Ok(status))) => return Err(format!("ended with status {}", status.0)),
         Ok(Select2::First(Err(error))) => return Err(error.to_string()),
-        Ok(Select2::Second(())) => String::from("is not wanted any more"),
+        Ok(Select2::Second(())) => String::from("was cancelled"),
         Err(_) => format!("ran longer than {} s", limit.as_secs()),
     };
     let killed = container.kill().await;

@@ -1,4 +1,4 @@
-//! Tasks that nobody waits for.
+//! Detached tasks.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use flurm_rt::{AsyncRuntime, Env, Listener, Net, Peer};
 
-/// Starts a task that runs by itself to its end, or to the end of the process.
+/// Spawns a task that runs until it finishes or the process exits.
 pub(crate) fn detach<E: Env>(task: impl Future<Output = ()> + Send + 'static) {
     drop(E::Rt::spawn(task));
 }
 
-/// Serves every connection in a task of its own, until the listener fails. Of those that come while `most`
-/// are served, none is answered.
+/// Serves each connection in its own task until the listener fails. Connections beyond `most`
+/// concurrent ones are dropped.
 pub(crate) async fn serve_each<E: Env, S: Future<Output = ()> + Send + 'static>(
     most: usize,
     mut listener: <E::Net as Net>::Listener,

@@ -1,8 +1,7 @@
-//! Compact JSON web signatures (RFC 7515): three parts of base64url with dots between.
+//! Compact JSON Web Signatures (RFC 7515): three dot-separated base64url parts.
 //!
-//! Two algorithms exist here, HS256 and RS256, and the caller says which one a key is for: what a
-//! token's own header claims never picks how it is checked. What the claims mean is the callers'
-//! business.
+//! Supports HS256 and RS256. The caller binds each key to an algorithm; the token header cannot
+//! override that. Callers interpret the claims.
 
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, URL_SAFE_NO_PAD};
@@ -12,71 +11,62 @@ use rsa::{BoxedUint, Pkcs1v15Sign, PublicKey};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
-/// Longest token looked at, in bytes: a job credential with its user's groups fits many times.
+/// Maximum token length in bytes; ample for a job credential with a group list.
 pub const TOKEN_BYTES_MAX: usize = 1 << 20;
 /// Largest RSA modulus used, bits.
 const RSA_BITS_MAX: usize = 8192;
 /// Smallest RSA modulus used, bits (RFC 7518 section 3.3).
 const RSA_BITS_MIN: usize = 2048;
-/// What PKCS #1 puts before a SHA-256 digest (RFC 8017 section 9.2, note 1).
+/// PKCS #1 `DigestInfo` prefix for SHA-256 (RFC 8017 section 9.2, note 1).
 const SHA256_PREFIX: [u8; 19] = [
     0x30, 0x31, 0x30, 0x0d, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02, 0x01, 0x05,
     0x00, 0x04, 0x20,
 ];
 
 /// Why a token was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Not three parts of base64url JSON, or too long.
+    #[error("malformed token")]
     Malformed,
-    /// Not the algorithm that the key is for.
+    /// The algorithm does not match the key.
+    #[error("no key for token algorithm {0:?}")]
     Algorithm(String),
-    /// No key of that name is known, or the token names none where it must.
+    /// The key ID is unknown, or required and missing.
+    #[error("token signed with unknown key {0:?}")]
     Key(String),
     /// The key has expired.
+    #[error("token signed with expired key {0:?}")]
     KeyExpired(String),
-    /// The signature is not ours.
+    /// The signature is invalid.
+    #[error("token signed with another key")]
     Signature,
-    /// `exp` is past, or there is none.
+    /// `exp` is in the past.
+    #[error("token expired")]
     Expired,
-    /// A claim is missing, or not what it should be.
+    /// A claim is missing or invalid.
+    #[error("token has a missing or invalid {0} claim")]
     Claim(&'static str),
-    /// The token is meant for another user's eyes.
+    /// The token is restricted to another uid.
+    #[error("token restricted to uid {0}")]
     Reader(u32),
-    /// The token is of another cluster.
+    /// The token was issued for another cluster.
+    #[error("token issued for cluster {0:?}")]
     Cluster(String),
 }
 
-impl std::fmt::Display for TokenError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Malformed => write!(f, "malformed token"),
-            Self::Algorithm(name) => write!(f, "token of algorithm {name:?}, which no key is for"),
-            Self::Key(name) => write!(f, "token signed with key {name:?}, which is not known"),
-            Self::KeyExpired(name) => write!(f, "token signed with key {name:?}, which expired"),
-            Self::Signature => write!(f, "token signed with another key"),
-            Self::Expired => write!(f, "token expired"),
-            Self::Claim(name) => write!(f, "token without a proper {name} claim"),
-            Self::Reader(uid) => write!(f, "token meant for uid {uid}"),
-            Self::Cluster(name) => write!(f, "token of cluster {name:?}"),
-        }
-    }
-}
-
-impl std::error::Error for TokenError {}
-
-/// A token taken apart, but not verified.
+/// A parsed but unverified token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unverified<'a> {
     header: Value,
-    /// Header and claims with the dot between: what is signed.
+    /// The signing input: `header.claims`.
     signed: &'a str,
     claims: &'a str,
     signature: Vec<u8>,
 }
 
 impl<'a> Unverified<'a> {
-    /// Takes a token apart.
+    /// Splits a token and decodes its header.
     pub fn split(token: &'a str) -> Result<Self, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Malformed);
@@ -100,7 +90,7 @@ impl<'a> Unverified<'a> {
         self.header.get("kid").and_then(Value::as_str)
     }
 
-    /// The claims, once the signature is found to be made with a shared key.
+    /// Verifies an HS256 signature and returns the claims.
     pub fn hs256(self, key: &[u8]) -> Result<Claims, TokenError> {
         self.expect_algorithm("HS256")?;
         let mut mac = keyed(key);
@@ -109,7 +99,7 @@ impl<'a> Unverified<'a> {
         self.verified()
     }
 
-    /// The claims, once the signature is found to be made with the private half of a key.
+    /// Verifies an RS256 signature and returns the claims.
     pub fn rs256(self, key: &RsaKey) -> Result<Claims, TokenError> {
         self.expect_algorithm("RS256")?;
         let digest = Sha256::digest(self.signed.as_bytes());
@@ -134,7 +124,7 @@ impl<'a> Unverified<'a> {
     }
 }
 
-/// The claims of a token whose signature holds.
+/// The claims of a verified token.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claims(Map<String, Value>);
 
@@ -144,17 +134,17 @@ impl Claims {
         self.0.get(name)
     }
 
-    /// A claim that is text.
+    /// Returns a string claim.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name).and_then(Value::as_str)
     }
 
-    /// A claim that is a whole number.
+    /// Returns an integer claim.
     pub fn integer(&self, name: &'static str) -> Result<i64, TokenError> {
         self.get(name).and_then(Value::as_i64).ok_or(TokenError::Claim(name))
     }
 
-    /// A claim that is a user's or group's number.
+    /// Returns a uid or gid claim.
     pub fn id(&self, name: &'static str) -> Result<u32, TokenError> {
         u32::try_from(self.integer(name)?).map_err(|_| TokenError::Claim(name))
     }
@@ -173,7 +163,7 @@ pub fn sign_hs256(key_name: Option<&str>, claims: &Value, key: &[u8]) -> String 
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()))
 }
 
-/// The public half of an RSA key.
+/// An RSA public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RsaKey(PublicKey);
 

@@ -1,8 +1,8 @@
-//! JSON web tokens as Slurm's auth/jwt uses them (`src/plugins/auth/jwt/auth_jwt.c`): HS256 over a key
-//! that the controllers hold, or RS256 by the public keys of an outside issuer.
+//! JSON Web Tokens for auth/jwt (`src/plugins/auth/jwt/auth_jwt.c`): HS256 with the controllers'
+//! key, or RS256 with an external issuer's public keys.
 //!
-//! A token names its user in `sun`, else in `username`, else in the claim that `userclaimfield` names,
-//! and ends at `exp`, seconds since 1970. It vouches for no message: whoever has it is its user.
+//! The user is taken from `sun`, `username` or the `userclaimfield` claim, in that order; `exp` is
+//! Unix time. These are bearer tokens and do not cover the message body.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::auth::keyring::jwk_list;
 
 /// Shortest HS256 key accepted, in bytes (RFC 7518 section 3.2 asks for the hash's length).
 pub const KEY_BYTES_MIN: usize = 32;
-/// Largest number of seconds that a token may be asked for (Slurm's `NO_VAL`).
+/// Maximum lifespan of an issued token, seconds; excludes Slurm's `NO_VAL` and `INFINITE`.
 const LIFESPAN_SECS_MAX: u32 = i32::MAX as u32;
 
-/// Whom a token stands for, and until when.
+/// The user and expiry of a verified token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
     /// Login name.
     pub user_name: String,
-    /// Until when.
+    /// Expiry time.
     pub expires: Time,
 }
 
@@ -37,15 +37,14 @@ impl std::fmt::Debug for PublicKeys {
 }
 
 impl PublicKeys {
-    /// From a JSON web key set. Keys of other algorithms than RS256 are passed over; one that names
-    /// none too, because Slurm never takes a token by it.
+    /// Parses a JWKS. As in Slurm, keys whose `alg` is missing or not RS256 are ignored.
     pub fn from_jwks(bytes: &[u8]) -> Result<Self, String> {
         let mut keys = BTreeMap::new();
         for (line, key) in jwk_list(bytes)? {
             let text = |field: &str| key.get(field).and_then(Value::as_str);
             let name = text("kid").ok_or_else(|| format!("line {line}: a key without kid"))?;
             if !text("alg").is_some_and(|alg| alg.eq_ignore_ascii_case("RS256")) {
-                tracing::info!("passed over key {name:?}, which is not for RS256");
+                tracing::info!("ignoring key {name:?}, which is not for RS256");
                 continue;
             }
             let (Some(modulus), Some(exponent)) = (text("n"), text("e")) else {
@@ -53,17 +52,17 @@ impl PublicKeys {
             };
             let public = RsaKey::from_jwk(modulus, exponent);
             let public = public.map_err(|text| format!("line {line}: key {name:?}: {text}"))?;
-            // The first of a name decides, as in Slurm.
+            // The first key with a given ID wins, as in Slurm.
             keys.entry(name.to_owned()).or_insert(public);
         }
         Ok(Self(keys))
     }
 }
 
-/// What tokens of auth/jwt are checked and made with.
+/// Keys for verifying and issuing auth/jwt tokens.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct JwtKeys {
-    /// HS256 key (`jwt_key=`); without it no HS256 token counts and none can be made.
+    /// HS256 key (`jwt_key=`); required to accept HS256 tokens and to issue tokens.
     pub shared: Option<Vec<u8>>,
     /// RS256 keys (`jwks=`).
     pub public: Option<PublicKeys>,
@@ -72,7 +71,7 @@ pub struct JwtKeys {
 }
 
 impl std::fmt::Debug for JwtKeys {
-    /// Names of keys only: keys belong into no log.
+    /// Omits key material, which must never be logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let shared = self.shared.as_ref().map(|_| "HS256");
         f.debug_struct("JwtKeys").field("shared", &shared).field("public", &self.public).finish()
@@ -80,7 +79,7 @@ impl std::fmt::Debug for JwtKeys {
 }
 
 impl JwtKeys {
-    /// Checks the signature and the end of a token, and says whose it is.
+    /// Verifies signature and expiry, and returns the token's user.
     pub fn verify(&self, token: &str, now: Time) -> Result<Bearer, TokenError> {
         let token = Unverified::split(token)?;
         let algorithm = token.algorithm().to_owned();
@@ -103,7 +102,7 @@ impl JwtKeys {
         Ok(Bearer { user_name, expires })
     }
 
-    /// Makes a token for `scontrol token`; `None` without a key, or for a life that no token has.
+    /// Issues a token for `scontrol token`; `None` without a key or for an invalid lifespan.
     pub fn issue(&self, user_name: &str, now: Time, lifespan_s: u32) -> Option<String> {
         if lifespan_s == 0 || lifespan_s > LIFESPAN_SECS_MAX {
             return None;
@@ -201,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_public_key_is_never_taken_for_a_shared_one() {
-        // The classic forgery: an HS256 token keyed with what everybody may read.
+        // Algorithm confusion: an HS256 token signed with the public key.
         let forged = shared(JWKS).issue("root", NOW, 60).unwrap();
         assert_eq!(user(&issuer(), &forged), Err(TokenError::Algorithm("HS256".into())));
         let both = JwtKeys { public: issuer().public, ..ours() };
@@ -223,7 +222,7 @@ mod tests {
     fn key_sets_that_slurm_would_not_start_with_are_refused() {
         for (text, complaint) in [
             ("{}", "no list of keys"),
-            ("nothing", "no JSON"),
+            ("nothing", "invalid JSON"),
             (r#"{"keys":[{"alg":"RS256"}]}"#, "without kid"),
             (r#"{"keys":[{"alg":"RS256","kid":"a","e":"AQAB"}]}"#, "no modulus"),
             (r#"{"keys":[{"alg":"RS256","kid":"a","e":"AQAB","n":"AQAB"}]}"#, "key \"a\""),

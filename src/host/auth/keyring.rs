@@ -1,6 +1,5 @@
-//! The keys that a cluster shares for auth/slurm: `slurm.key`, or several named ones in `slurm.jwks`
-//! (Slurm's `src/plugins/auth/slurm/internal.c`). Where the files are, and who may read them, is
-//! looked after here too.
+//! Shared keys for auth/slurm: `slurm.key`, or named keys in `slurm.jwks` (Slurm's
+//! `src/plugins/auth/slurm/internal.c`). Also locates the files and checks their permissions.
 
 use std::path::{Path, PathBuf};
 
@@ -14,15 +13,14 @@ use crate::auth::jose::{Claims, TokenError, Unverified, sign_hs256, unbase64};
 pub const KEY_BYTES_MIN: usize = 16;
 /// Largest key file read, bytes.
 const KEY_FILE_BYTES_MAX: usize = 64 * 1024;
-/// Where keys are when they do not lie beside slurm.conf, as for a node that got it from a
-/// controller.
-const FOLDER_DEFAULT: &str = "/etc/slurm";
-/// Permissions of everybody else.
+/// Fallback directory if the keys are not next to slurm.conf, as on configless nodes.
+const KEY_DIR_DEFAULT: &str = "/etc/slurm";
+/// Mode bits for other users.
 const OTHERS: u32 = 0o007;
-/// Everybody else may change the file.
+/// World-writable mode bit.
 pub(crate) const OTHERS_WRITE: u32 = 0o002;
 
-/// Key files named by whoever starts a daemon instead of being looked for.
+/// Key file paths that override the default search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyFiles {
     /// `SLURM_SACK_KEY`.
@@ -37,22 +35,22 @@ impl KeyFiles {
     /// The variable that names a `slurm.jwks`.
     pub const JWKS_VARIABLE: &'static str = "SLURM_SACK_JWKS";
 
-    /// Whether any is named: then a daemon uses auth/slurm whatever slurm.conf says.
+    /// Whether any path is set, which forces auth/slurm regardless of slurm.conf.
     pub const fn any(&self) -> bool {
         self.key.is_some() || self.jwks.is_some()
     }
 
-    /// The same files, copied into a folder.
-    pub(crate) fn copied_to(&self, folder: &Path) -> Self {
+    /// Paths of the copies in `dir`.
+    pub(crate) fn copied_to(&self, dir: &Path) -> Self {
         Self {
-            key: self.key.as_ref().map(|_| folder.join("slurm.key")),
-            jwks: self.jwks.as_ref().map(|_| folder.join("slurm.jwks")),
+            key: self.key.as_ref().map(|_| dir.join("slurm.key")),
+            jwks: self.jwks.as_ref().map(|_| dir.join("slurm.jwks")),
         }
     }
 
     /// Makes the copies that [`KeyFiles::copied_to`] names.
-    pub(crate) async fn copy<E: Env>(&self, env: &E, folder: &Path) -> Result<(), String> {
-        let copies = self.copied_to(folder);
+    pub(crate) async fn copy<E: Env>(&self, env: &E, dir: &Path) -> Result<(), String> {
+        let copies = self.copied_to(dir);
         let pairs = [(&self.key, copies.key), (&self.jwks, copies.jwks)];
         for (from, to) in pairs.iter().filter_map(|(from, to)| Some((from.as_ref()?, to.as_ref()?)))
         {
@@ -66,12 +64,12 @@ impl KeyFiles {
     /// The files that a daemon reading `conf` uses, among those that exist.
     pub(crate) async fn find<E: Env>(&self, env: &E, conf: &Path) -> Option<Self> {
         let beside = conf.parent().unwrap_or(Path::new("/"));
-        let folders = [beside, Path::new(FOLDER_DEFAULT)];
-        let jwks = first(env, self.jwks.as_ref(), folders, "slurm.jwks").await;
+        let dirs = [beside, Path::new(KEY_DIR_DEFAULT)];
+        let jwks = first(env, self.jwks.as_ref(), dirs, "slurm.jwks").await;
         if jwks.is_some() {
             return Some(Self { key: None, jwks });
         }
-        let key = first(env, self.key.as_ref(), folders, "slurm.key").await?;
+        let key = first(env, self.key.as_ref(), dirs, "slurm.key").await?;
         Some(Self { key: Some(key), jwks: None })
     }
 }
@@ -79,12 +77,12 @@ impl KeyFiles {
 async fn first<E: Env>(
     env: &E,
     named: Option<&PathBuf>,
-    folders: [&Path; 2],
+    dirs: [&Path; 2],
     name: &str,
 ) -> Option<PathBuf> {
     let candidates = match named {
         Some(path) => vec![path.clone()],
-        None => folders.iter().map(|folder| folder.join(name)).collect(),
+        None => dirs.iter().map(|dir| dir.join(name)).collect(),
     };
     for path in candidates {
         if env.fs().access(&path).await.is_ok() {
@@ -97,7 +95,7 @@ async fn first<E: Env>(
 /// One key.
 #[derive(Clone, PartialEq, Eq)]
 struct SharedKey {
-    /// Tokens name it so; `None` for the only key of `slurm.key`.
+    /// Key ID; `None` for `slurm.key`.
     name: Option<String>,
     /// No token signed with it is accepted after this.
     expires: Option<Time>,
@@ -108,12 +106,12 @@ struct SharedKey {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keyring {
     keys: Vec<SharedKey>,
-    /// Signs, and verifies tokens that name no key.
+    /// Index of the signing key, which also verifies tokens without a key ID.
     default: usize,
 }
 
 impl std::fmt::Debug for Keyring {
-    /// Names only: keys belong into no log.
+    /// Omits key material, which must never be logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.keys.iter().map(|key| &key.name)).finish()
     }
@@ -141,7 +139,7 @@ impl Keyring {
         Ok(Self { keys: vec![key], default: 0 })
     }
 
-    /// The keys of a JSON web key set. Every one must be for HS256 and have a name of its own.
+    /// Parses a JWKS. Every key must use HS256 and have a unique ID.
     pub fn from_jwks(bytes: &[u8]) -> Result<Self, String> {
         let mut keys: Vec<SharedKey> = Vec::new();
         let mut default = None;
@@ -151,7 +149,7 @@ impl Keyring {
             let name = name.to_owned();
             let wrong = |what: &str| format!("line {line}: key {name:?}: {what}");
             if keys.iter().any(|other| other.name.as_deref() == Some(&name)) {
-                return Err(wrong("there are two of this name"));
+                return Err(wrong("duplicate kid"));
             }
             for (field, wanted) in [("kty", "oct"), ("alg", "HS256")] {
                 if !text(field).is_some_and(|found| found.eq_ignore_ascii_case(wanted)) {
@@ -168,7 +166,7 @@ impl Keyring {
             }
             let expires = match key.get("exp") {
                 None => None,
-                Some(value) => Some(seconds(value).ok_or_else(|| wrong("exp is no number"))?),
+                Some(value) => Some(seconds(value).ok_or_else(|| wrong("exp is not a number"))?),
             };
             keys.push(SharedKey { name: Some(name), expires, bytes });
         }
@@ -184,10 +182,10 @@ impl Keyring {
         sign_hs256(key.name.as_deref(), claims, &key.bytes)
     }
 
-    /// The claims of a token that one of the keys has signed.
+    /// Verifies the signature and returns the claims.
     pub fn verify(&self, token: &str, now: Time) -> Result<Claims, TokenError> {
         let token = Unverified::split(token)?;
-        // The only key of slurm.key has no name, and takes tokens under any.
+        // With slurm.key the token's key ID is ignored.
         let named = self.keys[self.default].name.is_some();
         let key = match token.key_name().filter(|_| named) {
             None => &self.keys[self.default],
@@ -210,7 +208,7 @@ fn long_enough(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// A time that may be written as text too.
+/// Parses Unix time from a JSON number or string.
 fn seconds(value: &Value) -> Option<Time> {
     let text = value.as_str().and_then(|text| text.parse().ok());
     value.as_i64().or(text).map(Time::from_secs)
@@ -220,7 +218,7 @@ fn seconds(value: &Value) -> Option<Time> {
 pub(crate) fn jwk_list(bytes: &[u8]) -> Result<Vec<(usize, Value)>, String> {
     let set: Value = serde_json::from_slice(bytes).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        format!("line {line}, column {column}: no JSON: {error}")
+        format!("line {line}, column {column}: invalid JSON: {error}")
     })?;
     let Some(Value::Array(keys)) = set.get("keys") else {
         return Err("line 1: no list of keys".into());
@@ -266,7 +264,7 @@ fn key_lines(bytes: &[u8]) -> Vec<usize> {
     lines
 }
 
-/// Reads a file of keys that nobody else may have any of the permissions `closed` on.
+/// Reads a key file, rejecting it if any mode bit in `closed` is set.
 pub(crate) async fn read_key_file<E: Env>(
     env: &E,
     path: &Path,
@@ -277,7 +275,7 @@ pub(crate) async fn read_key_file<E: Env>(
     let access = env.fs().access(path).await.map_err(failed)?;
     if access.unix_mode & closed != 0 {
         let (path, mode) = (path.display(), access.unix_mode & 0o777);
-        return Err(format!("{path}: open to everybody (mode {mode:04o})"));
+        return Err(format!("{path}: accessible to other users (mode {mode:04o})"));
     }
     if access.uid != 0 && access.uid != slurm_uid {
         let (path, uid) = (path.display(), access.uid);
@@ -310,7 +308,7 @@ mod tests {
         assert!(ring.verify(&token, NOW).is_ok());
         let others = set(&[&key("a", "")]).unwrap();
         assert_eq!(others.verify(&token, NOW), Err(TokenError::Key("b".into())));
-        // Two keys of one name are two keys.
+        // Same key ID, different key material.
         let false_friend =
             format!(r#"{{"alg":"HS256","kty":"oct","kid":"b","k":"{}"}}"#, "A".repeat(32));
         let forged = set(&[&false_friend]).unwrap().sign(&claims);
@@ -327,13 +325,13 @@ mod tests {
         assert!(ring.verify(&unnamed("a".repeat(20).as_bytes()), NOW).is_ok());
         let other = ring.verify(&unnamed("b".repeat(20).as_bytes()), NOW);
         assert_eq!(other, Err(TokenError::Signature));
-        // The only key has no name and is not asked for one.
+        // With a single unnamed key the key ID is ignored.
         let only = Keyring::from_key("a".repeat(20).into_bytes()).unwrap();
         assert!(only.verify(&ring.sign(&serde_json::json!({})), NOW).is_ok());
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_line() {
+    fn errors_name_the_line() {
         let (a, b) = (key("a", ""), key("b", "").replace("HS256", "HS512"));
         let text =
             format!("{{\n \"note\": [{{\"keys\": 1}}],\n \"keys\": [\n  {a},\n\n  {b}\n ]\n}}\n");
@@ -341,11 +339,11 @@ mod tests {
         let error = Keyring::from_jwks(text.as_bytes()).unwrap_err();
         assert_eq!(error, "line 6: key \"b\": alg must be HS256");
         let error = Keyring::from_jwks(b"{\"keys\":\n[\n{,").unwrap_err();
-        assert!(error.starts_with("line 3, column 2: no JSON"), "{error}");
+        assert!(error.starts_with("line 3, column 2: invalid JSON"), "{error}");
     }
 
     #[test]
-    fn a_key_past_its_end_vouches_for_nothing() {
+    fn expired_key_verifies_nothing() {
         for exp in ["1000", "\"1000\""] {
             let ring = set(&[&key("a", &format!(r#","exp":{exp}"#))]).unwrap();
             let token = ring.sign(&serde_json::json!({}));
@@ -364,11 +362,11 @@ mod tests {
         for (keys, complaint) in [
             (vec![], "no keys"),
             (vec![short], "16 are needed"),
-            (vec![&a, &a], "two of this name"),
+            (vec![&a, &a], "duplicate kid"),
             (vec![&rsa], "kty must be oct"),
             (vec![&nameless], "without kid"),
             (vec![&alg], "alg must be HS256"),
-            (vec![&key("a", r#","exp":"soon""#)], "exp is no number"),
+            (vec![&key("a", r#","exp":"soon""#)], "exp is not a number"),
             (
                 vec![&key("a", r#","use":"default""#), &key("b", r#","use":"Default""#)],
                 "two default keys",

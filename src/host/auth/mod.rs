@@ -1,12 +1,11 @@
-//! Who sent a message, and how others know what this daemon sends.
+//! Authenticates incoming messages and signs outgoing ones.
 //!
-//! Identity comes from a verified credential only, and only of a kind that the configuration names
-//! (`AuthType`, `AuthAltTypes`). Credentials of munge and auth/slurm vouch for the body too: they carry
-//! the body's hash, and a message that its credential does not cover is refused.
+//! Identity comes only from a verified credential of a configured type (`AuthType`,
+//! `AuthAltTypes`). MUNGE and auth/slurm credentials carry a hash of the body, which must match.
 //!
-//! Peers are told what slurmctld 24.11 tells them: an authentication error where a credential does not
-//! hold or its kind is not configured. Where it belongs to another body, that slurmctld closes the
-//! connection with an incomplete packet in its log; here the peer is told that. The log says more.
+//! Like slurmctld 24.11, an invalid or unconfigured credential yields an authentication error. On a
+//! hash mismatch slurmctld logs an incomplete packet and disconnects; FLURM returns that error to
+//! the peer. Details go only to the log.
 
 pub(crate) mod current;
 pub mod jose;
@@ -45,36 +44,34 @@ const MESSAGES: [Context; 2] = [Context::Auth, Context::Sack];
 /// A verified message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// Who sent it.
+    /// The sender.
     pub identity: Identity,
-    /// The same for every repetition of the same message, and for no other; `None` where the kind of
-    /// credential does not tell.
+    /// Deduplication key, equal only for retransmissions; `None` if the credential is not unique.
     pub key: Option<RequestKey>,
-    /// munged has seen the credential before: a repetition, or a theft.
+    /// munged has decoded this credential before: a retransmission or a replay attack.
     pub replayed: bool,
-    /// Name and groups of the sender, where the credential tells and the configuration wants to
-    /// know.
+    /// The sender's name and groups, if present and `use_client_ids` is set.
     pub user: Option<ClientUser>,
-    /// What kind of credential came with it.
+    /// Credential type.
     pub kind: Kind,
 }
 
-/// Why a message is not believed.
+/// An authentication failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unverified {
-    /// What the peer is told.
+    /// Error returned to the peer.
     pub errno: Errno,
-    /// What the log is told.
+    /// Details for the log.
     pub text: String,
 }
 
 impl Unverified {
-    /// The credential does not hold.
+    /// The credential is invalid.
     fn refused(text: impl Into<String>) -> Self {
         Self { errno: Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR, text: text.into() }
     }
 
-    /// The credential is not this message's.
+    /// The credential does not cover this message.
     fn unfit(text: impl Into<String>) -> Self {
         Self { errno: Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET, text: text.into() }
     }
@@ -109,7 +106,7 @@ pub struct Auth<E: Env> {
 }
 
 impl<E: Env> std::fmt::Debug for Auth<E> {
-    /// Names of keys only: keys belong into no log.
+    /// Omits key material, which must never be logged.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let slurm = self.slurm.as_ref().map(|tokens| &tokens.keyring);
         f.debug_struct("Auth").field("slurm", &slurm).field("jwt", &self.jwt).finish()
@@ -165,7 +162,7 @@ impl<E: Env> Auth<E> {
         }
     }
 
-    /// Makes the credential of a request that only `reader` (or [`UID_ANY`]) may open.
+    /// Signs a request; only `reader` (or anyone, with [`UID_ANY`]) may decode the credential.
     pub async fn sign(
         &self,
         release: Release,
@@ -176,8 +173,7 @@ impl<E: Env> Auth<E> {
         self.sign_as(self.settings.primary, release, msg_type, body, reader).await
     }
 
-    /// Makes the credential of a reply to a request that had a credential of this kind: a peer reads
-    /// no other.
+    /// Signs with the given credential type. A reply must use the type of its request.
     pub async fn sign_as(
         &self,
         kind: Kind,
@@ -186,7 +182,7 @@ impl<E: Env> Auth<E> {
         body: &[u8],
         reader: u32,
     ) -> Result<AuthBlock, MungeError> {
-        // Older peers know one hash only.
+        // Older releases support only K12.
         let hash = if release >= Release::V24_05 { self.settings.hash } else { HashKind::K12 };
         let own = self.settings.own;
         match kind {
@@ -209,7 +205,7 @@ impl<E: Env> Auth<E> {
         }
     }
 
-    /// Signs a challenge, to prove to another controller that this is one.
+    /// Signs a challenge to authenticate to another controller.
     pub async fn prove(&self, challenge: &[u8]) -> Result<String, MungeError> {
         match self.settings.primary {
             Kind::None | Kind::Jwt => Ok(FAKE_SIGNATURE.into()),
@@ -220,7 +216,7 @@ impl<E: Env> Auth<E> {
         }
     }
 
-    /// Checks what [`Auth::prove`] made: SlurmUser or root must have signed this very challenge.
+    /// Verifies a proof from [`Auth::prove`]: SlurmUser or root must have signed this challenge.
     pub async fn check_proof(&self, challenge: &[u8], proof: &str) -> Result<(), String> {
         match self.settings.primary {
             Kind::None | Kind::Jwt => Ok(()),
@@ -256,7 +252,7 @@ impl<E: Env> Auth<E> {
         Ok(SignedCredential { body, signature: Signature(Some(signature)) }.into())
     }
 
-    /// What a job credential packed in `release` allows, once it is found to be genuine.
+    /// Verifies a job credential packed for `release` and returns its body.
     pub async fn open_credential(
         &self,
         credential: &Credential,
@@ -272,12 +268,12 @@ impl<E: Env> Auth<E> {
             (CredentialKind::Slurm, Credential::Token(token)) => {
                 self.open_token_credential(token, release)
             }
-            (kind, _) => Err(format!("the credential is not of {}", kind.name())),
+            (kind, _) => Err(format!("the credential type is not {}", kind.name())),
         }
     }
 
-    /// The same for a credential in an order that is found to be of SlurmUser or root as a whole: what munge
-    /// says of a part of it would be nothing new.
+    /// Returns the body of a credential inside a message already authenticated as SlurmUser or
+    /// root, skipping the redundant MUNGE check.
     pub fn enclosed_credential(
         &self,
         credential: &Credential,
@@ -292,10 +288,10 @@ impl<E: Env> Auth<E> {
         }
     }
 
-    /// Signs what sbcast may write, packed in `release`, for node daemons that run as `reader`.
+    /// Signs an sbcast credential, packed for `release`, for node daemons that run as `reader`.
     ///
     /// # Errors
-    /// When it cannot be signed, in words.
+    /// Signing failed.
     pub async fn sign_sbcast(
         &self,
         body: SbcastBody,
@@ -316,10 +312,10 @@ impl<E: Env> Auth<E> {
         Ok(SbcastCredential::Signed(Box::new(body), Signature(Some(signature))))
     }
 
-    /// What a credential of sbcast packed in `release` allows, once it is found to be genuine.
+    /// Verifies an sbcast credential packed for `release` and returns its body.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// The credential is invalid or of the wrong type.
     pub async fn open_sbcast(
         &self,
         credential: &SbcastCredential,
@@ -335,11 +331,11 @@ impl<E: Env> Auth<E> {
             (CredentialKind::Slurm, SbcastCredential::Token(token)) => {
                 self.open_sbcast_token(token)
             }
-            (kind, _) => Err(format!("the credential is not of {}", kind.name())),
+            (kind, _) => Err(format!("the credential type is not {}", kind.name())),
         }
     }
 
-    /// A token that says in its claims what sbcast may write: that program reads them, too.
+    /// Creates an sbcast token. The grant is stored in claims because sbcast reads them too.
     fn sbcast_token(&self, body: &SbcastBody, reader: u32) -> String {
         let step = body.step();
         let claim = serde_json::json!({
@@ -361,7 +357,7 @@ impl<E: Env> Auth<E> {
         let (reader, now) = (self.settings.own.uid, self.env.clock().wall());
         let opened = self.tokens().verify(token, &[Context::Sbcast], reader, now);
         let opened = opened.map_err(|error| error.to_string())?;
-        let claim = opened.sbcast.ok_or("the token does not say what may be written")?;
+        let claim = opened.sbcast.ok_or("the token has no sbcast claim")?;
         let number = |name: &str| {
             let number = claim.get(name).and_then(Value::as_u64);
             let number = number.and_then(|number| u32::try_from(number).ok());
@@ -378,12 +374,12 @@ impl<E: Env> Auth<E> {
         })
     }
 
-    /// Whether this daemon makes tokens for the programs of its machine.
+    /// Whether this daemon runs a SACK server.
     pub const fn serves_tokens(&self) -> bool {
         self.slurm.is_some() && !self.settings.sack_disabled
     }
 
-    /// Makes a token for whoever is at the other end of a local socket.
+    /// Issues a token for the peer of a Unix socket.
     pub async fn token_for(&self, who: PeerCredential, reader: u32, payload: &[u8]) -> String {
         let identity = Identity { uid: who.uid, gid: who.gid };
         let user = match self.settings.use_client_ids {
@@ -393,23 +389,23 @@ impl<E: Env> Auth<E> {
         self.token(Context::Sack, identity, reader, payload, user)
     }
 
-    /// Whether a token is genuine and whoever is at the other end of a local socket may use it.
+    /// Verifies a token on behalf of the peer of a Unix socket, who must be allowed to read it.
     pub fn vouches(&self, token: &str, who: PeerCredential) -> Result<(), TokenError> {
         let now = self.env.clock().wall();
         self.tokens().verify(token, &MESSAGES, who.uid, now).map(|_| ())
     }
 
-    /// Makes a token of auth/jwt; `None` where none can be made.
+    /// Issues an auth/jwt token; `None` without a key or for an invalid lifespan.
     pub fn issue_jwt(&self, user_name: &str, lifespan_s: u32) -> Option<String> {
         self.jwt.as_ref()?.issue(user_name, self.env.clock().wall(), lifespan_s)
     }
 
-    /// Whether its keys are those of another.
+    /// Whether `other` has the same keys.
     pub fn has_keys_of(&self, other: &Self) -> bool {
         self.jwt == other.jwt && self.slurm == other.slurm
     }
 
-    /// What the daemon was told about authentication.
+    /// The authentication settings.
     pub const fn settings(&self) -> &AuthSettings {
         &self.settings
     }
@@ -472,8 +468,8 @@ impl<E: Env> Auth<E> {
         let now = self.env.clock().wall();
         let token = self.tokens().verify(text, &MESSAGES, self.settings.own.uid, now)?;
         check_coverage(&token.payload, msg_type, body)?;
-        // Two messages that say the same within a second have the same token, unless it is one of
-        // FLURM's own.
+        // Only FLURM's tokens have a nonce. Slurm's are equal for identical messages within a
+        // second.
         let key = token.unique.then(|| request_key(text));
         let user = token.user.filter(|_| self.settings.use_client_ids);
         let identity = Identity { uid: token.uid, gid: token.gid };
@@ -510,7 +506,7 @@ impl<E: Env> Auth<E> {
             return Err(format!("signed by uid {uid}, not by SlurmUser or root"));
         }
         if sealed != bytes {
-            return Err("the signature belongs to something else".into());
+            return Err("the signature does not match the signed data".into());
         }
         Ok(())
     }
@@ -567,7 +563,7 @@ fn verified(kind: Kind, identity: Identity) -> Verified {
     Verified { identity, key: None, replayed: false, user: None, kind }
 }
 
-/// Every sender since 22.05 covers the body, so nothing less is taken: `block_null_hash` and
+/// Requires a body hash, which all releases since 22.05 send: `block_null_hash` and
 /// `block_zero_hash` are always on.
 fn check_coverage(payload: &[u8], msg_type: u16, body: &[u8]) -> Result<(), Unverified> {
     match check_hash(payload, body, msg_type) {
@@ -579,7 +575,7 @@ fn check_coverage(payload: &[u8], msg_type: u16, body: &[u8]) -> Result<(), Unve
     }
 }
 
-/// The job's user as its credential knows them.
+/// Builds the `id` claim from a job credential's identity.
 fn credential_user(id: &records::Identity) -> Option<Value> {
     let name = id.pw_name.as_deref()?;
     Some(serde_json::json!({
@@ -591,7 +587,7 @@ fn credential_user(id: &records::Identity) -> Option<Value> {
     }))
 }
 
-/// Such credentials are unique, so their digest names the request over all its repetitions.
+/// Derives the deduplication key from a unique credential.
 fn request_key(credential: &str) -> RequestKey {
     let digest = Sha256::digest(credential.as_bytes());
     let mut key = [0; 16];

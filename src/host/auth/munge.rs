@@ -1,8 +1,7 @@
-//! The client side of munged's socket protocol.
+//! Client for munged's socket protocol.
 //!
-//! munged vouches for who made a credential: it learns the maker's uid from the kernel when the
-//! credential is made, and tells it when the credential is decoded. Frames and field orders are those
-//! of MUNGE 0.5 (`m_msg` of its library): an 11-byte header, then one request and one response.
+//! munged obtains the caller's uid from the kernel on encode and reports it on decode. The format
+//! is that of MUNGE 0.5 (`m_msg`): one request and one response, each with an 11-byte header.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,14 +27,14 @@ const DECODE_RESPONSE: u8 = 5;
 const DAEMON_DEFAULT: u8 = 1;
 /// Largest message munged accepts or sends: twice its largest payload.
 const MESSAGE_MAX: usize = 2 * 1_048_576;
-/// One exchange with munged may take this long.
+/// Timeout for one exchange with munged.
 static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     "host.munge.exchange_max",
     Duration::from_secs(5),
     Duration::from_millis(500),
     Duration::from_secs(10),
 );
-/// munged refuses connections under a burst; try this often.
+/// Maximum attempts; munged refuses connections under load.
 static TRIES_MAX: Knob<u32> = Knob::new("host.munge.tries_max", 6, 1, 10);
 static TRY_PAUSE: Knob<Duration> = Knob::new(
     "host.munge.try_pause",
@@ -49,49 +48,40 @@ const ERROR_REWOUND: u8 = 16;
 const ERROR_REPLAYED: u8 = 17;
 const ERROR_UNAUTHORIZED: u8 = 18;
 
-/// A credential that munged has opened.
+/// A decoded credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Who made it.
+    /// uid of its creator.
     pub uid: u32,
-    /// Primary group of its maker.
+    /// Primary group of its creator.
     pub gid: u32,
-    /// What it carries.
+    /// Embedded payload.
     pub payload: Vec<u8>,
-    /// True when this munged has opened it before.
+    /// This munged has decoded it before.
     pub replayed: bool,
 }
 
-/// Why a credential could not be made or opened.
-#[derive(Debug)]
+/// Failure to encode or decode a credential.
+#[derive(Debug, thiserror::Error)]
 pub enum MungeError {
     /// munged could not be reached, or the exchange broke.
-    Daemon(io::Error),
+    #[error("could not talk to munged: {0}")]
+    Daemon(#[source] io::Error),
     /// The credential is older than its time to live.
+    #[error("expired credential")]
     Expired,
     /// The credential comes from the future.
+    #[error("credential created in the future (clock skew)")]
     Rewound,
-    /// This uid may not open the credential.
+    /// This uid may not decode the credential.
+    #[error("credential is restricted to another user")]
     Unauthorized,
-    /// The credential is not genuine, or munged could not do it; munged's number and words.
+    /// Any other failure, with munged's error code and message.
+    #[error("munged refused: {1} ({0})")]
     Refused(u8, String),
 }
 
-impl std::fmt::Display for MungeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Daemon(error) => write!(f, "could not talk to munged: {error}"),
-            Self::Expired => write!(f, "expired credential"),
-            Self::Rewound => write!(f, "credential made in the future (clock skew)"),
-            Self::Unauthorized => write!(f, "credential is meant for another user"),
-            Self::Refused(number, text) => write!(f, "munged refused: {text} ({number})"),
-        }
-    }
-}
-
-impl std::error::Error for MungeError {}
-
-/// A way to the munged of this machine.
+/// Client of the local munged.
 #[derive(Clone)]
 pub struct Munge<E: Env> {
     env: E,
@@ -104,8 +94,8 @@ impl<E: Env> Munge<E> {
         Self { env, socket: socket.to_path_buf() }
     }
 
-    /// Makes a credential around `payload` that only `reader` (or [`UID_ANY`]) may open, valid for
-    /// `ttl_s` seconds (0 = munged's default).
+    /// Encodes `payload` for `reader` (or [`UID_ANY`]), valid for `ttl_s` seconds (0 = munged's
+    /// default).
     pub async fn make(
         &self,
         payload: &[u8],
@@ -128,7 +118,7 @@ impl<E: Env> Munge<E> {
         String::from_utf8(text.to_vec()).map_err(|_| broken("credential is not text"))
     }
 
-    /// Opens a credential. A replayed one is opened too, and marked.
+    /// Decodes a credential. A replay succeeds with `replayed` set.
     pub async fn open(&self, credential: &str) -> Result<Opened, MungeError> {
         let mut data = credential.as_bytes().to_vec();
         data.push(0);

@@ -1,7 +1,7 @@
-//! Serves tokens of auth/slurm to the programs of this machine, which do not hold the cluster's key:
-//! Slurm's "sack" (`src/plugins/auth/slurm/sack.c`). Programs of 23.11 and later ask here.
+//! SACK server (`src/plugins/auth/slurm/sack.c`): issues and verifies auth/slurm tokens for local
+//! clients of 23.11 and later, which cannot read the cluster key.
 //!
-//! Who asks is what the kernel says about the other end of the socket, never what the request says.
+//! The caller's identity comes from the socket's peer credentials, never from the request.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,27 +24,27 @@ pub(crate) const NODE_SOCKET: &str = "/run/slurm/sack.socket";
 
 /// Connections served at once; more wait in the kernel's queue.
 const SESSIONS_MAX: usize = 256;
-/// Of these, connections of one user; more are closed.
+/// Maximum connections per user; excess ones are closed.
 const SESSIONS_OF_USER_MAX: usize = 128;
-/// A request must have come whole, and its reply be taken, within this time.
+/// Timeout for reading a request and writing its reply.
 const EXCHANGE_MAX: Duration = Duration::from_secs(5);
 /// Pause while there are too many connections, and after a failure to accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
-/// Pause before another look at a path that another daemon serves, or that cannot be served.
+/// Retry interval when the path is in use or cannot be bound.
 const LISTEN_PAUSE: Duration = Duration::from_secs(2);
 /// Everybody may connect.
 const SOCKET_MODE: u32 = 0o777;
-/// Everybody may look the socket up.
-const FOLDER_MODE: u32 = 0o755;
-/// Group and others may change the folder: they could put a socket of their own there.
-const FOLDER_OPEN: u32 = 0o022;
-/// Only owners may rename and remove what is in the folder.
+/// All users may traverse the socket's directory.
+const DIR_MODE: u32 = 0o755;
+/// Group and world write bits, which would let others replace the socket.
+const DIR_WRITABLE_BY_OTHERS: u32 = 0o022;
+/// Sticky bit: only owners may rename or remove entries.
 const STICKY: u32 = 0o1000;
 
-/// Serves tokens at a path for ever. Several daemons of one machine may want the same path: one
-/// serves, and the others take over when it ends.
+/// Serves on `path` forever. If several local daemons use the same path, one serves and another
+/// takes over when it exits.
 pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf) {
-    let mut told = false;
+    let mut logged = false;
     loop {
         match listen(&env, &auth.now(), &path).await {
             Ok(listener) => {
@@ -53,7 +53,7 @@ pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf) {
             }
             Err(error) => {
                 let taken = error.kind() == io::ErrorKind::AddrInUse;
-                match (told, taken) {
+                match (logged, taken) {
                     (true, _) => {}
                     (false, true) => {
                         tracing::info!("{} is served by another daemon", path.display());
@@ -62,7 +62,7 @@ pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf) {
                         tracing::error!("could not serve tokens on {}: {error}", path.display());
                     }
                 }
-                told = true;
+                logged = true;
             }
         }
         E::Rt::sleep(LISTEN_PAUSE).await;
@@ -74,13 +74,13 @@ async fn listen<E: Env>(
     auth: &Auth<E>,
     path: &Path,
 ) -> io::Result<<E::Net as Net>::Listener> {
-    let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    env.fs().create_folder(folder, FOLDER_MODE).await?;
-    let access = env.fs().access(folder).await?;
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    env.fs().create_folder(dir, DIR_MODE).await?;
+    let access = env.fs().access(dir).await?;
     let own = auth.settings().own.uid;
-    let safe = access.unix_mode & FOLDER_OPEN == 0 || access.unix_mode & STICKY != 0;
+    let safe = access.unix_mode & DIR_WRITABLE_BY_OTHERS == 0 || access.unix_mode & STICKY != 0;
     if !safe || (access.uid != own && !auth.is_slurm_user(access.uid)) {
-        let text = format!("{} can be changed by others than SlurmUser", folder.display());
+        let text = format!("{} is writable by users other than SlurmUser", dir.display());
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let listener = env.net().listen(&Addr::Local(path.to_path_buf())).await?;
@@ -91,7 +91,7 @@ async fn listen<E: Env>(
 /// Open connections by user.
 type Open = Arc<Mutex<BTreeMap<u32, usize>>>;
 
-/// Takes a place for a user, if there is one.
+/// Acquires a connection slot; false if the user is at the limit.
 fn enter(open: &Open, uid: u32) -> bool {
     let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
     let count = open.entry(uid).or_insert(0);
@@ -134,8 +134,10 @@ async fn accept<E: Env>(auth: AuthCell<E>, mut listener: <E::Net as Net>::Listen
                 detach::<E>(async move {
                     match E::Rt::timeout(EXCHANGE_MAX, session(&auth.now(), stream, who)).await {
                         Ok(Ok(())) => {}
-                        Ok(Err(error)) => tracing::debug!(uid = who.uid, "no token: {error}"),
-                        Err(_) => tracing::debug!(uid = who.uid, "no token: it took too long"),
+                        Ok(Err(error)) => {
+                            tracing::debug!(uid = who.uid, "SACK request failed: {error}")
+                        }
+                        Err(_) => tracing::debug!(uid = who.uid, "SACK request timed out"),
                     }
                     leave(&open, who.uid);
                 });
@@ -167,7 +169,7 @@ async fn session<E: Env>(
         SackRequest::Verify { token } => {
             let genuine = auth.vouches(&token, who);
             if let Err(error) = &genuine {
-                tracing::info!(uid = who.uid, "did not vouch for a token: {error}");
+                tracing::info!(uid = who.uid, "token verification failed: {error}");
             }
             sack::verdict_reply(genuine.is_ok())
         }
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_user_cannot_take_every_place() {
+    fn connections_are_limited_per_user() {
         let open = Open::default();
         for _ in 0..SESSIONS_OF_USER_MAX {
             assert!(enter(&open, 1001));

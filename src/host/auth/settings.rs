@@ -1,4 +1,4 @@
-//! What the configuration says about authentication, and which key files follow from it.
+//! Authentication settings and key file locations from slurm.conf.
 
 use std::path::{Path, PathBuf};
 
@@ -91,7 +91,7 @@ impl CredentialKind {
     }
 }
 
-/// What a daemon is to the cluster: only controllers take credentials of `AuthAltTypes`.
+/// The daemon's role; only controllers accept `AuthAltTypes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Serves clients.
@@ -100,12 +100,12 @@ pub enum Role {
     Node,
 }
 
-/// Who a daemon is, and which keys it was given by whoever started it.
+/// The process's own identity and key file overrides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Own {
-    /// Who it runs as.
+    /// The process's uid and gid.
     pub identity: Identity,
-    /// Keys of auth/slurm that are not looked for but named.
+    /// Explicit auth/slurm key paths.
     pub keys: KeyFiles,
 }
 
@@ -163,19 +163,19 @@ impl JwtFiles {
 /// How messages between daemons and clients are authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthSettings {
-    /// `AuthType`: what this daemon signs with.
+    /// `AuthType`, used for signing.
     pub primary: Kind,
-    /// `AuthAltTypes`: what else it takes.
+    /// `AuthAltTypes`, also accepted.
     pub also: Vec<Kind>,
     /// `CredType`.
     pub credential: CredentialKind,
     /// munged's socket (`AuthInfo=socket=`).
     pub munge_socket: PathBuf,
-    /// How long credentials made here are valid, seconds (`AuthInfo=ttl=`); 0 for the usual time.
+    /// Lifetime of issued credentials, seconds (`AuthInfo=ttl=`); 0 for the default.
     pub ttl_s: u32,
-    /// `AuthInfo=use_client_ids`: tokens of auth/slurm tell their user's name and groups.
+    /// `AuthInfo=use_client_ids`: auth/slurm tokens carry the user's name and groups.
     pub use_client_ids: bool,
-    /// `AuthInfo=disable_sack`: no tokens are made for others.
+    /// `AuthInfo=disable_sack`: disables the SACK server.
     pub sack_disabled: bool,
     /// `HashPlugin`.
     pub hash: HashKind,
@@ -187,13 +187,12 @@ pub struct AuthSettings {
     pub cluster: Option<String>,
     /// uid of SlurmUser.
     pub slurm_uid: u32,
-    /// Who this daemon runs as: whom tokens may be restricted to, and what it claims to be where
-    /// everybody is believed.
+    /// The daemon's identity: matched against token restrictions and sent with auth/none.
     pub own: Identity,
 }
 
 impl AuthSettings {
-    /// What slurm.conf, read from `path`, says. What Slurm does and this does not is refused.
+    /// Derives the settings from the slurm.conf read from `path`, rejecting unsupported options.
     pub async fn of<E: Env>(
         env: &E,
         conf: &Conf,
@@ -234,8 +233,8 @@ impl AuthSettings {
         Ok(settings)
     }
 
-    /// How a node daemon that has no configuration yet asks for one: as [`KeyFiles`] or munge allow
-    /// (Slurm's `fetch_config`: where a key of auth/slurm is found, auth/slurm is meant).
+    /// Settings for fetching the configuration: auth/slurm if a key is found, otherwise MUNGE (as
+    /// in Slurm's `fetch_config`).
     pub async fn without_conf<E: Env>(env: &E, munge_socket: Option<&Path>, own: &Own) -> Self {
         let slurm_keys = own.keys.find(env, Path::new("/etc/slurm/slurm.conf")).await;
         Self {
@@ -255,7 +254,7 @@ impl AuthSettings {
         }
     }
 
-    /// Takes the kinds of credentials that a daemon began with. True when the file says others.
+    /// Restores the credential types used at startup. Returns whether they differed.
     pub(crate) fn keep_kinds_of(&mut self, began: &Self) -> bool {
         let kinds = |of: &Self| (of.primary, of.also.clone(), of.credential);
         let changed = kinds(self) != kinds(began);
@@ -263,7 +262,7 @@ impl AuthSettings {
         changed
     }
 
-    /// Whether credentials of a kind are taken at all.
+    /// Whether this credential type is accepted.
     pub fn accepts(&self, kind: Kind) -> bool {
         self.primary == kind || self.also.contains(&kind)
     }
@@ -282,7 +281,7 @@ impl AuthSettings {
 }
 
 fn primary(conf: &Conf, keys: &KeyFiles) -> Result<Kind, String> {
-    // A key given by hand means auth/slurm, as in Slurm (`auth_g_init`).
+    // An explicit key path implies auth/slurm, as in Slurm (`auth_g_init`).
     if keys.any() {
         return Ok(Kind::Slurm);
     }
@@ -292,17 +291,17 @@ fn primary(conf: &Conf, keys: &KeyFiles) -> Result<Kind, String> {
                                 AuthAltTypes=auth/jwt"
             .into()),
         Some(kind) => Ok(kind),
-        None => Err(format!("AuthType={name}: there is no such type")),
+        None => Err(format!("AuthType={name}: unknown type")),
     }
 }
 
 fn alternative(name: &str) -> Result<Kind, String> {
     match Kind::named(name) {
         Some(Kind::None) => {
-            Err("AuthAltTypes=auth/none: everybody would be believed whatever AuthType says".into())
+            Err("AuthAltTypes=auth/none: not allowed, it would bypass AuthType".into())
         }
         Some(kind) => Ok(kind),
-        None => Err(format!("AuthAltTypes={name}: there is no such type")),
+        None => Err(format!("AuthAltTypes={name}: unknown type")),
     }
 }
 
@@ -313,7 +312,7 @@ fn credential(conf: &Conf, primary: Kind) -> Result<CredentialKind, String> {
     }
     let kind =
         if name.is_empty() { Some(CredentialKind::Munge) } else { CredentialKind::named(name) };
-    kind.ok_or_else(|| format!("CredType={name}: there is no such type"))
+    kind.ok_or_else(|| format!("CredType={name}: unknown type"))
 }
 
 fn ttl(conf: &Conf) -> Result<u32, String> {
@@ -329,6 +328,6 @@ fn hash(list: &str) -> Result<HashKind, String> {
     match first.strip_prefix("hash/").unwrap_or(first) {
         "" | "k12" => Ok(HashKind::K12),
         "sha3" => Ok(HashKind::Sha3),
-        _ => Err(format!("HashPlugin={first}: there are hash/k12 and hash/sha3")),
+        _ => Err(format!("HashPlugin={first}: expected hash/k12 or hash/sha3")),
     }
 }

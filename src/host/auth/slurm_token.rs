@@ -1,8 +1,8 @@
-//! The tokens of auth/slurm and cred/slurm: what they say, and when that counts.
+//! Claims and validation of auth/slurm and cred/slurm tokens.
 //!
-//! Whoever holds the cluster's key makes them, with a context that says what for. A user's program
-//! does not hold the key; a daemon makes its tokens through a socket, always in the context `sack`
-//! and always with the identity that the kernel tells, so no user can make one of another context.
+//! Tokens are signed with the cluster key and bound to a context. User programs obtain theirs from
+//! the SACK server, always with context `sack` and their kernel-reported identity, so users cannot
+//! create tokens of other contexts.
 
 use flurm_base::{Span, Time};
 use flurm_rt::User;
@@ -16,26 +16,26 @@ use crate::auth::keyring::Keyring;
 pub const LIFESPAN_DEFAULT: Span = Span::secs(60);
 /// Any uid may use the token.
 pub const READER_ANY: u32 = u32::MAX;
-/// Most groups of one user that are looked at (Linux's `NGROUPS_MAX`).
+/// Maximum groups per user (Linux's `NGROUPS_MAX`).
 const GROUPS_MAX: usize = 65_536;
 
-/// What a token is for.
+/// Purpose of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     /// A message of a daemon.
     Auth,
-    /// A message of a program that asked the socket.
+    /// A message from a SACK client.
     Sack,
     /// A job credential.
     Launch,
-    /// What sbcast may write.
+    /// An sbcast credential.
     Sbcast,
-    /// One controller proves itself to another. Slurm has no such context and refuses it.
+    /// Authentication between controllers. A FLURM extension that Slurm rejects.
     Peer,
 }
 
 impl Context {
-    /// As tokens spell it.
+    /// Value of the `context` claim.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Auth => "auth",
@@ -47,7 +47,7 @@ impl Context {
     }
 }
 
-/// A user as the host knows them where the token was made (`AuthInfo=use_client_ids`).
+/// A user as resolved on the issuing host (`AuthInfo=use_client_ids`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientUser {
     /// Login name.
@@ -56,42 +56,42 @@ pub struct ClientUser {
     pub groups: Vec<u32>,
 }
 
-/// What a token is to say.
+/// Claims of a token to issue.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Grant<'a> {
-    /// What for.
+    /// Purpose of the token.
     pub context: Context,
-    /// Who sends the message, or whose job it is.
+    /// The sender or job owner.
     pub uid: u32,
     /// Their primary group.
     pub gid: u32,
     /// The only uid that may use it, or [`READER_ANY`].
     pub reader: u32,
-    /// What it vouches for; empty for nothing.
+    /// Signed payload; may be empty.
     pub payload: &'a [u8],
     /// The user's name and groups, as [`user_claim`] writes them.
     pub user: Option<Value>,
     /// Where sbcast may write, and for which step.
     pub sbcast: Option<Value>,
-    /// Makes the token unlike any other, so that its repetition can be told from a second message
-    /// that says the same. Slurm's own tokens have none.
+    /// Distinguishes a retransmission from a second identical message. Slurm's tokens have no
+    /// nonce.
     pub nonce: Option<[u8; 16]>,
 }
 
-/// What a verified token says.
+/// Claims of a verified token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// Who sent the message, or whose job it is.
+    /// The sender or job owner.
     pub uid: u32,
     /// Their primary group.
     pub gid: u32,
-    /// What it vouches for.
+    /// Signed payload.
     pub payload: Vec<u8>,
-    /// The user's name and groups, where the token tells.
+    /// The user's name and groups, if present.
     pub user: Option<ClientUser>,
     /// Where sbcast may write, and for which step.
     pub sbcast: Option<Value>,
-    /// Whether no other token can be like it.
+    /// Whether the token has a nonce.
     pub unique: bool,
 }
 
@@ -100,7 +100,7 @@ pub struct Token {
 pub struct SlurmTokens {
     /// The cluster's keys.
     pub keyring: Keyring,
-    /// `ClusterName`; `None` where daemons of any cluster talk to.
+    /// `ClusterName`; `None` accepts any cluster.
     pub cluster: Option<String>,
     /// This machine's name.
     pub hostname: String,
@@ -143,7 +143,7 @@ impl SlurmTokens {
         self.keyring.sign(&claims)
     }
 
-    /// What a token says to a reader, if it is of one of the contexts.
+    /// Verifies a token for `reader`; its context must be one of `contexts`.
     pub fn verify(
         &self,
         token: &str,

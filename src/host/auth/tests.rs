@@ -1,5 +1,4 @@
-//! Every way in and every refusal, against keys on a real disk and a munged that says what a test
-//! wants it to say.
+//! Authentication tests with real key files and a mock munged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,17 +32,17 @@ const OWN: Identity = Identity { uid: 64_030, gid: 64_030 };
 const REFUSED: Errno = Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR;
 const UNFIT: Errno = Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET;
 
-/// A folder with keys, and a munged.
+/// A key directory and a mock munged.
 struct World {
     env: Tokio,
-    folder: PathBuf,
-    /// What munged says about every credential it is asked to open.
+    dir: PathBuf,
+    /// Error code that the mock returns for every decode.
     munge_error: Arc<AtomicU8>,
 }
 
 impl Drop for World {
     fn drop(&mut self) {
-        let _leftover = std::fs::remove_dir_all(&self.folder);
+        let _leftover = std::fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -52,20 +51,20 @@ impl World {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let name = format!("flurm-auth-{}-{number}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
+        let dir = std::env::temp_dir().join(name);
         let env = Tokio::new();
-        env.fs().create_folder(&folder, 0o755).await.unwrap();
-        let world = Self { env, folder, munge_error: Arc::new(AtomicU8::new(0)) };
+        env.fs().create_folder(&dir, 0o755).await.unwrap();
+        let world = Self { env, dir, munge_error: Arc::new(AtomicU8::new(0)) };
         world.write("slurm.key", KEY, 0o600).await;
         world.write("jwt.key", KEY, 0o600).await;
-        let socket = Addr::Local(world.folder.join("munge"));
+        let socket = Addr::Local(world.dir.join("munge"));
         let listener = world.env.net().listen(&socket).await.unwrap();
         tokio::spawn(munged(listener, world.munge_error.clone()));
         world
     }
 
     async fn write(&self, name: &str, bytes: &[u8], mode: u32) {
-        self.env.fs().replace(&self.folder.join(name), bytes, mode).await.unwrap();
+        self.env.fs().replace(&self.dir.join(name), bytes, mode).await.unwrap();
     }
 
     fn settings(&self, primary: Kind) -> AuthSettings {
@@ -78,13 +77,13 @@ impl World {
             primary,
             also: Vec::new(),
             credential,
-            munge_socket: self.folder.join("munge"),
+            munge_socket: self.dir.join("munge"),
             ttl_s: 0,
             use_client_ids: false,
             sack_disabled: false,
             hash: HashKind::K12,
-            jwt: JwtFiles { key: Some(self.folder.join("jwt.key")), ..JwtFiles::default() },
-            slurm_keys: Some(KeyFiles { key: Some(self.folder.join("slurm.key")), jwks: None }),
+            jwt: JwtFiles { key: Some(self.dir.join("jwt.key")), ..JwtFiles::default() },
+            slurm_keys: Some(KeyFiles { key: Some(self.dir.join("slurm.key")), jwks: None }),
             cluster: Some("lab".into()),
             slurm_uid: OWN.uid,
             own: OWN,
@@ -103,7 +102,7 @@ impl World {
         self.env.clock().wall()
     }
 
-    /// A token as some holder of a key makes it.
+    /// Creates a token signed with `key`.
     fn token(&self, key: &[u8], cluster: &str, grant: Grant<'_>, at: Time) -> AuthBlock {
         let tokens = SlurmTokens {
             keyring: Keyring::from_key(key.to_vec()).unwrap(),
@@ -115,7 +114,7 @@ impl World {
     }
 }
 
-/// Makes credentials that say in plain text what they carry, and opens them as it is told.
+/// Mock munged: credentials hold the payload in hex, and decoding returns `error`.
 async fn munged<L: Listener>(mut listener: L, error: Arc<AtomicU8>)
 where
     L::Stream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send,
@@ -339,7 +338,7 @@ async fn a_job_credential_is_opened_as_it_was_signed_and_by_its_node_only() {
     let munge = world.auth(Kind::Munge, &[]).await;
     let foreign = munge.sign_credential(credential_body(), Release::NEWEST, OWN.uid).await;
     let opened = auth.open_credential(&foreign.unwrap(), Release::NEWEST).await;
-    assert!(opened.unwrap_err().contains("not of auth/slurm"));
+    assert!(opened.unwrap_err().contains("is not auth/slurm"));
 }
 
 #[tokio::test]
@@ -349,8 +348,8 @@ async fn a_user_cannot_make_a_job_credential_of_a_token() {
     let bytes = credential_body().signed_bytes(Release::NEWEST);
     let who = PeerCredential { pid: 1, uid: 1001, gid: 100 };
     let token = Credential::Token(auth.token_for(who, READER_ANY, &bytes).await);
-    assert!(auth.open_credential(&token, Release::NEWEST).await.is_err(), "made by the kiosk");
-    // Even the key's holder must name one user.
+    assert!(auth.open_credential(&token, Release::NEWEST).await.is_err(), "issued by SACK");
+    // Even with a valid signature, token and body must name the same user.
     let two =
         world.token(KEY, "lab", Grant { uid: 0, ..grant(Context::Launch, &bytes) }, world.now());
     let AuthBlock::Slurm { token: Some(two) } = two else { unreachable!("made as a token") };
@@ -367,51 +366,53 @@ async fn keys_that_everybody_may_read_are_refused() {
     };
     assert_eq!(load(Kind::Slurm, &[Kind::Jwt]).await, None);
     world.write("slurm.key", KEY, 0o604).await;
-    assert!(load(Kind::Slurm, &[]).await.unwrap().contains("open to everybody (mode 0604)"));
+    assert!(
+        load(Kind::Slurm, &[]).await.unwrap().contains("accessible to other users (mode 0604)")
+    );
     assert_eq!(load(Kind::Munge, &[]).await, None, "it is not even looked at");
     world.write("slurm.key", b"too short", 0o600).await;
     assert!(load(Kind::Munge, &[Kind::Slurm]).await.unwrap().contains("16 are needed"));
     world.write("jwt.key", KEY, 0o640).await;
     assert_eq!(load(Kind::Munge, &[Kind::Jwt]).await, None);
     world.write("jwt.key", KEY, 0o644).await;
-    assert!(load(Kind::Munge, &[Kind::Jwt]).await.unwrap().contains("open to everybody"));
+    assert!(load(Kind::Munge, &[Kind::Jwt]).await.unwrap().contains("accessible to other users"));
 }
 
 #[tokio::test]
 async fn key_files_are_found_where_slurm_looks() {
     let world = World::new().await;
-    let conf = world.folder.join("slurm.conf");
+    let conf = world.dir.join("slurm.conf");
     let found = KeyFiles::default().find(&world.env, &conf).await.unwrap();
-    assert_eq!(found.key, Some(world.folder.join("slurm.key")));
+    assert_eq!(found.key, Some(world.dir.join("slurm.key")));
     world.write("slurm.jwks", b"{}", 0o600).await;
     let found = KeyFiles::default().find(&world.env, &conf).await.unwrap();
-    assert_eq!(found, KeyFiles { key: None, jwks: Some(world.folder.join("slurm.jwks")) });
+    assert_eq!(found, KeyFiles { key: None, jwks: Some(world.dir.join("slurm.jwks")) });
     let named = KeyFiles { key: Some("/nowhere".into()), jwks: Some("/nowhere".into()) };
     assert_eq!(named.find(&world.env, &conf).await, None);
 }
 
-async fn ask_kiosk(world: &World, socket: &Path, bytes: &[u8]) -> Vec<u8> {
+async fn sack_request(world: &World, socket: &Path, bytes: &[u8]) -> Vec<u8> {
     let socket = Addr::Local(socket.to_path_buf());
     let mut stream = world.env.net().connect(&socket).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut reply = Vec::new();
-    // A refused request is closed on, which may look like a broken connection.
+    // The server closes on a rejected request, which may surface as a reset.
     let _closed = stream.read_to_end(&mut reply).await;
     reply
 }
 
 #[tokio::test]
-async fn the_socket_gives_tokens_of_whoever_asks_and_survives_anything() {
+async fn sack_issues_tokens_for_the_peer_and_survives_garbage() {
     let world = World::new().await;
     let auth = world.auth(Kind::Slurm, &[]).await;
-    let socket = world.folder.join("run/sack.socket");
+    let socket = world.dir.join("run/sack.socket");
     tokio::spawn(sack::run(world.env.clone(), AuthCell::new(auth.clone()), socket.clone()));
     while !world.env.fs().access(&socket).await.is_ok_and(|found| found.unix_mode == 0o777) {
         Runtime::sleep(Duration::from_millis(5)).await;
     }
     let create = SackRequest::Create { reader: READER_ANY, payload: hash() };
     let create = create.to_bytes(Release::V24_11);
-    let reply = ask_kiosk(&world, &socket, &create).await;
+    let reply = sack_request(&world, &socket, &create).await;
     let token = String::from_utf8(reply[4..reply.len() - 1].to_vec()).unwrap();
     let block = AuthBlock::Slurm { token: Some(token.clone()) };
     let found = verify(&auth, &block).await.unwrap();
@@ -419,7 +420,7 @@ async fn the_socket_gives_tokens_of_whoever_asks_and_survives_anything() {
     assert_eq!((found.identity.uid, found.identity.gid), own, "the request names nobody");
     for (token, verdict) in [(token.clone(), [0; 4]), (token + "x", [0xff; 4])] {
         let verify = SackRequest::Verify { token }.to_bytes(Release::V26_05);
-        assert_eq!(ask_kiosk(&world, &socket, &verify).await, verdict);
+        assert_eq!(sack_request(&world, &socket, &verify).await, verdict);
     }
     for garbage in [
         Vec::new(),
@@ -439,10 +440,10 @@ async fn the_socket_gives_tokens_of_whoever_asks_and_survives_anything() {
         let _closed = from.read_to_end(&mut reply).await;
         assert!(reply.is_empty(), "{bytes:?}");
     }
-    assert!(!ask_kiosk(&world, &socket, &create).await.is_empty());
+    assert!(!sack_request(&world, &socket, &create).await.is_empty());
 }
 
-/// Who this test runs as, from the files that it makes.
+/// The uid and gid of this process.
 fn own_ids() -> (u32, u32) {
     use std::os::unix::fs::MetadataExt;
     let own = std::fs::metadata("/proc/self").unwrap();

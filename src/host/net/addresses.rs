@@ -1,4 +1,4 @@
-//! Where controllers are reached: by clients and nodes, and by each other.
+//! Resolves the controllers' client and Raft addresses.
 
 use std::net::SocketAddr;
 
@@ -8,12 +8,12 @@ use flurm_rt::{Env, Net};
 
 use crate::auth::settings::Role;
 
-/// Where the controllers of a configuration are.
+/// Resolved controller addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Places {
-    /// Their first ports for clients, in the configuration's order.
+    /// Address of each controller's first client port, in configuration order.
     pub(crate) clients: Vec<SocketAddr>,
-    /// Their Raft ports; controllers only look for them.
+    /// Raft addresses; resolved only on controllers.
     pub(crate) members: Vec<Member>,
 }
 

@@ -1,7 +1,6 @@
-//! One question of a user's command to the controllers, under the user's own name.
+//! Sends one RPC to the controllers as the invoking user.
 //!
-//! Users hold no key of auth/slurm: where that is the cluster's authentication, the machine's daemon
-//! makes the token over its socket, as for Slurm's commands.
+//! With auth/slurm the token comes from the local SACK server, as for Slurm's commands.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,38 +19,38 @@ use crate::net::addresses::resolve;
 use crate::net::rpc::{exchange, is_standby};
 use crate::setup::uid_of;
 
-/// A daemon makes a token within this time.
+/// Timeout for a SACK request.
 const TOKEN_MAX: Duration = Duration::from_secs(5);
 /// The release whose protocol is spoken: the first that needs no credential in replies and has the
 /// newest way to name jobs.
 const RELEASE: Release = Release::NEWEST;
 
-/// What a command knows of who runs it.
+/// Credentials of the invoking user.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Who it runs as.
+    /// The process's identity.
     pub own: Own,
-    /// A token of auth/jwt (`SLURM_JWT`), which goes before everything else.
+    /// An auth/jwt token (`SLURM_JWT`); takes precedence if set.
     pub jwt: Option<String>,
-    /// Where daemons make tokens of auth/slurm, the first choice first.
+    /// SACK sockets, in order of preference.
     pub sockets: Vec<PathBuf>,
 }
 
-/// Asks one controller after the other until one answers.
+/// Tries each controller in turn until one replies.
 ///
 /// # Errors
-/// What is wrong with the configuration, or why no controller answered.
+/// The configuration is invalid, signing fails or no controller replies.
 pub async fn ask<E: Env>(
     env: E,
     conf_path: &Path,
-    asker: &Caller,
+    caller: &Caller,
     message: &Message,
 ) -> Result<Message, String> {
     let conf = read_conf(&env, conf_path).await?;
     let wait = conf.times.message_timeout.duration();
     let body = message.to_bytes(RELEASE);
     let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
-    let own = &asker.own;
+    let own = &caller.own;
     let settings = AuthSettings::of(&env, &conf, conf_path, slurm_uid, own, Role::Node).await?;
     let mut last = String::from("slurm.conf names no controller");
     for host in &conf.controllers {
@@ -62,8 +61,8 @@ pub async fn ask<E: Env>(
                 continue;
             }
         };
-        // Each gets a credential of its own: one that was seen before is a replay.
-        let block = sign(&env, asker, settings.clone(), message.msg_type(), &body).await?;
+        // Sign per attempt: a reused credential would count as a replay.
+        let block = sign(&env, caller, settings.clone(), message.msg_type(), &body).await?;
         let bytes = frame::build(Header::new(RELEASE, message.msg_type()), Some(&block), &body);
         match exchange(&env, addr, &bytes, wait).await {
             Ok(reply) if is_standby(&reply) => last = format!("{addr}: no controller leads"),
@@ -76,17 +75,17 @@ pub async fn ask<E: Env>(
 
 async fn sign<E: Env>(
     env: &E,
-    asker: &Caller,
+    caller: &Caller,
     settings: AuthSettings,
     msg_type: u16,
     body: &[u8],
 ) -> Result<AuthBlock, String> {
-    if let Some(token) = &asker.jwt {
+    if let Some(token) = &caller.jwt {
         return Ok(AuthBlock::Jwt { token: Some(token.clone()), username: None });
     }
     if settings.primary == Kind::Slurm {
         let payload = hash_block(HashKind::K12, body, msg_type);
-        let token = token_from(env, &asker.sockets, payload).await?;
+        let token = token_from(env, &caller.sockets, payload).await?;
         return Ok(AuthBlock::Slurm { token: Some(token) });
     }
     let auth = Auth::load(env.clone(), settings).await?;
@@ -100,7 +99,7 @@ async fn token_from<E: Env>(
     payload: Vec<u8>,
 ) -> Result<String, String> {
     let request = SackRequest::Create { reader: UID_ANY, payload }.to_bytes(RELEASE);
-    let mut last = String::from("no socket is known");
+    let mut last = String::from("no SACK socket is configured");
     for path in sockets {
         match E::Rt::timeout(TOKEN_MAX, token_at(env, path, &request)).await {
             Ok(Ok(token)) => return Ok(token),

@@ -1,7 +1,7 @@
-//! Reads and writes whole frames: four bytes of length, then that many bytes.
+//! Reads and writes frames with a four-byte length prefix.
 //!
-//! The length is judged before anything is allocated, and memory grows only with bytes that have
-//! really come, so a peer that announces a gibibyte and sends nothing costs nothing.
+//! The length is validated before allocation, and the buffer grows only as data arrives, so
+//! announcing a huge frame does not consume memory.
 
 use std::io;
 use std::time::Duration;
@@ -13,34 +13,25 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// Largest frame accepted from anyone: a script, its environment and its arguments fit many times
 /// over.
 pub(crate) const FRAME_MAX: usize = flurm_wire::frame::REQUEST_BYTES_MAX as usize;
-/// Memory is taken in pieces of this size as bytes arrive.
+/// Buffer growth increment, bytes.
 static PIECE: Knob<usize> = Knob::new("host.frame_io.piece", 64 * 1024, 64, 1 << 20);
 
 /// Why a frame could not be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    /// The peer closed the connection before the first byte: no request, no fault.
+    /// The peer closed the connection cleanly before the first byte.
+    #[error("connection closed")]
     Closed,
     /// The connection broke, or ended within a frame.
-    Io(io::Error),
+    #[error("connection failed: {0}")]
+    Io(#[source] io::Error),
     /// The peer announced more than the limit.
+    #[error("frame of {0} bytes exceeds the limit of {FRAME_MAX}")]
     TooLong(u64),
-    /// The frame did not come in time.
+    /// The read timed out.
+    #[error("timed out reading a frame")]
     Late,
 }
-
-impl std::fmt::Display for FrameError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Closed => write!(f, "connection closed"),
-            Self::Io(error) => write!(f, "connection broke: {error}"),
-            Self::TooLong(length) => write!(f, "frame of {length} bytes is over {FRAME_MAX}"),
-            Self::Late => write!(f, "frame did not come in time"),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
 
 /// Reads one frame and returns it without its length.
 pub(crate) async fn read_frame<E: Env, S>(
@@ -80,7 +71,7 @@ async fn read_now<S: AsyncRead + Unpin + Send>(stream: &mut S) -> Result<Vec<u8>
     Ok(frame)
 }
 
-/// Writes bytes that already carry their length.
+/// Writes a frame that already has its length prefix.
 pub(crate) async fn write_frame<E: Env, S>(
     stream: &mut S,
     bytes: &[u8],

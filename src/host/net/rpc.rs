@@ -1,5 +1,4 @@
-//! One request to a Slurm daemon and its reply: what controllers, node daemons and step daemons ask
-//! each other.
+//! RPC client used between controllers, node daemons and step daemons.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,7 +16,7 @@ use crate::net::frame_io::{read_frame, write_frame};
 /// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
 pub(crate) const TRY_AGAIN: Errno = Errno(11);
 
-/// Connecting to a daemon may take this long (`TCPTimeout`'s default).
+/// Connect timeout (`TCPTimeout`'s default).
 static CONNECT_MAX: Knob<Duration> = Knob::new(
     "host.rpc.connect_max",
     Duration::from_secs(2),
@@ -25,30 +24,22 @@ static CONNECT_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(5),
 );
 
-/// Why there is no reply.
-#[derive(Debug)]
+/// Failure of an RPC.
+#[derive(Debug, thiserror::Error)]
 pub enum RpcError {
     /// The request was never sent: the peer has not acted on it.
+    #[error("not sent: {0}")]
     NotSent(String),
-    /// Nor was this one: the host is up, and nobody listens on the port. A client that refuses is
-    /// gone, and the port may soon be another's.
+    /// The connection was refused, so nothing was sent. If the peer was a client, it has exited and
+    /// its port may be reused.
+    #[error("not sent: {0}")]
     NobodyListens(String),
     /// The request was sent, and no reply came: the peer may have acted on it.
+    #[error("no reply: {0}")]
     NoReply(String),
 }
 
-impl std::fmt::Display for RpcError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotSent(text) | Self::NobodyListens(text) => write!(f, "not sent: {text}"),
-            Self::NoReply(text) => write!(f, "no reply: {text}"),
-        }
-    }
-}
-
-impl std::error::Error for RpcError {}
-
-/// Asks Slurm daemons.
+/// Signs and sends RPCs.
 #[derive(Clone)]
 pub struct Rpc<E: Env> {
     env: E,
@@ -72,7 +63,7 @@ impl<E: Env> Rpc<E> {
         self.call_in(Release::NEWEST, addr, message, reader, wait).await
     }
 
-    /// The same in the release of a client that listens.
+    /// Like [`Self::call`], in the protocol release of a listening client.
     pub async fn call_in(
         &self,
         release: Release,
@@ -85,7 +76,7 @@ impl<E: Env> Rpc<E> {
         exchange(&self.env, addr, &bytes, wait).await
     }
 
-    /// The same for whoever goes on with the connection: what comes after the reply is theirs.
+    /// Like [`Self::call_in`], but also returns the open connection.
     pub(crate) async fn open_in(
         &self,
         release: Release,
@@ -123,14 +114,14 @@ pub(crate) async fn exchange<E: Env>(
     read(addr, &exchange_frame(env, addr, bytes, wait).await?)
 }
 
-/// The message of a reply.
+/// Decodes a reply frame.
 fn read(addr: SocketAddr, reply: &[u8]) -> Result<Message, RpcError> {
     let lost = |error: &dyn std::fmt::Display| RpcError::NoReply(format!("{addr}: {error}"));
     let reply = frame::split(reply).map(|frame| frame.message());
     reply.map_err(|error| lost(&error))?.map_err(|error| lost(&error))
 }
 
-/// The same, where more than the body of the reply matters.
+/// Like [`exchange`], but returns the undecoded reply frame.
 pub(crate) async fn exchange_frame<E: Env>(
     env: &E,
     addr: SocketAddr,
@@ -162,7 +153,7 @@ async fn open_with_frame<E: Env>(
     Ok((reply, stream))
 }
 
-/// The number in a return code reply; an error for any other reply.
+/// Extracts the return code; any other reply type is an error.
 pub(crate) fn return_code(reply: &Message) -> Result<Errno, RpcError> {
     match reply {
         Message::ResponseSlurmRc(ReturnCode { return_code }) => Ok(Errno(*return_code)),
@@ -171,12 +162,12 @@ pub(crate) fn return_code(reply: &Message) -> Result<Errno, RpcError> {
     }
 }
 
-/// The controllers of the cluster, as nodes see them. Clones are the same ones.
+/// A node's client for the controllers. Clones share the address list.
 #[derive(Clone)]
 pub struct Controllers<E: Env> {
     rpc: Rpc<E>,
     addrs: Arc<RwLock<Vec<SocketAddr>>>,
-    /// uid that may open the requests.
+    /// uid allowed to decode the request credentials.
     reader: u32,
     wait: Duration,
 }
@@ -188,14 +179,14 @@ impl<E: Env> Controllers<E> {
         Self { rpc, addrs: Arc::new(RwLock::new(addrs)), reader, wait }
     }
 
-    /// Other controllers are asked from now on.
+    /// Replaces the controller addresses.
     pub(crate) fn move_to(&self, addrs: Vec<SocketAddr>) {
         assert!(!addrs.is_empty(), "a cluster has at least one controller");
         *self.addrs.write().unwrap_or_else(PoisonError::into_inner) = addrs;
     }
 
-    /// Asks one controller after the other until one answers for the cluster. `first` is where to
-    /// begin, and is moved to the one that answered.
+    /// Tries the controllers from index `first` until one that is not in standby replies, and
+    /// stores its index in `first`.
     pub async fn ask(&self, message: &Message, first: &mut usize) -> Result<Message, RpcError> {
         let mut last = None;
         let addrs = self.addrs.read().unwrap_or_else(PoisonError::into_inner).clone();

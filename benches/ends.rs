@@ -1,7 +1,6 @@
-//! A job ends in a full cluster: the time until it is decided who has its place.
+//! Scheduling latency after a job ends in a full cluster.
 //!
-//! Unlike the other figures these begin with the replicated state itself, so that whatever is copied out of it
-//! counts.
+//! Starts from the replicated state, so the cost of the snapshot is included.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +13,7 @@ use flurm_model::{
 };
 use flurm_sched::{Snapshot, first_in_line, plan};
 
-use crate::{CPUS, Dice, FIRST, NOW, PLANNED_MAX, ROUNDS};
+use crate::{CPUS, FIRST, Lcg, NOW, PLANNED_MAX, ROUNDS};
 
 fn config(nodes: usize) -> Config {
     let node = |at: usize| NodeConf {
@@ -73,7 +72,7 @@ fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
         submit_line: Some(format!("sbatch -n {tasks} ../simulate.sh")),
         time_limit: Some(Limit::Max(minutes)),
         size: Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() },
-        // As each comes from the log: by itself.
+        // Each job has its own copy, as when decoded from the log.
         batch: Some(Arc::new(batch.clone())),
         ..JobSpec::default()
     };
@@ -94,7 +93,7 @@ fn batch() -> Batch {
     }
 }
 
-/// Starts whatever has room.
+/// Schedules until no more jobs start.
 fn fill(cluster: &mut Cluster) {
     loop {
         let planned = plan(&Snapshot::of(cluster, NOW));
@@ -106,7 +105,7 @@ fn fill(cluster: &mut Cluster) {
     }
 }
 
-/// A job that runs ends, with all that follows on its node.
+/// Completes a running job and its epilogs.
 fn end(cluster: &mut Cluster, at: Time, id: JobId) {
     let job = cluster.job(id).expect("it runs");
     let attempt = job.attempt;
@@ -145,14 +144,14 @@ pub(crate) fn table() {
     println!("| nodes | waiting jobs | running | a job ends, ms | started | a whole pass, ms |");
     println!("|---|---|---|---|---|---|");
     for (nodes, jobs) in [(100, 10_000), (1_000, 10_000), (10_000, 10_000)] {
-        let mut dice = Dice(7);
+        let mut rng = Lcg(7);
         let batch = batch();
         let mut cluster = idle(nodes);
-        // Enough small ones to fill it, then those that wait, of all sizes.
+        // Small jobs to fill the cluster, then pending jobs of all sizes.
         for (count, sizes) in [(nodes * 3, 6), (jobs, 11)] {
             for _ in 0..count {
-                let tasks = 1 << dice.roll(sizes);
-                let minutes = 10 + u32::try_from(dice.roll(1_440)).expect("small");
+                let tasks = 1 << rng.roll(sizes);
+                let minutes = 10 + u32::try_from(rng.roll(1_440)).expect("small");
                 submit(&mut cluster, &batch, tasks, minutes);
             }
             fill(&mut cluster);
@@ -184,19 +183,19 @@ pub(crate) fn table() {
     }
 }
 
-/// Prints what waiting jobs take of memory, and what many of them cost a pass that reaches few.
+/// Prints memory use and pass time for long queues.
 pub(crate) fn memory() {
     println!("| waiting jobs on 100 nodes | memory, MB | a whole pass, ms |");
     println!("|---|---|---|");
     let batch = batch();
     let mut cluster = idle(100);
     let before = resident_mb();
-    let mut dice = Dice(7);
+    let mut rng = Lcg(7);
     let mut submitted = 0;
     for jobs in [10_000, 100_000, 1_000_000] {
         while submitted < jobs {
-            let minutes = 10 + u32::try_from(dice.roll(1_440)).expect("small");
-            submit(&mut cluster, &batch, 1 << dice.roll(11), minutes);
+            let minutes = 10 + u32::try_from(rng.roll(1_440)).expect("small");
+            submit(&mut cluster, &batch, 1 << rng.roll(11), minutes);
             submitted += 1;
         }
         let taken = resident_mb() - before;
@@ -209,7 +208,7 @@ pub(crate) fn memory() {
 
 /// Memory of this process, MB.
 fn resident_mb() -> f64 {
-    let pages = std::fs::read_to_string("/proc/self/statm").expect("Linux tells it");
+    let pages = std::fs::read_to_string("/proc/self/statm").expect("read /proc/self/statm");
     let pages = pages.split(' ').nth(1).and_then(|pages| pages.parse::<f64>().ok());
     pages.expect("a number of pages") * 4_096.0 / 1e6
 }

@@ -1,7 +1,7 @@
-//! What users wait for, end to end: the same unmodified clients of Slurm 22.05, in one run, against
-//! FLURM's daemons and against Debian's slurmctld and slurmd.
+//! End-to-end latency and throughput with unmodified Slurm 22.05 clients, against FLURM and against
+//! Debian's slurmctld and slurmd in the same run.
 //!
-//! Prints a table of medians. Every job that FLURM acknowledges is on disk by then.
+//! Prints a table of medians. FLURM acknowledges a job only once it is on disk.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -13,34 +13,34 @@ use flurm_tests::{Client, Cluster, Shape, process::Daemon};
 const NODES: u16 = 8;
 /// CPUs of each node.
 const CPUS: u16 = 32;
-/// Steps whose median counts.
+/// Samples of step latency.
 const STEPS: usize = 41;
-/// Batch jobs whose median delay counts.
+/// Samples of batch start delay.
 const STARTS: usize = 7;
 /// Batch jobs of one array.
 const JOBS: u32 = 200;
-/// Arrays whose median counts.
+/// Samples of array throughput.
 const ARRAYS: usize = 5;
 /// Bytes that one task writes, MB.
 const OUTPUT_MB: u64 = 100;
-/// Jobs that wait while others are submitted, by so many clients at a time.
+/// Queue length to build, and the number of concurrent submitters.
 const WAITING: u32 = 2_000;
 const CLIENTS: u32 = 4;
-/// How long the waiting jobs are watched as they run.
+/// Duration of the start rate measurement.
 const WATCHED: Duration = Duration::from_secs(20);
-/// Whoever runs the jobs.
+/// The user who runs the jobs.
 const USER: &str = "nobody";
 /// Linux counts processor time in hundredths of a second.
 const MS_PER_TICK: f64 = 10.0;
-/// No array of this benchmark takes longer.
+/// Timeout for one array.
 const ARRAY_MAX: Duration = Duration::from_secs(120);
 
-/// Figures, by what they are.
+/// Labelled results.
 #[derive(Default)]
 struct Figures(Vec<(&'static str, f64)>);
 
 impl Figures {
-    /// Keeps a figure, and shows how far the run is.
+    /// Records a result and prints it as progress.
     fn push(&mut self, what: &'static str, figure: f64) {
         eprintln!("{what}: {figure:.1}");
         self.0.push((what, figure));
@@ -65,19 +65,19 @@ fn took_ms(client: &Client, program: &str, arguments: &[&str], times: usize) -> 
     median((0..times).map(|_| once()).collect())
 }
 
-/// Milliseconds of processor time that a client uses itself, on the average: no answer makes it faster than that.
+/// Mean CPU time of the client itself, in milliseconds: a lower bound on its latency.
 fn own_ms(client: &Client, program: &str, arguments: &[&str], times: usize) -> f64 {
     let before = ticks_of_children();
-    // One more than it is asked for.
+    // `took_ms` adds one warm-up run.
     took_ms(client, program, arguments, times - 1);
     (ticks_of_children() - before) * MS_PER_TICK / times as f64
 }
 
-/// Processor time of all that this process has started and seen end, in ticks of the kernel.
+/// CPU time of all reaped children, in clock ticks.
 fn ticks_of_children() -> f64 {
     let text = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let behind_name = text.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    // The 16th and 17th of all fields; two stand before these.
+    // Fields 16 and 17 (cutime, cstime); the first two were split off above.
     let fields = behind_name.split(' ').skip(13).take(2);
     fields.filter_map(|field| field.parse::<f64>().ok()).sum()
 }
@@ -96,18 +96,18 @@ fn start_delay_ms(cluster: &Cluster, client: &Client) -> f64 {
         let text = fs::read_to_string(&started).expect("read the time");
         fs::remove_file(&started).expect("remove the time");
         cluster.wait_idle();
-        // It may start before its client has said so.
+        // Negative if the job starts before sbatch exits.
         (text.trim().parse::<f64>().expect("a time") - answered.as_secs_f64()) * 1e3
     };
     median((0..STARTS).map(|_| once()).collect())
 }
 
-/// Batch jobs a second, the median of several arrays: when Slurm looks at its queue is a matter of luck.
+/// Batch jobs per second. A median, because the phase of Slurm's scheduling cycle adds noise.
 fn jobs_per_s(client: &Client) -> f64 {
     median((0..ARRAYS).map(|_| jobs_per_s_of_one(client)).collect())
 }
 
-/// The same from the submission of one array to its last end.
+/// Jobs per second of one array, from submission to its last completion.
 fn jobs_per_s_of_one(client: &Client) -> f64 {
     let array = format!("--array=1-{JOBS}");
     let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! What benchmarks share: counted allocations and repeated timing.
+//! Allocation counting and timing for benchmarks.
 #![expect(unsafe_code, reason = "a counting allocator wraps the system's")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -10,11 +10,11 @@ pub struct Counting;
 
 static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
 
-// SAFETY: every call goes on to the system's allocator unchanged.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: the caller's promises are the system allocator's.
+        // SAFETY: the caller upholds the same contract that the system allocator requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -33,7 +33,7 @@ unsafe impl GlobalAlloc for Counting {
 /// Processor time of this process so far, in nanoseconds: other work on the machine is not in it.
 fn processor_ns() -> f64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the call writes to the given place only.
+    // SAFETY: the call writes only to `time`, which is valid.
     let status = unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
     assert_eq!(status, 0, "every Linux has this clock");
     time.tv_sec as f64 * 1e9 + time.tv_nsec as f64
@@ -44,14 +44,14 @@ fn processor_ns() -> f64 {
 pub struct Cost {
     /// Median over the rounds.
     pub ns: f64,
-    /// Of one call.
+    /// Mean allocations per call.
     pub allocations: f64,
 }
 
-/// Rounds whose median counts; odd, so that there is one.
+/// Measurement rounds; odd, so that the median is a sample.
 const ROUNDS: usize = 9;
 
-/// What `call` costs; each round calls it `calls` times.
+/// Measures `call`, invoking it `calls` times per round.
 pub fn cost<T>(calls: u32, mut call: impl FnMut() -> T) -> Cost {
     let mut times = Vec::with_capacity(ROUNDS);
     std::hint::black_box(call());

@@ -1,7 +1,7 @@
-//! One pass of the planner over large clusters and long queues.
+//! Duration of a scheduling pass on large clusters with long queues.
 //!
-//! Prints a table: milliseconds for a pass, by nodes and waiting jobs, on a full cluster with mixed
-//! sizes and limits, with backfill; and what the pass decided.
+//! Prints milliseconds, starts and backfill bookings by node and pending job count, on a full
+//! cluster with mixed job sizes and limits.
 
 mod ends;
 
@@ -20,12 +20,12 @@ const NOW: Time = Time::from_secs(1_000_000);
 const CPUS: u32 = 64;
 /// Slurm's default of `bf_max_job_test`.
 const PLANNED_MAX: u32 = 500;
-/// How many jobs are served by themselves when something becomes free (`host.leader.plan_first_max`).
+/// Jobs in the quick pass that follows a release (`host.leader.plan_first_max`).
 const FIRST: usize = 50;
 /// Passes of each size; the median counts.
 const ROUNDS: usize = 5;
 
-/// Nodes and waiting jobs.
+/// Node and pending job counts.
 const SIZES: [(usize, u32); 7] = [
     (8, 1_000),
     (8, 10_000),
@@ -36,10 +36,10 @@ const SIZES: [(usize, u32); 7] = [
     (10_000, 100_000),
 ];
 
-/// A small generator: figures must not depend on a library's version.
-struct Dice(u64);
+/// A local random generator, so that results do not depend on a library's version.
+struct Lcg(u64);
 
-impl Dice {
+impl Lcg {
     fn roll(&mut self, below: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -76,12 +76,12 @@ fn node(at: usize) -> NodeView {
 }
 
 /// Jobs of 1 to 1,024 CPUs, of 10 minutes to a day.
-fn job(number: u32, dice: &mut Dice) -> JobView {
-    let tasks = 1u32 << dice.roll(11);
+fn job(number: u32, rng: &mut Lcg) -> JobView {
+    let tasks = 1u32 << rng.roll(11);
     let size = Size {
         tasks: Some(tasks),
         cpus_min: tasks,
-        memory: Some(Memory::PerCpu(1_000 + 500 * dice.roll(5))),
+        memory: Some(Memory::PerCpu(1_000 + 500 * rng.roll(5))),
         ..Size::default()
     };
     JobView {
@@ -98,7 +98,7 @@ fn job(number: u32, dice: &mut Dice) -> JobView {
         submit: NOW,
         hold: Hold::None,
         partitions: vec![PartitionName::from("main")],
-        time_limit: Limit::Max(10 * (1 + u32::try_from(dice.roll(144)).expect("small"))),
+        time_limit: Limit::Max(10 * (1 + u32::try_from(rng.roll(144)).expect("small"))),
         time_limit_fixed: false,
         reason: Reason::None,
     }
@@ -106,19 +106,19 @@ fn job(number: u32, dice: &mut Dice) -> JobView {
 
 /// A cluster where a few jobs run on every node, and some CPUs are idle on some.
 fn snapshot(nodes: usize, jobs: u32) -> Snapshot {
-    let mut dice = Dice(7);
+    let mut rng = Lcg(7);
     let mut views: Vec<NodeView> = (0..nodes).map(node).collect();
     let mut leaves = Vec::new();
     for (at, view) in views.iter_mut().enumerate() {
-        let idle = if dice.roll(4) == 0 { u32::try_from(dice.roll(8)).expect("small") } else { 0 };
+        let idle = if rng.roll(4) == 0 { u32::try_from(rng.roll(8)).expect("small") } else { 0 };
         while view.cpus_used + idle < CPUS {
             let most = CPUS - idle - view.cpus_used;
-            let cpus = (1u32 << dice.roll(7)).min(most);
+            let cpus = (1u32 << rng.roll(7)).min(most);
             let memory_mb = u64::from(cpus) * 2_000;
             view.cpus_used += cpus;
             view.memory_used_mb += memory_mb;
             view.jobs += 1;
-            let ends = NOW + Span::secs(60 * (1 + dice.roll(1_440)));
+            let ends = NOW + Span::secs(60 * (1 + rng.roll(1_440)));
             leaves.push(ExpectedRelease {
                 job: flurm_base::JobId(0),
                 at: ends,
@@ -150,9 +150,9 @@ fn snapshot(nodes: usize, jobs: u32) -> Snapshot {
         licenses: Licenses::default(),
         reservations: Vec::new(),
         parts: flurm_model::ReservedParts::default(),
-        room: flurm_sched::Room::default(),
+        room: flurm_sched::PreemptCandidates::default(),
         near: flurm_sched::TopologyPolicy::default(),
-        pending: (1..=jobs).map(|number| job(number, &mut dice)).collect(),
+        pending: (1..=jobs).map(|number| job(number, &mut rng)).collect(),
     }
 }
 

@@ -1,8 +1,7 @@
-//! Reading and writing messages, beside Slurm's own library on the same bytes in the same run.
+//! Message decoding and encoding, compared with libslurm on the same bytes in the same run.
 //!
-//! Prints a table: nanoseconds and allocations for each record. The records come from frames that
-//! real Slurm 22.05 sent. `benches/libslurm.c` does the same with Debian's libslurmfull. An argument
-//! chooses the subjects whose names have it.
+//! Prints nanoseconds and allocations per record. The records come from captured Slurm 22.05
+//! frames; `benches/libslurm.c` measures Debian's libslurmfull. An argument filters cases by name.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +12,7 @@ use flurm_wire::{Message, Release, Writer, frame};
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Records of a listing, as the figures are stated for.
+/// Records per listing.
 const RECORDS: usize = 10_000;
 /// The release that Debian's library on this machine speaks.
 const RELEASE: Release = Release::V22_05;
@@ -34,7 +33,7 @@ fn captured(name: &str) -> Message {
     parts.message().expect("a capture is understood")
 }
 
-/// What is measured: a name, how many records, the message.
+/// Benchmark cases: name, record count and message.
 fn subjects() -> Vec<(&'static str, usize, Message)> {
     let Message::ResponseJobInfo(mut jobs) = captured("2004_scontrol_d_show_job.hex") else {
         panic!("the capture lists jobs");
@@ -80,11 +79,11 @@ fn libslurm() -> Result<PathBuf, String> {
 
 /// Runs the C program on a body: its costs for reading and, where the library can, writing.
 fn theirs(program: &Path, message: &Message, calls: u32) -> Result<[Option<Cost>; 2], String> {
-    let folder = std::env::temp_dir().join(format!("flurm-bench-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-    let body = folder.join("body");
+    let dir = std::env::temp_dir().join(format!("flurm-bench-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+    let body = dir.join("body");
     std::fs::write(&body, message.to_bytes(RELEASE)).map_err(|error| error.to_string())?;
-    let conf = folder.join("slurm.conf");
+    let conf = dir.join("slurm.conf");
     let text = "ClusterName=bench\nSlurmctldHost=localhost\nAuthType=auth/none\n\
                 CredType=cred/none\nSelectType=select/cons_tres\nNodeName=n1\n\
                 PartitionName=p Nodes=ALL\n";
@@ -95,7 +94,7 @@ fn theirs(program: &Path, message: &Message, calls: u32) -> Result<[Option<Cost>
         .env("SLURM_CONF", &conf)
         .output()
         .map_err(|error| error.to_string())?;
-    let _ = std::fs::remove_dir_all(&folder);
+    let _ = std::fs::remove_dir_all(&dir);
     let shown = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         return Err(format!(
@@ -138,7 +137,7 @@ fn main() {
         let bytes = message.to_bytes(RELEASE);
         let kind = message.msg_type();
         let read = cost(calls, || Message::decode(kind, RELEASE, &bytes).expect("our own bytes"));
-        // Both sides write into memory that they keep.
+        // Both implementations reuse their output buffer.
         let mut w = Writer::new(RELEASE);
         let write = cost(calls, || {
             w.clear();

@@ -1,5 +1,5 @@
-//! The product's own steps in the world of `Allocation.tla`: a site with little of everything, jobs
-//! that want much of it, and operators who reserve nodes.
+//! Drives the implementation through the actions of `Allocation.tla`: scarce resources,
+//! reservations and preemption.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ pub(crate) struct Bounds {
     bugs: Vec<String>,
 }
 
-/// The world.
+/// Implementation state for `Allocation.tla`.
 #[derive(Clone)]
 pub(crate) struct Allocation {
     bounds: Bounds,
@@ -50,28 +50,28 @@ pub(crate) struct Allocation {
 
 const ROOT: Actor = Actor { uid: 0, privileged: true };
 const SIGKILL: u16 = 9;
-/// Time limits count in minutes: the specification's unit of time is one.
+/// One time unit of the specification is a minute, the granularity of time limits.
 const UNIT: Span = Span::secs(60);
 /// When the reservation begins and ends.
 const BEGIN: Time = Time::from_secs(1_000_060);
 const END: Time = Time::from_secs(1_000_120);
 const RESERVATION: &str = "r";
-/// Who may use it.
+/// The reservation's user.
 const GUEST: &str = "guest";
 const LICENSE: &str = "license";
-/// The partition of jobs for which others make room.
+/// The preempting partition.
 const URGENT: &str = "urgent";
-/// JobLife has launches that fail or are refused.
+/// Actions left out here because JobLife covers them.
 const LAUNCHES_OF_JOB_LIFE: [&str; 2] = ["LaunchFails", "LaunchIsStale"];
 
 impl Allocation {
-    /// Where every behaviour begins: all jobs wait.
+    /// Builds the initial state, with all jobs pending.
     ///
     /// # Errors
-    /// The product refuses the configuration or a job.
+    /// The configuration or a job is rejected.
     pub(crate) fn new(bounds: Bounds) -> Result<Self, String> {
         if !bounds.bugs.is_empty() {
-            return Err("a walk has no bugs of the specification".into());
+            return Err("a configuration with `walk` must have an empty `Bugs` set".into());
         }
         let mut site = Site::new(&bounds.machines, bounds.cpus, |config| bounds.set(config))?;
         if !bounds.invited.is_empty() {
@@ -86,7 +86,7 @@ impl Allocation {
         Ok(Self { bounds, site })
     }
 
-    /// The planner's next decision; the decisions after it are those of the next state.
+    /// The scheduler's first decision; later ones are made from the next state.
     fn planned(&self) -> Option<(&'static str, Command)> {
         let at = self.site.now;
         let mut plan = plan(&Snapshot::of(&self.site.cluster, at));
@@ -99,14 +99,14 @@ impl Allocation {
         }
     }
 
-    /// Every decision that anybody could propose, good or bad.
-    fn thinkable(&self) -> Vec<Start> {
+    /// Candidate starts, both valid and invalid.
+    fn possible_starts(&self) -> Vec<Start> {
         let nodes: Vec<&NodeName> = self.site.ledgers.keys().collect();
         let mut starts = Vec::new();
         for job in self.site.jobs() {
             let number = self.site.id_of(job.id);
             let wanted = (self.bounds.cpus_of(number), self.bounds.memory_of(number));
-            // Too little of one thing is as wrong as too few nodes.
+            // Also propose too few CPUs and too little memory.
             for (cpus, memory) in BTreeSet::from([wanted, (1, wanted.1), (wanted.0, 1)]) {
                 for host in &nodes {
                     let others = nodes.iter().filter(|other| *other != host);
@@ -119,19 +119,21 @@ impl Allocation {
         starts
     }
 
-    /// What the planner, or anybody, could propose now.
+    /// Commands to propose: the scheduler's, or arbitrary ones.
     fn decisions(&self) -> Vec<(&'static str, Command)> {
         if self.bounds.planner {
             return self.planned().into_iter().collect();
         }
         let at = self.site.now;
         let schedule = |start| Command::Schedule { at, starts: vec![start], reasons: Vec::new() };
-        let starts = self.thinkable().into_iter().map(|start| ("Start", schedule(start)));
-        starts.chain(self.thinkable_room().into_iter().map(|room| ("Preempt", room))).collect()
+        let starts = self.possible_starts().into_iter().map(|start| ("Start", schedule(start)));
+        starts
+            .chain(self.possible_preemptions().into_iter().map(|room| ("Preempt", room)))
+            .collect()
     }
 
-    /// Everybody could be asked to make room for anybody.
-    fn thinkable_room(&self) -> Vec<Command> {
+    /// Every combination of preemptor and victim set.
+    fn possible_preemptions(&self) -> Vec<Command> {
         let (at, jobs) = (self.site.now, self.site.jobs());
         let mut commands = Vec::new();
         if self.bounds.urgent.is_empty() {
@@ -156,7 +158,7 @@ impl Allocation {
         start
     }
 
-    /// Time passes, and operators reserve nodes.
+    /// Clock ticks and reservation changes.
     fn clock_steps(&self) -> Vec<(&'static str, Site)> {
         let (site, at) = (&self.site, self.site.now);
         let mut steps = Vec::new();
@@ -179,7 +181,7 @@ impl Allocation {
         steps
     }
 
-    /// What time and operators do to a job.
+    /// Time limit expiry and release of holds.
     fn limit_steps(&self, job: &Job) -> Vec<(&'static str, Site)> {
         let (at, id) = (self.site.now, job.id);
         let limit = Command::TimeLimitReached { at, job: id, attempt: job.attempt };
@@ -280,7 +282,7 @@ impl Bounds {
             time_limit: Some(Limit::Max(if self.long.contains(&number) { 2 } else { 1 })),
             requests: requests.into(),
             partitions: urgent.then(|| PartitionName::from(URGENT)).into_iter().collect(),
-            // Held until somebody lets it go.
+            // Urgent jobs are submitted held.
             priority: urgent.then_some(0),
             uid: USER.uid,
             batch: Some(std::sync::Arc::default()),
@@ -319,7 +321,7 @@ impl World for Allocation {
         ])
     }
 
-    /// How much each share takes of its node.
+    /// CPUs and memory of each node allocation.
     fn hidden(&self) -> Vec<u16> {
         let shares =
             self.site.cluster.jobs().flat_map(|job| &job.allocation).flat_map(|all| &all.shares);

@@ -1,18 +1,18 @@
-//! Alters histories: what was altered must be refused, or the checker would accept anything.
+//! Mutates valid histories. TLC must reject each mutant, which shows that the check is not vacuous.
 
 use tla_eval::Value;
 
 use crate::histories::is_of_kind;
-use crate::history::{Told, value_of};
+use crate::history::{Trace, value_of};
 use crate::manifest::Altered;
 
 /// A copy with the first event of a kind altered; `None` where the history has none.
-pub(crate) fn alter(told: &Told, altered: &Altered) -> Option<Told> {
+pub(crate) fn alter(told: &Trace, altered: &Altered) -> Option<Trace> {
     if told.spec != altered.spec {
         return None;
     }
     let is_it = |event: &&Value| is_of_kind(event, &altered.event);
-    // Place 0 of a log is the same in every run.
+    // Log index 0 is the same in every run.
     let counts = |event: &Value| value_of(event, "index") != Some(&Value::Int(0));
     let mut events = told.told.iter();
     let at = events.position(|event| is_it(&event) && counts(event));
@@ -25,7 +25,7 @@ pub(crate) fn alter(told: &Told, altered: &Altered) -> Option<Told> {
     }
     match altered.how.as_str() {
         "dropped" => {
-            // What nothing follows is not missed.
+            // Dropping the last event leaves a valid prefix.
             if at + 1 == copy.told.len() {
                 return None;
             }
@@ -63,8 +63,7 @@ pub(crate) fn alter(told: &Told, altered: &Altered) -> Option<Told> {
     Some(copy)
 }
 
-/// The first change of members through two groups, and the newer of them: the one that a later event has
-/// alone.
+/// Index of the first joint-consensus event, and the new membership that a later event holds alone.
 fn events_of_two_groups(events: &[Value]) -> Option<(usize, Value)> {
     let groups = |event: &Value| match value_of(event, "groups") {
         Some(Value::Set(groups)) => Some(groups.clone()),

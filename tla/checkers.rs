@@ -16,38 +16,38 @@ use crate::verdicts::{Coverage, Verdict, coverage_of, verdict_of_second, verdict
 use crate::walk::Difference;
 use crate::worlds::AnyWorld;
 
-/// Where the tools are, and how to use them.
+/// Paths of the tools and their inputs.
 #[derive(Clone, Debug)]
 pub struct Tools {
     /// `tla2tools.jar`.
     pub jar: PathBuf,
     /// tla-checker's `tla`.
     pub second: PathBuf,
-    /// The folder of specifications.
+    /// Directory of the specifications.
     pub specs: PathBuf,
-    /// A folder for what comes up on the way.
+    /// Scratch directory.
     pub work: PathBuf,
     /// `flurm-sim`, of a build that can plant bugs.
     pub sim: Option<PathBuf>,
 }
 
-/// What became of a check.
+/// Result of a check.
 struct Outcome {
     line: String,
     failed: bool,
     coverage: Coverage,
 }
 
-/// Something to do.
+/// An item of the work queue.
 #[derive(Clone, Copy)]
 enum Work<'a> {
     Check(&'a Check),
     Histories(&'a Histories),
 }
 
-/// From so many states on a graph is a large one.
+/// State count from which a TLC run counts as long.
 const LARGE: u64 = 30_000;
-/// Seconds that TLC has at least for the world of a bug without it.
+/// Minimum timeout, in seconds, for rerunning a mutant without its bug.
 const SOUND_LIMIT_S: u64 = 900;
 /// The name of the check of histories.
 const HISTORIES: &str = "Histories";
@@ -63,9 +63,9 @@ impl Work<'_> {
     fn run(&self, tools: &Tools, deep: bool) -> Outcome {
         let begun = Instant::now();
         let (name, verdict) = match self {
-            Self::Check(check) => (check.name(), judge(tools, check, deep)),
+            Self::Check(check) => (check.name(), verify(tools, check, deep)),
             Self::Histories(wanted) => {
-                let text = histories::judge(tools, wanted, deep);
+                let text = histories::verify(tools, wanted, deep);
                 (HISTORIES.into(), text.map(|text| (text, Coverage::new())))
             }
         };
@@ -91,7 +91,7 @@ pub fn check_all(tools: &Tools, deep: bool, only: Option<&str>) -> Result<usize,
         all.push(Work::Histories(&manifest.histories));
     }
     let chosen = |check: &&Check| (deep || !check.deep) && named(&check.name());
-    // The longest first, so that none is left alone in the end.
+    // Longest first, to balance the workers.
     let mut checks: Vec<&Check> = manifest.check.iter().filter(chosen).collect();
     checks.sort_by_key(|check| std::cmp::Reverse(check.states));
     all.extend(checks.into_iter().map(Work::Check));
@@ -133,7 +133,7 @@ pub fn check_all(tools: &Tools, deep: bool, only: Option<&str>) -> Result<usize,
     Ok(failed)
 }
 
-/// An action that no passing check of its specification ever takes proves nothing.
+/// Reports and counts the actions that no passing check covers.
 fn never_taken(done: &[(String, Outcome)]) -> usize {
     let mut sums: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for (spec, outcome) in done {
@@ -148,7 +148,7 @@ fn never_taken(done: &[(String, Outcome)]) -> usize {
     never.len()
 }
 
-/// A guard that no walk misses when it is taken away might as well not be there.
+/// Reports and counts the guards whose removal no graph comparison tests.
 fn guards_without_a_walk(manifest: &Manifest) -> usize {
     let walked: Vec<&String> = manifest.check.iter().flat_map(|check| &check.planted).collect();
     let guards = flurm_base::planted::GUARDS.iter().map(|(name, _)| *name);
@@ -159,33 +159,33 @@ fn guards_without_a_walk(manifest: &Manifest) -> usize {
     missing.len()
 }
 
-/// All modules and configurations in one folder: both checkers look for modules beside the first.
+/// Copies all modules and configurations into one directory, where both checkers resolve imports.
 fn gather(tools: &Tools) -> Result<(), String> {
-    let told = |error: std::io::Error| format!("{}: {error}", tools.work.display());
+    let context = |error: std::io::Error| format!("{}: {error}", tools.work.display());
     let flat = tools.work.join("flat");
     if flat.exists() {
-        std::fs::remove_dir_all(&flat).map_err(told)?;
+        std::fs::remove_dir_all(&flat).map_err(context)?;
     }
-    std::fs::create_dir_all(&flat).map_err(told)?;
-    for folder in std::fs::read_dir(&tools.specs).map_err(told)? {
-        let folder = folder.map_err(told)?.path();
-        let spec = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let Ok(files) = std::fs::read_dir(&folder) else { continue };
+    std::fs::create_dir_all(&flat).map_err(context)?;
+    for dir in std::fs::read_dir(&tools.specs).map_err(context)? {
+        let dir = dir.map_err(context)?.path();
+        let spec = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let Ok(files) = std::fs::read_dir(&dir) else { continue };
         for file in files {
-            let file = file.map_err(told)?.path();
+            let file = file.map_err(context)?.path();
             let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let target = match file.extension().and_then(|end| end.to_str()) {
                 Some("tla") => name,
                 Some("cfg") => format!("{spec}.{name}"),
                 _ => continue,
             };
-            std::fs::copy(&file, flat.join(target)).map_err(told)?;
+            std::fs::copy(&file, flat.join(target)).map_err(context)?;
         }
     }
     Ok(())
 }
 
-fn judge(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage), String> {
+fn verify(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage), String> {
     let dump = tools.work.join(format!("{}-{}", check.spec, check.config));
     let dump = check.walk.then_some(dump);
     let mut clock = Laps::begin();
@@ -204,9 +204,9 @@ fn judge(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage),
     if deep && holds_without_its_bugs(tools, check)? {
         clock.lap("TLC without the bug");
     }
-    let later = (check.second_deep && !deep).then_some("tla-checker judges it with --deep");
+    let later = (check.second_deep && !deep).then_some("tla-checker runs with --deep");
     match check.first_only.as_deref().or(later) {
-        Some(reason) => text.push_str(&format!("; TLC alone says so: {reason}")),
+        Some(reason) => text.push_str(&format!("; TLC only: {reason}")),
         None => {
             let second = second(tools, check)?;
             if second != wanted {
@@ -223,7 +223,7 @@ fn judge(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage),
         let code = world.clone().graph()?;
         let difference = Difference::between(&spec, &code);
         if !difference.is_none() {
-            return Err(format!("the code's graph is another one: {difference:#?}"));
+            return Err(format!("the code's state graph differs: {difference:#?}"));
         }
         clock.lap("walk");
         let (states, steps) = (code.states.len(), code.steps.len());
@@ -231,11 +231,11 @@ fn judge(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage),
         text.push_str(&leaves_when_planted(check, &world, &spec)?);
         clock.lap("planted");
     }
-    text.push_str(&clock.told());
+    text.push_str(&clock.summary());
     Ok((text, first.coverage))
 }
 
-/// What took how long.
+/// Elapsed time per phase.
 struct Laps {
     begun: Instant,
     laps: Vec<String>,
@@ -252,12 +252,12 @@ impl Laps {
         self.begun = Instant::now();
     }
 
-    fn told(&self) -> String {
+    fn summary(&self) -> String {
         format!(" ({} s)", self.laps.join(", "))
     }
 }
 
-/// With each of the check's bugs planted the code must leave the specification's graph.
+/// Checks that each planted bug makes the code's state graph differ from the specification's.
 #[cfg(flurm_planted)]
 fn leaves_when_planted(check: &Check, world: &AnyWorld, spec: &Graph) -> Result<String, String> {
     use flurm_base::planted;
@@ -281,18 +281,18 @@ fn leaves_when_planted(check: &Check, _world: &AnyWorld, _spec: &Graph) -> Resul
     Ok(if count == 0 { String::new() } else { format!("; {count} bugs not planted: wrong build") })
 }
 
-/// A mutant that is caught without its bug as well proves nothing. False if it has no bug to take away.
+/// Checks that a mutant configuration holds once its bugs are off. Returns false if it has none.
 fn holds_without_its_bugs(tools: &Tools, check: &Check) -> Result<bool, String> {
     let flat = tools.work.join("flat");
     let path = flat.join(format!("{}.{}.cfg", check.spec, check.config));
-    let told = |error: std::io::Error| format!("{}: {error}", path.display());
-    let text = std::fs::read_to_string(&path).map_err(told)?;
+    let context = |error: std::io::Error| format!("{}: {error}", path.display());
+    let text = std::fs::read_to_string(&path).map_err(context)?;
     let Some(sound) = without_bugs(&text).filter(|_| check.violates.is_some()) else {
         return Ok(false);
     };
     let config = format!("{}.{}_sound", check.spec, check.config);
-    std::fs::write(flat.join(format!("{config}.cfg")), sound).map_err(told)?;
-    // Nothing ends this search early.
+    std::fs::write(flat.join(format!("{config}.cfg")), sound).map_err(context)?;
+    // No violation ends this search early.
     let patient = Check { limit_s: check.limit_s.max(SOUND_LIMIT_S), ..check.clone() };
     match tlc(tools, &patient, &config, None)?.verdict {
         Verdict::Holds(_) => Ok(true),
@@ -325,7 +325,7 @@ fn tlc(tools: &Tools, check: &Check, config: &str, dump: Option<&Path>) -> Resul
     command.arg("-config").arg(format!("{config}.cfg"));
     command.arg(format!("{}.tla", check.spec)).current_dir(tools.work.join("flat"));
     let (code, text) = output(&mut command)?;
-    // What it kept on disk is of no use afterwards, and its absence no error.
+    // Best-effort removal of TLC's state files.
     let _ = std::fs::remove_dir_all(&states);
     let (verdict, coverage) = (verdict_of_tlc(code, &text, check)?, coverage_of(&text));
     Ok(First { verdict, coverage })
@@ -338,22 +338,22 @@ fn second(tools: &Tools, check: &Check) -> Result<Verdict, String> {
     let flat = tools.work.join("flat");
     let config = format!("{}.{}.cfg", check.spec, check.config);
     match &check.refines {
-        // It takes the alias, not a property.
+        // tla-checker takes the refinement alias rather than a property.
         Some(alias) => {
-            let told = |error: std::io::Error| format!("{config}: {error}");
-            let text = std::fs::read_to_string(flat.join(&config)).map_err(told)?;
+            let context = |error: std::io::Error| format!("{config}: {error}");
+            let text = std::fs::read_to_string(flat.join(&config)).map_err(context)?;
             let property = format!("PROPERTIES Refines{alias}");
             if !text.contains(&property) {
                 return Err(format!("{config} does not check `{property}`"));
             }
             let short = format!("{config}.short");
-            std::fs::write(flat.join(&short), text.replace(&property, "")).map_err(told)?;
+            std::fs::write(flat.join(&short), text.replace(&property, "")).map_err(context)?;
             command.arg(short).args(["--check-refinement", alias]);
         }
         None => drop(command.arg(config)),
     }
     command.args(["--allow-deadlock", "--max-states", "5000000", "--max-depth", "100000"]);
-    // It makes and frees many small values: that many of a size may wait to be used again.
+    // tla-checker allocates many small values, so enlarge glibc's thread cache.
     command.env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=60000");
     command.current_dir(flat);
     let (code, text) = output(&mut command)?;

@@ -7,11 +7,10 @@ use tla_eval::State;
 
 use crate::text;
 
-/// States, and steps between them with the names of their actions. Steps that change nothing are
-/// left out: every specification allows them.
+/// States and labelled transitions. Stuttering steps are omitted: every specification allows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Graph {
-    /// Where behaviours begin.
+    /// Initial states.
     pub initial: BTreeSet<Arc<State>>,
     /// All reachable states.
     pub states: BTreeSet<Arc<State>>,
@@ -19,11 +18,11 @@ pub struct Graph {
     pub steps: BTreeSet<Step>,
 }
 
-/// From, action, to. Steps share their states: a graph has many more of the former.
+/// Source, action and target. States are shared because transitions far outnumber them.
 pub(crate) type Step = (Arc<State>, String, Arc<State>);
 
 impl Graph {
-    /// The one copy of a state, which is among the states from then on.
+    /// Interns a state.
     pub(crate) fn keep(&mut self, state: State) -> Arc<State> {
         if let Some(known) = self.states.get(&state) {
             return Arc::clone(known);
@@ -42,17 +41,17 @@ impl Graph {
         let mut names: BTreeMap<i64, Arc<State>> = BTreeMap::new();
         let mut steps: Vec<(i64, String, i64)> = Vec::new();
         for line in dump.lines() {
-            let told = |text: String| format!("a line of the state graph: {text}: {line}");
+            let context = |text: String| format!("a line of the state graph: {text}: {line}");
             let Some((head, label)) = line.split_once(" [") else { continue };
             if let Some((from, to)) = head.split_once(" -> ") {
-                // The dashed ones are steps that change nothing.
+                // Stuttering steps are dashed and have no label.
                 let Some(label) = label.strip_prefix("label=\"") else { continue };
                 let action = label.split('"').next().unwrap_or_default();
                 let ends = (from.parse(), to.parse());
-                let (Ok(from), Ok(to)) = ends else { return Err(told("no step".into())) };
+                let (Ok(from), Ok(to)) = ends else { return Err(context("no step".into())) };
                 steps.push((from, String::from(action), to));
             } else if let Ok(name) = head.parse::<i64>() {
-                let (state, initial) = parse_state(label).map_err(told)?;
+                let (state, initial) = parse_state(label).map_err(context)?;
                 let state = graph.keep(state);
                 if initial {
                     graph.initial.insert(Arc::clone(&state));

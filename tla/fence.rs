@@ -1,5 +1,5 @@
-//! The product's own steps in the world of `Fence.tla`: a site whose machines fail and come back, and
-//! a leader who judges silence.
+//! Drives the implementation through the actions of `Fence.tla`: node failure, recovery and the
+//! leader's failure detector.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub(crate) struct Bounds {
     bugs: Vec<String>,
 }
 
-/// What a node really is.
+/// Actual state of a node, as opposed to the controllers' view.
 #[derive(Clone, Copy)]
 struct Machine {
     boot: i64,
@@ -46,7 +46,7 @@ struct Machine {
     on: bool,
 }
 
-/// A registration on its way.
+/// An in-flight registration.
 #[derive(Clone, PartialEq, Eq)]
 struct Registration {
     boot: i64,
@@ -54,7 +54,7 @@ struct Registration {
     live: Vec<(JobId, AttemptId)>,
 }
 
-/// Who leads.
+/// The leader and its failure detector.
 #[derive(Clone)]
 struct Leader {
     on: bool,
@@ -64,7 +64,7 @@ struct Leader {
     silence: NodeLiveness,
 }
 
-/// The world.
+/// Implementation state for `Fence.tla`.
 #[derive(Clone)]
 pub(crate) struct Fence {
     bounds: Bounds,
@@ -79,19 +79,19 @@ type Steps = Vec<(&'static str, Fence)>;
 const ROOT: Actor = Actor { uid: 0, privileged: true };
 const OPERATORS_REASON: &str = "operator";
 const CPUS: u32 = 8;
-/// JobLife has launches that fail or are refused.
+/// Actions left out here because JobLife covers them.
 const LAUNCHES_OF_JOB_LIFE: [&str; 2] = ["LaunchFails", "LaunchIsStale"];
-/// Longer than a registration may be on its way.
+/// Longer than a registration can be in flight.
 const LATE: Span = Span::secs(61);
 
 impl Fence {
-    /// Where every behaviour begins: jobs wait, all nodes serve.
+    /// Builds the initial state: jobs pending, all nodes up.
     ///
     /// # Errors
-    /// The product refuses the configuration or a job.
+    /// The configuration or a job is rejected.
     pub(crate) fn new(bounds: Bounds) -> Result<Self, String> {
         if !bounds.bugs.is_empty() {
-            return Err("a walk has no bugs of the specification".into());
+            return Err("a configuration with `walk` must have an empty `Bugs` set".into());
         }
         let returns = match bounds.returns.as_str() {
             "always" => ReturnToService::Always,
@@ -138,7 +138,7 @@ impl Fence {
         steps.extend(self.site.after(command).map(|site| (action, self.with(site))));
     }
 
-    /// What follows from the state, and from what nodes report.
+    /// Job starts, orders to nodes and node reports.
     fn job_steps(&self, steps: &mut Steps) {
         let mut of_site = self.site.order_steps(true);
         let report = |msg: &Msg| {
@@ -160,7 +160,7 @@ impl Fence {
         }
     }
 
-    /// Whether the attempt of a report is current and has a share where the report comes from.
+    /// Whether the reported attempt is current and holds an allocation on the reporting node.
     fn holds(&self, msg: &Msg) -> bool {
         let attempt = self.site.attempt(msg.job, msg.attempt);
         let job = self.site.cluster.job(msg.job).filter(|job| job.attempt == attempt);
@@ -168,7 +168,7 @@ impl Fence {
         share.is_some_and(flurm_model::NodeAllocation::is_open)
     }
 
-    /// Time passes, leaders come and go, and judge.
+    /// Clock ticks, leader changes and failure detection.
     fn leader_steps(&self, steps: &mut Steps) {
         if !self.leader.on {
             let mut next = self.clone();
@@ -198,7 +198,7 @@ impl Fence {
                 Command::NodeNotResponding { node, .. } if self.reg.contains_key(node) => {
                     self.apply("Suspect", &command, steps);
                 }
-                // The others answer always.
+                // Nodes outside `Failing` always respond.
                 _ => {}
             }
         }
@@ -210,7 +210,7 @@ impl Fence {
         next
     }
 
-    /// What becomes of a machine that may fail, as the controllers learn it.
+    /// Controller-side transitions of a node that may fail.
     fn node_steps(&self, node: &NodeName, steps: &mut Steps) {
         let machine = self.machines[node];
         if machine.on {
@@ -276,14 +276,14 @@ impl Fence {
         launches("needed").is_empty() && launches("confirmed").iter().any(missing)
     }
 
-    /// What a node has to say of itself.
+    /// The registration that the node would send now.
     fn content(&self, node: &NodeName) -> Registration {
         let Machine { boot, run, .. } = self.machines[node];
         let live = self.site.ledgers[node].live().map(|(job, attempt, _)| (job, attempt));
         Registration { boot, run, live: live.collect() }
     }
 
-    /// What happens on and to a machine that may fail.
+    /// Node-side transitions: registration, daemon restart, power loss and disk loss.
     fn machine_steps(&self, node: &NodeName, steps: &mut Steps) {
         let machine = self.machines[node];
         let becomes = |machine: Machine| {
@@ -299,7 +299,7 @@ impl Fence {
         } else {
             let mut next = becomes(Machine { run: machine.run + 1, on: true, ..machine });
             if let Some(ledger) = next.site.ledgers.get_mut(node) {
-                // The wall clock goes on, also where the disk was lost.
+                // The wall clock advances even if the disk was lost.
                 let stamp = ledger.next_start_stamp(Time::from_secs(machine.run + 1));
                 assert_eq!(stamp.secs(), machine.run + 1, "start stamps count runs");
             }
@@ -324,7 +324,7 @@ impl Fence {
         }
     }
 
-    /// An attempt that the ledger has and that nobody heard the end of, without a process.
+    /// Reports launched attempts that have neither a process nor a completion message.
     fn report_lost_steps(&self, node: &NodeName) -> Steps {
         let live = self.site.ledgers[node].live();
         let launched = live.filter(|(.., phase)| *phase == Phase::Launched);
@@ -385,7 +385,7 @@ impl Fence {
     }
 }
 
-/// All ways to choose so many of the nodes, one of them first.
+/// All ordered selections of `width` nodes.
 fn placements(machines: &BTreeMap<NodeName, Machine>, width: u32) -> Vec<Vec<&NodeName>> {
     let mut found: Vec<Vec<&NodeName>> = vec![Vec::new()];
     for _ in 0..width {

@@ -1,5 +1,5 @@
-//! Gives histories of simulations to TLC: those of the product must be behaviours of the
-//! specification, those of a product with a bug planted must not, and no altered one may be.
+//! Trace validation: TLC must accept histories of correct simulations, and reject mutated ones and
+//! those recorded with a planted bug.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,54 +9,54 @@ use tla_eval::Value;
 
 use crate::alter::alter;
 use crate::checkers::{Tools, output};
-use crate::history::{Told, value_of};
+use crate::history::{Trace, value_of};
 use crate::java::{self, Run};
 use crate::manifest::{Altered, Histories};
 use crate::step::action_of;
 use crate::text;
 use crate::verdicts::tail;
 
-/// Altered copies of histories, at most so many of each kind.
+/// Maximum mutants per kind of mutation.
 const ALTERED_MAX: usize = 3;
-/// Wrong verdicts that are told.
+/// Maximum unexpected verdicts to print.
 const WRONG_SHOWN: usize = 12;
-/// Seconds after which TLC has failed, for the usual number of histories and for `--deep`.
+/// TLC timeouts in seconds, by default and with `--deep`. They only guard against hangs.
 const LIMIT_S: u64 = 900;
 const LIMIT_DEEP_S: u64 = 1_800;
 
-/// What must come of a history.
+/// Expected verdict for a history.
 enum Wanted<'a> {
-    /// It is a behaviour.
+    /// A behaviour of the specification.
     Accepted,
-    /// It was recorded with a bug of this scenario: one of its histories is refused by these names.
+    /// Recorded with this scenario's bug; at least one history must violate one of these names.
     OneRefused(&'a str, &'a [String]),
-    /// It was altered, and is refused by one of these names.
+    /// Mutated; must violate one of the mutation's names.
     Refused(&'a Altered),
 }
 
-/// What TLC says of a history.
+/// TLC's verdict on a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Verdict {
     Accepted,
-    /// The number of the event, and what forbids it.
+    /// The offending event's number, and the action or invariant that rejects it.
     Refused(i64, String),
 }
 
-/// Runs the simulations and TLC; a sentence of what was found.
+/// Runs the simulations and TLC, and returns a summary.
 ///
 /// # Errors
-/// A history has another verdict than it should, in words, or something could not be run.
-pub(crate) fn judge(tools: &Tools, wanted: &Histories, deep: bool) -> Result<String, String> {
+/// A verdict is unexpected, or a tool fails.
+pub(crate) fn verify(tools: &Tools, wanted: &Histories, deep: bool) -> Result<String, String> {
     let sim = tools.sim.as_ref().ok_or("no simulator was given: --sim")?;
-    let folder = tools.work.join("histories");
-    if folder.exists() {
-        std::fs::remove_dir_all(&folder).map_err(|error| error.to_string())?;
+    let dir = tools.work.join("histories");
+    if dir.exists() {
+        std::fs::remove_dir_all(&dir).map_err(|error| error.to_string())?;
     }
-    std::fs::create_dir_all(&folder).map_err(|error| error.to_string())?;
-    let mut all: Vec<(Told, Wanted<'_>)> = Vec::new();
+    std::fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+    let mut all: Vec<(Trace, Wanted<'_>)> = Vec::new();
     for (nth, sample) in wanted.sample.iter().enumerate() {
         let seeds = if deep { sample.deep_seeds } else { sample.seeds };
-        let out = folder.join(format!("sample{nth}"));
+        let out = dir.join(format!("sample{nth}"));
         let mut command = Command::new(sim);
         command.arg("histories").args(&sample.scenarios).arg("--out").arg(&out);
         command.args(["--world", &sample.world, "--seeds", &seeds.to_string()]);
@@ -64,12 +64,12 @@ pub(crate) fn judge(tools: &Tools, wanted: &Histories, deep: bool) -> Result<Str
         all.extend(read(&out)?.into_iter().map(|told| (told, Wanted::Accepted)));
     }
     let good = all.len();
-    // Of short histories: a copy costs as much as its original.
+    // Mutate short histories, which are the cheapest to check.
     let mut short: Vec<usize> = (0..good).collect();
     short.sort_by_key(|nth| all[*nth].0.told.len());
     for altered in &wanted.altered {
         let found = short.iter().filter_map(|nth| alter(&all[*nth].0, altered));
-        let found: Vec<Told> = found.take(ALTERED_MAX).collect();
+        let found: Vec<Trace> = found.take(ALTERED_MAX).collect();
         if found.is_empty() {
             return Err(format!(
                 "no history has a {} that could be {}",
@@ -80,7 +80,7 @@ pub(crate) fn judge(tools: &Tools, wanted: &Histories, deep: bool) -> Result<Str
     }
     let changed = all.len() - good;
     for (scenario, names) in &wanted.planted {
-        let out = folder.join("planted");
+        let out = dir.join("planted");
         let mut command = Command::new(sim);
         command.arg("histories").arg(path_of(scenario)).arg("--out").arg(&out);
         let first = wanted.from_seed.get(scenario).copied().unwrap_or(0);
@@ -91,20 +91,20 @@ pub(crate) fn judge(tools: &Tools, wanted: &Histories, deep: bool) -> Result<Str
     }
     let limit_s = if deep { LIMIT_DEEP_S } else { LIMIT_S };
     let mut verdicts: Vec<Option<Verdict>> = all.iter().map(|_| None).collect();
-    for judge in &JUDGES {
-        let mine = all.iter().enumerate().filter(|(_, (told, _))| told.spec == judge.spec);
-        let (numbers, told): (Vec<usize>, Vec<&Told>) =
+    for checker in &TRACE_SPECS {
+        let mine = all.iter().enumerate().filter(|(_, (told, _))| told.spec == checker.spec);
+        let (numbers, told): (Vec<usize>, Vec<&Trace>) =
             mine.map(|(nth, (told, _))| (nth, told)).unzip();
         let mut found = Vec::with_capacity(told.len());
         for part in parts_of(&told) {
-            found.extend(tlc(tools, &folder.join(judge.spec), judge, part, limit_s)?);
+            found.extend(tlc(tools, &dir.join(checker.spec), checker, part, limit_s)?);
         }
         for (nth, verdict) in numbers.into_iter().zip(found) {
             verdicts[nth] = Some(verdict);
         }
     }
     let verdicts: Option<Vec<Verdict>> = verdicts.into_iter().collect();
-    compare(&all, &verdicts.ok_or("a history is of no specification that judges any")?)?;
+    compare(&all, &verdicts.ok_or("a history names an unknown specification")?)?;
     let (planted, runs) = (wanted.planted.len(), runs_of(&all[..good]));
     Ok(format!(
         "TLC accepts {good} histories of {runs} runs, refuses {changed} altered ones, \
@@ -112,11 +112,11 @@ pub(crate) fn judge(tools: &Tools, wanted: &Histories, deep: bool) -> Result<Str
     ))
 }
 
-/// Events that TLC is given at once: it reads a module as a whole, and keeps all of it.
+/// Maximum events per TLC run; TLC holds the whole module in memory.
 const EVENTS_MAX: usize = 50_000;
 
-/// Histories one after the other, in parts that TLC has memory for.
-fn parts_of<'t, 'h>(told: &'t [&'h Told]) -> Vec<&'t [&'h Told]> {
+/// Splits histories into batches that fit TLC's memory.
+fn parts_of<'t, 'h>(told: &'t [&'h Trace]) -> Vec<&'t [&'h Trace]> {
     let mut parts = Vec::new();
     let (mut from, mut events) = (0, 0);
     for (at, one) in told.iter().enumerate() {
@@ -130,31 +130,31 @@ fn parts_of<'t, 'h>(told: &'t [&'h Told]) -> Vec<&'t [&'h Told]> {
     parts
 }
 
-/// A module that judges histories.
-struct Judge {
-    /// The specification of which histories are behaviours, and the folder of it.
+/// A TLA+ module that validates histories.
+struct TraceSpec {
+    /// Name and directory of the specification.
     spec: &'static str,
     /// The module, and its configuration.
     module: &'static str,
-    /// What it extends, beside the histories.
+    /// Modules it extends, other than the generated one.
     extends: &'static [&'static str],
 }
 
-const JUDGES: [Judge; 3] = [
-    Judge { spec: "Step", module: "History", extends: &["Job/Job.tla", "Step/Step.tla"] },
-    Judge {
+const TRACE_SPECS: [TraceSpec; 3] = [
+    TraceSpec { spec: "Step", module: "History", extends: &["Job/Job.tla", "Step/Step.tla"] },
+    TraceSpec {
         spec: "Failover",
         module: "FailoverHistory",
         extends: &["Failover/Failover.tla", "Job/Life.tla"],
     },
-    Judge { spec: "Raft", module: "RaftHistory", extends: &["Raft/Raft.tla"] },
+    TraceSpec { spec: "Raft", module: "RaftHistory", extends: &["Raft/Raft.tla"] },
 ];
 
 fn path_of(scenario: &str) -> String {
     format!("scenarios/negative/{scenario}.toml")
 }
 
-fn runs_of(told: &[(Told, Wanted<'_>)]) -> usize {
+fn runs_of(told: &[(Trace, Wanted<'_>)]) -> usize {
     let runs: std::collections::BTreeSet<&str> =
         told.iter().map(|(told, _)| told.run.as_str()).collect();
     runs.len()
@@ -167,15 +167,15 @@ fn simulated(command: &mut Command) -> Result<(), String> {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<Told>, String> {
+fn read(path: &Path) -> Result<Vec<Trace>, String> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("could not read {}: {error}", path.display()))?;
-    let told: Vec<Told> = text.lines().map(Told::read).collect::<Result<_, _>>()?;
+    let told: Vec<Trace> = text.lines().map(Trace::read).collect::<Result<_, _>>()?;
     if told.is_empty() { Err(format!("{} holds no history", path.display())) } else { Ok(told) }
 }
 
-/// Compares what TLC says with what it should.
-fn compare(all: &[(Told, Wanted<'_>)], verdicts: &[Verdict]) -> Result<(), String> {
+/// Compares actual and expected verdicts.
+fn compare(all: &[(Trace, Wanted<'_>)], verdicts: &[Verdict]) -> Result<(), String> {
     let mut planted: BTreeMap<&str, (&[String], Vec<&Verdict>)> = BTreeMap::new();
     let mut wrong: Vec<String> = Vec::new();
     for ((told, wanted), verdict) in all.iter().zip(verdicts) {
@@ -215,28 +215,26 @@ fn compare(all: &[(Told, Wanted<'_>)], verdicts: &[Verdict]) -> Result<(), Strin
     }
 }
 
-/// Writes the histories as a module and has TLC judge them all.
+/// Writes the histories as a module and checks them with TLC.
 fn tlc(
     tools: &Tools,
-    folder: &Path,
-    judge: &Judge,
-    told: &[&Told],
+    dir: &Path,
+    checker: &TraceSpec,
+    told: &[&Trace],
     limit_s: u64,
 ) -> Result<Vec<Verdict>, String> {
-    let error_of = |error: std::io::Error| format!("{}: {error}", folder.display());
-    let states = folder.join("states");
+    let error_of = |error: std::io::Error| format!("{}: {error}", dir.display());
+    let states = dir.join("states");
     std::fs::create_dir_all(&states).map_err(error_of)?;
-    let Judge { spec, module, extends } = judge;
+    let TraceSpec { spec, module, extends } = checker;
     let own = [format!("{spec}/{module}.tla"), format!("{spec}/{module}.cfg")];
     for path in own.iter().map(String::as_str).chain(extends.iter().copied()) {
         let name = Path::new(path).file_name().unwrap_or_default();
-        std::fs::copy(tools.specs.join(path), folder.join(name)).map_err(error_of)?;
+        std::fs::copy(tools.specs.join(path), dir.join(name)).map_err(error_of)?;
     }
-    std::fs::write(folder.join("Histories.tla"), module_of(told)).map_err(error_of)?;
+    std::fs::write(dir.join("Histories.tla"), module_of(told)).map_err(error_of)?;
     let mut command = java::tlc(tools, Run::Short, limit_s, &states);
-    command
-        .args(["-config", &format!("{module}.cfg"), &format!("{module}.tla")])
-        .current_dir(folder);
+    command.args(["-config", &format!("{module}.cfg"), &format!("{module}.tla")]).current_dir(dir);
     let (code, text) = output(&mut command)?;
     let clean = text.contains("No error has been found") && text.contains("0 states left on queue");
     if code != 0 || !clean || text.contains("\nError") {
@@ -245,8 +243,8 @@ fn tlc(
     verdicts_of(&text, told.len()).map_err(|error| format!("{module}: {error}"))
 }
 
-/// `Told`, the sequence of all that was seen.
-fn module_of(told: &[&Told]) -> String {
+/// Generates the module that defines `Told`, the sequence of all histories.
+fn module_of(told: &[&Trace]) -> String {
     let mut text = String::from("---- MODULE Histories ----\nEXTENDS Integers, TLC\n");
     // An operator for each: TLC reads a short one faster than a long one.
     for (nth, one) in told.iter().enumerate() {
@@ -258,7 +256,7 @@ fn module_of(told: &[&Told]) -> String {
     text
 }
 
-/// What TLC printed: exactly one verdict for each history.
+/// Parses TLC's output, which must have exactly one verdict per history.
 fn verdicts_of(text: &str, count: usize) -> Result<Vec<Verdict>, String> {
     let mut verdicts: BTreeMap<usize, Verdict> = BTreeMap::new();
     for line in text.lines().filter(|line| line.starts_with("<<\"")) {

@@ -1,8 +1,8 @@
-//! Histories of a simulation, written down so that a model checker can judge them.
+//! Job histories recorded in simulation, serialized for a model checker.
 //!
-//! A history is what was seen of one job in one run: the commands that changed it, with the job after
-//! each, and the processes of its script. It is a line of text: a record of the specifications'
-//! values, with nodes numbered in the order of their appearance.
+//! A history covers one job in one run: each command that changed it, the resulting state, and the
+//! starts and exits of its script. It is one line holding a TLA+ record, with nodes numbered in
+//! order of appearance.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +13,23 @@ use crate::job_view::{absent, record};
 use crate::step::Step;
 use crate::text;
 
-/// Something that was seen of a job.
+/// An observed event of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum JobEvent {
     /// A committed command changed it.
     Command(Step),
-    /// Its script started, of the attempt with this number.
+    /// The script of this attempt started on this node.
     Begins(i64, NodeName),
     /// Its script ended, or was lost with its machine.
     Ends(i64, NodeName),
 }
 
-/// What was seen of one job, in order.
+/// The events of one job, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JobHistory(pub Vec<Seen>);
+pub struct JobHistory(pub Vec<JobEvent>);
 
 impl JobHistory {
-    /// As values of `History.tla`, one for each thing that was seen.
+    /// Converts each event to a value of `History.tla`.
     fn values(&self) -> Vec<Value> {
         let mut names: BTreeMap<NodeName, usize> = BTreeMap::new();
         let mut name = |node: &NodeName| {
@@ -47,7 +47,7 @@ impl JobHistory {
                 ])
             };
             values.push(match seen {
-                Seen::Command(step) => {
+                JobEvent::Command(step) => {
                     attempt = match (&step.before, &step.after) {
                         (None, _) => 1,
                         (Some(_), _) => attempt + i64::from(step.again),
@@ -57,39 +57,39 @@ impl JobHistory {
                     let cmd = step.about.renamed(&mut name).value();
                     record([("kind", Value::string("command")), ("cmd", cmd), ("job", job)])
                 }
-                Seen::Begins(attempt, node) => place("begins", *attempt, name(node)),
-                Seen::Ends(attempt, node) => place("ends", *attempt, name(node)),
+                JobEvent::Begins(attempt, node) => place("begins", *attempt, name(node)),
+                JobEvent::Ends(attempt, node) => place("ends", *attempt, name(node)),
             });
         }
         values
     }
 
-    /// What was seen, as text: the same for jobs that differ in names alone.
+    /// The events as text; equal for jobs that differ only in names.
     pub fn events(&self) -> Vec<String> {
         self.values().iter().map(Value::to_string).collect()
     }
 
-    /// The line that is written down. `run` names the run, `job` the job.
+    /// Serializes the history as one line, labelled with `run` and `job`.
     pub fn line(&self, run: &str, job: u32) -> String {
-        Told { spec: "Step".into(), run: run.into(), job: i64::from(job), told: self.values() }
+        Trace { spec: "Step".into(), run: run.into(), job: i64::from(job), told: self.values() }
             .line()
     }
 }
 
-/// A history as it is read again.
+/// A history in serializable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Told {
-    /// The specification that judges it.
+pub(crate) struct Trace {
+    /// The specification that validates it.
     pub(crate) spec: String,
     /// The run.
     pub(crate) run: String,
-    /// The job; 0 where it is about no job.
+    /// Job ID; 0 for log histories.
     pub(crate) job: i64,
-    /// What was seen.
+    /// The events.
     pub(crate) told: Vec<Value>,
 }
 
-impl Told {
+impl Trace {
     pub(crate) fn line(&self) -> String {
         let fields = [
             ("spec", Value::string(&self.spec)),
@@ -100,10 +100,10 @@ impl Told {
         record(fields).to_string()
     }
 
-    /// Reads a line.
+    /// Parses a line.
     ///
     /// # Errors
-    /// What is missing.
+    /// The line is malformed or lacks a field.
     pub(crate) fn read(line: &str) -> Result<Self, String> {
         let value = text::value(line)?;
         let field = |name: &str| {
@@ -114,7 +114,7 @@ impl Told {
             other => Err(format!("`{name}` of a history is {other}")),
         };
         let (Value::Int(job), Value::Seq(told)) = (field("job")?, field("told")?) else {
-            return Err("a history needs a job's number, and what was seen of it".into());
+            return Err("a history needs a job ID and a sequence of events".into());
         };
         Ok(Self { spec: words("spec")?, run: words("run")?, job, told })
     }

@@ -1,32 +1,31 @@
-//! How TLC is started. Most runs are short, and Java's compilers then take longer than TLC.
+//! JVM options for TLC. Most runs are short, so JIT compilation would dominate them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::checkers::{Tools, output};
 
-/// The first compiler alone. Measured for 10,000 states: half the time.
+/// Uses only the C1 compiler, which halved the time measured for 10,000 states.
 const FIRST_COMPILER: &str = "-XX:TieredStopAtLevel=1";
 
 /// Runs of TLC by how long they take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Run {
-    /// Over before the better compiler has paid for itself.
+    /// Too short to benefit from the C2 compiler.
     Short,
-    /// Long enough for it.
+    /// Long enough to benefit from C2.
     Long,
 }
 
-/// TLC's classes as Java wants them: it starts faster with them.
+/// Path of the class data sharing archive, which speeds up JVM startup.
 ///
-/// Whoever uses them must choose the compilers with which they were kept: with others TLC takes four times
-/// as long.
+/// Use it only with the compiler options it was created with; otherwise TLC is four times slower.
 fn classes(tools: &Tools) -> PathBuf {
     tools.jar.with_extension("short.jsa")
 }
 
-/// TLC within a time limit, ready for its own options. `work` is a folder of its own: TLC unpacks its
-/// modules there, and beside another TLC once found them gone.
+/// Builds a TLC command with a timeout. `work` must be private to the run: TLC unpacks its standard
+/// modules there, and concurrent runs can delete each other's.
 pub(crate) fn tlc(tools: &Tools, run: Run, limit_s: u64, work: &Path) -> Command {
     let mut command = Command::new("timeout");
     command.args(["-k", "5", &limit_s.to_string(), "java", "-XX:+UseSerialGC"]);
@@ -41,8 +40,7 @@ pub(crate) fn tlc(tools: &Tools, run: Run, limit_s: u64, work: &Path) -> Command
     command
 }
 
-/// Keeps TLC's classes, those of a small check among the gathered ones. Without them everything works, and
-/// takes longer.
+/// Creates the class archive by running a small check. The archive is only an optimization.
 pub(crate) fn share_classes(tools: &Tools) -> Result<(), String> {
     if classes(tools).exists() {
         return Ok(());

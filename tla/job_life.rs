@@ -1,4 +1,4 @@
-//! The product's own steps in the world of `JobLife.tla`: a site, and clients who submit.
+//! Drives the implementation through the actions of `JobLife.tla`: submission and job lifecycle.
 
 use flurm_base::{RequestKey, Span};
 use flurm_model::{
@@ -31,7 +31,7 @@ enum Client {
     Acked(flurm_base::JobId),
 }
 
-/// The world.
+/// Implementation state for `JobLife.tla`.
 #[derive(Clone)]
 pub(crate) struct JobLife {
     bounds: Bounds,
@@ -40,17 +40,17 @@ pub(crate) struct JobLife {
 }
 
 const SIGKILL: u16 = 9;
-/// Room for everything: Allocation is about scarcity.
+/// Enough for all jobs; Allocation covers contention.
 const CPUS: u32 = 8;
 
 impl JobLife {
-    /// Where every behaviour begins.
+    /// Builds the initial state.
     ///
     /// # Errors
-    /// The product refuses the configuration.
+    /// The configuration is rejected.
     pub(crate) fn new(bounds: Bounds) -> Result<Self, String> {
         if !bounds.bugs.is_empty() {
-            return Err("a walk has no bugs of the specification".into());
+            return Err("a configuration with `walk` must have an empty `Bugs` set".into());
         }
         let site = Site::new(&bounds.machines, CPUS, |_| {})?;
         let clients = vec![Client::New; bounds.requests.len()];
@@ -96,7 +96,7 @@ impl JobLife {
         }
     }
 
-    /// What people, the planner and the clock do.
+    /// Commands from users, the scheduler and time limits.
     fn command_steps(&self, steps: &mut Vec<(&'static str, Self)>) {
         for job in self.site.jobs() {
             let id = job.id;

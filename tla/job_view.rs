@@ -1,4 +1,4 @@
-//! A job of the product as the specifications see it (`Job.tla`).
+//! Abstraction from a [`Job`] to the job record of `Job.tla`.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use flurm_base::{AttemptId, JobId};
 use flurm_model::{Hold, Job, JobBase, Launch, NodeAllocationState, NodeName};
 use tla_eval::Value;
 
-/// Attempts by the order in which a job got them: the specifications count from 1.
+/// Maps attempt IDs to the specifications' per-job numbers, which count from 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AttemptNumbers(BTreeMap<JobId, Vec<AttemptId>>);
 
 impl AttemptNumbers {
-    /// Learns a job's current attempt.
+    /// Records a job's current attempt.
     pub fn learn(&mut self, job: &Job) {
         let known = self.0.entry(job.id).or_default();
         if known.last() != Some(&job.attempt) {
@@ -50,7 +50,7 @@ const fn base_of(base: JobBase) -> &'static str {
     }
 }
 
-/// What is left of an attempt on a node.
+/// State of an attempt's allocation on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SharePhase {
     Held,
@@ -66,8 +66,7 @@ enum LaunchPhase {
     Confirmed,
 }
 
-/// What the specifications see of a job, but for the number of its attempt. Nodes are of any kind:
-/// names, or numbers.
+/// Abstract state of a job, without its attempt number. `N` identifies nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JobView<N = NodeName> {
     base: JobBase,
@@ -97,7 +96,7 @@ const fn launch_of(launch: Launch) -> LaunchPhase {
 }
 
 impl JobView {
-    /// Looks at a job.
+    /// Abstracts a job.
     pub fn of(job: &Job) -> Self {
         let shares = job.allocation.iter().flat_map(|all| all.all());
         Self {
@@ -111,7 +110,7 @@ impl JobView {
         }
     }
 
-    /// Whether a job still looks like this.
+    /// Whether `job` still has this abstract state.
     pub fn is_of(&self, job: &Job) -> bool {
         let shares = || job.allocation.iter().flat_map(|all| all.all());
         let same =
@@ -135,12 +134,12 @@ impl<N: Clone> JobView<N> {
         self.shares.iter().map(|(node, _)| node)
     }
 
-    /// Whether it waits.
+    /// Whether the job is pending.
     pub fn is_pending(&self) -> bool {
         self.base == JobBase::Pending
     }
 
-    /// The same with other names for the nodes.
+    /// Returns a copy with renamed nodes.
     pub(crate) fn renamed<M>(&self, mut name: impl FnMut(&N) -> M) -> JobView<M> {
         let Self { base, launch, held, requeue, kill, batch, .. } = *self;
         let shares = self.shares.iter().map(|(node, phase)| (name(node), *phase)).collect();

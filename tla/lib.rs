@@ -1,8 +1,7 @@
-//! What ties the specifications in this folder to the code beside them.
+//! Checks the TLA+ specifications in this directory, and the code's conformance to them.
 //!
-//! Input: specifications, what the model checkers say of them, and the product's own `model` and
-//! `node`. Output: verdicts. It contains no second implementation of anything: where a job's life is
-//! walked, `flurm_model::Cluster` and `flurm_node::ledger::Ledger` take the steps.
+//! Nothing is reimplemented here: state exploration runs the real `flurm_model::Cluster` and
+//! `flurm_node::ledger::Ledger`.
 
 mod allocation;
 mod alter;
@@ -30,11 +29,18 @@ mod worlds;
 
 pub use checkers::{Tools, check_all};
 pub use dump::Graph;
-pub use history::{JobHistory, Seen};
+pub use history::{JobEvent, JobHistory};
 pub use job_view::{AttemptNumbers, JobView, view_of_job};
-pub use log_history::{LogHistory, LogSeen};
+pub use log_history::{LogEvent, LogHistory};
 pub use manifest::{Check, Manifest};
-pub use raft_history::{RaftHistory, RaftSeen};
-pub use step::{About, Step, StepJudge, StepSpec};
-pub use steps::{Look, Steps};
+pub use raft_history::{RaftEvent, RaftHistory};
+pub use step::{CommandView, Step, StepChecker, StepSpec};
+pub use steps::{ScanScope, Steps};
 pub use walk::Difference;
+
+// Released names.
+#[doc(hidden)]
+pub use self::{
+    CommandView as About, JobEvent as Seen, LogEvent as LogSeen, RaftEvent as RaftSeen,
+    ScanScope as Look, StepChecker as StepJudge,
+};

@@ -1,119 +1,119 @@
-//! Histories of the log: what a run shows of it, as events of `FailoverHistory.tla`.
+//! Converts observations of the replicated log to events of `FailoverHistory.tla`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tla_eval::Value;
 
-use crate::history::Told;
+use crate::history::Trace;
 use crate::job_view::record;
 
-/// Something that was seen of the log.
+/// An observed event of the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogSeen {
-    /// A member's process began.
+pub enum LogEvent {
+    /// A member's process started.
     Started {
-        /// Which member.
+        /// Member ID.
         member: u64,
     },
     /// A member applied a command.
     Applied {
-        /// Which member.
+        /// Member ID.
         member: u64,
-        /// The command's place.
+        /// The command's log index.
         index: u64,
         /// The term of its entry.
         term: u64,
     },
-    /// A member applied the entry that a leader began with.
+    /// A member applied the first entry of a leader's term.
     Began {
-        /// Which member.
+        /// Member ID.
         member: u64,
-        /// The entry's place.
+        /// The entry's log index.
         index: u64,
         /// The leader's term.
         term: u64,
     },
-    /// A member wrote its state down, as a snapshot.
+    /// A member saved a snapshot.
     Kept {
-        /// Which member.
+        /// Member ID.
         member: u64,
-        /// Tells states apart.
+        /// Identifies the snapshot's content.
         state: u64,
     },
-    /// A member took its state from a snapshot.
+    /// A member restored a snapshot.
     Restored {
-        /// Which member.
+        /// Member ID.
         member: u64,
-        /// Tells states apart.
+        /// Identifies the snapshot's content.
         state: u64,
     },
     /// A member believes that it leads, or was elected.
     Leads {
-        /// Which member.
+        /// Member ID.
         member: u64,
         /// The term.
         term: u64,
     },
-    /// A proposal was answered: it is committed.
+    /// A proposal was acknowledged as committed.
     Acknowledged {
-        /// By which member.
+        /// Member ID.
         member: u64,
-        /// The command's place.
+        /// The command's log index.
         index: u64,
     },
-    /// A member was asked to read.
+    /// A member received a read request.
     Asked {
-        /// Which member.
+        /// Member ID.
         member: u64,
     },
-    /// A read may be answered.
+    /// A read barrier completed.
     Answered {
-        /// By which member.
+        /// Member ID.
         member: u64,
-        /// Which of the things seen asked for it.
+        /// Index of the matching `Asked` event.
         read: usize,
-        /// Up to where the state shows the log.
+        /// Applied index that the read observes.
         index: u64,
     },
 }
 
-/// What was seen of a run's log, in order.
+/// The log events of a run, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogHistory(pub Vec<LogSeen>);
+pub struct LogHistory(pub Vec<LogEvent>);
 
-/// An entry: its term, and whether a leader begins with it.
+/// An entry's term, and whether it is the first of that term.
 #[derive(Clone, Copy)]
 struct Entry {
     term: u64,
     first: bool,
 }
 
-/// The whole log of a run, from what members applied of it.
+/// The committed log, reconstructed from the applied entries.
 struct Log {
     entries: BTreeMap<u64, Entry>,
     leaders: BTreeMap<u64, u64>,
-    /// The numbers of terms.
+    /// Terms renumbered consecutively from 1.
     numbers: BTreeMap<u64, u64>,
 }
 
 impl Log {
-    fn of(history: &[LogSeen]) -> Self {
+    fn of(history: &[LogEvent]) -> Self {
         let (mut entries, mut leaders) = (BTreeMap::new(), BTreeMap::new());
         for seen in history {
             match *seen {
-                LogSeen::Applied { index, term, .. } => {
+                LogEvent::Applied { index, term, .. } => {
                     entries.entry(index).or_insert(Entry { term, first: false });
                 }
-                LogSeen::Began { index, term, .. } => {
+                LogEvent::Began { index, term, .. } => {
                     entries.entry(index).or_insert(Entry { term, first: true });
                 }
-                LogSeen::Leads { member, term } => drop(leaders.entry(term).or_insert(member)),
-                LogSeen::Started { .. }
-                | LogSeen::Kept { .. }
-                | LogSeen::Restored { .. }
-                | LogSeen::Acknowledged { .. }
-                | LogSeen::Asked { .. }
-                | LogSeen::Answered { .. } => {}
+                LogEvent::Leads { member, term } => drop(leaders.entry(term).or_insert(member)),
+                LogEvent::Started { .. }
+                | LogEvent::Kept { .. }
+                | LogEvent::Restored { .. }
+                | LogEvent::Acknowledged { .. }
+                | LogEvent::Asked { .. }
+                | LogEvent::Answered { .. } => {}
             }
         }
         let terms: BTreeSet<u64> = entries.values().map(|entry: &Entry| entry.term).collect();
@@ -121,22 +121,22 @@ impl Log {
         Self { entries, leaders, numbers }
     }
 
-    /// A term whose leader was never seen has none that a later event could fit.
+    /// The term's leader; 0, which matches no member, if none was observed.
     fn leader(&self, term: u64) -> u64 {
         self.leaders.get(&term).copied().unwrap_or(0)
     }
 }
 
 /// Puts events into the order in which they must have happened.
-struct Teller<'a> {
+struct TraceBuilder<'a> {
     log: &'a Log,
     committed: u64,
-    /// What each member has applied, and how much of it was told.
+    /// Per member: the applied index, and the last one emitted.
     applied: BTreeMap<u64, (u64, u64)>,
     told: Vec<Value>,
 }
 
-impl Teller<'_> {
+impl TraceBuilder<'_> {
     fn event(&mut self, kind: &str, member: u64, term: u64, index: u64) {
         let number = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
         self.told.push(record([
@@ -147,7 +147,7 @@ impl Teller<'_> {
         ]));
     }
 
-    /// Entries up to here are committed.
+    /// Emits commit events up to `upto`.
     fn commit(&mut self, upto: u64) {
         while self.committed < upto {
             self.committed += 1;
@@ -158,7 +158,7 @@ impl Teller<'_> {
         }
     }
 
-    /// A member has applied entries up to here, the last one of this term.
+    /// Records that a member applied entries up to `upto`, the last one with `term`.
     fn apply(&mut self, member: u64, upto: u64, term: Option<u64>) {
         self.commit(upto);
         let (applied, _) = self.applied.entry(member).or_default();
@@ -170,7 +170,7 @@ impl Teller<'_> {
         }
     }
 
-    /// Tells what a member has applied, before it says anything.
+    /// Emits a member's applied index before its next visible event.
     fn catch_up(&mut self, member: u64) {
         let (applied, told) = self.applied.get(&member).copied().unwrap_or_default();
         if told < applied {
@@ -181,37 +181,37 @@ impl Teller<'_> {
         }
     }
 
-    fn tell(&mut self, nth: usize, seen: LogSeen, reads: &BTreeSet<usize>) {
+    fn describe(&mut self, nth: usize, seen: LogEvent, reads: &BTreeSet<usize>) {
         match seen {
-            LogSeen::Started { member } => {
+            LogEvent::Started { member } => {
                 if self.applied.remove(&member).is_some() {
                     self.event("restarted", member, 0, 0);
                 }
             }
-            LogSeen::Applied { member, index, term } | LogSeen::Began { member, index, term } => {
+            LogEvent::Applied { member, index, term } | LogEvent::Began { member, index, term } => {
                 self.apply(member, index, Some(term));
             }
-            LogSeen::Kept { member, state } => self.event("kept", member, 0, state),
-            LogSeen::Restored { member, state } => self.event("restored", member, 0, state),
-            LogSeen::Leads { member, term } => {
+            LogEvent::Kept { member, state } => self.event("kept", member, 0, state),
+            LogEvent::Restored { member, state } => self.event("restored", member, 0, state),
+            LogEvent::Leads { member, term } => {
                 if let Some(number) = self.log.numbers.get(&term).copied() {
                     self.event("leads", member, number, 0);
                 }
             }
-            LogSeen::Acknowledged { member, index } => {
+            LogEvent::Acknowledged { member, index } => {
                 self.catch_up(member);
                 self.event("acknowledged", member, 0, index);
             }
-            LogSeen::Asked { member } if reads.contains(&nth) => {
+            LogEvent::Asked { member } if reads.contains(&nth) => {
                 self.catch_up(member);
                 self.event("asked", member, 0, 0);
             }
-            LogSeen::Answered { member, read, index } if reads.contains(&read) => {
+            LogEvent::Answered { member, read, index } if reads.contains(&read) => {
                 self.apply(member, index, None);
                 self.catch_up(member);
                 self.event("answered", member, 0, index);
             }
-            LogSeen::Asked { .. } | LogSeen::Answered { .. } => {}
+            LogEvent::Asked { .. } | LogEvent::Answered { .. } => {}
         }
     }
 }
@@ -221,8 +221,8 @@ impl LogHistory {
     fn reads(&self) -> BTreeSet<usize> {
         let (mut reads, mut until) = (BTreeSet::new(), BTreeMap::<u64, usize>::new());
         for (nth, seen) in self.0.iter().enumerate() {
-            let LogSeen::Answered { member, read, .. } = *seen else { continue };
-            let restarts = |seen: &LogSeen| *seen == LogSeen::Started { member };
+            let LogEvent::Answered { member, read, .. } = *seen else { continue };
+            let restarts = |seen: &LogEvent| *seen == LogEvent::Started { member };
             let free = until.get(&member).is_none_or(|until| *until < read);
             if free && !self.0[read..nth].iter().any(restarts) {
                 reads.insert(read);
@@ -232,23 +232,23 @@ impl LogHistory {
         reads
     }
 
-    /// The line that is written down. `run` names the run.
+    /// Serializes the history as one line, labelled with `run`.
     pub fn line(&self, run: &str) -> String {
         let log = Log::of(&self.0);
         let (applied, told) = (BTreeMap::new(), Vec::new());
-        let mut teller = Teller { log: &log, committed: 0, applied, told };
+        let mut builder = TraceBuilder { log: &log, committed: 0, applied, told };
         let reads = self.reads();
-        let mut last: BTreeMap<u64, LogSeen> = BTreeMap::new();
+        let mut last: BTreeMap<u64, LogEvent> = BTreeMap::new();
         for (nth, seen) in self.0.iter().enumerate() {
-            // A belief is told once.
-            if let LogSeen::Leads { member, .. } = seen
+            // Skip repeated leadership claims.
+            if let LogEvent::Leads { member, .. } = seen
                 && last.insert(*member, *seen) == Some(*seen)
             {
                 continue;
             }
-            teller.tell(nth, *seen, &reads);
+            builder.describe(nth, *seen, &reads);
         }
-        let told = teller.told;
-        Told { spec: "Failover".into(), run: run.into(), job: 0, told }.line()
+        let told = builder.told;
+        Trace { spec: "Failover".into(), run: run.into(), job: 0, told }.line()
     }
 }

@@ -1,4 +1,4 @@
-//! `flurm-tla`: checks the specifications and what ties them to the code.
+//! `flurm-tla`: checks the specifications and the code's conformance to them.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use flurm_tla::{Tools, check_all};
 
 const USAGE: &str = "\
-usage: flurm-tla check --tools FOLDER [--sim FILE] [--specs FOLDER] [--deep]
+usage: flurm-tla check --tools DIR [--sim FILE] [--specs DIR] [--deep]
         [--only SPEC[/CONFIG]]
   --tools   holds tla2tools.jar and bin/tla (ci/tla puts them there)
-  --sim     flurm-sim, in a build that can plant bugs: its histories are judged
+  --sim     flurm-sim, in a build that can plant bugs: its histories are validated
   --specs   the specifications (tla)
   --deep    also the configurations with larger constants
-  --only    only checks whose names begin so";
+  --only    only checks whose names have this prefix";
 
 fn main() -> ExitCode {
     match run(std::env::args().skip(1)) {
@@ -39,17 +39,17 @@ fn run(mut args: impl Iterator<Item = String>) -> Result<usize, String> {
             "--specs" => specs = PathBuf::from(value()?),
             "--only" => only = Some(value()?),
             "--deep" => deep = true,
-            other => return Err(format!("`{other}` is not known\n{USAGE}")),
+            other => return Err(format!("unknown argument `{other}`\n{USAGE}")),
         }
     }
-    let folder = tools.ok_or("--tools is needed")?;
-    // The checkers run elsewhere.
-    let folder = folder.canonicalize().map_err(|error| format!("{}: {error}", folder.display()))?;
+    let dir = tools.ok_or("--tools is required")?;
+    // The checkers run in another working directory.
+    let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
     let tools = Tools {
-        jar: folder.join("tla2tools.jar"),
-        second: folder.join("bin/tla"),
+        jar: dir.join("tla2tools.jar"),
+        second: dir.join("bin/tla"),
         specs,
-        work: folder.join("work"),
+        work: dir.join("work"),
         sim,
     };
     check_all(&tools, deep, only.as_deref())

@@ -1,4 +1,4 @@
-//! What is checked, and what must come of it: `manifest.toml`.
+//! Schema of `manifest.toml`: the checks and their expected results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,23 +9,23 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// In their order.
+    /// Model checker runs, in file order.
     pub check: Vec<Check>,
-    /// What is judged of simulations.
+    /// Trace validation of simulations.
     pub histories: Histories,
 }
 
-/// Histories of simulations that TLC judges.
+/// Simulation histories that TLC validates.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Histories {
-    /// Runs of the product: all their histories are behaviours.
+    /// Runs whose histories must all be accepted.
     pub sample: Vec<Sample>,
-    /// Changes of histories, after each of which they are none.
+    /// Mutations that must be rejected.
     pub altered: Vec<Altered>,
-    /// Scenarios of `scenarios/negative`, and by what a history of a run with the bug is refused.
+    /// For each scenario of `scenarios/negative`, the names that may reject its history.
     pub planted: BTreeMap<String, Vec<String>>,
-    /// The seed with which the search for such a run begins, where it would take long from the first.
+    /// First seed to try, for scenarios whose bug is slow to find from seed 0.
     #[serde(default)]
     pub from_seed: BTreeMap<String, u64>,
 }
@@ -34,28 +34,28 @@ pub struct Histories {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sample {
-    /// Files.
+    /// Scenario files.
     pub scenarios: Vec<String>,
     /// `full` or `light`.
     pub world: String,
-    /// Seeds of each.
+    /// Seeds per scenario.
     pub seeds: u64,
-    /// The same with `--deep`.
+    /// Seeds per scenario with `--deep`.
     pub deep_seeds: u64,
 }
 
-/// A change of a history.
+/// A mutation of a history.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Altered {
     /// The specification of which it is a history.
     #[serde(default = "step")]
     pub spec: String,
-    /// The kind of the event: of a command, or any other.
+    /// Kind of the event or command to mutate.
     pub event: String,
-    /// What becomes of the first one: `crate::alter` knows the words.
+    /// Mutation applied to the first such event; `crate::alter` lists the values.
     pub how: String,
-    /// What refuses the history then.
+    /// Actions or invariants, one of which must reject the mutant.
     pub refused: Vec<String>,
 }
 
@@ -63,32 +63,31 @@ pub struct Altered {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Check {
-    /// The specification: a folder here, and the module in it.
+    /// Name of the specification's directory and module.
     pub spec: String,
     /// The configuration: `<spec>/<config>.cfg`.
     pub config: String,
-    /// Everything must hold, in so many distinct states.
+    /// Expected number of distinct states; all properties must hold.
     pub states: Option<u64>,
     /// This invariant, action property or liveness property must not hold.
     pub violates: Option<String>,
-    /// The alias under which the specification has a more abstract one, which it refines or, where
-    /// something must be violated, does not: `Refines` and the alias is the property.
+    /// Alias of the abstract specification in a refinement check; the property is `Refines<alias>`.
     pub refines: Option<String>,
-    /// Why tla-checker does not judge this one: it would take too long.
+    /// Skips tla-checker, giving the reason (usually its run time).
     pub first_only: Option<String>,
-    /// tla-checker judges this one with `--deep` only, for the same reason.
+    /// Runs tla-checker only with `--deep`, because it is slow here.
     #[serde(default)]
     pub second_deep: bool,
-    /// Seconds after which a checker has failed.
+    /// Timeout per checker, seconds. Only a guard against hangs, so keep it generous.
     #[serde(default = "limit_default")]
     pub limit_s: u64,
     /// Checked by `--deep` only: larger constants.
     #[serde(default)]
     pub deep: bool,
-    /// The product's code is walked within the same constants: its graph must be the same.
+    /// Also explores the implementation with the same constants; the state graphs must be equal.
     #[serde(default)]
     pub walk: bool,
-    /// Bugs of `flurm_base::planted` with which that walk must leave the specification's graph.
+    /// Bugs of `flurm_base::planted`, each of which must make the graphs differ.
     #[serde(default)]
     pub(crate) planted: Vec<String>,
 }
@@ -102,19 +101,19 @@ const fn limit_default() -> u64 {
 }
 
 impl Manifest {
-    /// Reads the manifest of a folder of specifications.
+    /// Reads the manifest in `dir`.
     ///
     /// # Errors
-    /// What is wrong, and where.
-    pub fn read(folder: &Path) -> Result<Self, String> {
-        let path = folder.join("manifest.toml");
-        let told = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let text = std::fs::read_to_string(&path).map_err(|error| told(&error))?;
-        let manifest: Self = toml::from_str(&text).map_err(|error| told(&error))?;
+    /// The file is unreadable or invalid.
+    pub fn read(dir: &Path) -> Result<Self, String> {
+        let path = dir.join("manifest.toml");
+        let context = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let text = std::fs::read_to_string(&path).map_err(|error| context(&error))?;
+        let manifest: Self = toml::from_str(&text).map_err(|error| context(&error))?;
         for check in &manifest.check {
             if check.states.is_some() == check.violates.is_some() {
                 let text = format!("{}: either `states` or `violates`", check.name());
-                return Err(told(&text));
+                return Err(context(&text));
             }
         }
         Ok(manifest)

@@ -1,13 +1,12 @@
-//! Whether the manifest shows that each promise can be broken: every invariant and property that a
-//! passing configuration checks has one that violates it by name, and every one that needs fairness
-//! one without fairness.
+//! Vacuity check of the manifest: every checked invariant and property needs a configuration that
+//! violates it, and every liveness property must fail without fairness.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::manifest::{Check, Manifest};
 
-/// A configuration, as far as it matters here.
+/// The relevant parts of a TLC configuration.
 struct Config {
     promises: BTreeSet<String>,
     fair: bool,
@@ -29,7 +28,7 @@ impl Config {
     }
 }
 
-/// What is missing, a line each.
+/// Returns one message per gap.
 ///
 /// # Errors
 /// A configuration cannot be read.
@@ -50,7 +49,7 @@ pub(crate) fn unbroken(specs: &Path, manifest: &Manifest) -> Result<Vec<String>,
                     fair.extend(config.promises.iter().map(named));
                 }
             }
-            // Only then is it certain which one was violated.
+            // Only a single checked property identifies the violation unambiguously.
             Some(name) if config.promises != BTreeSet::from([name.clone()]) => {
                 missing.push(format!("{} must check {name} and nothing else", check.name()));
             }
@@ -66,14 +65,14 @@ pub(crate) fn unbroken(specs: &Path, manifest: &Manifest) -> Result<Vec<String>,
         names.iter().map(|(spec, name)| format!("{spec}: {text} {name}")).collect::<Vec<_>>()
     };
     missing.extend(of("no mutant violates", &held.difference(&broken).cloned().collect()));
-    // An invariant beside them needs no fairness: it is violated by a mutant.
+    // Safety properties checked in fair configurations need only a mutant.
     let states: BTreeSet<_> = invariants(specs, manifest)?;
     let live = fair.difference(&states).cloned().collect::<BTreeSet<_>>();
     missing.extend(of("nothing shows that fairness is needed for", &(&live - &unfair)));
     Ok(missing)
 }
 
-/// Promises that some configuration without fairness shows to hold: they need none.
+/// Properties that hold in some configuration without fairness.
 fn invariants(specs: &Path, manifest: &Manifest) -> Result<BTreeSet<(String, String)>, String> {
     let mut found: BTreeMap<(String, String), bool> = BTreeMap::new();
     for check in manifest.check.iter().filter(|check| check.violates.is_none()) {

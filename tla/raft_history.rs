@@ -1,22 +1,22 @@
-//! Histories of Raft: what a run shows of the members' votes and logs, as events of `RaftHistory.tla`.
+//! Converts observed Raft votes and log writes to events of `RaftHistory.tla`.
 
 use flurm_raft::witness::{Ballot, Carried, Change, Position, Visible};
 use tla_eval::Value;
 
-use crate::history::Told;
+use crate::history::Trace;
 
-/// What was seen of the members of a run, in order.
+/// The Raft events of a run, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RaftHistory(pub Vec<RaftSeen>);
+pub struct RaftHistory(pub Vec<RaftEvent>);
 
-/// Something that was seen of a member.
+/// An observed event of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RaftSeen {
-    /// Which member.
+pub struct RaftEvent {
+    /// Member ID.
     pub member: u64,
-    /// What.
+    /// The observation.
     pub what: Visible,
-    /// Where it says that something is on its disk: that it would survive a loss of power.
+    /// For a completed write: whether the data would survive a power loss.
     pub durable: bool,
 }
 
@@ -30,7 +30,7 @@ fn member(id: u64) -> Value {
     Value::string(format!("c{id}"))
 }
 
-/// Nobody's vote is the vote of term 0.
+/// No vote is encoded as term 0.
 fn ballot(vote: Option<Ballot>) -> Fields {
     let of = vote.map_or_else(|| Value::string("none"), |vote| member(vote.candidate));
     vec![
@@ -40,7 +40,7 @@ fn ballot(vote: Option<Ballot>) -> Fields {
     ]
 }
 
-/// An empty log ends at place 0, as one does that holds the first membership alone.
+/// An empty log ends at index 0, like one that holds only the initial membership.
 fn position(at: Option<Position>) -> Fields {
     let (index, term) = at.map_or((0, 0), |at| (at.index, at.term));
     vec![("index", number(index)), ("at", number(term))]
@@ -57,7 +57,7 @@ fn groups(carried: &Carried) -> Value {
 }
 
 /// The event's kind and fields; `None` where the specification has none.
-fn told(seen: &RaftSeen) -> Option<(&'static str, Fields)> {
+fn encode_event(seen: &RaftEvent) -> Option<(&'static str, Fields)> {
     let place = |index: &Option<u64>| vec![("index", number(index.unwrap_or(0)))];
     Some(match &seen.what {
         Visible::Opened(vote, last) => ("opened", [ballot(*vote), position(*last)].concat()),
@@ -84,15 +84,15 @@ fn told(seen: &RaftSeen) -> Option<(&'static str, Fields)> {
 }
 
 impl RaftHistory {
-    /// The line that is written down. `run` names the run.
+    /// Serializes the history as one line, labelled with `run`.
     pub fn line(&self, run: &str) -> String {
-        let value = |seen: &RaftSeen| {
-            let (kind, fields) = told(seen)?;
+        let value = |seen: &RaftEvent| {
+            let (kind, fields) = encode_event(seen)?;
             let named = [("kind", Value::string(kind)), ("by", member(seen.member))];
             let fields = named.into_iter().chain(fields);
             Some(Value::record(fields.map(|(name, value)| (String::from(name), value))))
         };
         let told = self.0.iter().filter_map(value).collect();
-        Told { spec: "Raft".into(), run: run.into(), job: 0, told }.line()
+        Trace { spec: "Raft".into(), run: run.into(), job: 0, told }.line()
     }
 }

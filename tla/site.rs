@@ -1,5 +1,5 @@
-//! What the worlds of the specifications share: the real `Cluster`, the real ledgers of nodes, the
-//! processes there, and every message that was ever sent between them.
+//! State shared by all explorations: the real `Cluster`, the real node ledgers, the running
+//! processes and the set of all messages sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ use tla_eval::Value;
 
 use crate::job_view::AttemptNumbers;
 
-/// Nothing depends on the time, unless a world says so.
+/// The initial time; most explorations never advance it.
 pub(crate) const NOW: Time = Time::from_secs(1_000_000);
-/// All orders are of one leader's term: Failover is about others.
+/// All orders use one term; Failover covers leader changes.
 const TERM: u64 = 1;
-/// Who submits.
+/// The submitting user.
 pub(crate) const USER: Actor = Actor { uid: 1_000, privileged: false };
 /// ESLURM_USER_ID_MISSING: a launch that failed for no fault of the node.
 const ERRNO_NO_USER: u32 = 2010;
 const MEMORY_MB: u64 = 1_000;
-/// Between two boots of a machine, and more than a clock's jitter.
+/// Seconds between boots; larger than the tolerated clock jitter.
 const BOOT_SECS: i64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +58,7 @@ pub(crate) struct Msg {
     pub(crate) job: JobId,
     pub(crate) attempt: i64,
     pub(crate) node: NodeName,
-    /// The run of the node's daemon that a launch is for; 0 where it does not say.
+    /// The node daemon incarnation that a launch targets; 0 if unspecified.
     pub(crate) run: i64,
 }
 
@@ -69,10 +69,10 @@ pub(crate) struct Process {
     pub(crate) node: NodeName,
 }
 
-/// A step that a site takes: the action's name in the specifications, and the site after it.
+/// A transition: the action's name and the resulting state.
 pub(crate) type Step = (&'static str, Site);
 
-/// The site.
+/// Controller, node and network state.
 #[derive(Clone)]
 pub(crate) struct Site {
     pub(crate) cluster: Cluster,
@@ -80,15 +80,15 @@ pub(crate) struct Site {
     pub(crate) ledgers: BTreeMap<NodeName, Ledger>,
     pub(crate) alive: BTreeSet<Process>,
     pub(crate) msgs: BTreeSet<Msg>,
-    /// When what is reported is committed.
+    /// Timestamp for committed reports.
     pub(crate) now: Time,
 }
 
 impl Site {
-    /// Where every behaviour begins: a configured cluster whose nodes have registered.
+    /// Builds a configured cluster with registered nodes.
     ///
     /// # Errors
-    /// The product refuses the configuration.
+    /// The configuration is rejected.
     pub(crate) fn new(
         machines: &[String],
         cpus: u32,
@@ -146,7 +146,7 @@ impl Site {
         self.answered(command).map(|(next, _)| next)
     }
 
-    /// The same, with the answer.
+    /// Like [`Self::after`], but also returns the reply.
     pub(crate) fn answered(&self, command: &Command) -> Option<(Self, Reply)> {
         let mut next = self.clone();
         let reply = next.cluster.apply(command).reply;
@@ -166,7 +166,7 @@ impl Site {
         next
     }
 
-    /// The leader tells nodes what follows from the state. `runs`: launches say which run they mean.
+    /// Sends each outstanding order. With `runs`, launches name the target daemon incarnation.
     pub(crate) fn order_steps(&self, runs: bool) -> Vec<Step> {
         let step = |order: Order| {
             let (action, kind, job, attempt, node) = match order {
@@ -190,7 +190,7 @@ impl Site {
         self.cluster.outstanding().filter_map(step).collect()
     }
 
-    /// What nodes reported is committed.
+    /// Commits a node's report.
     pub(crate) fn report_step(&self, msg: &Msg) -> Option<Step> {
         let (at, job, node) = (self.now, msg.job, msg.node.clone());
         let attempt = self.attempt(job, msg.attempt);
@@ -216,7 +216,7 @@ impl Site {
         self.after(&command).map(|next| (action, next))
     }
 
-    /// A node obeys an order, or does not.
+    /// Delivers an order to its node.
     pub(crate) fn node_steps(&self, msg: &Msg) -> Vec<Step> {
         let attempt = self.attempt(msg.job, msg.attempt);
         let mut next = self.clone();
@@ -269,7 +269,7 @@ impl Site {
         }
     }
 
-    /// A script that runs starts steps on the other nodes that are held for its job.
+    /// A running script launches steps on the job's other nodes.
     pub(crate) fn srun_steps(&self, job: &Job) -> Vec<Self> {
         let Some(all) = &job.allocation else { return Vec::new() };
         let (id, attempt) = (job.id, self.attempts.number(job.id, job.attempt));
@@ -290,7 +290,7 @@ impl Site {
         others.map(|node| self.sent(step(node))).collect()
     }
 
-    /// Processes end by themselves.
+    /// Processes exit normally.
     pub(crate) fn exit_steps(&self) -> Vec<Step> {
         let step = |process: &Process| {
             let Process { job, attempt, node } = process.clone();
@@ -301,7 +301,7 @@ impl Site {
         self.alive.iter().map(step).collect()
     }
 
-    /// A node ends what it was told to end.
+    /// A node finishes cleaning up terminated attempts.
     pub(crate) fn cleanup_steps(&self, node: &NodeName) -> Vec<Step> {
         let mut steps = Vec::new();
         let live = self.ledgers.get(node).into_iter().flat_map(Ledger::live);
@@ -320,7 +320,7 @@ impl Site {
         steps
     }
 
-    /// What each node remembers of each of so many jobs.
+    /// Each node's ledger entries for jobs `1..=jobs`.
     pub(crate) fn ledgers_view(&self, jobs: i64, attempts_max: i64) -> Value {
         let entry = |ledger: &Ledger, number: i64| {
             let newest = self.job(number).and_then(|known| {
@@ -344,7 +344,7 @@ impl Site {
         Value::function(self.ledgers.iter().map(of_node).collect())
     }
 
-    /// All messages. `runs`: with the runs that launches are for.
+    /// All messages; with `runs`, including the daemon incarnation.
     pub(crate) fn msgs_view(&self, runs: bool) -> Value {
         let msg = |msg: &Msg| {
             let place = self.place(msg.job, msg.attempt, &msg.node);
@@ -369,7 +369,7 @@ impl Site {
         ]
     }
 
-    /// What the view does not show, and yet decides: a walk keeps worlds apart that differ here.
+    /// State that affects behaviour but is not in the view: launch failure counts.
     pub(crate) fn hidden(&self) -> Vec<u16> {
         self.cluster.jobs().map(|job| job.launch_failures).collect()
     }
@@ -400,7 +400,7 @@ pub(crate) fn start_of(job: &Job, nodes: &[&NodeName], cpus: u32, whole_node: bo
     Start { job: job.id, attempt: job.attempt, partition, placements, time_limit }
 }
 
-/// What a node registers of its machine.
+/// A node's registration data.
 pub(crate) fn facts(cpus: u32, boot: i64, run: i64) -> NodeFacts {
     NodeFacts {
         cpus,

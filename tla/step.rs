@@ -1,7 +1,7 @@
-//! Judges one step of one job by `Step.tla`.
+//! Checks one transition of one job against `Step.tla`.
 //!
-//! The specification is evaluated as it stands, by an evaluator for TLA+. Steps that look alike but
-//! for the names of nodes and the numbers of attempts are evaluated once.
+//! A TLA+ evaluator runs the unmodified specification. Results are cached up to renaming of nodes
+//! and attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{PoisonError, RwLock};
@@ -14,15 +14,15 @@ use crate::job_view::{JobView, absent, record};
 const ORACLE: &str = include_str!("Step/StepOracle.tla");
 const STEP: &str = include_str!("Step/Step.tla");
 const JOB: &str = include_str!("Job/Job.tla");
-/// Judged steps that are remembered at most.
+/// Capacity of the cache of allowed steps.
 const KNOWN_MAX: usize = 100_000;
-/// What is shown of the actions that came closest.
+/// Maximum failing conjuncts to report.
 const BLOCKED_MAX: usize = 1;
 
-/// A committed command, as far as it is about one job: the record of `Step.tla`.
+/// A committed command as it relates to one job: the command record of `Step.tla`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct About<N = NodeName> {
-    /// Which command.
+pub struct CommandView<N = NodeName> {
+    /// Command kind.
     pub kind: &'static str,
     /// It names the job, or its array.
     pub named: bool,
@@ -34,13 +34,13 @@ pub struct About<N = NodeName> {
     pub places: Vec<N>,
     /// Nodes whose end needs no confirmation.
     pub answered: Vec<N>,
-    /// What else is true of it.
+    /// Additional facts that the specification's guards test.
     pub marks: BTreeSet<&'static str>,
 }
 
-impl<N> About<N> {
-    pub(crate) fn renamed<M>(&self, mut name: impl FnMut(&N) -> M) -> About<M> {
-        About {
+impl<N> CommandView<N> {
+    pub(crate) fn renamed<M>(&self, mut name: impl FnMut(&N) -> M) -> CommandView<M> {
+        CommandView {
             kind: self.kind,
             named: self.named,
             current: self.current,
@@ -52,7 +52,7 @@ impl<N> About<N> {
     }
 }
 
-impl<N: AsRef<str>> About<N> {
+impl<N: AsRef<str>> CommandView<N> {
     pub(crate) fn value(&self) -> Value {
         let node = |node: &N| Value::string(node.as_ref());
         record([
@@ -67,21 +67,21 @@ impl<N: AsRef<str>> About<N> {
     }
 }
 
-/// A step of a job. Nodes are of any kind: names, or numbers.
+/// A transition of a job. `N` identifies nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Step<N = NodeName> {
     /// The job before; `None` when there was none.
     pub before: Option<JobView<N>>,
     /// The command.
-    pub about: About<N>,
+    pub about: CommandView<N>,
     /// The job after.
     pub after: Option<JobView<N>>,
-    /// It has another attempt now.
+    /// The transition began a new attempt.
     pub again: bool,
 }
 
 impl Step {
-    /// The same with the nodes numbered in the order of their appearance.
+    /// Returns a copy with nodes numbered in order of appearance.
     fn numbered(&self) -> Step<String> {
         let mut names: BTreeMap<NodeName, usize> = BTreeMap::new();
         let mut name = |node: &NodeName| {
@@ -108,7 +108,7 @@ impl<N: AsRef<str>> Step<N> {
     }
 }
 
-/// The action of `Step.tla` that is about each kind of command.
+/// The `Step.tla` action for each command kind.
 pub(crate) const ACTIONS: [(&str, &str); 21] = [
     ("submit", "Submit"),
     ("divide", "Submit"),
@@ -137,8 +137,8 @@ pub(crate) fn action_of(kind: &str) -> Option<&'static str> {
     ACTIONS.iter().find(|(known, _)| *known == kind).map(|(_, action)| *action)
 }
 
-/// A module and those it extends as one: to extend is to include. The evaluator reads an argument in
-/// the module of the operator, where the caller's variables are not declared.
+/// Inlines extended modules into one. The evaluator resolves an argument in the operator's module,
+/// where the caller's variables would be undeclared.
 fn as_one(modules: &[&str]) -> String {
     let is_frame = |line: &&str| {
         line.starts_with("EXTENDS ") || line.contains(" MODULE ") || line.starts_with("=====")
@@ -154,19 +154,19 @@ fn as_one(modules: &[&str]) -> String {
     text
 }
 
-/// The specification of a step, ready to judge.
+/// The parsed step specification.
 #[derive(Debug)]
 pub struct StepSpec {
     spec: Spec,
-    /// What any of its judges has allowed: the seeds of a sweep take the same few steps.
+    /// Allowed steps, shared by all checkers: the seeds of a sweep repeat the same few.
     allowed: RwLock<BTreeSet<Step<String>>>,
 }
 
 impl StepSpec {
-    /// Reads `Step.tla` as this program was built with it.
+    /// Parses the embedded `Step.tla`.
     ///
     /// # Errors
-    /// What the evaluator does not understand.
+    /// The evaluator cannot parse it.
     pub fn read() -> Result<Self, String> {
         Self::of(STEP)
     }
@@ -177,42 +177,42 @@ impl StepSpec {
         Ok(Self { spec, allowed: RwLock::default() })
     }
 
-    /// Judges by it.
+    /// Creates a checker.
     ///
     /// # Errors
-    /// What the evaluator does not understand.
-    pub fn judge(&self) -> Result<StepJudge<'_>, String> {
-        // The bounds are the model checkers'.
+    /// The evaluator rejects the specification.
+    pub fn judge(&self) -> Result<StepChecker<'_>, String> {
+        // Only the model checkers use these constants.
         let none = || Value::set([]);
         let constants = [("Bugs", none()), ("Machines", none()), ("MaxAttempts", Value::Int(0))];
         let constants = constants.map(|(name, value)| (String::from(name), value));
         let evaluator = Evaluator::new(&self.spec, BTreeMap::from(constants));
         let evaluator = evaluator.map_err(|error| error.to_string())?;
-        Ok(StepJudge { evaluator, allowed: &self.allowed })
+        Ok(StepChecker { evaluator, allowed: &self.allowed })
     }
 }
 
-/// Judges steps, and remembers those that are allowed.
-pub struct StepJudge<'a> {
+/// Checks steps and caches the allowed ones.
+pub struct StepChecker<'a> {
     evaluator: Evaluator<'a>,
     allowed: &'a RwLock<BTreeSet<Step<String>>>,
 }
 
-impl std::fmt::Debug for StepJudge<'_> {
+impl std::fmt::Debug for StepChecker<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "a judge who knows {} steps",
+            "StepChecker({} cached steps)",
             self.allowed.read().unwrap_or_else(PoisonError::into_inner).len()
         )
     }
 }
 
-impl StepJudge<'_> {
-    /// Whether the specification has this step.
+impl StepChecker<'_> {
+    /// Checks that the specification allows `step`.
     ///
     /// # Errors
-    /// The action, and the conjunct of it that does not hold.
+    /// Names the action and its failing conjunct.
     pub fn judge(&mut self, step: &Step) -> Result<(), String> {
         let step = step.numbered();
         if self.allowed.read().unwrap_or_else(PoisonError::into_inner).contains(&step) {

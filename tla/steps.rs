@@ -1,4 +1,4 @@
-//! Follows the jobs of a cluster from command to command, and tells which of them changed and how.
+//! Tracks a cluster's jobs across commands and derives the transition of each changed job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use flurm_model::{
 };
 
 use crate::job_view::JobView;
-use crate::step::{About, Step};
+use crate::step::{CommandView, Step};
 
 const SIGKILL: u16 = 9;
 /// `KILL_JOB_BATCH` and `KILL_STEPS_ONLY`: not the whole job.
@@ -44,7 +44,7 @@ impl Known {
         }
     }
 
-    /// What may change without a step.
+    /// Refreshes the fields that can change without a transition.
     fn look(&mut self, job: &Job) {
         self.depends = job.depends.is_some();
         self.configuring = job.flags.has(JobFlags::CONFIGURING);
@@ -71,14 +71,14 @@ pub struct Steps {
 
 /// Which jobs may have changed since the last command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum ScanScope {
     /// Those that this command touched: the cluster is the same as last time.
     Touched,
     /// Any: the cluster is another member's, or was restored meanwhile.
     All,
 }
 
-/// What a command says about a job, before it is known what became of it.
+/// The job for which a command is being described.
 struct Subject<'a> {
     id: JobId,
     array: Option<JobId>,
@@ -88,12 +88,12 @@ struct Subject<'a> {
 }
 
 impl Steps {
-    /// A command was applied: what it made of each job that looks different.
+    /// Returns the transitions caused by `command`, which was just applied to `cluster`.
     pub fn after(
         &mut self,
         command: &Command,
         cluster: &Cluster,
-        look: Look,
+        look: ScanScope,
     ) -> Vec<(JobId, Step)> {
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
@@ -113,10 +113,10 @@ impl Steps {
         steps
     }
 
-    fn changed(&mut self, cluster: &Cluster, look: Look) -> BTreeSet<JobId> {
+    fn changed(&mut self, cluster: &Cluster, look: ScanScope) -> BTreeSet<JobId> {
         let candidates: BTreeSet<JobId> = match look {
-            Look::Touched => cluster.touched().iter().copied().collect(),
-            Look::All => {
+            ScanScope::Touched => cluster.touched().iter().copied().collect(),
+            ScanScope::All => {
                 self.known.keys().copied().chain(cluster.jobs().map(|job| job.id)).collect()
             }
         };
@@ -148,7 +148,7 @@ impl Steps {
         );
         let mut copy = None;
         if before.is_none() && !submits {
-            // A task that got a number of its own: first what it was copied from, then the rest.
+            // A task split from its array takes two steps: the copy, then the command's effect.
             copy = array.and_then(|array| self.undivided(array)).cloned();
             if let Some(known) = &copy {
                 let subject = Subject { id, array, leader: None, before: None, after };
@@ -211,14 +211,14 @@ impl Steps {
         members().any(|other| other.id != job.id && became(other)) && members().any(concerned)
     }
 
-    /// The record that stands for an array's undivided tasks: the first, and waiting.
+    /// The first pending record of an array, which holds its unsplit tasks.
     fn undivided(&self, array: JobId) -> Option<&Known> {
         let mut records = self.known.values().filter(|known| known.array == Some(array));
         records.find(|known| known.view.is_pending() && known.view.nodes().next().is_none())
     }
 
-    fn about(&self, command: &Command, subject: &Subject<'_>, cluster: &Cluster) -> About {
-        let mut about = About {
+    fn about(&self, command: &Command, subject: &Subject<'_>, cluster: &Cluster) -> CommandView {
+        let mut about = CommandView {
             kind: "other",
             named: false,
             current: false,
@@ -257,7 +257,7 @@ impl Steps {
                 .marks
                 .extend(down.then_some("down").into_iter().chain(booted.then_some("booted")));
         }
-        subject.tell(command, &mut about);
+        subject.describe(command, &mut about);
         about
     }
 }
@@ -271,23 +271,23 @@ impl Subject<'_> {
         self.before.is_some_and(|known| known.attempt == attempt)
     }
 
-    /// What the command says.
-    fn tell(&self, command: &Command, about: &mut About) {
+    /// Fills `about` from the command.
+    fn describe(&self, command: &Command, about: &mut CommandView) {
         match command {
             Command::Submit { .. } | Command::Allocate { .. } | Command::SubmitHet { .. } => {
                 about.kind = "submit";
             }
             Command::Update { job, changes, .. } => {
                 about.named = self.is_named(*job);
-                self.tell_changes(changes, about);
+                self.describe_changes(changes, about);
             }
             Command::Requeue { job, flags, .. } => {
                 about.named = self.is_named(*job);
-                tell_requeue(*flags, about);
+                describe_requeue(*flags, about);
             }
             Command::Kill { job, signal, flags, .. } => {
                 about.named = self.is_named(*job);
-                self.tell_kill(*signal, *flags, about);
+                self.describe_kill(*signal, *flags, about);
             }
             Command::Suspend { job, .. } => {
                 about.named = self.is_named(*job);
@@ -299,11 +299,11 @@ impl Subject<'_> {
             }
             Command::OfTasks { array, act, .. } => {
                 about.named = self.is_named(*array);
-                self.tell_act(act, about);
+                self.describe_act(act, about);
             }
             Command::OfHet { leader, act, .. } => {
                 about.named = self.leader == Some(*leader);
-                self.tell_act(act, about);
+                self.describe_act(act, about);
             }
             Command::AllocationOver { job, .. } => {
                 about.named = self.is_named(*job);
@@ -312,7 +312,7 @@ impl Subject<'_> {
                     about.marks.insert("kills");
                 }
             }
-            Command::Schedule { starts, .. } => self.tell_start(starts, about),
+            Command::Schedule { starts, .. } => self.describe_start(starts, about),
             Command::TimeLimitReached { job, attempt, .. }
             | Command::ClientSilent { job, attempt, .. } => {
                 about.kind = "time-limit";
@@ -330,12 +330,12 @@ impl Subject<'_> {
                 about.named = *job == self.id;
                 about.current = self.is_current(*attempt);
             }
-            _ => self.tell_of_cluster(command, about),
+            _ => self.describe_cluster_change(command, about),
         }
     }
 
-    /// What names no job, but something that jobs depend on.
-    fn tell_of_cluster(&self, command: &Command, about: &mut About) {
+    /// Describes cluster-level commands that affect jobs indirectly.
+    fn describe_cluster_change(&self, command: &Command, about: &mut CommandView) {
         match command {
             Command::Configure { .. } => about.kind = "configure",
             Command::Purge { .. } => about.kind = "purge",
@@ -350,12 +350,12 @@ impl Subject<'_> {
                 about.node = own.find(|node| nodes.contains(node)).cloned();
                 about.marks.insert("down");
             }
-            _ => self.tell_report(command, about),
+            _ => self.describe_report(command, about),
         }
     }
 
-    /// What nodes report, or what is said of them.
-    fn tell_report(&self, command: &Command, about: &mut About) {
+    /// Describes node reports and node state changes.
+    fn describe_report(&self, command: &Command, about: &mut CommandView) {
         let (kind, job, attempt, node) = match command {
             Command::LaunchConfirmed { job, attempt, node, .. } => {
                 ("confirmed", Some(*job), Some(*attempt), node)
@@ -401,16 +401,16 @@ impl Subject<'_> {
         about.current = attempt.is_some_and(|attempt| self.is_current(attempt));
     }
 
-    fn tell_act(&self, act: &TaskAct, about: &mut About) {
+    fn describe_act(&self, act: &TaskAct, about: &mut CommandView) {
         match act {
-            TaskAct::Update(changes) => self.tell_changes(changes, about),
-            TaskAct::Requeue(flags) => tell_requeue(*flags, about),
-            TaskAct::Kill { signal, flags } => self.tell_kill(*signal, *flags, about),
+            TaskAct::Update(changes) => self.describe_changes(changes, about),
+            TaskAct::Requeue(flags) => describe_requeue(*flags, about),
+            TaskAct::Kill { signal, flags } => self.describe_kill(*signal, *flags, about),
             TaskAct::Suspend { .. } => about.kind = "suspend",
         }
     }
 
-    fn tell_changes(&self, changes: &JobChanges, about: &mut About) {
+    fn describe_changes(&self, changes: &JobChanges, about: &mut CommandView) {
         about.kind = "update";
         match changes.priority {
             Some(PriorityChange::Hold { .. }) => drop(about.marks.insert("hold")),
@@ -424,7 +424,7 @@ impl Subject<'_> {
         }
     }
 
-    fn tell_kill(&self, signal: u16, flags: u16, about: &mut About) {
+    fn describe_kill(&self, signal: u16, flags: u16, about: &mut CommandView) {
         about.kind = "kill";
         let waits = self.before.is_some_and(|known| known.view.is_pending());
         if signal == SIGKILL && (waits || flags & KILL_PARTS == 0) {
@@ -432,8 +432,8 @@ impl Subject<'_> {
         }
     }
 
-    /// The start that is about the job: of several tasks of an array, the one on the same nodes.
-    fn tell_start(&self, starts: &[Start], about: &mut About) {
+    /// Describes the job's start; among several tasks of an array, the one with the same nodes.
+    fn describe_start(&self, starts: &[Start], about: &mut CommandView) {
         about.kind = "schedule";
         let mine = |start: &&Start| self.is_named(start.job) || self.was_copied(start);
         let has = |start: &&Start| {
@@ -457,14 +457,14 @@ impl Subject<'_> {
     }
 }
 
-fn tell_requeue(flags: RequeueFlags, about: &mut About) {
+fn describe_requeue(flags: RequeueFlags, about: &mut CommandView) {
     about.kind = "requeue";
     if flags.hold || flags.special_exit {
         about.marks.insert("hold");
     }
 }
 
-/// How a script may count as ended.
+/// The outcomes that a batch completion permits.
 fn ends_of(end: &flurm_model::BatchEnd) -> Vec<&'static str> {
     let mut marks = Vec::new();
     if end.node_restarted {

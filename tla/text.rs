@@ -10,7 +10,7 @@ const DEPTH_MAX: usize = 64;
 /// A state from TLC's text: conjuncts `/\ name = value`.
 ///
 /// # Errors
-/// What stands where something else was expected.
+/// The text has a syntax error.
 pub(crate) fn state(text: &str) -> Result<BTreeMap<String, Value>, String> {
     let mut reader = Reader { rest: text };
     let mut state = BTreeMap::new();
@@ -19,7 +19,7 @@ pub(crate) fn state(text: &str) -> Result<BTreeMap<String, Value>, String> {
         if reader.rest.is_empty() {
             return Ok(state);
         }
-        // A specification with one variable is printed without the sign.
+        // TLC omits the conjunction for a single variable.
         let _ = reader.take("/\\");
         let name = reader.name()?;
         reader.expect("=")?;
@@ -30,7 +30,7 @@ pub(crate) fn state(text: &str) -> Result<BTreeMap<String, Value>, String> {
 /// A value from TLC's text.
 ///
 /// # Errors
-/// What stands where something else was expected.
+/// The text has a syntax error.
 pub(crate) fn value(text: &str) -> Result<Value, String> {
     let mut reader = Reader { rest: text };
     let value = reader.value(0)?;
@@ -85,7 +85,7 @@ impl Reader<'_> {
         }
         self.space();
         if self.take("<<") {
-            // Also how a function without arguments is printed, and the evaluator's form of it.
+            // TLC and the evaluator also represent the empty function this way.
             return Ok(Value::Seq(self.items(">>", depth)?));
         }
         if self.take("{") {

@@ -1,6 +1,6 @@
-//! Which tie sees which bug: the table of `docs/development/specs.md`, made of what is checked. The manifest says
-//! with which bug a walk leaves a graph and a history is refused, `scenarios/negative` which steps the
-//! oracle refuses; `ci/tla` and `ci/test planted` fail where that is not so.
+//! Generates the table in `docs/development/specs.md` of which conformance check detects which
+//! planted bug. The sources are the manifest (graphs and histories) and `scenarios/negative` (step
+//! oracle); `ci/tla` and `ci/test planted` verify their claims.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,11 +9,11 @@ use serde::Deserialize;
 
 use crate::manifest::Manifest;
 
-/// Before and after the table.
+/// Markers around the table.
 const BEGIN: &str = "<!-- which tie sees which bug -->\n";
 const END: &str = "<!-- made by `UPDATE=1 cargo test -p flurm-tla ties` -->\n";
 
-/// A scenario, as far as it matters here.
+/// The relevant part of a scenario.
 #[derive(Deserialize)]
 struct Scenario {
     expect: Expect,
@@ -25,9 +25,9 @@ struct Expect {
     refused: Option<String>,
 }
 
-/// What sees a bug.
+/// The checks that detect a bug.
 #[derive(Default)]
-struct Seen {
+struct Detections {
     graphs: Vec<String>,
     steps: Vec<String>,
     histories: Vec<String>,
@@ -44,10 +44,11 @@ fn list(names: &[String]) -> String {
 /// A scenario cannot be read, or has no bug.
 fn table(manifest: &Manifest, negative: &Path) -> Result<String, String> {
     let all = flurm_base::planted::KNOWN.iter().chain(flurm_base::planted::GUARDS);
-    let mut seen: BTreeMap<&str, Seen> = all.map(|(name, _)| (*name, Seen::default())).collect();
+    let mut seen: BTreeMap<&str, Detections> =
+        all.map(|(name, _)| (*name, Detections::default())).collect();
     for check in &manifest.check {
         for bug in &check.planted {
-            let row = seen.get_mut(bug.as_str()).ok_or_else(|| format!("no bug is {bug}"))?;
+            let row = seen.get_mut(bug.as_str()).ok_or_else(|| format!("unknown bug {bug}"))?;
             row.graphs.push(check.name());
         }
     }
@@ -59,7 +60,7 @@ fn table(manifest: &Manifest, negative: &Path) -> Result<String, String> {
         let scenario: Scenario = toml::from_str(&text).map_err(|error| error.to_string())?;
         let bug =
             scenario.expect.planted.ok_or_else(|| format!("{} plants none", path.display()))?;
-        let row = seen.get_mut(bug.as_str()).ok_or_else(|| format!("no bug is {bug}"))?;
+        let row = seen.get_mut(bug.as_str()).ok_or_else(|| format!("unknown bug {bug}"))?;
         row.steps.extend(scenario.expect.refused);
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         row.histories.extend(told.remove(&name).into_iter().flatten());
@@ -85,7 +86,7 @@ fn table(manifest: &Manifest, negative: &Path) -> Result<String, String> {
     Ok(text)
 }
 
-/// The document with its table made anew.
+/// Replaces the table in the document.
 fn renewed(document: &str, table: &str) -> Option<String> {
     let (before, rest) = document.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
@@ -109,9 +110,9 @@ fn the_table_says_what_is_checked() {
 }
 
 /// The text of every specification.
-fn specifications(folder: &Path) -> String {
+fn specifications(dir: &Path) -> String {
     let mut text = String::new();
-    for spec in std::fs::read_dir(folder).unwrap() {
+    for spec in std::fs::read_dir(dir).unwrap() {
         let Ok(files) = std::fs::read_dir(spec.unwrap().path()) else { continue };
         let files = files.map(|file| file.unwrap().path());
         for path in files.filter(|path| path.extension().is_some_and(|end| end == "tla")) {
@@ -121,7 +122,7 @@ fn specifications(folder: &Path) -> String {
     text
 }
 
-/// Whatever refuses a step or a history has the name that a specification has for it.
+/// Every expected action or invariant name is defined in a specification.
 #[test]
 fn refusals_are_named_as_the_specifications_name_them() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -139,7 +140,7 @@ fn refusals_are_named_as_the_specifications_name_them() {
     for file in std::fs::read_dir(here.join("../scenarios/negative")).unwrap() {
         let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
         let scenario: Scenario = toml::from_str(&text).unwrap();
-        // Any action at all.
+        // `any` is a wildcard.
         names.extend(scenario.expect.refused.filter(|name| name != "any"));
     }
     names.retain(|name| !is_defined(name));

@@ -1,5 +1,5 @@
-//! Reads what the model checkers say. Nothing but a complete search is a verdict: a crash, a limit, or
-//! words that are not known are errors.
+//! Parses model checker output. A crash, an exceeded limit or unrecognized output is an error,
+//! never a verdict.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::manifest::Check;
 /// How many times an action was taken, by TLC's name of it.
 pub(crate) type Coverage = BTreeMap<String, u64>;
 
-/// What a checker found.
+/// Result of a model checker run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Holds(u64),
@@ -28,13 +28,13 @@ impl std::fmt::Display for Verdict {
 const TLC_OK: i32 = 0;
 const TLC_INVARIANT: i32 = 12;
 const TLC_PROPERTY: i32 = 13;
-/// Of timeout(1).
+/// Exit code of timeout(1).
 const TIMED_OUT: i32 = 124;
 
-/// What TLC found.
+/// Parses TLC's result.
 ///
 /// # Errors
-/// It crashed, ran into a limit, left something undone, or said something unknown.
+/// TLC crashed, hit a limit, did not finish or printed unrecognized output.
 pub(crate) fn verdict_of_tlc(code: i32, text: &str, check: &Check) -> Result<Verdict, String> {
     let clean = text.contains("No error has been found") && text.contains("0 states left on queue");
     match code {
@@ -46,16 +46,16 @@ pub(crate) fn verdict_of_tlc(code: i32, text: &str, check: &Check) -> Result<Ver
         TLC_PROPERTY if check.refines.is_some() => refinement_of(text, check),
         TLC_INVARIANT => named_by(text, "Error: Invariant "),
         TLC_PROPERTY if text.contains("Temporal properties were violated") => {
-            // It does not say which: a configuration that must fail has only one.
+            // TLC does not name the property, but a failing configuration checks only one.
             Ok(Verdict::Violated(check.violates.clone().unwrap_or_else(|| "a property".into())))
         }
         TLC_PROPERTY => named_by(text, "Error: Action property "),
-        TIMED_OUT => Err(format!("TLC was not done after {} s", check.limit_s)),
+        TIMED_OUT => Err(format!("TLC timed out after {} s", check.limit_s)),
         code => Err(format!("TLC ended with {code}:\n{}", tail(text))),
     }
 }
 
-/// TLC says where the abstract specification has the step that is missing, not what it is called.
+/// TLC reports a refinement failure by source location, not by name.
 fn refinement_of(text: &str, check: &Check) -> Result<Verdict, String> {
     let alias = check.refines.as_deref().unwrap_or_default();
     let place = between(text, "Action property line ", " is violated");
@@ -85,7 +85,7 @@ pub(crate) fn coverage_of(text: &str) -> Coverage {
     coverage
 }
 
-/// What tla-checker found.
+/// Parses tla-checker's result.
 ///
 /// # Errors
 /// As for TLC.
@@ -106,7 +106,7 @@ pub(crate) fn verdict_of_second(code: i32, text: &str, check: &Check) -> Result<
                 .or_else(|| invariant_of(text));
             name.map(Verdict::Violated).ok_or_else(|| format!("tla-checker:\n{}", tail(text)))
         }
-        TIMED_OUT => Err(format!("tla-checker was not done after {} s", check.limit_s)),
+        TIMED_OUT => Err(format!("tla-checker timed out after {} s", check.limit_s)),
         code => Err(format!("tla-checker ended with {code}:\n{}", tail(text))),
     }
 }
@@ -118,7 +118,7 @@ fn invariant_of(text: &str) -> Option<String> {
 }
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
-    // The last one counts: TLC reports its progress in the same words.
+    // Use the last match: TLC's progress lines have the same wording.
     let (_, rest) = text.rsplit_once(before)?;
     rest.split_once(after).map(|(found, _)| found)
 }
@@ -158,7 +158,7 @@ mod tests {
         ] {
             assert!(tlc(code, text).is_err(), "{code} {text}");
         }
-        assert_eq!(tlc(124, GOOD).unwrap_err(), "TLC was not done after 9 s");
+        assert_eq!(tlc(124, GOOD).unwrap_err(), "TLC timed out after 9 s");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Walks everything the product can do under a specification's bounds, and compares the two graphs.
+//! Explores the implementation's state space within a specification's bounds (a "walk") and
+//! compares the two state graphs.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,22 +8,21 @@ use tla_eval::State;
 
 use crate::dump::{Graph, Step};
 
-/// A part of the product with a small world around it.
+/// Part of the implementation together with a bounded environment.
 pub(crate) trait World: Clone {
-    /// What the specification sees of it.
+    /// The abstract state, in the specification's variables.
     fn view(&self) -> State;
-    /// What decides although the view does not show it: worlds that look alike and differ here are
-    /// walked on from both.
+    /// State outside the view that affects behaviour. States that differ here are explored
+    /// separately.
     fn hidden(&self) -> Vec<u16>;
-    /// All steps it can take: the action's name in the specification, and the world after it.
+    /// All enabled transitions: the action's name and the successor.
     fn steps(&self) -> Vec<(&'static str, Self)>;
 }
 
-/// More states than this are not walked.
+/// Maximum states to explore.
 const STATES_MAX: usize = 2_000_000;
 
-/// The graph of a world, breadth first. Of worlds that look alike and have nothing hidden that
-/// differs, the first one met is walked on from.
+/// Builds the state graph breadth first, merging states with equal view and hidden state.
 ///
 /// # Errors
 /// There are more than [`STATES_MAX`] states.
@@ -53,9 +53,8 @@ pub(crate) fn graph_of<W: World>(start: W) -> Result<Graph, String> {
     Ok(graph)
 }
 
-/// Whether a world leaves a specification's graph, or does not fill it: with a bug planted it may
-/// have no end, so the walk ends at the first step that the specification does not have.
-/// An assertion that fails is no step of the specification either.
+/// Whether the implementation's graph differs from `spec`. A planted bug can make it infinite, so
+/// this stops at the first extra transition. A panic counts as a difference.
 #[cfg(flurm_planted)]
 pub(crate) fn departs<W: World>(start: W, spec: &Graph) -> bool {
     let walked = std::panic::AssertUnwindSafe(|| walks_elsewhere(start, spec));
@@ -101,7 +100,7 @@ pub struct Difference {
     pub steps_missing: usize,
     /// Steps that only the code takes.
     pub steps_added: usize,
-    /// The first few of either kind, in words.
+    /// Descriptions of the first few differing transitions.
     pub examples: Vec<String>,
 }
 
@@ -114,7 +113,7 @@ impl Difference {
         let missing: Vec<_> = spec.steps.difference(&code.steps).collect();
         let added: Vec<_> = code.steps.difference(&spec.steps).collect();
         let initial = usize::from(spec.initial != code.initial);
-        // From a state that both know is where the two first part.
+        // Transitions from a common state show where the graphs diverge.
         let known = |step: &&&Step| spec.states.contains(&step.0) && code.states.contains(&step.0);
         let mut examples = Vec::new();
         for (what, steps) in [("only the specification", &missing), ("only the code", &added)] {
@@ -131,13 +130,13 @@ impl Difference {
         }
     }
 
-    /// Whether there is none.
+    /// Whether the graphs are equal.
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What a step changes, and what it starts from, a line for each variable.
+/// Formats each variable's value and its change, if any.
 fn changes(from: &State, to: &State) -> String {
     let mut text = String::new();
     for (name, before) in from {

@@ -1,5 +1,5 @@
-//! The worlds that can be walked, by the specifications' names, and their constants: read from the
-//! configuration that the model checkers read.
+//! Selects the implementation driver for a specification, with the constants of the configuration
+//! that the model checkers use.
 
 use serde::de::DeserializeOwned;
 use tla_eval::Value;
@@ -15,7 +15,7 @@ use crate::text;
 use crate::walk::departs;
 use crate::walk::graph_of;
 
-/// One of them, where its behaviours begin.
+/// A driver in its initial state.
 #[derive(Clone)]
 pub(crate) enum AnyWorld {
     /// Of `Allocation.tla`.
@@ -33,29 +33,29 @@ impl AnyWorld {
     /// The specification has none, its configuration cannot be read, or the product refuses it.
     pub(crate) fn of(tools: &Tools, check: &Check) -> Result<Self, String> {
         let path = tools.specs.join(&check.spec).join(format!("{}.cfg", check.config));
-        let told = |error: String| format!("{}: {error}", path.display());
-        let config = std::fs::read_to_string(&path).map_err(|error| told(error.to_string()))?;
+        let context = |error: String| format!("{}: {error}", path.display());
+        let config = std::fs::read_to_string(&path).map_err(|error| context(error.to_string()))?;
         match check.spec.as_str() {
             "Allocation" => {
-                let world = constants(&config).and_then(Allocation::new).map_err(told)?;
+                let world = constants(&config).and_then(Allocation::new).map_err(context)?;
                 Ok(Self::Allocation(Box::new(world)))
             }
             "JobLife" => {
-                let world = constants(&config).and_then(JobLife::new).map_err(told)?;
+                let world = constants(&config).and_then(JobLife::new).map_err(context)?;
                 Ok(Self::JobLife(Box::new(world)))
             }
             "Fence" => {
-                let world = constants(&config).and_then(Fence::new).map_err(told)?;
+                let world = constants(&config).and_then(Fence::new).map_err(context)?;
                 Ok(Self::Fence(Box::new(world)))
             }
             other => Err(format!("the code has no world for {other}")),
         }
     }
 
-    /// Everything it can do.
+    /// Explores the whole state graph.
     ///
     /// # Errors
-    /// It is too much.
+    /// The state limit is exceeded.
     pub(crate) fn graph(self) -> Result<Graph, String> {
         match self {
             Self::Allocation(world) => graph_of(*world),
@@ -64,7 +64,7 @@ impl AnyWorld {
         }
     }
 
-    /// Whether it leaves a specification's graph, or does not fill it.
+    /// Whether its state graph differs from `spec`.
     #[cfg(flurm_planted)]
     pub(crate) fn departs(self, spec: &Graph) -> bool {
         match self {

@@ -1,4 +1,4 @@
-//! The product is followed command by command, and the specification edited.
+//! Tests of the step checker with real commands and mutated specifications.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use flurm_model::{
     PartitionConf, PartitionName, Placement, Size, Start,
 };
 
-use super::{ACTIONS, About, STEP, Step, StepSpec};
-use crate::steps::{Look, Steps};
+use super::{ACTIONS, CommandView, STEP, Step, StepSpec};
+use crate::steps::{ScanScope, Steps};
 
 const NOW: Time = Time::from_secs(1_000_000);
 const JOB: JobId = JobId(1);
@@ -96,14 +96,14 @@ impl Followed {
         Command::EpilogComplete { at: NOW, job: JOB, attempt, node, rc: 0 }
     }
 
-    /// Applies a command and has its steps judged.
-    fn judged(&mut self, command: &Command, spec: &StepSpec) -> Result<usize, String> {
+    /// Applies a command and checks its steps.
+    fn apply_and_check(&mut self, command: &Command, spec: &StepSpec) -> Result<usize, String> {
         self.cluster.apply(command);
-        self.told(command, spec)
+        self.check(command, spec)
     }
 
-    fn told(&mut self, command: &Command, spec: &StepSpec) -> Result<usize, String> {
-        let steps = self.steps.after(command, &self.cluster, Look::Touched);
+    fn check(&mut self, command: &Command, spec: &StepSpec) -> Result<usize, String> {
+        let steps = self.steps.after(command, &self.cluster, ScanScope::Touched);
         let mut judge = spec.judge().unwrap();
         for (_, step) in &steps {
             judge.judge(step)?;
@@ -112,7 +112,7 @@ impl Followed {
     }
 
     fn applies(&mut self, command: &Command) {
-        self.judged(command, &StepSpec::read().unwrap()).unwrap();
+        self.apply_and_check(command, &StepSpec::read().unwrap()).unwrap();
     }
 }
 
@@ -120,30 +120,30 @@ impl Followed {
 fn the_steps_of_the_product_are_those_of_the_specification() {
     let spec = StepSpec::read().unwrap();
     let mut world = Followed::new();
-    assert_eq!(world.judged(&world.start(), &spec), Ok(1));
-    assert_eq!(world.judged(&world.confirmation(world.attempt()), &spec), Ok(1));
+    assert_eq!(world.apply_and_check(&world.start(), &spec), Ok(1));
+    assert_eq!(world.apply_and_check(&world.confirmation(world.attempt()), &spec), Ok(1));
     let node = NodeName::from("a");
     let down = Command::NodeDown { at: NOW, node, cause: flurm_model::DownCause::Silence };
-    assert_eq!(world.judged(&down, &spec), Ok(1));
-    assert_eq!(world.judged(&world.epilog(), &spec), Ok(1));
+    assert_eq!(world.apply_and_check(&down, &spec), Ok(1));
+    assert_eq!(world.apply_and_check(&world.epilog(), &spec), Ok(1));
     assert!(world.cluster.job(JOB).unwrap().is_startable());
-    assert_eq!(world.judged(&world.confirmation(AttemptId(7)), &spec), Ok(0));
+    assert_eq!(world.apply_and_check(&world.confirmation(AttemptId(7)), &spec), Ok(0));
 }
 
-/// The command that is said to have been applied is another one than the one that was.
+/// Reports a different command to the checker than the one applied.
 #[test]
 fn a_step_that_no_command_allows_is_refused_with_the_conjunct() {
     let spec = StepSpec::read().unwrap();
     let mut world = Followed::new();
     world.cluster.apply(&world.start());
-    let refused = world.told(&world.confirmation(world.attempt()), &spec).unwrap_err();
+    let refused = world.check(&world.confirmation(world.attempt()), &spec).unwrap_err();
     assert!(refused.starts_with("Confirmed: \"job.launch = \"needed\" "), "{refused}");
 
     let mut world = Followed::new();
     let start = world.start();
     world.cluster.apply(&start);
     let none = Command::Schedule { at: NOW, starts: vec![], reasons: vec![] };
-    let refused = world.told(&none, &spec).unwrap_err();
+    let refused = world.check(&none, &spec).unwrap_err();
     assert!(refused.starts_with("Start: \"c.named\" does not hold"), "{refused}");
 
     let mut world = Followed::new();
@@ -153,11 +153,11 @@ fn a_step_that_no_command_allows_is_refused_with_the_conjunct() {
     let Command::EpilogComplete { at, job, node, rc, .. } = late.clone() else { unreachable!() };
     world.cluster.apply(&late);
     let other = Command::EpilogComplete { at, job, attempt: AttemptId(7), node, rc };
-    let refused = world.told(&other, &spec).unwrap_err();
+    let refused = world.check(&other, &spec).unwrap_err();
     assert!(refused.starts_with("EpilogDone: \"c.current\" does not hold"), "{refused}");
 }
 
-/// Every kind of command has its action, and the evaluator can say why each of them did not do it.
+/// Every command kind has an action, and a rejection names it.
 #[test]
 fn every_refusal_names_an_action() {
     let spec = StepSpec::read().unwrap();
@@ -168,7 +168,7 @@ fn every_refusal_names_an_action() {
     world.applies(&world.start());
     let after = Some(crate::JobView::of(world.cluster.job(JOB).unwrap()));
     for (kind, action) in ACTIONS {
-        let about = About {
+        let about = CommandView {
             kind,
             named: false,
             current: false,
@@ -184,9 +184,9 @@ fn every_refusal_names_an_action() {
     }
 }
 
-/// A specification with an effect more or a guard more refuses what the product does.
+/// A specification with a changed effect or guard rejects the implementation.
 #[test]
-fn the_specification_itself_is_what_judges() {
+fn mutated_specification_rejects_the_implementation() {
     for (from, to) in [
         ("next == Started(job, c.where, c.node)", "next == Started(job, {}, c.node)"),
         ("    /\\ IsStartable(job)\n", "    /\\ job.held\n"),
@@ -196,6 +196,6 @@ fn the_specification_itself_is_what_judges() {
         let spec = StepSpec::of(&STEP.replace(from, to)).unwrap();
         let mut world = Followed::new();
         let start = world.start();
-        assert!(world.judged(&start, &spec).is_err(), "{to}");
+        assert!(world.apply_and_check(&start, &spec).is_err(), "{to}");
     }
 }

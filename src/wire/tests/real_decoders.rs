@@ -14,24 +14,24 @@
 
 #[path = "decoders/accounting.rs"]
 mod accounting;
+#[path = "decoders/actions.rs"]
+mod actions;
 #[path = "decoders/cases.rs"]
 mod cases;
 #[path = "decoders/client.rs"]
 mod client;
-#[path = "decoders/errands.rs"]
-mod errands;
+#[path = "decoders/munge.rs"]
+mod munge;
 #[path = "decoders/nodes.rs"]
 mod nodes;
 #[path = "decoders/outcomes.rs"]
 mod outcomes;
+#[path = "decoders/output.rs"]
+mod output;
 #[path = "decoders/report.rs"]
 mod report;
-#[path = "decoders/seal.rs"]
-mod seal;
 #[path = "decoders/serve.rs"]
 mod serve;
-#[path = "decoders/shown.rs"]
-mod shown;
 #[path = "decoders/side.rs"]
 mod side;
 
@@ -42,8 +42,8 @@ use std::path::Path;
 use cases::{Answer, CASES, Case, Sample};
 use client::Clients;
 use flurm_wire::{Gen, Json, Release};
+use output::Shown;
 use serve::Server;
-use shown::Shown;
 
 /// One value in so many is altered.
 const ONE_IN: u64 = 4;
@@ -55,7 +55,7 @@ fn all() -> impl Iterator<Item = &'static Case> {
         .iter()
         .chain(nodes::CASES)
         .chain(outcomes::CASES)
-        .chain(errands::CASES)
+        .chain(actions::CASES)
         .chain(accounting::CASES)
 }
 
@@ -72,7 +72,7 @@ fn fields(message: &Answer) -> BTreeMap<String, String> {
         }
         fields.insert(path, value.to_owned());
     };
-    shown::flatten("", &value, &mut put);
+    output::flatten("", &value, &mut put);
     fields
 }
 
@@ -92,7 +92,9 @@ fn ask(server: &Server, clients: &Clients, case: &Case, message: Answer) -> Resu
         Sample::Accounting(_) => "accounting",
         Sample::Sealed(_) => "sealed",
     };
-    clients.run(part, case.command, case.fails).and_then(|text| shown::take_apart(case.form, &text))
+    clients
+        .run(part, case.command, case.fails)
+        .and_then(|text| output::take_apart(case.form, &text))
 }
 
 /// What one release's client made of one altered value.
@@ -131,7 +133,7 @@ fn verdicts(
         let is_asked = every || (nth + release as u64 / 2).is_multiple_of(ONE_IN);
         let told = is_asked.then(|| match ask(server, clients, case, message) {
             Ok(new) => {
-                let changes = shown::changes(&shown, &new, case.volatile);
+                let changes = output::changes(&shown, &new, case.volatile);
                 let lines: Vec<_> = changes.iter().map(|one| format!("    {one}\n")).collect();
                 if lines.is_empty() { "    not shown\n".into() } else { lines.concat() }
             }

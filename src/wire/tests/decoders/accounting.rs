@@ -6,7 +6,7 @@ use flurm_wire::records::TresRecord;
 use flurm_wire::{DbdMessage, Gen, List, Release, UnixTime, Wire, names};
 
 use crate::cases::{CLIENT, Case, Sample, pick};
-use crate::shown::Form;
+use crate::output::Form;
 
 const fn case(
     name: &'static str,

@@ -9,7 +9,7 @@ use flurm_wire::records as r;
 use flurm_wire::{DbdMessage, Gen, Message, Registry as _, Release, Visitor, Wire, names};
 
 use crate::accounting::numbers;
-use crate::shown::Form;
+use crate::output::Form;
 
 /// One client command and the reply that it reads out.
 #[derive(Clone, Copy, Debug)]

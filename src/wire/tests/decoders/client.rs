@@ -9,7 +9,7 @@ use flurm_wire::messages::NodeAddrsAnswer;
 use flurm_wire::{Message, Release};
 
 use crate::cases::Answer;
-use crate::seal::Sealer;
+use crate::munge::Sealer;
 use crate::side;
 
 /// Where Debian's packages of every release put Slurm's library.

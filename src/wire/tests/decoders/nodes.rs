@@ -7,7 +7,7 @@ use flurm_wire::{Bits, Gen, Message, Release, StepId, Wire, names};
 
 use crate::cases::{self, Case, Sample, case};
 use crate::client::ANSWERS;
-use crate::shown::Form;
+use crate::output::Form;
 
 /// All of them.
 pub(crate) const CASES: &[Case] = &[

@@ -6,7 +6,7 @@ use flurm_wire::messages as m;
 use flurm_wire::{DbdMessage, Gen, Message, NO_VAL, Release, Wire, names};
 
 use crate::cases::{CLIENT, Case, Sample, case, pick};
-use crate::shown::Form;
+use crate::output::Form;
 
 /// A crontab of one line, given on standard input. Debian's 22.05 has no such client.
 const SCRONTAB: &[&str] = &["sh", "-c", "echo '0 1 * * * true' | scrontab -"];

@@ -13,8 +13,8 @@ use flurm_wire::{
 };
 
 use crate::accounting;
+use crate::actions;
 use crate::cases::Answer;
-use crate::errands;
 use crate::nodes;
 
 /// Longest wait for the rest of a request.
@@ -120,7 +120,7 @@ fn fallback(request: &Frame<'_>) -> Message {
         names::REQUEST_JOB_INFO_SINGLE => nodes::known_jobs(),
         names::REQUEST_JOB_STEP_INFO => nodes::known_steps(release.version(), asked_step(request)),
         names::REQUEST_JOB_READY => {
-            Message::ResponseJobReady(ReturnCode { return_code: errands::READY })
+            Message::ResponseJobReady(ReturnCode { return_code: actions::READY })
         }
         names::REQUEST_JOB_END_TIME => Message::SrunTimeout(SrunTimeout {
             step_id: StepId::step(1, 0),

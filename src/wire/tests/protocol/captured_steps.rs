@@ -4,14 +4,13 @@
 //! The cluster: nodes n1 (2 sockets of 2 cores, two GPUs of type fast, eight shards) and n2 (4
 //! sockets of one core), partition debug; d1 and d2 are dynamic nodes.
 
-mod captured;
-
 use std::ops::Deref;
 
-use captured::read;
 use flurm_wire::records::{Credential, CredentialBody, LaunchTasks, SbcastCredential, StepCreated};
 use flurm_wire::token;
 use flurm_wire::{Message, NO_VAL, Release, WireAddr};
+
+use crate::captured::read;
 
 const RECORDED: [Release; 3] = [Release::V22_05, Release::V24_11, Release::V26_05];
 

@@ -5,7 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
 
-#[path = "shared/mod.rs"]
+#[path = "../shared/mod.rs"]
 mod shared;
 
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use flurm_wire::records as r;
 use flurm_wire::{Gen, Message, Release, Wire, names};
 
 use crate::cases::{Case, case, pick};
-use crate::shown::Form;
+use crate::output::Form;
 
 /// Everything is well with a job: `READY_NODE_STATE`, `READY_JOB_STATE` and `READY_PROLOG_STATE`.
 pub(crate) const READY: u32 = 7;

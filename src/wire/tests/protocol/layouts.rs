@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_wire::{DbdMessage, Message, Registry, Release};
 
-const FACTS: &str = include_str!("layouts.txt");
+const FACTS: &str = include_str!("../layouts.txt");
 
 /// A line that says where and why ours differ.
 struct Difference {

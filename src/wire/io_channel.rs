@@ -5,8 +5,6 @@
 //! header of ten bytes and a payload. A payload of no bytes ends the stream. Pure functions: bytes
 //! in, frames out.
 
-use std::fmt;
-
 use crate::records::Signature;
 use crate::{DecodeError, Reader, Release, Wire, Writer};
 
@@ -24,9 +22,10 @@ pub const PAYLOAD_BYTES_MAX: usize = 1024;
 pub const ALL_TASKS: u16 = 0xffff;
 
 /// Why bytes on the channel make no sense.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChannelError {
     /// An announced length is out of bounds.
+    #[error("{announced} bytes of input or output, where {limit} are allowed")]
     Length {
         /// What was announced.
         announced: u32,
@@ -34,27 +33,15 @@ pub enum ChannelError {
         limit: u32,
     },
     /// A release that is not spoken.
+    #[error("protocol version {0} is not spoken")]
     Version(u16),
     /// A stream that there is not.
+    #[error("there is no stream {0}")]
     Stream(u16),
     /// An introduction is malformed.
+    #[error("{0}")]
     Malformed(DecodeError),
 }
-
-impl fmt::Display for ChannelError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length { announced, limit } => {
-                write!(f, "{announced} bytes of input or output, where {limit} are allowed")
-            }
-            Self::Version(version) => write!(f, "protocol version {version} is not spoken"),
-            Self::Stream(number) => write!(f, "there is no stream {number}"),
-            Self::Malformed(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ChannelError {}
 
 impl From<DecodeError> for ChannelError {
     fn from(error: DecodeError) -> Self {
@@ -232,8 +219,7 @@ mod tests {
     use super::*;
 
     fn unhex(digits: &str) -> Vec<u8> {
-        let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-        (0..digits.len()).step_by(2).map(byte).collect()
+        flurm_base::hex::decode(digits).unwrap()
     }
 
     /// Takes apart a whole connection.

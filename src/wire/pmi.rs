@@ -6,8 +6,6 @@
 //! with a semicolon. Pure functions: bytes in, requests out, and bytes of replies. Source: what
 //! MPICH 4.0 and libpmi2 send, and `mpi/pmi2/client.c`.
 
-use std::fmt;
-
 /// Longest request, bytes (libpmi2's `PMII_MAX_COMMAND_LEN`; lines of MPICH stay below 1024).
 pub const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Bytes of the length in front of a text of version 2.0, in decimal digits and blanks.
@@ -25,27 +23,18 @@ pub enum Version {
 }
 
 /// Why bytes of a program make no sense. Nothing that follows them can be understood either.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PmiError {
     /// A request is longer than [`REQUEST_BYTES_MAX`].
+    #[error("a request is longer than {REQUEST_BYTES_MAX} bytes")]
     TooLong,
     /// No version was named first, or one that is not spoken.
+    #[error("the conversation opens with {0:?}")]
     Opening(String),
     /// A request has another form than its version wants.
+    #[error("{0}")]
     Malformed(&'static str),
 }
-
-impl fmt::Display for PmiError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong => write!(f, "a request is longer than {REQUEST_BYTES_MAX} bytes"),
-            Self::Opening(line) => write!(f, "the conversation opens with {line:?}"),
-            Self::Malformed(text) => f.write_str(text),
-        }
-    }
-}
-
-impl std::error::Error for PmiError {}
 
 /// What a program says.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,14 +27,17 @@ pub enum Release {
 const OLDEST_ORDINAL: u16 = 38;
 
 /// A peer whose version is outside the range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsupported {
     /// Older than `Release::OLDEST`: refused; its header has an extra field.
+    #[error("protocol version {0} is older than 22.05's")]
     Older(u16),
     /// Newer than `Release::NEWEST`: refused. A newer peer can speak an older version, so it is the
     /// peer that must step back.
+    #[error("protocol version {0} is newer than 26.05's")]
     Newer(u16),
     /// Not the version of any release: the lower byte is always zero.
+    #[error("protocol version {0} belongs to no release")]
     Odd(u16),
 }
 
@@ -105,18 +108,6 @@ impl fmt::Display for Release {
         f.write_str(self.name())
     }
 }
-
-impl fmt::Display for Unsupported {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Older(version) => write!(f, "protocol version {version} is older than 22.05's"),
-            Self::Newer(version) => write!(f, "protocol version {version} is newer than 26.05's"),
-            Self::Odd(version) => write!(f, "protocol version {version} belongs to no release"),
-        }
-    }
-}
-
-impl std::error::Error for Unsupported {}
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,6 @@
 //! Little-endian; the checksum (CRC-32C) covers everything before it. A frame that is too long or
 //! fails its checksum ends the connection.
 
-use std::fmt;
 use std::io;
 
 use bytes::Bytes;
@@ -68,27 +67,14 @@ pub(crate) struct Frame {
 }
 
 /// Why no frame could be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
     /// The connection ended, between frames or inside one.
-    Io(io::Error),
+    #[error("{0}")]
+    Io(#[from] io::Error),
     /// The bytes are no frame.
+    #[error("{0}")]
     Bad(String),
-}
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => write!(f, "{error}"),
-            Self::Bad(text) => f.write_str(text),
-        }
-    }
-}
-
-impl From<io::Error> for FrameError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
 }
 
 /// A frame as bytes.

@@ -41,7 +41,7 @@ impl Limits {
 
 /// Why bytes are not the message they claim to be. A pointer wide, so that success is cheap to
 /// return.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct DecodeError(Box<Malformed>);
 
 /// What a `DecodeError` says.
@@ -134,8 +134,6 @@ impl fmt::Display for DecodeError {
         }
     }
 }
-
-impl std::error::Error for DecodeError {}
 
 /// Room that a writer makes when it has none, in bytes.
 const ROOM_BYTES_MIN: usize = 256;

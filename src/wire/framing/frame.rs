@@ -1,7 +1,5 @@
 //! Frames: a length, a header, an authentication block, a body.
 
-use std::fmt;
-
 use crate::framing::auth::AuthBlock;
 use crate::framing::header::{Header, Start, check_body_length};
 use crate::{DecodeError, Errno, Message, Reader, Release, Unsupported, Wire, WireAddr, Writer};
@@ -16,9 +14,10 @@ pub const REPLY_BYTES_MAX: u32 = 1 << 30;
 const FRAME_BYTES_MIN: u32 = 16;
 
 /// Why a frame cannot be taken apart.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The announced length is out of bounds.
+    #[error("a frame of {announced} bytes, where {limit} are allowed")]
     Length {
         /// What was announced.
         announced: u32,
@@ -26,6 +25,7 @@ pub enum FrameError {
         limit: u32,
     },
     /// The peer's release is not spoken. Enough is known to answer.
+    #[error("{unsupported} (message {msg_type})")]
     Version {
         /// What about it.
         unsupported: Unsupported,
@@ -33,24 +33,9 @@ pub enum FrameError {
         msg_type: u16,
     },
     /// The bytes are malformed.
+    #[error("{0}")]
     Malformed(DecodeError),
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length { announced, limit } => {
-                write!(f, "a frame of {announced} bytes, where {limit} are allowed")
-            }
-            Self::Version { unsupported, msg_type } => {
-                write!(f, "{unsupported} (message {msg_type})")
-            }
-            Self::Malformed(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
 
 impl From<DecodeError> for FrameError {
     fn from(error: DecodeError) -> Self {

@@ -30,16 +30,9 @@ pub enum Coverage {
 }
 
 /// The payload belongs to another message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the credential was made for another message")]
 pub struct HashMismatch;
-
-impl std::fmt::Display for HashMismatch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the credential was made for another message")
-    }
-}
-
-impl std::error::Error for HashMismatch {}
 
 /// The payload for a body: the digest's kind and the digest.
 pub fn hash_block(kind: HashKind, body: &[u8], msg_type: u16) -> Vec<u8> {

@@ -53,8 +53,7 @@ fn captured_frames() -> Frames {
         let text = std::fs::read_to_string(path).unwrap();
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let digits: String = lines.flat_map(str::chars).filter(char::is_ascii_hexdigit).collect();
-        let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-        let bytes = (LENGTH_BYTES * 2..digits.len()).step_by(2).map(byte).collect();
+        let bytes = flurm_base::hex::decode(&digits[LENGTH_BYTES * 2..]).unwrap();
         if text.lines().any(|line| line.starts_with("# persistent ")) {
             frames.persistent.push((release, bytes));
         } else {

@@ -43,11 +43,8 @@ fn lock_line<M: Registry>(entry: &Registered<M>, release: Release) -> String {
     let mut covered = rows.join("\n").into_bytes();
     covered.extend(entry.default().to_bytes(release));
     let digest = hash_block(HashKind::K12, &covered, entry.msg_type);
-    let mut line = format!("{} {} {release} {} ", entry.msg_type, entry.name, rows.len());
-    for byte in &digest[1..9] {
-        write!(line, "{byte:02x}").unwrap();
-    }
-    line
+    let digest = flurm_base::hex::encode(&digest[1..9]);
+    format!("{} {} {release} {} {digest}", entry.msg_type, entry.name, rows.len())
 }
 
 fn lock_lines<M: Registry>(text: &mut String) {

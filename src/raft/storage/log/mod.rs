@@ -8,7 +8,6 @@
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -39,36 +38,20 @@ pub(crate) struct LogConfig {
 }
 
 /// Why a log could not be opened or used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum LogError {
     /// The disk refused.
-    Io(io::Error),
+    #[error("the disk refused: {0}")]
+    Io(#[from] io::Error),
     /// What is on the disk is not what was written there.
+    #[error(
+        "the log is damaged: {0}; nothing was changed; restore this member from its peers by \
+         emptying its data directory"
+    )]
     Damaged(String),
     /// Written by another release, member or cluster.
+    #[error("the log does not belong here: {0}")]
     Foreign(String),
-}
-
-impl fmt::Display for LogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(error) => write!(f, "the disk refused: {error}"),
-            Self::Damaged(text) => write!(
-                f,
-                "the log is damaged: {text}; nothing was changed; restore this member from its \
-                 peers by emptying its data folder"
-            ),
-            Self::Foreign(text) => write!(f, "the log does not belong here: {text}"),
-        }
-    }
-}
-
-impl std::error::Error for LogError {}
-
-impl From<io::Error> for LogError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
 }
 
 /// What the records of a log add up to.

@@ -119,8 +119,7 @@ fn types_inside(msg_type: u16, release: Release, body: &[u8]) -> BTreeSet<u16> {
 fn frame_in(text: &str) -> Option<(u16, Vec<u8>)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let digits: String = lines.flat_map(str::chars).filter(|c| !c.is_whitespace()).collect();
-    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+    let bytes: Vec<u8> = flurm_base::hex::decode(&digits)?;
     let bytes = bytes.get(frame::LENGTH_BYTES..)?;
     if text.lines().any(|line| line.starts_with("# persistent ")) {
         return persist::split(bytes).ok().map(|parts| (parts.msg_type, parts.body.to_vec()));

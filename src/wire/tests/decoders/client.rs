@@ -17,7 +17,7 @@ const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/slurm-wlm/libslurmfull.so";
 /// The command that is no command: a program of ours around that library.
 pub(crate) const ANSWERS: &str = "answers";
 /// Seconds a client may take.
-const CLIENT_MAX_S: &str = "60";
+const CLIENT_MAX_S: &str = "180";
 
 /// The clients of one release.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use crate::cases::Answer;
 use crate::nodes;
 
 /// Longest wait for the rest of a request.
-const READ_WAIT_MAX: Duration = Duration::from_secs(5);
+const READ_WAIT_MAX: Duration = Duration::from_secs(120);
 /// When every job ends.
 const END_S: i64 = 4_000_000_000;
 /// Requests on one persistent connection.

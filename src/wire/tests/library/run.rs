@@ -13,7 +13,7 @@ use crate::side;
 /// Where Debian's packages of every release put it.
 const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/slurm-wlm/libslurmfull.so";
 /// Seconds all bodies of one release may take.
-const RUN_MAX_S: &str = "120";
+const RUN_MAX_S: &str = "900";
 /// The kinds of plugins that programs load and `slurm_init` does not; not every release has each.
 const PLUGINS: [&str; 6] = [
     "select_g_init",

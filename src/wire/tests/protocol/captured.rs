@@ -12,8 +12,7 @@ pub(super) fn read(release: Release, name: &str) -> (Header, Message) {
     let path = folder.join(release.name()).join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal");
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
+    let bytes: Vec<u8> = flurm_base::hex::decode(&digits).expect("hexadecimal");
     let parts = frame::split(&bytes[LENGTH_BYTES..]).expect("a whole frame");
     assert_eq!(parts.header.release, release);
     let message = parts.message().expect("a registered message");

@@ -6,9 +6,7 @@
 //! the next newer one answered in the older release's layout.
 
 use std::ops::Deref;
-use std::path::Path;
 
-use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::records::{Credential, JobInfo, NodeInfo, PartitionInfo};
 use flurm_wire::{Message, NO_VAL, Release};
 
@@ -20,18 +18,9 @@ fn is_native(release: Release) -> bool {
     [Release::V22_05, Release::V24_11, Release::V26_05].contains(&release)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test reads its data")]
 fn message(release: Release, native: &str, answered: &str) -> Message {
     let name = if is_native(release) { native } else { answered };
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/captures");
-    let path = folder.join(release.name()).join(name);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
-    let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal");
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
-    let parts = frame::split(&bytes[LENGTH_BYTES..]).expect("a whole frame");
-    assert_eq!(parts.header.release, release);
-    parts.message().expect("a registered message")
+    crate::captured::read(release, name).1
 }
 
 fn text(value: &Option<impl Deref<Target = str>>) -> &str {

@@ -41,8 +41,7 @@ fn payload_in(path: &Path) -> Option<Vec<u8>> {
 }
 
 fn unhex(digits: String) -> Vec<u8> {
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    flurm_base::hex::decode(&digits).unwrap()
 }
 
 fn captures() -> Vec<(Release, PathBuf)> {

@@ -119,8 +119,7 @@ fn capture(name: &str) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/captures").join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal");
-    (0..digits.len()).step_by(2).map(byte).collect()
+    flurm_base::hex::decode(&digits).expect("hexadecimal")
 }
 
 fn bytes_of<'a>(found: &Dissection, bytes: &'a [u8], path: &[&str]) -> &'a [u8] {

@@ -46,8 +46,7 @@ pub(crate) fn captured<M: Registry>(persistent: bool) -> Vec<Captured<M>> {
             let lines = text.lines().filter(|line| !line.starts_with('#'));
             let digits: String =
                 lines.flat_map(str::chars).filter(char::is_ascii_hexdigit).collect();
-            let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-            let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
+            let bytes: Vec<u8> = flurm_base::hex::decode(&digits).unwrap();
             if persistent != text.lines().any(|line| line.starts_with("# persistent ")) {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! Slurm's error numbers and their names. Numbers never change between releases; the texts are the
-//! client's own business.
+//! Slurm's error numbers and names. Numbers are stable across releases; clients supply the message
+//! texts.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ macro_rules! errnos {
 }
 
 impl Errno {
-    /// The error without a number of its own (-1).
+    /// The generic error (-1).
     pub const SLURM_ERROR: Self = Self(u32::MAX);
 
     /// The name, if the number has one.

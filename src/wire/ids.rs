@@ -1,4 +1,4 @@
-//! Identities on the wire: steps, jobs, network addresses.
+//! Step IDs, job IDs and network addresses.
 
 use flurm_base::steps;
 
@@ -37,7 +37,7 @@ impl StepId {
         Self { sluid: 0, job_id, step_id, step_het_comp: NO_VAL }
     }
 
-    /// One step of a job, or a component of one, by FLURM's number of it.
+    /// Converts FLURM's step number, which may include a heterogeneous component.
     pub const fn numbered(job_id: u32, number: u32) -> Self {
         let (step_id, component) = steps::split(number);
         let step_het_comp = match component {
@@ -47,7 +47,7 @@ impl StepId {
         Self { sluid: 0, job_id, step_id, step_het_comp }
     }
 
-    /// FLURM's number of the step, or of the component that is named.
+    /// Returns FLURM's step number, including the component if there is one.
     pub const fn number(&self) -> u32 {
         match self.step_het_comp {
             NO_VAL => self.step_id,
@@ -55,14 +55,15 @@ impl StepId {
         }
     }
 
-    /// Whether a step is meant, by its number: without a component all of them are (`verify_step_id`).
+    /// Whether this ID matches step `number`. An ID without a component matches all components
+    /// (`verify_step_id`).
     pub const fn means(&self, number: u32) -> bool {
         let (step, _) = steps::split(number);
         let is_any = self.step_het_comp == NO_VAL && self.step_id == step;
         is_any || self.number() == number
     }
 
-    /// The same with an attempt.
+    /// Sets the SLUID.
     pub const fn with_sluid(self, sluid: u64) -> Self {
         Self { sluid, ..self }
     }
@@ -117,12 +118,12 @@ impl Wire for StepId {
     }
 }
 
-/// A job: its bare number before 25.11, a whole step id from then on.
+/// A job reference: a job ID before 25.11, a full [`StepId`] from then on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JobRef(pub StepId);
 
 impl JobRef {
-    /// A job by number.
+    /// Refers to a job by ID.
     pub const fn job(job_id: u32) -> Self {
         Self(StepId::job(job_id))
     }
@@ -162,8 +163,8 @@ impl Wire for JobRef {
     }
 }
 
-/// A network address. Slurm sends numbers that already are in network order through a function
-/// that swaps them once more, so they arrive with the little end first.
+/// A network address. Slurm byte-swaps values that are already in network order, so they are
+/// little-endian on the wire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WireAddr {
     /// None.
@@ -173,7 +174,7 @@ pub enum WireAddr {
     V4(std::net::Ipv4Addr, u16),
     /// IPv6 and port.
     V6(std::net::Ipv6Addr, u16),
-    /// A family that carries nothing here, such as local sockets.
+    /// A family without an encoded address, such as Unix sockets.
     Other(u16),
 }
 
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_arrive_little_end_first() {
+    fn addresses_are_little_endian() {
         let addr = WireAddr::V4([127, 0, 0, 1].into(), 6817);
         let bytes = bytes_of(Release::NEWEST, &addr);
         assert_eq!(bytes, [0, 2, 1, 0, 0, 127, 0xa1, 0x1a]);

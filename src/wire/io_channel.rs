@@ -1,44 +1,42 @@
-//! The channel between a step daemon and srun, or sattach, that carries the tasks' input and
-//! output.
+//! Encoding of the stdio channel between a step daemon and srun or sattach.
 //!
-//! A step daemon connects to srun and introduces its node once; then both sides send frames of a
-//! header of ten bytes and a payload. A payload of no bytes ends the stream. Pure functions: bytes
-//! in, frames out.
+//! The step daemon connects and sends one init message ([`Introduction`]). Both sides then send
+//! frames with a 10-byte header; an empty payload signals EOF.
 
 use crate::records::Signature;
 use crate::{DecodeError, Reader, Release, Wire, Writer};
 
-/// Bytes of the length in front of an introduction.
+/// Size of the init message's length prefix.
 pub const INIT_LENGTH_BYTES: usize = 4;
-/// Largest introduction, bytes: a key that is a token of a user in thousands of groups.
+/// Maximum size of an init message. Its key may be the token of a user in thousands of groups.
 pub const INIT_BYTES_MAX: u32 = 1 << 20;
-/// Smallest introduction, bytes: version, three counts, an empty key.
+/// Minimum size of an init message: version, three integers and an empty key.
 const INIT_BYTES_MIN: u32 = 18;
 /// Bytes of a frame's header.
 pub const HEADER_BYTES: usize = 10;
 /// Largest payload of a frame, bytes (Slurm's `SLURM_IO_MAX_MSG_LEN`).
 pub const PAYLOAD_BYTES_MAX: usize = 1024;
-/// Every task, in place of a task's number.
+/// Task ID that addresses all tasks.
 pub const ALL_TASKS: u16 = 0xffff;
 
-/// Why bytes on the channel make no sense.
+/// Invalid data on an I/O channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChannelError {
     /// An announced length is out of bounds.
-    #[error("{announced} bytes of input or output, where {limit} are allowed")]
+    #[error("invalid I/O message length {announced} (limit {limit} bytes)")]
     Length {
-        /// What was announced.
+        /// The declared length, in bytes.
         announced: u32,
-        /// What is allowed at most.
+        /// The maximum, in bytes.
         limit: u32,
     },
-    /// A release that is not spoken.
-    #[error("protocol version {0} is not spoken")]
+    /// Unsupported protocol version.
+    #[error("unsupported protocol version {0}")]
     Version(u16),
-    /// A stream that there is not.
-    #[error("there is no stream {0}")]
+    /// Unknown stream type.
+    #[error("unknown I/O stream type {0}")]
     Stream(u16),
-    /// An introduction is malformed.
+    /// The init message is malformed.
     #[error("{0}")]
     Malformed(DecodeError),
 }
@@ -49,18 +47,18 @@ impl From<DecodeError> for ChannelError {
     }
 }
 
-/// How a step daemon introduces its node to srun.
+/// The init message that a step daemon sends to srun.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
     /// The release that this is written in.
     pub release: Release,
-    /// The node's place in the step.
+    /// Node index within the step.
     pub node_id: u32,
-    /// How many streams of output it will end.
+    /// Number of stdout streams, each of which ends with an EOF frame.
     pub stdout_objs: u32,
-    /// How many streams of errors it will end.
+    /// Number of stderr streams.
     pub stderr_objs: u32,
-    /// What proves it: the signature of the step's credential, or the key in a request to reattach.
+    /// Authenticates the node: the step credential's signature, or the key from a reattach request.
     pub io_key: Signature,
 }
 
@@ -75,11 +73,11 @@ impl Introduction {
         w.u32(self.stderr_objs);
         self.io_key.encode(&mut w);
         let length = u32::try_from(w.bytes().len() - INIT_LENGTH_BYTES);
-        w.patch_u32(0, length.expect("a key is far shorter than 32 bits count"));
+        w.patch_u32(0, length.expect("a key is far below 4 GiB"));
         w.into_bytes()
     }
 
-    /// How many bytes follow the length.
+    /// Parses and validates the length prefix.
     pub fn length(prefix: [u8; INIT_LENGTH_BYTES]) -> Result<usize, ChannelError> {
         let announced = u32::from_be_bytes(prefix);
         if !(INIT_BYTES_MIN..=INIT_BYTES_MAX).contains(&announced) {
@@ -88,7 +86,7 @@ impl Introduction {
         Ok(announced as usize)
     }
 
-    /// Reads what follows the length; all of it must be used up.
+    /// Decodes the bytes after the length prefix, rejecting trailing bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ChannelError> {
         let version = Reader::new(Release::NEWEST, bytes).u16()?;
         let release = Release::from_version(version).ok_or(ChannelError::Version(version))?;
@@ -101,18 +99,18 @@ impl Introduction {
     }
 }
 
-/// What a frame's payload is.
+/// Type of an I/O frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stream {
     /// Input of one task.
     Stdin,
     /// Output of a task.
     Stdout,
-    /// Errors of a task.
+    /// Standard error of a task.
     Stderr,
     /// Input of every task.
     AllStdin,
-    /// A test whether the connection stands; no payload.
+    /// A connection test, without payload.
     ConnectionTest,
 }
 
@@ -130,10 +128,10 @@ impl Stream {
     }
 }
 
-/// What stands in front of a payload.
+/// Header of an I/O frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// What the payload is.
+    /// The frame type.
     pub stream: Stream,
     /// The task, numbered within the step; `ALL_TASKS` where it does not matter.
     pub gtaskid: u16,
@@ -154,7 +152,7 @@ impl Header {
         bytes
     }
 
-    /// Reads a header and judges its length before a payload is waited for.
+    /// Decodes a header and validates its payload length.
     pub fn from_bytes(bytes: [u8; HEADER_BYTES]) -> Result<Self, ChannelError> {
         let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let announced = u32::from_be_bytes([bytes[6], bytes[7], bytes[8], bytes[9]]);
@@ -175,7 +173,7 @@ impl Header {
 /// A whole frame: its header, its payload, and how many bytes they took.
 pub type Received<'a> = (Header, &'a [u8], usize);
 
-/// Takes the first whole frame off bytes received so far. `None` while more must be received.
+/// Parses the first frame in `bytes`; `None` if it is incomplete.
 pub fn split(bytes: &[u8]) -> Result<Option<Received<'_>>, ChannelError> {
     let Some(start) = bytes.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let header = Header::from_bytes(*start)?;
@@ -183,9 +181,10 @@ pub fn split(bytes: &[u8]) -> Result<Option<Received<'_>>, ChannelError> {
     Ok(bytes.get(HEADER_BYTES..end).map(|payload| (header, payload, end)))
 }
 
-/// The frames that carry `data`, each as full as may be. None for no data: `end` says that a stream
-/// is over. With `whole_lines` no frame ends within a line that fits into one: srun takes the end of a frame
-/// for that of a line where it puts labels (`write_labelled_message`).
+/// Splits `data` into maximal frames. Empty data yields none; use [`end`] for EOF.
+///
+/// With `whole_lines`, a line that fits in one frame is never split, because srun labels each frame
+/// as a new line (`write_labelled_message`).
 pub fn build(
     stream: Stream,
     (gtaskid, ltaskid): (u16, u16),
@@ -222,7 +221,7 @@ mod tests {
         flurm_base::hex::decode(digits).unwrap()
     }
 
-    /// Takes apart a whole connection.
+    /// Parses all frames of a connection.
     fn frames(mut bytes: &[u8]) -> Vec<(Header, Vec<u8>)> {
         let mut frames = Vec::new();
         while let Some((header, payload, used)) = split(bytes).unwrap() {
@@ -241,7 +240,7 @@ mod tests {
         (introduction, &rest[length..])
     }
 
-    /// What a node sent to Slurm's own srun while two tasks each wrote `hello` and ended.
+    /// Traffic captured from a node to Slurm's srun: two tasks each write `hello` and exit.
     const RECORDED: [(Release, &str); 3] = [
         (
             Release::V22_05,
@@ -290,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_srun_sends_is_understood() {
+    fn captured_stdin_frames_are_reproduced() {
         let recorded = unhex("0003ffffffff0000000668656c6c6f0a0003ffffffff00000000");
         let mut expected = build(Stream::AllStdin, (ALL_TASKS, ALL_TASKS), false, b"hello\n");
         expected.extend(end(Stream::AllStdin, ALL_TASKS, ALL_TASKS));
@@ -317,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_judged_before_anything_is_received() {
+    fn lengths_are_validated_before_the_payload() {
         for announced in [0, 17, INIT_BYTES_MAX + 1, u32::MAX] {
             let refused = Introduction::length(announced.to_be_bytes());
             assert_eq!(refused, Err(ChannelError::Length { announced, limit: INIT_BYTES_MAX }));
@@ -331,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_release_or_stream_is_refused() {
+    fn unknown_versions_and_streams_are_rejected() {
         let mut bytes = unhex("2600000000000000000200000002000000000000");
         bytes[0] = 0x25;
         assert_eq!(Introduction::from_bytes(&bytes), Err(ChannelError::Version(0x2500)));

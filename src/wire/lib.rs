@@ -1,7 +1,8 @@
-//! Slurm's protocol, releases 22.05 to 26.05: bytes to messages and back.
+//! Encoding and decoding of Slurm's protocol, releases 22.05 to 26.05.
 //!
-//! A record is declared once with `#[derive(Wire)]`; its layout in every release follows from the
-//! declaration. Nothing here knows what a message means, verifies a credential, or waits.
+//! Each record is declared once with `#[derive(Wire)]`, which yields its layout in every release.
+//! Bare numbers in a record's docs, such as 4003, are the message types that carry it (see
+//! [`names`]). This crate does no I/O, interprets no messages and verifies no credentials.
 
 extern crate self as flurm_wire;
 

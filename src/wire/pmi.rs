@@ -1,14 +1,12 @@
-//! The text protocol of PMI, versions 1.1 and 2.0, in which a program of MPI asks whoever started it
-//! for its place among the others.
+//! The PMI 1.1 and 2.0 text protocols between an MPI process and its launcher.
 //!
-//! A conversation opens with a line that names the version. Version 1.1 goes on in lines of pairs
-//! `key=value` with blanks between them; version 2.0 in texts of announced length, whose pairs end
-//! with a semicolon. Pure functions: bytes in, requests out, and bytes of replies. Source: what
-//! MPICH 4.0 and libpmi2 send, and `mpi/pmi2/client.c`.
+//! A session starts with an init line that selects the version. Version 1.1 continues with lines of
+//! space-separated `key=value` pairs, version 2.0 with length-prefixed messages of
+//! semicolon-terminated pairs. Sources: traffic of MPICH 4.0 and libpmi2, and `mpi/pmi2/client.c`.
 
 /// Longest request, bytes (libpmi2's `PMII_MAX_COMMAND_LEN`; lines of MPICH stay below 1024).
 pub const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Bytes of the length in front of a text of version 2.0, in decimal digits and blanks.
+/// Width of the space-padded decimal length prefix in version 2.0.
 const LENGTH_BYTES: usize = 6;
 /// The last line of a request of several lines in version 1.1.
 const LAST_LINE: &[u8] = b"endcmd\n";
@@ -16,39 +14,39 @@ const LAST_LINE: &[u8] = b"endcmd\n";
 /// A version of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// Lines.
+    /// Line-based.
     V1_1,
-    /// Texts of announced length.
+    /// Length-prefixed.
     V2_0,
 }
 
-/// Why bytes of a program make no sense. Nothing that follows them can be understood either.
+/// A protocol error. The stream cannot be resynchronized afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PmiError {
     /// A request is longer than [`REQUEST_BYTES_MAX`].
     #[error("a request is longer than {REQUEST_BYTES_MAX} bytes")]
     TooLong,
-    /// No version was named first, or one that is not spoken.
-    #[error("the conversation opens with {0:?}")]
+    /// The init line is missing or selects an unsupported version.
+    #[error("unsupported PMI init line {0:?}")]
     Opening(String),
-    /// A request has another form than its version wants.
+    /// A request has invalid syntax.
     #[error("{0}")]
     Malformed(&'static str),
 }
 
-/// What a program says.
+/// A message from a PMI client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// It will speak this version from now on.
+    /// The init line, with the selected version.
     Opening(Version),
-    /// It wants something.
+    /// A request.
     Request(Request),
 }
 
 /// A request: a command and its pairs, in the order they came.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// What is wanted.
+    /// The command name.
     pub command: String,
     pairs: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -76,7 +74,7 @@ impl Request {
         }
         let (key, command) = pairs.remove(0);
         if key != b"cmd" && key != b"mcmd" {
-            return Err(PmiError::Malformed("a request names no command first"));
+            return Err(PmiError::Malformed("a request does not start with a command"));
         }
         if pairs.iter().any(|(key, value)| key.contains(&0) || value.contains(&0)) {
             return Err(PmiError::Malformed("a request contains a NUL byte"));
@@ -85,7 +83,7 @@ impl Request {
     }
 }
 
-/// Collects what one program writes and takes it apart.
+/// Incremental parser for one client's stream.
 #[derive(Clone, Debug, Default)]
 pub struct Inbox {
     version: Option<Version>,
@@ -93,20 +91,20 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// The version that the program speaks, once it has said so.
+    /// The client's version, once its init line has been read.
     pub const fn version(&self) -> Option<Version> {
         self.version
     }
 
-    /// Takes bytes as they come.
+    /// Buffers received bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next thing that was said whole.
+    /// Returns the next complete message, if any.
     ///
     /// # Errors
-    /// When the bytes make no sense; the conversation is over then.
+    /// On invalid input, which ends the session.
     pub fn read(&mut self) -> Result<Option<Said>, PmiError> {
         match self.version {
             None => {
@@ -128,7 +126,7 @@ impl Inbox {
         }
     }
 
-    /// A line with its end.
+    /// Takes one line, including its newline.
     fn line(&mut self) -> Result<Option<Vec<u8>>, PmiError> {
         let end = self.bytes.iter().position(|byte| *byte == b'\n');
         self.take(end.map(|end| end + 1))
@@ -187,14 +185,14 @@ fn pair(text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), PmiError> {
     Ok((text[..at].to_vec(), text[at + 1..].to_vec()))
 }
 
-/// Pairs with blanks or ends of lines between them.
+/// Parses pairs separated by spaces or newlines.
 fn pairs_of_lines(text: &[u8]) -> Result<Pairs, PmiError> {
     let between = if text.starts_with(b"mcmd=") { b'\n' } else { b' ' };
     let words = text.split(|byte| *byte == between || *byte == b'\n');
     words.filter(|word| !word.is_empty()).map(pair).collect()
 }
 
-/// Pairs that end with a semicolon; two of them are one in a value.
+/// Parses semicolon-terminated pairs; `;;` escapes a semicolon.
 fn pairs_of_text(text: &[u8]) -> Result<Pairs, PmiError> {
     let (mut pairs, mut now, mut at) = (Vec::new(), Vec::new(), 0);
     while let Some(&byte) = text.get(at) {
@@ -208,12 +206,12 @@ fn pairs_of_text(text: &[u8]) -> Result<Pairs, PmiError> {
         at += 1 + usize::from(doubled);
     }
     if !now.is_empty() {
-        return Err(PmiError::Malformed("the last value of a request has no end"));
+        return Err(PmiError::Malformed("the last value of a request is unterminated"));
     }
     Ok(pairs)
 }
 
-/// The answer to an opening.
+/// Builds the reply to an init line.
 pub fn welcome(version: Version) -> Vec<u8> {
     let (major, minor) = match version {
         Version::V1_1 => (1, 1),
@@ -223,7 +221,7 @@ pub fn welcome(version: Version) -> Vec<u8> {
     line.into_bytes()
 }
 
-/// A reply that is being written.
+/// Builder for a reply.
 #[derive(Clone, Debug)]
 pub struct Reply {
     version: Version,
@@ -236,7 +234,7 @@ impl Reply {
         Self { version, text: Vec::new() }.with("cmd", command)
     }
 
-    /// Adds a pair. What version 1.1 cannot say in a value becomes `_`.
+    /// Adds a pair. In version 1.1, spaces and newlines in the value become `_`.
     pub fn with(mut self, key: &str, value: impl AsRef<[u8]>) -> Self {
         let value = value.as_ref();
         match self.version {
@@ -266,7 +264,7 @@ impl Reply {
         self.with(key, value.to_string())
     }
 
-    /// The bytes to send. Values stay far below the length that six digits can say.
+    /// Encodes the reply. Its length must fit in six digits.
     pub fn into_bytes(mut self) -> Vec<u8> {
         match self.version {
             Version::V1_1 => {
@@ -335,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_ends_the_conversation() {
+    fn malformed_input_ends_the_session() {
         for wrong in [
             b"cmd=init pmi_version=3 pmi_subversion=0\n".as_slice(),
             b"cmd=get_maxes\n",

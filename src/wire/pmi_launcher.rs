@@ -1,8 +1,8 @@
-//! What step daemons and srun's plugin mpi/pmi2 tell each other about a step.
+//! The protocol between step daemons and srun's mpi/pmi2 plugin.
 //!
-//! A step daemon connects to srun and sends a length and a message. srun answers questions on the
+//! A step daemon connects to srun and sends a length and a message. srun answers requests on the
 //! same connection, and sends everything else through the node daemons ([`ForwardData`]), as bytes for
-//! a socket whose name says which step is meant. The layouts are the same in all releases. Source:
+//! a socket whose name identifies the step. The layouts are the same in all releases. Source:
 //! `mpi/pmi2/tree.c`, `kvs.c`, `nameserv.c`.
 //!
 //! [`ForwardData`]: crate::messages::ForwardData
@@ -10,9 +10,9 @@
 use crate::pmi::REQUEST_BYTES_MAX;
 use crate::{Reader, Release, Writer};
 
-/// Name of a step's socket, before the numbers of the job and the step.
+/// Prefix of a step's socket name; the job and step IDs follow.
 const SOCKET: &str = "sock.pmi2.";
-/// Longest answer of srun to a question, bytes: the port that a name stands for.
+/// Maximum size of a reply from srun; the longest is a looked-up port.
 pub const ANSWER_BYTES_MAX: usize = REQUEST_BYTES_MAX;
 
 const FENCE: u16 = 0;
@@ -24,33 +24,33 @@ const NAME_LOOKUP: u16 = 6;
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// What a step daemon sends to srun.
+/// A message from a step daemon to srun.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToSrun {
-    /// All tasks of a node have come to a fence. srun answers all nodes when it has heard of all.
+    /// All tasks on a node have reached a fence. srun replies once every node has reported.
     Fence {
-        /// The node's place in the step.
+        /// Node index within the step.
         node_id: u32,
         /// The node's name.
         node_name: String,
         /// The number of the fence, from 1.
         round: u32,
-        /// What its tasks have put since the last one.
+        /// Pairs put by the node's tasks since the previous fence.
         pairs: Vec<Pair>,
     },
-    /// A name shall stand for a port. Answered with a number.
+    /// Publishes a service name for a port. The reply is a return code.
     Publish {
         /// The name.
         name: Vec<u8>,
         /// The port.
         port: Vec<u8>,
     },
-    /// A name shall stand for nothing any more. Answered with a number.
+    /// Unpublishes a service name. The reply is a return code.
     Unpublish {
         /// The name.
         name: Vec<u8>,
     },
-    /// Which port a name stands for. Answered with a text.
+    /// Looks up a service name. The reply is the port string.
     Lookup {
         /// The name.
         name: Vec<u8>,
@@ -67,7 +67,7 @@ impl ToSrun {
                 w.u16(FENCE);
                 w.u32(*node_id);
                 text(&mut w, node_name.as_bytes());
-                // How many nodes this speaks for: itself.
+                // Number of nodes covered: only this one.
                 w.u32(1);
                 w.u32(*round);
                 for (key, value) in pairs {
@@ -95,31 +95,31 @@ impl ToSrun {
     }
 }
 
-/// A text with the NUL that C wants behind it.
+/// Writes a NUL-terminated string.
 fn text(w: &mut Writer, bytes: &[u8]) {
     w.block(&[bytes, b"\0"].concat());
 }
 
-/// srun has heard of all nodes: what all tasks of the step have put.
+/// Completes a fence with the pairs put by all tasks of the step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceResponse {
     /// The number of the fence.
     pub round: u32,
-    /// What was put.
+    /// The gathered pairs.
     pub pairs: Vec<Pair>,
 }
 
 impl FenceResponse {
-    /// Reads what srun sent through a node daemon.
+    /// Decodes a message that srun forwarded through a node daemon.
     ///
     /// # Errors
-    /// When it is something else, in words.
+    /// If it is malformed or not a fence response.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
         let mut r = Reader::new(Release::NEWEST, bytes);
         let wrong = |error: crate::DecodeError| error.to_string();
         let command = r.u16().map_err(wrong)?;
         if command != FENCE_RESPONSE {
-            return Err(format!("command {command} of srun's mpi/pmi2 is not served"));
+            return Err(format!("unsupported mpi/pmi2 command {command} from srun"));
         }
         let round = r.u32().map_err(wrong)?;
         let mut pairs = Vec::new();
@@ -149,7 +149,7 @@ pub fn found_port(answer: &[u8]) -> Option<Vec<u8>> {
     (!port.is_empty()).then_some(port)
 }
 
-/// The job and the step that bytes for a socket are for; `None` for a socket of anything else.
+/// Parses the job and step IDs from a PMI2 socket path; `None` for any other socket.
 pub fn addressee(socket: &str) -> Option<(u32, u32)> {
     let (job, step) = socket.rsplit('/').next()?.strip_prefix(SOCKET)?.split_once('.')?;
     Some((job.parse().ok()?, step.parse().ok()?))

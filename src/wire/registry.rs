@@ -1,5 +1,5 @@
-//! The messages whose bodies are understood. One line declares a message; its variant is Slurm's
-//! name in camel case.
+//! The registry of decodable messages. Each line declares one; its variant is Slurm's name in camel
+//! case.
 
 use std::fmt::Debug;
 
@@ -9,10 +9,10 @@ use crate::messages as m;
 use crate::records as r;
 use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Writer};
 
-/// One registered message: what tests, documents and the schema lock go through.
+/// Metadata of a message type, used by tests, generated docs and the schema lock.
 #[derive(Debug)]
 pub struct Registered<M: 'static = Message> {
-    /// Its number.
+    /// The message type.
     pub msg_type: u16,
     /// Its name in Slurm.
     pub name: &'static str,
@@ -43,21 +43,21 @@ impl<M> Registered<M> {
         (self.default)()
     }
 
-    /// An invented message of this type.
+    /// Generates a message of this type.
     pub fn sample(&self, g: &mut Gen) -> M {
         (self.sample)(g)
     }
 }
 
-/// Memory that a body is given before it is written, in bytes: enough for a submission.
+/// Initial size of an encoding buffer; enough for a job submission.
 const BODY_ROOM_BYTES: usize = 4 << 10;
 
-/// What every set of messages offers, for tests, tools and documents that go through them all.
+/// A set of message types, for code that is generic over RPC and accounting messages.
 pub trait Registry: Clone + Debug + PartialEq + Sized + 'static {
     /// Every registered message.
     const REGISTERED: &'static [Registered<Self>];
 
-    /// The message's number.
+    /// The message type.
     fn msg_type(&self) -> u16;
 
     /// Appends the body in the writer's release.
@@ -66,10 +66,10 @@ pub trait Registry: Clone + Debug + PartialEq + Sized + 'static {
     /// Shows the body to a visitor.
     fn view(&self, v: &mut dyn Visitor);
 
-    /// Reads a body out of a longer run of bytes.
+    /// Decodes a body and leaves the remaining input unread.
     fn decode_from(msg_type: u16, r: &mut Reader<'_>) -> Result<Self, DecodeError>;
 
-    /// Reads the body of a message of this number. The body must be used up.
+    /// Decodes a body of type `msg_type`, rejecting trailing bytes.
     fn decode(msg_type: u16, release: Release, body: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(release, body);
         let message = Self::decode_from(msg_type, &mut r)?;
@@ -89,7 +89,7 @@ pub trait Registry: Clone + Debug + PartialEq + Sized + 'static {
         crate::names::name(self.msg_type()).expect("a registered message has a name")
     }
 
-    /// The registered message of this number in a release.
+    /// Looks up `msg_type` in `release`.
     fn registered(msg_type: u16, release: Release) -> Option<&'static Registered<Self>> {
         let fits =
             |entry: &&Registered<Self>| entry.msg_type == msg_type && entry.in_release(release);
@@ -210,12 +210,12 @@ macro_rules! messages {
 
 pub(crate) use {messages, or_release};
 
-/// The same without the trait, because nearly everyone speaks of these messages only.
+/// Inherent forms of the [`Registry`] methods, so that most callers need not import the trait.
 impl Message {
     /// Every registered message.
     pub const REGISTERED: &'static [Registered] = <Self as Registry>::REGISTERED;
 
-    /// The message's number.
+    /// The message type.
     pub fn msg_type(&self) -> u16 {
         Registry::msg_type(self)
     }
@@ -230,12 +230,12 @@ impl Message {
         Registry::view(self, v);
     }
 
-    /// Reads the body of a message of this number. The body must be used up.
+    /// Decodes a body of type `msg_type`, rejecting trailing bytes.
     pub fn decode(msg_type: u16, release: Release, body: &[u8]) -> Result<Self, DecodeError> {
         <Self as Registry>::decode(msg_type, release, body)
     }
 
-    /// Reads a body out of a longer run of bytes.
+    /// Decodes a body and leaves the remaining input unread.
     pub(crate) fn decode_from(msg_type: u16, r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         <Self as Registry>::decode_from(msg_type, r)
     }
@@ -245,7 +245,7 @@ impl Message {
         Registry::to_bytes(self, release)
     }
 
-    /// The registered message of this number in a release.
+    /// Looks up `msg_type` in `release`.
     pub fn registered(msg_type: u16, release: Release) -> Option<&'static Registered> {
         <Self as Registry>::registered(msg_type, release)
     }

@@ -1,4 +1,4 @@
-//! The releases whose protocol is spoken, and what becomes of peers outside that range.
+//! Supported Slurm releases and their protocol versions.
 
 use std::fmt;
 
@@ -32,8 +32,7 @@ pub enum Unsupported {
     /// Older than `Release::OLDEST`: refused; its header has an extra field.
     #[error("protocol version {0} is older than 22.05's")]
     Older(u16),
-    /// Newer than `Release::NEWEST`: refused. A newer peer can speak an older version, so it is the
-    /// peer that must step back.
+    /// Newer than `Release::NEWEST`: refused. The newer peer must fall back to an older version.
     #[error("protocol version {0} is newer than 26.05's")]
     Newer(u16),
     /// Not the version of any release: the lower byte is always zero.
@@ -53,12 +52,12 @@ impl Release {
         Self::V25_11,
         Self::V26_05,
     ];
-    /// The oldest release that is spoken.
+    /// The oldest supported release.
     pub const OLDEST: Self = Self::V22_05;
-    /// The newest release that is spoken; also the node protocol's own.
+    /// The newest supported release; also used by FLURM's node protocol.
     pub const NEWEST: Self = Self::V26_05;
 
-    /// The protocol number that stands in headers.
+    /// The protocol version used in headers.
     pub const fn version(self) -> u16 {
         (OLDEST_ORDINAL + self as u16) << 8
     }
@@ -68,8 +67,8 @@ impl Release {
         Self::ALL.into_iter().find(|release| release.version() == version)
     }
 
-    /// The release to speak with a peer that announced `version`: its own, and nothing else,
-    /// because clients accept replies in their own version only.
+    /// Returns the release of a peer with this `version`. It must match exactly, because clients
+    /// accept replies only in their own version.
     pub fn for_peer(version: u16) -> Result<Self, Unsupported> {
         if let Some(release) = Self::from_version(version) {
             return Ok(release);

@@ -1,33 +1,33 @@
-//! What programs ask of the socket that makes and checks auth/slurm tokens for them (Slurm's "sack":
-//! `src/common/sack_api.c`, `src/plugins/auth/slurm/sack.c`).
+//! The SACK socket protocol, through which clients create and verify auth/slurm tokens
+//! (`src/common/sack_api.c`, `src/plugins/auth/slurm/sack.c`).
 //!
-//! One request and one reply a connection. A request is a version, a length that counts itself but
-//! not the version, a number and a body; a reply is the bare answer.
+//! Each connection carries one request and one reply. A request is a version, a length that
+//! includes itself but not the version, an RPC type and a body. A reply has no header.
 
 use crate::{DecodeError, Mem, Reader, Release, Wire, Writer};
 
-/// Bytes that come before the length is known: version and length.
+/// Size of the header: version and length.
 pub const HEAD_BYTES: usize = 6;
-/// Longest request, bytes behind the head. Tokens of messages are a few hundred bytes; one that
-/// carries its user's groups is longer.
+/// Maximum size of a request after its header. Message tokens are a few hundred bytes, or more if
+/// they list the user's groups.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 const CREATE: u32 = 64_001;
 const VERIFY: u32 = 64_002;
-/// What the length counts beside the body: itself and the request's number.
+/// Bytes that the length includes besides the body: itself and the RPC type.
 const COUNTED_BYTES: usize = 8;
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SackRequest {
-    /// Make a token for whoever is at the other end of the socket.
+    /// Creates a token for the socket's peer.
     Create {
-        /// Only this uid may use it; all ones for any.
+        /// The only UID allowed to decode it; `u32::MAX` for any.
         reader: u32,
-        /// What it shall carry.
+        /// Payload to embed.
         payload: Vec<u8>,
     },
-    /// Is this token genuine, and may whoever is at the other end use it?
+    /// Verifies a token, and that the socket's peer may decode it.
     Verify {
         /// The token.
         token: String,
@@ -35,14 +35,14 @@ pub enum SackRequest {
 }
 
 impl SackRequest {
-    /// How many bytes follow the head; `None` for a length out of bounds.
+    /// Returns the number of bytes after the header; `None` if out of bounds.
     pub fn rest_bytes(head: [u8; HEAD_BYTES]) -> Option<usize> {
         let length = u32::from_be_bytes([head[2], head[3], head[4], head[5]]) as usize;
         let rest = length.checked_sub(4)?;
         (4..=REQUEST_BYTES_MAX).contains(&rest).then_some(rest)
     }
 
-    /// Reads what follows the head. Bytes beyond the request are refused.
+    /// Decodes the bytes after the header, rejecting trailing bytes.
     pub fn decode(rest: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(Release::NEWEST, rest);
         let request = match r.u32()? {
@@ -54,7 +54,7 @@ impl SackRequest {
                 let token: Option<String> = Wire::decode(&mut r)?;
                 Self::Verify { token: token.unwrap_or_default() }
             }
-            _ => return Err(r.invalid("unknown request of a token")),
+            _ => return Err(r.invalid("unknown SACK request type")),
         };
         if r.rest().is_empty() { Ok(request) } else { Err(r.invalid("bytes after the request")) }
     }
@@ -90,7 +90,7 @@ pub fn token_reply(token: &str) -> Vec<u8> {
     w.into_bytes()
 }
 
-/// The reply that says whether a token is genuine: 0, or all ones (`SLURM_ERROR`).
+/// Encodes a verification result: 0 or `SLURM_ERROR`.
 pub fn verdict_reply(genuine: bool) -> Vec<u8> {
     if genuine { vec![0; 4] } else { vec![0xff; 4] }
 }

@@ -1,5 +1,4 @@
-//! Which records are meant: the conditions of queries, changes and removals. An absent list means
-//! that everything fits.
+//! Filters that select records to query, modify or remove. An absent list matches everything.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::entities::{Association, RES_FLAG_NOTSET};
@@ -9,30 +8,30 @@ use crate::{List, NO_VAL, Release, UnixTime, Wire};
 
 /// Bits of `AssocCond::flags`. Before 24.11 each was a field of its own.
 pub mod assoc_flags {
-    /// Deleted ones too.
+    /// Include deleted associations.
     pub const WITH_DELETED: u32 = 1 << 0;
-    /// With what they used.
+    /// Include usage.
     pub const WITH_USAGE: u32 = 1 << 1;
-    /// Only users' defaults.
+    /// Only users' default associations.
     pub const ONLY_DEFS: u32 = 1 << 2;
-    /// Qualities of service as they are set, not as they are inherited.
+    /// Report QOS lists as configured, without inheritance.
     pub const RAW_QOS: u32 = 1 << 3;
-    /// Accounts below those named too.
+    /// Include subaccounts.
     pub const SUB_ACCTS: u32 = 1 << 4;
     /// Without information about parents.
     pub const WITHOUT_PARENT_INFO: u32 = 1 << 5;
     /// Without the limits of parents.
     pub const WITHOUT_PARENT_LIMITS: u32 = 1 << 6;
-    /// With what qualities of service used.
+    /// Include QOS usage.
     pub const QOS_USAGE: u32 = 1 << 7;
-    /// With use that is not summed up over parents.
+    /// Include usage that is not aggregated into parents.
     pub const WITH_NG_USAGE: u32 = 1 << 8;
 }
 
 /// "Not set" of `JobCond::flags`.
 pub const JOB_FLAG_NOTSET: u32 = 1;
 
-/// Which associations.
+/// Association filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct AssocCond {
     #[wire(since = V24_11, constant = Present)]
@@ -71,7 +70,7 @@ impl Flagged for AssocCond {
     const SINCE: Release = Release::V24_11;
 }
 
-/// Which users.
+/// User filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct UserCond {
     pub admin_level: u16,
@@ -84,7 +83,7 @@ pub struct UserCond {
     pub with_wckeys: u16,
 }
 
-/// Which accounts.
+/// Account filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct AccountCond {
     pub assoc_cond: Option<AssocCond>,
@@ -100,11 +99,11 @@ pub struct AccountCond {
     pub with_deleted: u16,
 }
 
-/// What to add to which accounts or users, all of one kind. 23.11 and later.
+/// Associations to add in bulk, for either accounts or users. 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AddAssocCond {
     pub acct_list: List<String>,
-    /// Limits of what is added.
+    /// Limits of the new associations.
     pub assoc: Association,
     pub cluster_list: List<String>,
     pub partition_list: List<String>,
@@ -112,7 +111,7 @@ pub struct AddAssocCond {
     pub wckey_list: List<String>,
 }
 
-/// Which clusters.
+/// Cluster filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ClusterCond {
     pub classification: u16,
@@ -130,7 +129,7 @@ pub struct ClusterCond {
     pub with_deleted: u16,
 }
 
-/// Which federations.
+/// Federation filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct FederationCond {
     pub cluster_list: List<String>,
@@ -139,13 +138,13 @@ pub struct FederationCond {
     pub with_deleted: u16,
 }
 
-/// Which qualities of service.
+/// QOS filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct QosCond {
     #[wire(since = V24_11, constant = Present)]
     pub present: (),
     pub description_list: List<String>,
-    /// Bit 0: deleted ones too.
+    /// Bit 0: include deleted records.
     #[wire(since = V24_11)]
     pub flags: u16,
     pub format_list: List<String>,
@@ -160,7 +159,7 @@ impl Flagged for QosCond {
     const SINCE: Release = Release::V24_11;
 }
 
-/// Which licences.
+/// Resource (license) filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ResourceCond {
     pub cluster_list: List<String>,
@@ -179,7 +178,7 @@ pub struct ResourceCond {
     pub with_clusters: u16,
 }
 
-/// Which workload keys.
+/// WCKey filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct WcKeyCond {
     pub cluster_list: List<String>,
@@ -194,7 +193,7 @@ pub struct WcKeyCond {
     pub with_deleted: u16,
 }
 
-/// Which kinds of resources.
+/// TRES filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TresCond {
     #[wire(default = u64::from(NO_VAL))]
@@ -206,7 +205,7 @@ pub struct TresCond {
     pub with_deleted: u16,
 }
 
-/// Which jobs.
+/// Job filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobCond {
     pub acct_list: List<String>,
@@ -240,7 +239,7 @@ pub struct JobCond {
     pub wckey_list: List<String>,
 }
 
-/// Which events.
+/// Event filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct EventCond {
     pub cluster_list: List<String>,
@@ -257,7 +256,7 @@ pub struct EventCond {
     pub state_list: List<String>,
 }
 
-/// Which instances. 23.11 and later.
+/// Cloud instance filter. 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct InstanceCond {
     pub cluster_list: List<String>,
@@ -270,7 +269,7 @@ pub struct InstanceCond {
     pub time_start: UnixTime,
 }
 
-/// Which reservations.
+/// Reservation filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ReservationCond {
     pub cluster_list: List<String>,
@@ -284,7 +283,7 @@ pub struct ReservationCond {
     pub with_usage: u16,
 }
 
-/// Which transactions.
+/// Transaction filter.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TransactionCond {
     pub acct_list: List<String>,
@@ -301,7 +300,7 @@ pub struct TransactionCond {
     pub with_assoc_info: u16,
 }
 
-/// What to archive and what to purge. The ages have a number and a unit in their upper bits.
+/// Archive and purge settings. Each age is a number with its unit in the upper bits.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ArchiveCond {
     pub archive_dir: Option<String>,

@@ -1,5 +1,5 @@
-//! Who computes where: users, accounts, associations, clusters, federations, qualities of service,
-//! licences and workload keys.
+//! Accounting entities: users, accounts, associations, clusters, federations, QOS, licenses and
+//! WCKeys.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::shapes::{Flagged, Present};
@@ -16,7 +16,7 @@ pub const QOS_FLAG_NOTSET: u32 = 0x1000_0000;
 /// "Not set" of `Resource::flags`.
 pub const RES_FLAG_NOTSET: u32 = 0x1000_0000;
 
-/// "No value" of fractions.
+/// `NO_VAL` for floating-point fields.
 const NO_FRACTION: f64 = NO_VAL as f64;
 
 /// A user.
@@ -57,7 +57,7 @@ pub struct Account {
     pub organization: Option<String>,
 }
 
-/// An account on a cluster, or a user in one: where limits and shares live.
+/// An account on a cluster, or a user in such an account. Holds limits and shares.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Association {
     pub accounting_list: List<AccountingRecord>,
@@ -108,7 +108,7 @@ pub struct Association {
     pub partition: Option<String>,
     #[wire(default = NO_VAL)]
     pub priority: u32,
-    /// Numbers of qualities of service as text.
+    /// QOS IDs, as strings.
     pub qos_list: List<String>,
     #[wire(until = V23_02)]
     pub rgt: u32,
@@ -142,7 +142,7 @@ pub struct Cluster {
     #[wire(until = V23_11, default = NO_VAL)]
     pub plugin_id_select: u32,
     pub root_assoc: Association,
-    /// The protocol that its controller speaks.
+    /// Protocol version of the cluster's controller.
     pub rpc_version: u16,
     pub fed_recv_open: u8,
     pub fed_send_open: u8,
@@ -209,7 +209,7 @@ pub struct Qos {
     pub min_tres_pj: Option<String>,
     pub name: Option<String>,
     pub preempt_bitstr: Option<Bits>,
-    /// Names or numbers of those that it may preempt.
+    /// Names or IDs of the QOS that this one may preempt.
     pub preempt_list: List<String>,
     #[wire(default = NO_VAL16)]
     pub preempt_mode: u16,
@@ -225,7 +225,7 @@ pub struct Qos {
     pub limit_factor: f64,
 }
 
-/// Licences that accounting hands out to clusters.
+/// A remote license that the accounting daemon divides among clusters.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Resource {
     pub clus_res_list: List<ClusterResource>,
@@ -252,7 +252,7 @@ pub struct Resource {
     pub last_update: crate::UnixTime,
 }
 
-/// A cluster's part of a licence. In percent in 22.05.
+/// A cluster's share of a license; a percentage in 22.05.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ClusterResource {
     pub cluster: Option<String>,
@@ -276,7 +276,7 @@ pub struct WcKey {
     pub user: Option<String>,
 }
 
-/// A kind of resource, as the accounting daemon lists it.
+/// A trackable resource (TRES).
 pub type Tres = TresRecord;
 
 /// 0 and a record, or `NO_VAL` alone.

@@ -1,4 +1,4 @@
-//! What happened: jobs, steps, events of nodes, instances, reservations, administrators' changes.
+//! Historical records: jobs, steps, node events, instances, reservations and transactions.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::entities::Tres;
@@ -142,7 +142,7 @@ pub struct StepRecord {
     pub user_cpu_usec: u32,
 }
 
-/// What a step used. The strings are lists of `number=value`, by resource.
+/// Resource usage of a step. The strings are lists of `TRES ID=value`.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct StepStats {
     pub act_cpufreq: f64,
@@ -183,7 +183,7 @@ pub struct Event {
     pub tres_str: Option<String>,
 }
 
-/// A node's time as a rented machine. 23.11 and later.
+/// A period in which a node ran as a cloud instance. 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct Instance {
     pub cluster: Option<String>,
@@ -221,7 +221,7 @@ pub struct ReservationRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct Transaction {
     pub accts: Option<String>,
-    /// The number of the request.
+    /// Message type of the request.
     pub action: u16,
     pub actor_name: Option<String>,
     pub clusters: Option<String>,
@@ -232,10 +232,10 @@ pub struct Transaction {
     pub where_query: Option<String>,
 }
 
-/// What to load back from an archive. 1460.
+/// An archive to load. 1460.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ArchiveRecord {
     pub archive_file: Option<String>,
-    /// The statements themselves, instead of a file.
+    /// SQL statements, as an alternative to a file.
     pub insert: Option<String>,
 }

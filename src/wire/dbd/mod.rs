@@ -1,9 +1,9 @@
-//! What is said to and by the accounting daemon (`slurmdbd`): over a persistent connection, so
-//! without headers; see `persist`.
+//! Messages of the accounting daemon (`slurmdbd`). They use persistent connections and have no
+//! headers; see [`crate::persist`].
 //!
-//! Left out because no release can send them: 1456, 1482 to 1484, 1499, 1500 and 1505 to 1507 name
-//! entries of tables and kinds of queries inside Slurm's own daemon. 10004 and 10005 are no messages
-//! either: they stand as error numbers in a `PersistRc`, and ask the controller for its resources.
+//! Types 1456, 1482 to 1484, 1499, 1500 and 1505 to 1507 are omitted: they identify table entries
+//! and queries inside `slurmdbd`, and no release sends them. 10004 and 10005 appear only as return
+//! codes in a `PersistRc`, where they ask the controller for its TRES.
 
 mod conditions;
 mod entities;

@@ -4,13 +4,13 @@ use super::DbdMessage;
 use crate::encoding::packed;
 use crate::{DecodeError, Gen, Reader, Registry as _, Release, Schema, Visitor, Wire, Writer};
 
-/// What a message is called in views.
+/// Record name shown in views.
 const KIND: &str = "DbdMessage";
 
-/// An accounting message in a block of its own: part of 1474 and 1475.
+/// A length-prefixed accounting message inside 1474 or 1475.
 pub type Packed = packed::Packed<DbdMessage>;
 
-/// Messages that fit into others without end would have no end, so only plain ones are invented.
+/// Generates only non-nesting messages, so that sampling terminates.
 fn plain_sample(g: &mut Gen) -> DbdMessage {
     match g.below(3) {
         0 => DbdMessage::DbdFini(Wire::sample(g)),
@@ -39,18 +39,18 @@ impl Wire for Packed {
     }
 }
 
-/// An accounting message that a controller passes on. 1028, 24.05 and later.
+/// An accounting message relayed by a controller. 1028, 24.05 and later.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Relay {
     /// The message.
     pub message: Box<DbdMessage>,
-    /// What a sender leaves behind it: `_pack_dbd_relay` copies the whole of the buffer that it
-    /// packed into, and `_unpack_dbd_relay` reads nothing of what it did not need.
+    /// Trailing bytes: `_pack_dbd_relay` copies its entire buffer, and `_unpack_dbd_relay` ignores
+    /// the excess.
     pub rest: Vec<u8>,
 }
 
 impl Relay {
-    /// With nothing behind the message.
+    /// Wraps `message` without trailing bytes.
     pub fn of(message: DbdMessage) -> Self {
         Self { message: Box::new(message), rest: Vec::new() }
     }

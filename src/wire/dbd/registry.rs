@@ -1,4 +1,4 @@
-//! The accounting messages whose bodies are understood.
+//! Registry of accounting messages.
 
 use super as d;
 use crate::framing::persist::PersistRc;
@@ -6,7 +6,7 @@ use crate::records::KeyPair;
 use crate::registry::messages;
 
 messages! {
-    /// A message to or from the accounting daemon, as it stands on a persistent connection.
+    /// A message to or from the accounting daemon on a persistent connection.
     DbdMessage:
     DBD_FINI => DbdFini(d::Fini);
     DBD_ADD_ACCOUNTS => DbdAddAccounts(d::Listing<d::Account>);

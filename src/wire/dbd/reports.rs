@@ -1,4 +1,4 @@
-//! What a controller tells the accounting daemon: itself, its nodes, its jobs and steps.
+//! Controller reports to the accounting daemon: registration, nodes, jobs and steps.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::conditions::UserCond;
@@ -6,14 +6,14 @@ use crate::encoding::codec::Flag8;
 use crate::messages::JobAcct;
 use crate::{NO_VAL, StepId, UnixTime, Wire};
 
-/// A controller comes up. 1434.
+/// Registers a controller. 1434.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct RegisterController {
     pub dimensions: u16,
     pub flags: u32,
     #[wire(until = V23_11)]
     pub plugin_id_select: u32,
-    /// Where it listens.
+    /// The controller's port.
     pub port: u16,
     #[wire(since = V25_11)]
     pub cluster_id: u32,
@@ -47,7 +47,7 @@ pub struct NodeState {
     pub tres_str: Option<String>,
 }
 
-/// A job is known, became eligible, started or changed. 1425, and many of them in 1472.
+/// A job was submitted, became eligible, started or changed. 1425; batched in 1472.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobStart {
     pub account: Option<String>,
@@ -117,7 +117,7 @@ pub struct JobStart {
     pub script_hash: Option<String>,
 }
 
-/// The number that the daemon gave a job, and what it wants sent besides. 1426; many in 1473.
+/// The database index assigned to a job, and further data requested for it. 1426; batched in 1473.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct IdRc {
     pub job_id: u32,
@@ -136,7 +136,7 @@ pub struct JobHeavy {
     pub script_hash: Option<String>,
 }
 
-/// A job was suspended or goes on. 1427.
+/// A job was suspended or resumed. 1427.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobSuspend {
     pub assoc_id: u32,
@@ -223,12 +223,12 @@ pub struct StepCompleted {
     pub total_tasks: u32,
 }
 
-/// The end of a conversation, or of a transaction in it. 1401.
+/// Ends a connection or a transaction. 1401.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct Fini {
     /// 1 when the connection closes.
     pub close_conn: u16,
-    /// 1 to keep the changes, 0 to drop them.
+    /// 1 to commit, 0 to roll back.
     pub commit: u16,
 }
 
@@ -240,7 +240,7 @@ pub struct RollUsage {
     pub start: UnixTime,
 }
 
-/// Makes users coordinators of accounts, or no longer. 1403, 1436.
+/// Adds (1403) or removes (1436) account coordinators.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct AccountCoordinators {
     pub acct_list: Vec<String>,
@@ -250,7 +250,7 @@ pub struct AccountCoordinators {
 /// Asks for the configuration. 1466.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct GetConfig {
-    /// Of the daemon itself if it is `slurmdbd.conf`, or absent.
+    /// `slurmdbd.conf` or `None` selects the daemon's own configuration.
     #[wire(until = V25_11)]
     pub config_name: Option<String>,
 }
@@ -283,7 +283,7 @@ pub struct DbdConfig {
     pub purge_usage: u32,
     pub purge_jobscript: u32,
     pub purge_jobenv: u32,
-    /// Always empty, like the two below: secrets.
+    /// Always empty, like the next two fields, because they are secrets.
     pub storage_loc: Option<String>,
     pub storage_pass_script: Option<String>,
     pub storage_user: Option<String>,

@@ -1,10 +1,10 @@
-//! The few shapes that most accounting messages have, and records that may be absent.
+//! Generic bodies shared by most accounting messages, and optional records.
 
 use std::fmt::Debug;
 
 use crate::{DecodeError, Gen, List, Reader, Release, Schema, UnixTime, Visitor, Wire, Writer};
 
-/// Many records and how the request went. Sent both ways: what to add, and what was found.
+/// A list of records with a return code. Used for add requests and for query results.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Listing<T> {
     /// The records.
@@ -13,28 +13,28 @@ pub struct Listing<T> {
     pub return_code: u32,
 }
 
-/// What to change, and into what. Fields that stay have "no value".
+/// A filter and the values to set. Unchanged fields hold `NO_VAL` or `None`.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Modify<C, R> {
-    /// Which records.
+    /// Selects the records.
     pub cond: C,
     /// Their new values.
     pub rec: R,
 }
 
-/// What a record's owner used between two times.
+/// Usage of an entity over a period.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Usage<R> {
-    /// Whose use: in the answer, with it.
+    /// The entity; in the reply it includes the usage.
     pub rec: R,
-    /// From this time on.
+    /// Start of the period.
     pub start: UnixTime,
-    /// Up to this time.
+    /// End of the period.
     pub end: UnixTime,
 }
 
-/// A record that says in its first byte whether it is there: always, or since some release. Before
-/// that a missing record travels as one without any values, and cannot be told from it.
+/// A record that starts with a presence byte from release `SINCE` on. Earlier releases encode an
+/// absent record as a default one.
 pub trait Flagged: Wire + Default + Debug {
     /// The first release with the byte.
     const SINCE: Release;
@@ -74,7 +74,7 @@ impl<T: Flagged> Wire for Option<T> {
     }
 }
 
-/// The byte in front of a record that is there.
+/// The presence byte of a record that is present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Present;
 
@@ -87,7 +87,7 @@ impl Wire for Present {
 
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         match r.u8()? {
-            0 => Err(r.invalid("a record is missing where there must be one")),
+            0 => Err(r.invalid("a required record is absent")),
             _ => Ok(Self),
         }
     }

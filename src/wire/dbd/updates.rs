@@ -1,5 +1,4 @@
-//! What the accounting daemon tells controllers when records change, and what a controller says
-//! about the records it holds.
+//! Record updates pushed by the accounting daemon, and the controller's association cache.
 
 use super::entities::{Association, Cluster, Federation, Qos, Resource, Tres, User, WcKey};
 use super::usage::{AssociationWithUsage, DbdStats, QosWithUsage};
@@ -16,32 +15,32 @@ pub struct AccountingUpdate {
 /// The records that a controller holds. 2044.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AssocMgrInfo {
-    /// Names of the resources that the arrays count.
+    /// TRES names, in the order used by the usage arrays.
     pub tres_names: Vec<String>,
     /// Associations.
     pub assocs: Vec<AssociationWithUsage>,
-    /// Qualities of service.
+    /// QOS records.
     pub qos: Vec<QosWithUsage>,
     /// Users.
     pub users: Vec<User>,
 }
 
-/// Sends a client elsewhere. 8003.
+/// Redirects a client. 8003.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Reroute {
-    /// To this cluster.
+    /// The cluster to contact.
     #[wire(as_ = Flag8)]
     pub working_cluster_rec: Option<Cluster>,
-    /// To the node that manages the job's steps.
+    /// The step manager node to contact.
     #[wire(since = V24_05)]
     pub stepmgr: Option<String>,
 }
 
 /// Values of `Update::kind`.
 pub mod update_kinds {
-    /// Users are new.
+    /// Users were added.
     pub const ADD_USER: u16 = 1;
-    /// Associations are new.
+    /// Associations were added.
     pub const ADD_ASSOC: u16 = 2;
     /// Users became coordinators.
     pub const ADD_COORD: u16 = 3;
@@ -49,62 +48,62 @@ pub mod update_kinds {
     pub const MODIFY_USER: u16 = 4;
     /// Associations changed.
     pub const MODIFY_ASSOC: u16 = 5;
-    /// Users are gone.
+    /// Users were removed.
     pub const REMOVE_USER: u16 = 6;
-    /// Associations are gone.
+    /// Associations were removed.
     pub const REMOVE_ASSOC: u16 = 7;
     /// Users are no longer coordinators.
     pub const REMOVE_COORD: u16 = 8;
-    /// Qualities of service are new.
+    /// QOS records were added.
     pub const ADD_QOS: u16 = 9;
-    /// Qualities of service are gone.
+    /// QOS records were removed.
     pub const REMOVE_QOS: u16 = 10;
-    /// Qualities of service changed.
+    /// QOS records changed.
     pub const MODIFY_QOS: u16 = 11;
-    /// Workload keys are new.
+    /// WCKeys were added.
     pub const ADD_WCKEY: u16 = 12;
-    /// Workload keys are gone.
+    /// WCKeys were removed.
     pub const REMOVE_WCKEY: u16 = 13;
-    /// Workload keys changed.
+    /// WCKeys changed.
     pub const MODIFY_WCKEY: u16 = 14;
-    /// The cluster is new.
+    /// The cluster was added.
     pub const ADD_CLUSTER: u16 = 15;
-    /// The cluster is gone.
+    /// The cluster was removed.
     pub const REMOVE_CLUSTER: u16 = 16;
-    /// The use of associations starts from nothing.
+    /// Association usage was reset.
     pub const REMOVE_ASSOC_USAGE: u16 = 17;
-    /// Licences are new.
+    /// Licenses were added.
     pub const ADD_RES: u16 = 18;
-    /// Licences are gone.
+    /// Licenses were removed.
     pub const REMOVE_RES: u16 = 19;
-    /// Licences changed.
+    /// Licenses changed.
     pub const MODIFY_RES: u16 = 20;
-    /// The use of qualities of service changes; until 23.02 it starts from nothing.
+    /// QOS usage changed; up to 23.02, it was reset.
     pub const UPDATE_QOS_USAGE: u16 = 21;
-    /// Kinds of resources are new.
+    /// TRES records were added.
     pub const ADD_TRES: u16 = 22;
     /// Federations changed.
     pub const UPDATE_FEDS: u16 = 23;
 }
 
-/// Records of the type that a kind of change is about.
+/// The records of an [`Update`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Updated {
-    /// Nothing at all, not even a count.
+    /// No records and no count.
     Nothing,
     /// Users.
     Users(List<User>),
     /// Associations.
     Associations(List<Association>),
-    /// Qualities of service.
+    /// QOS records.
     Qos(List<Qos>),
-    /// The same with their use.
+    /// QOS records with usage.
     QosWithUsage(List<QosWithUsage>),
-    /// Workload keys.
+    /// WCKeys.
     WcKeys(List<WcKey>),
-    /// Licences.
+    /// Licenses.
     Resources(List<Resource>),
-    /// Kinds of resources.
+    /// TRES records.
     Tres(List<Tres>),
     /// Federations.
     Federations(List<Federation>),
@@ -121,7 +120,7 @@ pub struct Update {
     pub records: Updated,
 }
 
-/// Which records a kind of change carries; `None` for an unknown kind.
+/// Returns the empty record list for an update kind; `None` if the kind is unknown.
 fn empty(kind: u16, release: Release) -> Option<Updated> {
     use update_kinds as k;
     Some(match kind {
@@ -217,7 +216,7 @@ impl Wire for Update {
         Self { kind, records }
     }
 
-    /// The records' own layouts stand with the accounting messages that carry them, too.
+    /// Record layouts are covered by the other accounting messages that carry them.
     fn schema(_: Release, s: &mut Schema) {
         for (name, kind) in [("kind", "u16"), ("count, unless of a cluster", "u32")] {
             s.enter(name);

@@ -1,12 +1,11 @@
-//! What was used: sums of accounting periods, the controller's running totals, the accounting
-//! daemon's own statistics.
+//! Usage: totals per accounting period, the controller's running totals and `slurmdbd` statistics.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::entities::{Association, Qos, Tres};
 use crate::encoding::codec::Count16;
 use crate::{Bits, List, LongDouble, UnixTime, Wire};
 
-/// What an association or workload key used in one period.
+/// Usage of an association or WCKey in one period.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct AccountingRecord {
     pub alloc_secs: u64,
@@ -17,7 +16,7 @@ pub struct AccountingRecord {
     pub period_start: UnixTime,
 }
 
-/// What became of a cluster's resources in one period.
+/// Cluster utilization of one TRES in one period.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ClusterAccounting {
     pub alloc_secs: u64,
@@ -30,7 +29,7 @@ pub struct ClusterAccounting {
     pub plan_secs: u64,
 }
 
-/// What an association uses at the moment. The arrays have one element for each resource.
+/// Current usage of an association. Arrays have one element per TRES.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AssociationUsage {
     pub accrue_cnt: u32,
@@ -50,7 +49,7 @@ pub struct AssociationUsage {
     pub valid_qos: Option<Bits>,
 }
 
-/// An association as the controller holds it: with its use and with limits as numbers.
+/// An association as cached by the controller, with usage and numeric limits.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AssociationWithUsage {
     pub assoc: Association,
@@ -64,7 +63,7 @@ pub struct AssociationWithUsage {
     pub max_tres_pn_ctld: Vec<u64>,
 }
 
-/// What one user or account uses of a quality of service.
+/// Usage of a QOS by one user or account.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct UsedLimits {
     pub accrue_cnt: u32,
@@ -77,7 +76,7 @@ pub struct UsedLimits {
     pub uid: u32,
 }
 
-/// What a quality of service uses at the moment.
+/// Current usage of a QOS.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QosUsage {
     pub accrue_cnt: u32,
@@ -93,7 +92,7 @@ pub struct QosUsage {
     pub acct_limit_list: List<UsedLimits>,
 }
 
-/// A quality of service as the controller holds it.
+/// A QOS as cached by the controller.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QosWithUsage {
     pub qos: Qos,
@@ -121,7 +120,7 @@ pub struct DbdStats {
     pub user_list: List<RpcCount>,
 }
 
-/// How long the roll-ups of a cluster took: hourly, daily, monthly.
+/// Timings of a cluster's hourly, daily and monthly rollups.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct RollupStats {
     pub cluster_name: Option<String>,
@@ -139,7 +138,7 @@ pub struct Rollup {
     pub time_total: u64,
 }
 
-/// How often a request came and how long it took, by kind of request or by user.
+/// RPC count and total time for one message type or user.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct RpcCount {
     pub cnt: u32,

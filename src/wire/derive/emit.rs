@@ -1,4 +1,4 @@
-//! Writes the implementations for a checked declaration.
+//! Generates the implementations for a validated declaration.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -77,7 +77,7 @@ pub(crate) fn all(declaration: &Declaration) -> TokenStream {
     }
 }
 
-/// The functions of `Wire` that read: with `trace` where offsets are asked for, else with `fill`.
+/// Generates the decoding methods: `trace` for a tracing reader, `fill` otherwise.
 fn reading(fill: &TokenStream, trace: &TokenStream) -> TokenStream {
     quote! {
         fn decode(
@@ -125,7 +125,7 @@ fn reading(fill: &TokenStream, trace: &TokenStream) -> TokenStream {
     }
 }
 
-/// The statements for every field, in the order that the release at hand uses.
+/// Generates the statements for all fields, branching on the release where their order differs.
 fn by_order(
     declaration: &Declaration,
     statements: impl Fn(&[&Field]) -> TokenStream,
@@ -191,14 +191,14 @@ fn encode_field(field: &Field) -> TokenStream {
     guarded(field, false, statement)
 }
 
-pub(crate) fn place_of(declaration: &Declaration, field: &Field) -> String {
+pub(crate) fn qualified_name(declaration: &Declaration, field: &Field) -> String {
     format!("{}.{}", declaration.name, field.text())
 }
 
-/// Reads a field without a trace.
+/// Generates the untraced decoding of a field.
 pub(crate) fn fill_field(declaration: &Declaration, field: &Field) -> TokenStream {
     let (name, kind) = (&field.name, &field.kind);
-    let place = place_of(declaration, field);
+    let place = qualified_name(declaration, field);
     let within = quote!(.map_err(|error| error.within(#place))?);
     let statement = match (&field.constant, &field.codec, &field.count) {
         (Some(constant), _, _) => quote!(::flurm_wire::skip_like(|| #constant, r)#within;),
@@ -216,10 +216,10 @@ pub(crate) fn fill_field(declaration: &Declaration, field: &Field) -> TokenStrea
     guarded(field, true, statement)
 }
 
-/// Reads a field and announces it.
+/// Generates the decoding of a field that also records its offset.
 fn trace_field(declaration: &Declaration, field: &Field) -> TokenStream {
     let (name, kind) = (&field.name, &field.kind);
-    let (place, text) = (place_of(declaration, field), field.text());
+    let (place, text) = (qualified_name(declaration, field), field.text());
     let (value, show) = match (&field.constant, &field.codec, &field.count) {
         (Some(constant), _, _) => {
             let read = quote!(r.filler(#text, |r| ::flurm_wire::skip_like(|| #constant, r)));

@@ -1,4 +1,4 @@
-//! `#[derive(Wire)]`: one declaration of a record gives everything the protocol needs of it.
+//! `#[derive(Wire)]`: generates a record's codec, view, samples and schema from one declaration.
 //!
 //! ```text
 //! use crate::{Bits, Release, StepId, UnixTime, Wire, NO_VAL};
@@ -7,7 +7,7 @@
 //! #[derive(Clone, Debug, PartialEq, Wire)]           // not `Default`: the derive writes it
 //! #[wire(order(until = V24_05, fields(next_state, node_list, unused, reason, weight)))]
 //! pub struct RebootNodes {
-//!     /// Fields stand in the wire order of the newest release; the Rust type is the wire kind.
+//!     /// Fields are in the wire order of the newest release; the Rust type is the wire kind.
 //!     pub node_list: Option<String>,
 //!     /// The value of a field that a release does not carry (and of `Default`).
 //!     #[wire(default = NO_VAL)]
@@ -23,7 +23,7 @@
 //!     /// `fn(&Self, Release) -> bool`. When absent the field has its default.
 //!     #[wire(when = Self::has_reason)]
 //!     pub reason: Option<String>,
-//!     /// An odd encoding: a type that implements `Codec<FieldType>`.
+//!     /// A custom encoding: a type that implements `Codec<FieldType>`.
 //!     #[wire(as_ = codec::U16As32)]
 //!     pub weight: u32,
 //! }
@@ -52,7 +52,7 @@
 //! A record may have type parameters, each of which must be `Wire + Default`; it goes by one name
 //! whatever they are.
 //!
-//! # What is generated
+//! # Generated items
 //! `impl Wire` (encode, decode, view, sample, schema), `impl Default`, and `impl Record` with
 //! `NAME` and `FIELDS`. Fields must be documented like any public item, but `FIELDS` needs nothing
 //! from the documentation.
@@ -63,7 +63,7 @@ mod run;
 
 use proc_macro::TokenStream;
 
-/// Derives `Wire`, `Record` and `Default` for a struct with named fields. See the crate's text.
+/// Derives `Wire`, `Record` and `Default` for a struct with named fields. See the crate docs.
 #[proc_macro_derive(Wire, attributes(wire))]
 pub fn derive_wire(input: TokenStream) -> TokenStream {
     let input = syn::parse_macro_input!(input as syn::DeriveInput);

@@ -1,4 +1,4 @@
-//! Reads a declaration and its `#[wire(...)]` attributes, and refuses contradictions.
+//! Parses and validates a declaration and its `#[wire(...)]` attributes.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,7 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// The field's name as people know it: a raw identifier without its mark.
+    /// The field's name without any `r#` prefix.
     pub(crate) fn text(&self) -> String {
         self.name.unraw().to_string()
     }
@@ -65,17 +65,17 @@ pub(crate) struct Declaration {
 impl Declaration {
     pub(crate) fn from_input(input: &DeriveInput) -> Result<Self> {
         let Data::Struct(data) = &input.data else {
-            return Err(Error::new_spanned(input, "Wire is for structs"));
+            return Err(Error::new_spanned(input, "Wire can only be derived for structs"));
         };
         let is_type = |param: &GenericParam| matches!(param, GenericParam::Type(_));
         if !input.generics.params.iter().all(is_type) {
-            return Err(Error::new_spanned(&input.generics, "parameters of a record are types"));
+            return Err(Error::new_spanned(&input.generics, "only type parameters are supported"));
         }
         let named = match &data.fields {
             Fields::Named(named) => named.named.iter().collect(),
             Fields::Unit => Vec::new(),
             Fields::Unnamed(_) => {
-                return Err(Error::new_spanned(input, "a Wire record has named fields"));
+                return Err(Error::new_spanned(input, "a Wire record needs named fields"));
             }
         };
         let fields = named.into_iter().map(read_field).collect::<Result<Vec<_>>>()?;
@@ -85,7 +85,7 @@ impl Declaration {
     }
 }
 
-/// Every parameter is a `Wire` type with a default.
+/// Adds `Wire + Default` bounds to every type parameter.
 fn bounded(generics: &Generics) -> Generics {
     let mut generics = generics.clone();
     for param in generics.type_params_mut() {
@@ -231,11 +231,11 @@ mod tests {
         let cases = [
             ("struct A { a: u8 }", "accepted"),
             ("struct A;", "accepted"),
-            ("enum A { B }", "Wire is for structs"),
-            ("struct A(u8);", "a Wire record has named fields"),
+            ("enum A { B }", "Wire can only be derived for structs"),
+            ("struct A(u8);", "a Wire record needs named fields"),
             ("struct A<T> { a: T }", "accepted"),
-            ("struct A<'a> { a: &'a u8 }", "parameters of a record are types"),
-            ("struct A<const N: u8> { a: [u8; N] }", "parameters of a record are types"),
+            ("struct A<'a> { a: &'a u8 }", "only type parameters are supported"),
+            ("struct A<const N: u8> { a: [u8; N] }", "only type parameters are supported"),
             ("struct A { #[wire(sense = V22_05)] a: u8 }", "unknown attribute of a field"),
             ("struct A { #[wire(since = V21_08)] a: u8 }", "not a release: V22_05 … V26_05"),
             (

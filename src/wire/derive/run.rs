@@ -1,14 +1,13 @@
-//! Neighbouring fields that mostly take few bytes, which are read and written together.
+//! Batched encoding and decoding of adjacent small fields.
 //!
-//! All of a stretch share one look at the room there is, and the place reached is handed from one
-//! to the next. Those of fixed size that stand next to each other form runs within it, which have
-//! one check of what is left instead of one for each field.
+//! A stretch of small fields shares one capacity check and keeps its offset in a local variable.
+//! Within a stretch, adjacent fixed-size fields form a run that shares one bounds check.
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, quote};
 use syn::Type;
 
-use crate::emit::{fill_field, guarded, place_of};
+use crate::emit::{fill_field, guarded, qualified_name};
 use crate::parse::{Declaration, Field};
 
 /// The kinds that implement `flurm_wire::Fixed`.
@@ -16,8 +15,8 @@ const FIXED: [&str; 7] = ["u8", "u16", "u32", "u64", "i64", "bool", "UnixTime"];
 /// The kinds that implement `flurm_wire::Brief`.
 const BRIEF: [&str; 1] = ["Option<Text>"];
 
-/// Statements for fields in this order: `stretch` for as many neighbours as stand in one, `single`
-/// for each of the others.
+/// Generates statements in order: `stretch` for each sequence of small fields, `single` for every
+/// other field.
 pub(crate) fn in_stretches(
     fields: &[&Field],
     stretch: impl Fn(&[&Field]) -> TokenStream,
@@ -53,7 +52,7 @@ fn same_guard(a: &Field, b: &Field) -> bool {
     ranges && when(a) == when(b)
 }
 
-/// Runs of fixed size, and the others one by one.
+/// Splits a stretch into fixed-size runs and individual variable-size fields.
 fn runs<'a>(stretch: &'a [&'a Field]) -> impl Iterator<Item = &'a [&'a Field]> {
     stretch.chunk_by(|a, b| is_fixed(a) && is_fixed(b) && same_guard(a, b))
 }
@@ -69,7 +68,7 @@ fn width(run: &[&Field]) -> TokenStream {
     quote!({ 0 #(+ #widths)* })
 }
 
-/// Writes a stretch.
+/// Generates the encoding of a stretch.
 pub(crate) fn encode(stretch: &[&Field]) -> TokenStream {
     let room = width(stretch);
     let runs = runs(stretch).map(|run| {
@@ -98,13 +97,14 @@ pub(crate) fn encode(stretch: &[&Field]) -> TokenStream {
     }
 }
 
-/// Reads a stretch; where the bytes end within a run, field by field, so that the fault names one.
+/// Generates the decoding of a stretch. A truncated run is decoded field by field, so that the
+/// error names the field.
 pub(crate) fn fill(declaration: &Declaration, stretch: &[&Field]) -> TokenStream {
     let runs = runs(stretch).map(|run| {
         let (width, names) = (width(run), run.iter().map(|field| &field.name));
         let statement = match run {
             [field] if is_brief(field) => {
-                let (name, place) = (&field.name, place_of(declaration, field));
+                let (name, place) = (&field.name, qualified_name(declaration, field));
                 quote! {
                     rest = ::flurm_wire::Brief::take(&mut this.#name, rest, r)
                         .map_err(|error| error.within(#place))?;

@@ -10,7 +10,7 @@ pub struct Bits {
     words: Words,
 }
 
-/// The bits, least significant first. Up to a word of them stands in place.
+/// The bits, least significant first. A single word is stored inline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Words {
     One(u64),
@@ -53,12 +53,12 @@ const PREFIX: &str = "0x";
 const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
 
 impl Bits {
-    /// All clear.
+    /// Creates a bitmap with all bits clear.
     pub fn new(size: u32) -> Self {
         Self { size, words: Words::new(size) }
     }
 
-    /// With these bits set; those beyond the size are left out.
+    /// Creates a bitmap with `indices` set, ignoring any that are out of range.
     pub fn from_indices(size: u32, indices: impl IntoIterator<Item = u32>) -> Self {
         let mut bits = Self::new(size);
         for index in indices {
@@ -69,7 +69,7 @@ impl Bits {
         bits
     }
 
-    /// How many bits there are.
+    /// Size in bits.
     pub const fn size(&self) -> u32 {
         self.size
     }
@@ -86,7 +86,7 @@ impl Bits {
         self.words.all_mut()[(index / WORD_BITS) as usize] |= 1 << (index % WORD_BITS);
     }
 
-    /// How many bits are set.
+    /// Number of set bits.
     pub fn count(&self) -> u32 {
         self.words.all().iter().map(|word| word.count_ones()).sum()
     }

@@ -7,16 +7,16 @@ use crate::Release;
 use crate::encoding::shared::{Pool, SHORT_BYTES, Text};
 use crate::inspect::trace::{Part, Trace};
 
-/// Records may stand in records this deep. Real messages need six.
+/// Maximum record nesting depth. Real messages need six levels.
 pub const DEPTH_MAX: u32 = 24;
-/// Elements of one list. Real listings stay below a few hundred thousand.
+/// Maximum length of a list. Real listings stay below a few hundred thousand elements.
 pub const ELEMENTS_MAX: u32 = 1 << 24;
-/// Bytes of one string or block. Bounded by the frame anyway.
+/// Maximum size of a string or block. The frame size also bounds it.
 pub const BLOCK_BYTES_MAX: u32 = 1 << 30;
-/// Bits of one bitmap: a cluster's nodes or cores.
+/// Maximum size of a bitmap of nodes or cores.
 pub const BITMAP_BITS_MAX: u32 = 1 << 24;
 
-/// What a reader may accept.
+/// Decoding limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Elements of one list.
@@ -25,7 +25,7 @@ pub struct Limits {
     pub block_bytes: u32,
     /// Bits of one bitmap.
     pub bitmap_bits: u32,
-    /// Records inside records.
+    /// Record nesting depth.
     pub depth: u32,
 }
 
@@ -39,15 +39,14 @@ impl Limits {
     };
 }
 
-/// Why bytes are not the message they claim to be. A pointer wide, so that success is cheap to
-/// return.
+/// A decoding failure. Boxed, so that results stay small.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct DecodeError(Box<Malformed>);
 
-/// What a `DecodeError` says.
+/// Details of a [`DecodeError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Malformed {
-    /// What is wrong.
+    /// The cause.
     pub fault: Fault,
     /// Offset into the bytes given to the reader.
     pub at: usize,
@@ -74,14 +73,14 @@ pub enum Fault {
     },
     /// A string's last byte is not NUL.
     Unterminated,
-    /// Anything else, said in words.
+    /// Any other defect, with a description.
     Invalid(&'static str),
-    /// The body goes on after the message.
+    /// The body has trailing bytes.
     Trailing {
         /// Bytes left over.
         bytes: usize,
     },
-    /// The message type is not one that is understood.
+    /// The message type is not registered for the release.
     UnknownMessage {
         /// Its number.
         msg_type: u16,
@@ -98,7 +97,7 @@ impl DecodeError {
         self
     }
 
-    /// The same at another place.
+    /// Replaces the offset.
     pub(crate) fn moved_to(mut self, at: usize) -> Self {
         self.0.at = at;
         self
@@ -117,12 +116,12 @@ impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.fault {
             Fault::Truncated { needed, left } => {
-                write!(f, "needs {needed} bytes where {left} are left")?;
+                write!(f, "truncated input (need {needed} bytes, have {left})")?;
             }
             Fault::TooLarge { limit, value } => write!(f, "{value} exceeds the limit {limit}")?,
             Fault::Unterminated => f.write_str("string without its final NUL")?,
             Fault::Invalid(text) => f.write_str(text)?,
-            Fault::Trailing { bytes } => write!(f, "{bytes} bytes after the end")?,
+            Fault::Trailing { bytes } => write!(f, "{bytes} trailing bytes")?,
             Fault::UnknownMessage { msg_type, name } => {
                 write!(f, "message {msg_type} ({}) is not known", name.unwrap_or("no name"))?;
             }
@@ -135,17 +134,17 @@ impl fmt::Display for DecodeError {
     }
 }
 
-/// Room that a writer makes when it has none, in bytes.
+/// Minimum buffer allocation.
 const ROOM_BYTES_MIN: usize = 256;
 
-/// Collects bytes for one release.
+/// Encodes values for one release.
 ///
-/// The place of the next byte is kept apart from the memory, so that many fields are written with
-/// one look at the room there is, each at a place that the processor need not wait for.
+/// The write offset is separate from the buffer length, so that many fields can share one capacity
+/// check and keep the offset in a register.
 #[derive(Clone, Debug)]
 pub struct Writer {
     release: Release,
-    /// What was written and, behind it, room that holds anything.
+    /// The output, followed by spare space with arbitrary contents.
     memory: Vec<u8>,
     at: usize,
 }
@@ -156,34 +155,34 @@ impl Writer {
         Self { release, memory: Vec::new(), at: 0 }
     }
 
-    /// An empty writer that has room for so many bytes.
+    /// Creates a writer with `bytes` of space reserved.
     pub(crate) fn with_room(release: Release, bytes: usize) -> Self {
         Self { release, memory: vec![0; bytes], at: 0 }
     }
 
-    /// Forgets what was written and keeps its memory.
+    /// Discards the output and keeps the allocation.
     pub const fn clear(&mut self) {
         self.at = 0;
     }
 
-    /// The release written for.
+    /// The target release.
     #[inline]
     pub const fn release(&self) -> Release {
         self.release
     }
 
-    /// What was written.
+    /// Returns the output.
     pub fn bytes(&self) -> &[u8] {
         &self.memory[..self.at]
     }
 
-    /// What was written, by value.
+    /// Consumes the writer and returns the output.
     pub fn into_bytes(mut self) -> Vec<u8> {
         self.memory.truncate(self.at);
         self.memory
     }
 
-    /// Makes room for so many bytes; gives the place of the first.
+    /// Reserves `bytes` of space and returns the current offset.
     #[inline]
     pub fn room(&mut self, bytes: usize) -> usize {
         if self.memory.len() - self.at < bytes {
@@ -199,17 +198,17 @@ impl Writer {
         self.memory.resize(size, 0);
     }
 
-    /// The room for a run of fields at a place, which must have been made.
+    /// Returns `N` bytes of reserved space at offset `at`.
     #[inline]
     pub fn run<const N: usize>(&mut self, at: usize) -> &mut [u8; N] {
         let rest = self.memory.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
-        rest.expect("room was made for each")
+        rest.expect("space was reserved")
     }
 
-    /// Goes on at a place: everything before it was written.
+    /// Moves to offset `at`; all bytes before it must have been written.
     #[inline]
     pub fn stand_at(&mut self, at: usize) {
-        assert!(at <= self.memory.len(), "what was written has room");
+        assert!(at <= self.memory.len(), "the offset is within the buffer");
         self.at = at;
     }
 
@@ -226,19 +225,19 @@ impl Writer {
         self.put([value]);
     }
 
-    /// Writes two bytes, big end first.
+    /// Writes two bytes, big-endian.
     #[inline]
     pub fn u16(&mut self, value: u16) {
         self.put(value.to_be_bytes());
     }
 
-    /// Writes four bytes, big end first.
+    /// Writes four bytes, big-endian.
     #[inline]
     pub fn u32(&mut self, value: u32) {
         self.put(value.to_be_bytes());
     }
 
-    /// Writes eight bytes, big end first.
+    /// Writes eight bytes, big-endian.
     #[inline]
     pub fn u64(&mut self, value: u64) {
         self.put(value.to_be_bytes());
@@ -253,7 +252,7 @@ impl Writer {
         self.at = end;
     }
 
-    /// Writes something in a release of its own.
+    /// Runs `write` with a different target release.
     pub fn in_release(&mut self, release: Release, write: impl FnOnce(&mut Self)) {
         let outer = std::mem::replace(&mut self.release, release);
         write(self);
@@ -280,7 +279,8 @@ impl Writer {
         self.at = self.place_terminated(self.at, bytes, 0);
     }
 
-    /// The same at a place; gives the place behind it, where there is then so much room.
+    /// Writes a C string at `at` and reserves `room` bytes after it. Returns the offset after the
+    /// string.
     #[inline(always)]
     pub(crate) fn place_terminated(&mut self, at: usize, bytes: &[u8], room: usize) -> usize {
         let length = bytes.len() + 1;
@@ -296,8 +296,8 @@ impl Writer {
         end
     }
 
-    /// The same for a short string that is followed by zeros: every size is known beforehand, and
-    /// the room for `SHORT_WIDTH` bytes has been made. Gives the place behind it.
+    /// Writes a zero-padded short string with one fixed-size copy; `SHORT_WIDTH` bytes must be
+    /// reserved. Returns the offset after the string.
     #[inline]
     pub(crate) fn put_short(&mut self, at: usize, length: u8, padded: &[u8; SHORT_BYTES]) -> usize {
         let mut run = [0; SHORT_WIDTH];
@@ -314,10 +314,10 @@ impl Writer {
     }
 }
 
-/// The bytes that a short string takes at most.
+/// Maximum encoded size of a short string.
 pub(crate) const SHORT_WIDTH: usize = size_of::<u32>() + SHORT_BYTES + 1;
 
-/// Copies bytes, without a call where there are few.
+/// Copies bytes, avoiding a `memcpy` call for common small sizes.
 #[inline(always)]
 fn copy(from: &[u8], to: &mut [u8]) {
     let is_copied = match from.len() {
@@ -330,7 +330,8 @@ fn copy(from: &[u8], to: &mut [u8]) {
     }
 }
 
-/// Copies the start and the end, which may overlap, if they are all; both have the same length.
+/// Copies equal-length slices as two possibly overlapping `N`-byte chunks. Returns `false` if those
+/// would not cover them.
 #[inline(always)]
 fn copy_ends<const N: usize>(from: &[u8], to: &mut [u8]) -> bool {
     let Some((start, end)) = from.first_chunk::<N>().zip(from.last_chunk::<N>()) else {
@@ -350,21 +351,21 @@ fn sent_count(count: usize) -> u32 {
     u32::try_from(count).expect("lengths are bounded by the largest frame")
 }
 
-/// Takes bytes apart for one release.
+/// Decodes values for one release.
 #[derive(Debug)]
 pub struct Reader<'a> {
     release: Release,
-    /// All bytes, of which `rest` is the end that is not read yet.
+    /// The whole input; `rest` is its unread suffix.
     bytes: &'a [u8],
     rest: &'a [u8],
     depth: u32,
     limits: Limits,
-    /// Where texts read last stand, copied.
+    /// Copy of the input window that backs the most recent strings.
     pool: Option<Pool>,
     pub(crate) trace: Option<Box<Trace>>,
 }
 
-/// A copy looks ahead, so it does not trace.
+/// Clones serve as lookahead and do not trace.
 impl Clone for Reader<'_> {
     fn clone(&self) -> Self {
         let Self { release, bytes, rest, depth, limits, ref pool, trace: _ } = *self;
@@ -379,26 +380,25 @@ impl<'a> Reader<'a> {
         Self { release, bytes, rest: bytes, depth: 0, limits, pool: None, trace: None }
     }
 
-    /// A reader that keeps where each field stands. `base` is the place of the first byte in
-    /// whatever the places shall count from.
+    /// Creates a reader that records each field's offset. `base` is the offset of the first byte.
     pub fn traced(release: Release, bytes: &'a [u8], base: usize) -> Self {
         Self { trace: Some(Box::new(Trace::new(base))), ..Self::new(release, bytes) }
     }
 
-    /// The outermost fields that were announced, if this reader traces; what a fault interrupted
-    /// ends where the reader stands.
+    /// Returns the top-level traced fields. A field interrupted by an error ends at the current
+    /// offset.
     pub fn into_parts(self) -> Vec<Part> {
         let at = self.at();
         self.trace.map(|trace| trace.finish(at)).unwrap_or_default()
     }
 
-    /// The same with other limits.
+    /// Replaces the limits.
     pub const fn with_limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
         self
     }
 
-    /// Reads on in another release.
+    /// Switches the release for the remaining input.
     pub(crate) const fn set_release(&mut self, release: Release) {
         self.release = release;
     }
@@ -409,7 +409,7 @@ impl<'a> Reader<'a> {
         &self.bytes[at.saturating_sub(count)..at]
     }
 
-    /// The release read for.
+    /// The release being decoded.
     #[inline]
     pub const fn release(&self) -> Release {
         self.release
@@ -433,7 +433,7 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.rest.len()
     }
 
-    /// An error at the present place.
+    /// Creates an error at the current offset.
     #[cold]
     pub fn fault(&self, fault: Fault) -> DecodeError {
         DecodeError(Box::new(Malformed { fault, at: self.at(), field: None }))
@@ -444,12 +444,12 @@ impl<'a> Reader<'a> {
         self.fault(Fault::Truncated { needed, left: self.left() })
     }
 
-    /// An error in words at the present place.
+    /// Creates a [`Fault::Invalid`] error at the current offset.
     pub fn invalid(&self, text: &'static str) -> DecodeError {
         self.fault(Fault::Invalid(text))
     }
 
-    /// Goes one record deeper.
+    /// Enters a nested record, checking the depth limit.
     #[inline]
     pub fn enter(&mut self) -> Result<(), DecodeError> {
         self.depth += 1;
@@ -466,8 +466,8 @@ impl<'a> Reader<'a> {
         self.depth = self.depth.saturating_sub(1);
     }
 
-    /// A reader of the next `length` bytes alone, one record deeper, whose places are counted from
-    /// the same start; the bytes count as read here.
+    /// Consumes `length` bytes and returns a reader for them, one level deeper and with the same
+    /// offset origin.
     pub fn nested(&mut self, length: u32) -> Result<Self, DecodeError> {
         let rest = self.take(length as usize)?;
         let mut inner = Self { bytes: &self.bytes[..self.at()], rest, ..self.clone() };
@@ -475,7 +475,7 @@ impl<'a> Reader<'a> {
         Ok(inner)
     }
 
-    /// Reads something in a release of its own.
+    /// Runs `read` with a different release.
     pub fn in_release<T>(
         &mut self,
         release: Release,
@@ -513,13 +513,13 @@ impl<'a> Reader<'a> {
         Ok(*array)
     }
 
-    /// What is not read yet, to be read without this reader; `stand_before` tells how far that got.
+    /// Returns the unread input for direct parsing; resume with [`Self::stand_before`].
     #[inline]
     pub const fn ahead(&self) -> &'a [u8] {
         self.rest
     }
 
-    /// Goes on before `rest`, an end of what `ahead` gave.
+    /// Resumes at `rest`, a suffix of the slice returned by [`Self::ahead`].
     #[inline]
     pub const fn stand_before(&mut self, rest: &'a [u8]) {
         self.rest = rest;
@@ -576,7 +576,7 @@ impl<'a> Reader<'a> {
         self.take(length as usize)
     }
 
-    /// Fills with the text of `length` plain bytes that was read last with its final NUL.
+    /// Stores in `slot` the plain string of `length` bytes that was just read with its NUL.
     #[inline]
     pub(crate) fn fill_pooled<S: From<Text>>(&mut self, length: usize, slot: &mut S) {
         let end = self.at() - 1;

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use crate::{Codec, DecodeError, Gen, Reader, Release, Schema, StepId, Visitor, Wire, Writer};
 
-/// A byte that says whether the value follows, then the value: `Option<T>`.
+/// Encodes an `Option<T>` as a presence byte and the value.
 pub struct Flag8;
 
 impl<T: Wire + Debug> Codec<Option<T>> for Flag8 {
@@ -42,7 +42,7 @@ impl<T: Wire + Debug> Codec<Option<T>> for Flag8 {
     }
 }
 
-/// A 16-bit value that travels in 32 bits; larger ones are refused.
+/// A 16-bit value encoded in 32 bits; larger values are rejected.
 pub struct U16In32;
 
 impl Codec<u16> for U16In32 {

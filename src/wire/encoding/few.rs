@@ -1,35 +1,35 @@
-//! Lists of numbers that are short as a rule, such as one for each node of a job: those stand in
-//! place, without memory of their own.
+//! Small-vector storage for number lists that are usually short, such as one value per node of a
+//! job.
 
 use std::fmt;
 use std::ops::Deref;
 
 use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Wire, Writer};
 
-/// A list of numbers, up to `N` of them in place. On the wire it is an array.
+/// A list that stores up to `N` numbers inline. Encoded as an array.
 #[derive(Clone)]
 pub struct Few<T, const N: usize>(Items<T, N>);
 
 #[derive(Clone)]
 enum Items<T, const N: usize> {
-    Here { count: u8, items: [T; N] },
-    Many(Vec<T>),
+    Inline { count: u8, items: [T; N] },
+    Heap(Vec<T>),
 }
 
-/// As many 16-bit numbers as take no more memory than a vector.
+/// A `u16` list with as many inline elements as fit in the size of a `Vec`.
 pub type Few16 = Few<u16, 7>;
-/// As many 32-bit numbers as take no more memory than a vector.
+/// A `u32` list with as many inline elements as fit in the size of a `Vec`.
 pub type Few32 = Few<u32, 3>;
-/// Two 64-bit numbers.
+/// A `u64` list with two inline elements.
 pub type Few64 = Few<u64, 2>;
 
 const _: () = assert!(size_of::<Few16>() == 24, "no larger than a vector");
 const _: () = assert!(size_of::<Few32>() == 24, "no larger than a vector");
 
 impl<T: Copy + Default, const N: usize> Few<T, N> {
-    /// Room for so many that stand in place, at their defaults.
+    /// Returns default inline storage if `count` elements fit.
     #[inline]
-    fn here(count: usize) -> Option<([T; N], u8)> {
+    fn inline(count: usize) -> Option<([T; N], u8)> {
         let fits = count <= N;
         fits.then(|| ([T::default(); N], u8::try_from(count).unwrap_or_default()))
     }
@@ -37,7 +37,7 @@ impl<T: Copy + Default, const N: usize> Few<T, N> {
 
 impl<T: Copy + Default, const N: usize> Default for Few<T, N> {
     fn default() -> Self {
-        Self(Items::Here { count: 0, items: [T::default(); N] })
+        Self(Items::Inline { count: 0, items: [T::default(); N] })
     }
 }
 
@@ -47,20 +47,20 @@ impl<T, const N: usize> Deref for Few<T, N> {
     #[inline]
     fn deref(&self) -> &[T] {
         match &self.0 {
-            Items::Here { count, items } => &items[..usize::from(*count)],
-            Items::Many(items) => items,
+            Items::Inline { count, items } => &items[..usize::from(*count)],
+            Items::Heap(items) => items,
         }
     }
 }
 
 impl<T: Copy + Default, const N: usize> From<Vec<T>> for Few<T, N> {
     fn from(list: Vec<T>) -> Self {
-        match Self::here(list.len()) {
+        match Self::inline(list.len()) {
             Some((mut items, count)) => {
                 items[..list.len()].copy_from_slice(&list);
-                Self(Items::Here { count, items })
+                Self(Items::Inline { count, items })
             }
-            None => Self(Items::Many(list)),
+            None => Self(Items::Heap(list)),
         }
     }
 }
@@ -96,13 +96,13 @@ impl<T: Wire + Copy + Default, const N: usize> Wire for Few<T, N> {
     fn fill(&mut self, r: &mut Reader<'_>) -> Result<(), DecodeError> {
         let count = r.u32()?;
         let count = r.check_count(count)?;
-        // Elements that are traced are announced one by one.
-        match Self::here(count).filter(|_| !r.is_traced()) {
+        // Tracing needs the general path, which records each element.
+        match Self::inline(count).filter(|_| !r.is_traced()) {
             Some((mut items, count)) => {
                 for item in items.iter_mut().take(usize::from(count)) {
                     *item = T::decode(r)?;
                 }
-                self.0 = Items::Here { count, items };
+                self.0 = Items::Inline { count, items };
             }
             None => *self = Self::from(r.list(count)?),
         }
@@ -134,7 +134,7 @@ mod tests {
             let list: Vec<u16> = (0..length).collect();
             let few = Few16::from(list.clone());
             assert_eq!(*few, *list);
-            assert_eq!(matches!(few.0, Items::Here { .. }), length <= 7);
+            assert_eq!(matches!(few.0, Items::Inline { .. }), length <= 7);
             let mut w = Writer::new(Release::NEWEST);
             list.encode(&mut w);
             let sent = w.into_bytes();

@@ -20,7 +20,7 @@ pub const INFINITE16: u16 = 0xffff;
 /// "Unlimited" of 64-bit fields.
 pub const INFINITE64: u64 = 0xffff_ffff_ffff_ffff;
 
-/// Fractions travel multiplied by this.
+/// Doubles are multiplied by this factor before encoding.
 const FRACTION_SCALE: f64 = 1_000_000.0;
 
 macro_rules! integer {
@@ -241,7 +241,7 @@ impl Wire for String {
     }
 }
 
-/// A length and that many bytes without meaning here.
+/// Length-prefixed opaque bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mem(pub Vec<u8>);
 
@@ -265,7 +265,7 @@ impl Wire for Mem {
     }
 }
 
-/// Elements after their count, read one by one so that a false count costs nothing.
+/// Decodes `count` elements incrementally, so that a bogus count cannot force a large allocation.
 fn decode_elements<T: Wire>(count: u32, r: &mut Reader<'_>) -> Result<Vec<T>, DecodeError> {
     let count = r.check_count(count)?;
     r.list(count)
@@ -319,7 +319,7 @@ impl<T: Wire> Wire for Vec<T> {
     }
 }
 
-/// A list whose count may be `NO_VAL`, which means that there is none.
+/// An optional list; `None` is encoded as the count `NO_VAL`.
 pub type List<T> = Option<Vec<T>>;
 
 impl<T: Wire> Wire for Option<Vec<T>> {
@@ -379,12 +379,12 @@ impl<T: Wire> Wire for Box<T> {
     }
 }
 
-/// A fraction of more precision than a double has, which Slurm sends as decimal text.
+/// A C `long double`, which Slurm sends as decimal text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LongDouble(String);
 
 impl LongDouble {
-    /// The nearest double; what is not a number counts as zero.
+    /// Returns the nearest double, or zero for NaN and unparsable text.
     pub fn value(&self) -> f64 {
         self.0.trim().parse().ok().filter(|value: &f64| !value.is_nan()).unwrap_or(0.0)
     }

@@ -1,14 +1,14 @@
-//! A message in a block of its own inside another message.
+//! Length-prefixed messages nested in other messages.
 
 use crate::{DecodeError, Reader, Registry, Visitor, Writer};
 
-/// A message in a block of its own. A block that is not understood stays as it is, because its
-/// neighbours are none the worse for it.
+/// A length-prefixed nested message. An undecodable one is kept as bytes, so that it does not
+/// affect its siblings.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Packed<M> {
     /// A message.
     Message(Box<M>),
-    /// Anything else: a type that is not known, a body that is damaged or has more behind it.
+    /// An unknown type, a malformed body or one with trailing bytes.
     Opaque(Vec<u8>),
 }
 
@@ -34,7 +34,7 @@ impl<M: Registry> Packed<M> {
         }
     }
 
-    /// Reads the length and the block. Fails only where the block reaches beyond what there is.
+    /// Reads the length and the block. Fails only if the length is out of bounds.
     pub(crate) fn decode_block(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut start = r.clone();
         let block = r.block()?;

@@ -1,8 +1,8 @@
-//! Text of a message: short ones stand in place, long ones share memory with their message.
+//! Message strings: short ones are stored inline, long ones share a buffer.
 //!
-//! A reader copies its bytes window by window into pools. A long text points into a pool and keeps
-//! it alive, so whoever stores one for long turns it into a `String` of its own. Reading texts
-//! allocates for a window at a time, never for a text.
+//! A reader copies its input into pools, one window at a time, and so allocates per window instead
+//! of per string. A long [`Text`] keeps its pool alive; convert it to a `String` for long-term
+//! storage.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -15,42 +15,42 @@ use crate::encoding::bytes::SHORT_WIDTH;
 use crate::encoding::text;
 use crate::{Brief, DecodeError, Reader, Writer};
 
-/// Bytes of a message that one pool takes over, unless a single text is longer. A text keeps at
-/// most so much of others alive.
+/// Size of a pool, unless a single string is longer. Bounds the extra memory that one string keeps
+/// alive.
 pub(crate) const POOL_BYTES: usize = 32 << 10;
-/// Texts up to this length stand in place, if they are the same here and on the wire.
+/// Maximum length of a plain string stored inline.
 pub(crate) const SHORT_BYTES: usize = 14;
 
-/// The copied part of a message.
+/// A copied window of the input.
 #[derive(Clone, Debug)]
 pub(crate) struct Pool {
     content: Arc<Vec<u8>>,
-    /// Where the content starts among the reader's bytes.
+    /// Offset of the window in the input.
     start: usize,
 }
 
 impl Pool {
-    /// A pool for the text between these places, and for what follows it.
+    /// Creates a pool that covers `start..end` and the input that follows.
     #[cold]
     pub(crate) fn new(bytes: &[u8], start: usize, end: usize) -> Self {
         let end = end.max(start.saturating_add(POOL_BYTES)).min(bytes.len());
         Self { content: Arc::new(bytes[start..end].to_vec()), start }
     }
 
-    /// Whether it has the bytes between these places.
+    /// Whether the pool covers `start..end`.
     #[inline]
     pub(crate) fn covers(&self, start: usize, end: usize) -> bool {
         let starts = self.start <= start;
         starts && end - self.start <= self.content.len()
     }
 
-    /// Puts the plain text of that length which starts there into a slot.
+    /// Stores in `slot` the plain string of `length` bytes at `start`.
     #[inline]
     pub(crate) fn put<S: From<Text>>(&self, start: usize, length: usize, slot: &mut S) {
         let start = start - self.start;
         let length = narrow(length);
         match u8::try_from(length >> u16::BITS) {
-            // Stored part by part: put together elsewhere, its parts would be waited for.
+            // Build in place: copying from a temporary would stall on store forwarding.
             Ok(high) => {
                 let (low, start) = ((length & u32::from(u16::MAX)) as u16, narrow(start));
                 let pool = Arc::clone(&self.content);
@@ -69,17 +69,17 @@ fn narrow(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a text is shorter than the largest frame")
 }
 
-/// A string of a message. Cheap to clone; cannot be changed.
+/// An immutable message string that is cheap to clone.
 #[derive(Clone)]
 pub struct Text(Form);
 
-/// A text is plain if it is ASCII without NUL: the same here and on the wire. Records consist of
-/// these, so their size matters: sixteen bytes, absent ones included.
+/// A string is plain if it is ASCII without NUL, and so needs no escaping. Records hold many
+/// strings, so `Option<Text>` is kept at 16 bytes.
 #[derive(Clone)]
 enum Form {
-    /// A plain text, followed by zeros.
+    /// A plain string, inline and zero-padded.
     Short { length: u8, bytes: [u8; SHORT_BYTES] },
-    /// A plain text among others; its length in two parts.
+    /// A plain string in a pool, with a 24-bit length.
     Pooled { high: u8, low: u16, start: u32, pool: Arc<Vec<u8>> },
     /// Any text.
     Whole(Arc<String>),
@@ -88,7 +88,7 @@ enum Form {
 const _: () = assert!(size_of::<Option<Text>>() == 16, "absent texts take sixteen bytes");
 
 impl Text {
-    /// A plain text in place, if it is short enough.
+    /// Stores a plain string inline, if it fits.
     #[inline]
     fn short(text: &[u8]) -> Option<Self> {
         let length = u8::try_from(text.len()).ok()?;
@@ -129,7 +129,8 @@ impl Text {
         w.stand_at(at);
     }
 
-    /// Writes a text at a place that has room for a short one; a longer one is followed by `room`.
+    /// Writes the string at `at`, where space for a short one is reserved. After a longer one,
+    /// reserves `room` bytes again.
     #[inline(never)]
     fn place(&self, w: &mut Writer, at: usize, room: usize) -> usize {
         match &self.0 {
@@ -144,7 +145,7 @@ impl Text {
     }
 }
 
-/// Puts a short plain text there: the first `length` of these bytes, which are followed by zeros.
+/// Stores in `slot` the first `length` bytes of `padded`, whose other bytes are zero.
 #[inline]
 pub(crate) fn put_short<S: From<Text>>(length: u8, padded: u128, slot: &mut S) {
     let padded = padded.to_le_bytes();
@@ -266,7 +267,7 @@ impl Hash for Text {
     }
 }
 
-/// An absent text on the wire: a length of nothing, not even of a NUL.
+/// Encoding of a NULL string: length 0, without a terminator.
 const ABSENT: [u8; size_of::<u32>()] = [0; size_of::<u32>()];
 
 impl crate::Wire for Option<Text> {
@@ -331,7 +332,7 @@ impl Brief for Option<Text> {
     }
 }
 
-/// Reads one more text where it shall stand.
+/// Decodes one more list element in place.
 #[inline]
 fn push<S>(list: &mut Vec<S>, r: &mut Reader<'_>) -> Result<(), DecodeError>
 where

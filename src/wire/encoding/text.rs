@@ -1,5 +1,5 @@
-//! Strings. Slurm's are C strings of any bytes; ours are UTF-8, so bytes that are not UTF-8 travel
-//! through a reversible escape and come out as they went in.
+//! String encoding. Slurm's strings are arbitrary C strings and FLURM's are UTF-8, so invalid bytes
+//! are escaped reversibly.
 
 use std::ffi::CStr;
 
@@ -24,12 +24,12 @@ pub(crate) fn encode(text: Option<&str>, w: &mut Writer) {
     if is_plain(text.as_bytes()) {
         w.terminated(text.as_bytes());
     } else {
-        encode_odd(text, w);
+        encode_non_plain(text, w);
     }
 }
 
 #[cold]
-fn encode_odd(text: &str, w: &mut Writer) {
+fn encode_non_plain(text: &str, w: &mut Writer) {
     let text = text.split('\0').next().unwrap_or_default();
     if text.as_bytes().contains(&ESCAPE_LEAD) {
         w.terminated(&to_bytes(text));
@@ -44,23 +44,23 @@ const LOW_BITS: u64 = u64::MAX / 0xff;
 /// The highest bit of every byte of a word.
 const HIGH_BITS: u64 = LOW_BITS << 7;
 
-/// Not 0 if a byte of the word is not ASCII or NUL. Of a byte from 1 to 127 neither it nor its
-/// predecessor has the highest bit; the lowest byte of a word that is something else always shows it.
+/// Nonzero if any byte of `word` is NUL or non-ASCII. For a byte `b` in 1 to 127, neither `b` nor
+/// `b - 1` has the high bit set; for the lowest other byte, one of them does.
 #[inline]
-const fn odd(word: u64) -> u64 {
+const fn non_plain(word: u64) -> u64 {
     (word | word.wrapping_sub(LOW_BITS)) & HIGH_BITS
 }
 
-/// Whether every byte is ASCII and none is NUL: text that is the same here and on the wire.
+/// Whether `bytes` is ASCII without NUL, and so needs no escaping.
 #[inline]
 pub(crate) fn is_plain(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<WORD_BYTES>();
-    let mut seen = words.iter().fold(0, |seen, word| seen | odd(u64::from_ne_bytes(*word)));
+    let mut seen = words.iter().fold(0, |seen, word| seen | non_plain(u64::from_ne_bytes(*word)));
     match bytes.last_chunk() {
-        Some(last) => seen |= odd(u64::from_ne_bytes(*last)),
+        Some(last) => seen |= non_plain(u64::from_ne_bytes(*last)),
         None => {
             let word = rest.iter().fold(LOW_BITS, |word, byte| word << 8 | u64::from(*byte));
-            seen |= odd(word);
+            seen |= non_plain(word);
         }
     }
     seen == 0
@@ -76,13 +76,12 @@ pub(crate) fn body<'a>(r: &mut Reader<'a>) -> Result<Option<&'a [u8]>, DecodeErr
     }
 }
 
-/// Reads what `encode` writes.
+/// Decodes an optional string.
 pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Option<String>, DecodeError> {
     Ok(body(r)?.map(|body| from_bytes(until_nul(body))))
 }
 
-/// The same as a text that stands in place or shares the reader's pool, if it can. An absent one is
-/// the slot's default.
+/// Decodes into `slot`, inline or pooled where possible. An absent string gives the default.
 #[inline]
 pub(crate) fn fill_shared<S>(slot: &mut S, r: &mut Reader<'_>) -> Result<(), DecodeError>
 where
@@ -98,8 +97,8 @@ where
     Ok(())
 }
 
-/// Fills with a short plain text, if one stands with its NUL in the next `length` bytes; gives what
-/// is behind it. Looks at as many bytes as a short one has at most, at once.
+/// Fast path for a short plain string of `length` bytes including its NUL, using one wide load.
+/// Returns the remaining input.
 #[inline]
 fn fill_short<'a, S: From<Text>>(length: u32, bytes: &'a [u8], slot: &mut S) -> Option<&'a [u8]> {
     let text_length = u8::try_from(length.checked_sub(1)?).ok()?;
@@ -109,10 +108,10 @@ fn fill_short<'a, S: From<Text>>(length: u32, bytes: &'a [u8], slot: &mut S) -> 
     let (look, end) = (bytes.first_chunk()?, usize::from(text_length));
     let mask = (1 << (u32::from(text_length) * u8::BITS)) - 1;
     let text = u128::from_le_bytes(*look) & mask;
-    // Whatever stands behind the text counts as plain.
+    // Treat the bytes after the string as plain.
     let seen = text | u128::from(LOW_BITS) << u64::BITS & !mask | u128::from(LOW_BITS) & !mask;
-    let odd = odd(seen as u64) | odd((seen >> u64::BITS) as u64);
-    if odd != 0 || look.get(end) != Some(&0) {
+    let non_plain = non_plain(seen as u64) | non_plain((seen >> u64::BITS) as u64);
+    if non_plain != 0 || look.get(end) != Some(&0) {
         return None;
     }
     put_short(text_length, text, slot);
@@ -136,7 +135,7 @@ fn until_nul(body: &[u8]) -> &[u8] {
     CStr::from_bytes_until_nul(body).map_or(body, CStr::to_bytes)
 }
 
-/// Any bytes as text, reversibly.
+/// Converts arbitrary bytes to a string, reversibly.
 pub fn from_bytes(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if is_plain(bytes) || !bytes.contains(&ESCAPE_LEAD) => text.to_owned(),
@@ -144,7 +143,7 @@ pub fn from_bytes(bytes: &[u8]) -> String {
     }
 }
 
-/// The same for bytes of which some may need the escape.
+/// Slow path of [`from_bytes`], for input that may need escaping.
 fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -161,7 +160,7 @@ fn escaped(bytes: &[u8]) -> String {
     text
 }
 
-/// The bytes that `from_bytes` was given.
+/// Inverse of [`from_bytes`].
 pub fn to_bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {

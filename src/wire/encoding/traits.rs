@@ -1,10 +1,10 @@
-//! The traits that tie a Rust type to its bytes.
+//! Traits that map Rust types to their wire encoding.
 
 use std::fmt::Debug;
 
 use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Writer};
 
-/// A value with a place on the wire. Derived for records, written out for primitive kinds.
+/// A type with a wire encoding. Derived for records and implemented by hand for primitives.
 pub trait Wire: Sized {
     /// The kind's name in field tables.
     const KIND: &'static str;
@@ -15,31 +15,30 @@ pub trait Wire: Sized {
     /// Reads the value in the reader's release.
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError>;
 
-    /// Reads the value where it shall stand. What stands there is the type's default; after a fault
-    /// it is a part of what was read.
+    /// Decodes in place. `self` must hold the default, and may be partly filled after an error.
     #[inline]
     fn fill(&mut self, r: &mut Reader<'_>) -> Result<(), DecodeError> {
         *self = Self::decode(r)?;
         Ok(())
     }
 
-    /// Reads one more element of a list. After a fault the list may have a part of it.
+    /// Decodes and appends a list element. After an error the last element may be partly filled.
     #[inline]
     fn push_onto(list: &mut Vec<Self>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
         list.push(Self::decode(r)?);
         Ok(())
     }
 
-    /// Reads the value into memory of its own.
+    /// Decodes into a new box.
     #[inline]
     fn boxed(r: &mut Reader<'_>) -> Result<Box<Self>, DecodeError> {
         Self::decode(r).map(Box::new)
     }
 
-    /// Shows the value to a visitor.
+    /// Passes the value to a visitor.
     fn view(&self, v: &mut dyn Visitor);
 
-    /// Invents a value that survives a round trip in the generator's release.
+    /// Generates a value that survives a round trip in the generator's release.
     fn sample(g: &mut Gen) -> Self;
 
     /// Describes the layout in a release.
@@ -49,31 +48,31 @@ pub trait Wire: Sized {
     }
 }
 
-/// A kind that takes the same bytes in every release. Its derived neighbours are read and written
-/// as one run.
+/// A type with the same fixed width in every release. The derive handles adjacent fields of such
+/// types as one run.
 pub trait Fixed: Copy {
     /// Bytes on the wire.
     const WIDTH: usize;
 
-    /// Puts the value at the start of a run, which must have the room; gives the rest.
+    /// Writes the value at the start of `run`, which must be long enough, and returns the rest.
     fn put(self, run: &mut [u8]) -> &mut [u8];
 
-    /// Gets the value from the start of a run, which must have the bytes; gives the rest.
+    /// Reads the value from the start of `run`, which must be long enough, and returns the rest.
     fn get<'a>(&mut self, run: &'a [u8]) -> &'a [u8];
 }
 
-/// A kind that mostly takes few bytes. Derived neighbours, those of fixed size among them, share
-/// one look at the room there is, and the place reached stays at hand from one to the next.
+/// A type whose encoding is usually short. The derive gives adjacent `Brief` and [`Fixed`] fields
+/// one capacity check and a local offset.
 pub trait Brief: Wire {
-    /// The most bytes that it takes in the common case, for which room has been made.
+    /// Bytes that the caller reserves; enough for the common case.
     const ROOM: usize;
 
-    /// Writes the value at a place and gives the place behind it, where there is again as much
-    /// room as there has been, less `ROOM` bytes; `room` is at least that.
+    /// Writes the value at `at` and returns the next offset. A value that may exceed `ROOM`
+    /// reserves `room` more bytes for the following fields.
     fn place(&self, w: &mut Writer, at: usize, room: usize) -> usize;
 
-    /// Reads the value from the start of `rest`, which the reader has yet to read; gives what is
-    /// behind it. What stands there is the type's default.
+    /// Decodes from `rest`, the reader's unread input, and returns the remainder. `self` must hold
+    /// the default.
     fn take<'a>(&mut self, rest: &'a [u8], r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError>;
 }
 
@@ -88,10 +87,10 @@ pub trait Codec<T: Debug> {
     /// Reads the value in the reader's release.
     fn decode(r: &mut Reader<'_>) -> Result<T, DecodeError>;
 
-    /// Invents a value that survives a round trip in the generator's release.
+    /// Generates a value that survives a round trip in the generator's release.
     fn sample(g: &mut Gen) -> T;
 
-    /// Shows the value to a visitor.
+    /// Passes the value to a visitor.
     fn view(value: &T, v: &mut dyn Visitor) {
         v.text(&format!("{value:?}"));
     }
@@ -103,7 +102,7 @@ pub trait Codec<T: Debug> {
     }
 }
 
-/// Elements without a count of their own, because an earlier field tells it: `#[wire(count = …)]`.
+/// Elements whose count comes from an earlier field: `#[wire(count = …)]`.
 pub trait Counted: Sized {
     /// Appends the elements, which must be `count` many.
     fn encode(&self, count: u32, w: &mut Writer);
@@ -111,7 +110,7 @@ pub trait Counted: Sized {
     /// Reads `count` elements.
     fn decode(count: u32, r: &mut Reader<'_>) -> Result<Self, DecodeError>;
 
-    /// Invents `count` elements.
+    /// Generates `count` elements.
     fn sample(count: u32, g: &mut Gen) -> Self;
 
     /// Describes the layout in a release.
@@ -120,7 +119,7 @@ pub trait Counted: Sized {
 
 impl<T: Wire> Counted for Vec<T> {
     fn encode(&self, count: u32, w: &mut Writer) {
-        assert_eq!(self.len(), count as usize, "as many elements as their count says");
+        assert_eq!(self.len(), count as usize, "the length matches the count field");
         self.iter().for_each(|element| element.encode(w));
     }
 

@@ -1,4 +1,4 @@
-//! Authentication blocks as data. Whether one is genuine is decided elsewhere.
+//! Encoding of authentication blocks. Verification happens elsewhere.
 
 use crate::{DecodeError, Gen, Reader, Visitor, Wire, Writer};
 
@@ -7,10 +7,10 @@ const PLUGIN_MUNGE: u32 = 101;
 const PLUGIN_JWT: u32 = 102;
 const PLUGIN_SLURM: u32 = 103;
 
-/// What stands between header and body unless the header says that nothing does.
+/// The credential between header and body; absent if the header sets `NO_AUTH`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthBlock {
-    /// auth/none: the sender's word.
+    /// auth/none: an unverified identity.
     None {
         /// Claimed user.
         uid: u32,
@@ -54,7 +54,7 @@ impl AuthBlock {
     }
 }
 
-/// The plugin's name behind `auth/`.
+/// The plugin name without the `auth/` prefix.
 const fn plugin_name(plugin: u32) -> &'static str {
     match plugin {
         PLUGIN_NONE => "none",
@@ -65,7 +65,7 @@ const fn plugin_name(plugin: u32) -> &'static str {
     }
 }
 
-/// Shows a token without its signature: who reads a log shall not become who sent it.
+/// Shows a token without its signature, so that logs cannot be used to impersonate the sender.
 fn show_token(token: &Option<String>, v: &mut dyn Visitor) {
     match token.as_deref() {
         Some(token) => match token.rsplit_once('.') {

@@ -4,32 +4,32 @@ use crate::framing::auth::AuthBlock;
 use crate::framing::header::{Header, Start, check_body_length};
 use crate::{DecodeError, Errno, Message, Reader, Release, Unsupported, Wire, WireAddr, Writer};
 
-/// Bytes of the length in front of every frame.
+/// Size of the length prefix.
 pub const LENGTH_BYTES: usize = 4;
 /// Largest request that is read. A batch script of `max_script_size` fits many times.
 pub const REQUEST_BYTES_MAX: u32 = 64 << 20;
-/// Largest reply that is sent or read: what Slurm's clients accept.
+/// Maximum reply size, equal to the limit of Slurm's clients.
 pub const REPLY_BYTES_MAX: u32 = 1 << 30;
 /// Smallest frame: version, flags, type, body length, two counts, address family.
 const FRAME_BYTES_MIN: u32 = 16;
 
-/// Why a frame cannot be taken apart.
+/// Failure to parse a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The announced length is out of bounds.
-    #[error("a frame of {announced} bytes, where {limit} are allowed")]
+    #[error("invalid frame length {announced} (limit {limit} bytes)")]
     Length {
-        /// What was announced.
+        /// The length prefix, in bytes.
         announced: u32,
-        /// What is allowed.
+        /// The maximum, in bytes.
         limit: u32,
     },
-    /// The peer's release is not spoken. Enough is known to answer.
+    /// The peer's release is unsupported. Holds enough to build a [`refusal`].
     #[error("{unsupported} (message {msg_type})")]
     Version {
-        /// What about it.
+        /// The peer's protocol version.
         unsupported: Unsupported,
-        /// What it asked.
+        /// Message type of the request.
         msg_type: u16,
     },
     /// The bytes are malformed.
@@ -43,12 +43,12 @@ impl From<DecodeError> for FrameError {
     }
 }
 
-/// The length of a frame from its first bytes, judged before anything is read or allocated.
+/// Parses and validates a length prefix, before the frame is read or allocated.
 pub fn length(prefix: [u8; LENGTH_BYTES], limit: u32) -> Result<usize, FrameError> {
     length_within(prefix, FRAME_BYTES_MIN, limit)
 }
 
-/// The same for frames of any smallest size.
+/// Like [`length`], with an explicit minimum.
 pub(crate) fn length_within(
     prefix: [u8; LENGTH_BYTES],
     least: u32,
@@ -61,15 +61,14 @@ pub(crate) fn length_within(
     Ok(announced as usize)
 }
 
-/// A frame taken apart. The body is still bytes, because it is decoded only after the credential
-/// has been verified.
+/// A parsed frame. The body stays undecoded until the credential has been verified.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Frame<'a> {
     /// The header.
     pub header: Header,
     /// The authentication block, unless the header says that there is none.
     pub auth: Option<AuthBlock>,
-    /// The same block as bytes, to be passed on unchanged.
+    /// The encoded authentication block, for forwarding unchanged.
     pub auth_bytes: &'a [u8],
     /// The body.
     pub body: &'a [u8],
@@ -82,17 +81,17 @@ impl Frame<'_> {
     }
 }
 
-/// What stands in front of a body.
+/// The part of a frame before its body.
 pub(crate) struct Head {
     pub(crate) header: Header,
     pub(crate) auth: Option<AuthBlock>,
-    /// Where the authentication block starts.
+    /// Offset of the authentication block.
     pub(crate) auth_at: usize,
-    /// What the header announces.
+    /// Body length according to the header.
     pub(crate) body_length: usize,
 }
 
-/// Reads what stands in front of a body; the reader is at the body afterwards, in its release.
+/// Reads the header and authentication block, and switches `r` to the frame's release.
 pub(crate) fn read_head(r: &mut Reader<'_>) -> Result<Head, FrameError> {
     r.begin("header");
     let start = Start::decode(r)?;
@@ -106,7 +105,7 @@ pub(crate) fn read_head(r: &mut Reader<'_>) -> Result<Head, FrameError> {
     Ok(Head { header, auth, auth_at, body_length })
 }
 
-/// Takes apart a frame (without its length).
+/// Parses a frame that excludes its length prefix.
 pub fn split(bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
     let mut r = Reader::new(Release::NEWEST, bytes);
     let Head { header, auth, auth_at, body_length } = read_head(&mut r)?;
@@ -115,7 +114,7 @@ pub fn split(bytes: &[u8]) -> Result<Frame<'_>, FrameError> {
     Ok(Frame { header, auth, auth_bytes, body: r.rest() })
 }
 
-/// Puts a frame together, length included. Sets `NO_AUTH` exactly when there is no block.
+/// Builds a frame with its length prefix. Sets `NO_AUTH` exactly when `auth` is `None`.
 pub fn build(mut header: Header, auth: Option<&AuthBlock>, body: &[u8]) -> Vec<u8> {
     let mut block = Writer::new(header.release);
     if let Some(auth) = auth {
@@ -128,7 +127,7 @@ pub fn build(mut header: Header, auth: Option<&AuthBlock>, body: &[u8]) -> Vec<u
     build_raw(&header, block.bytes(), body)
 }
 
-/// Puts a frame together around an authentication block that is passed on as bytes.
+/// Builds a frame with an already encoded authentication block.
 pub fn build_raw(header: &Header, auth_bytes: &[u8], body: &[u8]) -> Vec<u8> {
     let mut w = Writer::new(header.release);
     w.u32(0);
@@ -140,10 +139,10 @@ pub fn build_raw(header: &Header, auth_bytes: &[u8], body: &[u8]) -> Vec<u8> {
     w.into_bytes()
 }
 
-/// An error for a peer whose release is not spoken, in the peer's own version: the header before
-/// 22.05 has one more field, and a later one than ours is assumed to be like ours.
+/// Builds an error reply in an unsupported peer's own protocol version. Headers before 22.05 have
+/// one extra field; future releases are assumed to use the newest known layout.
 ///
-/// Peers before 23.02 need an authentication block; later ones do without.
+/// Peers before 23.02 require an authentication block.
 pub fn refusal(version: u16, auth: Option<&AuthBlock>, errno: Errno) -> Vec<u8> {
     let mut block = Writer::new(Release::NEWEST);
     if let Some(auth) = auth {
@@ -180,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_judged_before_reading() {
+    fn lengths_are_validated_before_reading() {
         assert_eq!(announced(16), Ok(16));
         assert_eq!(announced(REQUEST_BYTES_MAX), Ok(64 << 20));
         for wrong in [0, 15, REQUEST_BYTES_MAX + 1, 1 << 30, u32::MAX] {
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_apart_as_they_were_put_together() {
+    fn frames_round_trip() {
         for release in Release::ALL {
             for seed in 0..500 {
                 let mut g = Gen::new(release, seed);

@@ -8,30 +8,30 @@ const KIND_NONE: u8 = 1;
 const KIND_K12: u8 = 2;
 const KIND_SHA3: u8 = 4;
 
-/// Which digest a sender uses (`HashPlugin`).
+/// Digest algorithm (`HashPlugin`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HashKind {
-    /// KangarooTwelve, customised by the message number. Slurm's default.
+    /// KangarooTwelve, customised by the message type. Slurm's default.
     #[default]
     K12,
-    /// SHA3-256 over body and message number. Understood from 24.05 on.
+    /// SHA3-256 over body and message type. Understood from 24.05 on.
     Sha3,
 }
 
-/// How much of a message its credential's payload vouches for, weakest first.
+/// The part of a message that its credential authenticates, weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Coverage {
     /// Nothing: the payload is empty.
     Nothing,
-    /// The message number only.
+    /// The message type only.
     TypeOnly,
-    /// Number and body.
+    /// Message type and body.
     Body,
 }
 
 /// The payload belongs to another message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the credential was made for another message")]
+#[error("the credential's hash does not match the message")]
 pub struct HashMismatch;
 
 /// The payload for a body: the digest's kind and the digest.
@@ -46,8 +46,8 @@ pub fn hash_block(kind: HashKind, body: &[u8], msg_type: u16) -> Vec<u8> {
     block
 }
 
-/// Judges a verified credential's payload against the message that came with it. What coverage is
-/// enough is the caller's policy.
+/// Checks a verified credential's payload against its message. The caller decides what coverage is
+/// sufficient.
 pub fn check_hash(payload: &[u8], body: &[u8], msg_type: u16) -> Result<Coverage, HashMismatch> {
     let Some((kind, digest)) = payload.split_first() else {
         return Ok(Coverage::Nothing);

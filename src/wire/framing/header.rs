@@ -11,7 +11,7 @@ pub mod flags {
     pub const GLOBAL_AUTH_KEY: u16 = 0x01;
     /// First message of a connection to the accounting daemon.
     pub const DBD_CONNECTION: u16 = 0x02;
-    /// The receiver shall keep the bytes.
+    /// The receiver keeps the message buffer.
     pub const KEEP_BUFFER: u16 = 0x04;
     /// The sender gave up its privileges (until 24.05).
     pub const DROP_PRIV: u16 = 0x08;
@@ -40,10 +40,10 @@ pub fn flag_names(set: u16) -> impl Iterator<Item = &'static str> {
     names.into_iter().filter(move |(flag, _)| set & flag != 0).map(|(_, name)| name)
 }
 
-/// Subtrees to which a message is passed on, per header; Slurm's counters have 16 bits.
+/// Maximum number of aggregated replies in a header; Slurm's counter has 16 bits.
 pub const RETURNED_MAX: u16 = u16::MAX;
 
-/// Where a message must be passed on to.
+/// Tree forwarding instructions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forward {
     /// Number of nodes in the list; never 0.
@@ -52,7 +52,7 @@ pub struct Forward {
     pub nodelist: Option<String>,
     /// Milliseconds to wait for each level.
     pub timeout_ms: u32,
-    /// Nodes that each level contacts itself.
+    /// Fan-out at each level.
     pub tree_width: u16,
     /// Credential with the nodes' addresses, under `PACK_ADDRS` (23.11 and later).
     pub net_cred: Option<String>,
@@ -67,24 +67,24 @@ pub struct Returned {
     pub error: u32,
     /// The node.
     pub node_name: Option<String>,
-    /// Its answer; `None` for a failed exchange, whose type has no body.
+    /// The node's reply; `ResponseForwardFailed` if the exchange failed.
     pub message: Message,
 }
 
-/// The header without its lengths, which follow from what surrounds it.
+/// A message header. Lengths are computed during encoding.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Header {
     /// The release that header and body are written in.
     pub release: Release,
     /// See `flags`.
     pub flags: u16,
-    /// The number of the message.
+    /// The message type.
     pub msg_type: u16,
-    /// Present in a request that must be passed on.
+    /// Present in a request that must be forwarded.
     pub forward: Option<Forward>,
-    /// Answers of other nodes that ride along.
+    /// Replies aggregated from the forwarding subtree.
     pub returned: Vec<Returned>,
-    /// Who asked first.
+    /// Address of the original sender.
     pub orig_addr: WireAddr,
 }
 
@@ -101,7 +101,7 @@ impl Header {
         }
     }
 
-    /// The same with these flags set too.
+    /// Sets additional flags.
     pub const fn with_flags(mut self, flags: u16) -> Self {
         self.flags |= flags;
         self
@@ -145,7 +145,7 @@ impl Header {
         }
     }
 
-    /// Reads what follows `Start`. Gives the header and the announced length of the body.
+    /// Reads the fields after [`Start`]. Returns the header and the declared body length.
     pub(crate) fn decode_rest(
         start: Start,
         release: Release,
@@ -184,23 +184,22 @@ fn decode_forward(
     Ok(Some(Forward { count, nodelist, timeout_ms, tree_width, net_cred, tree_depth }))
 }
 
-/// The fields that every release has in the same place, enough to answer a peer whose release is
-/// not spoken.
+/// The header prefix common to all releases; enough to reply to an unsupported peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
     /// The peer's protocol version.
     pub version: u16,
     /// See `flags`.
     pub flags: u16,
-    /// The number of the message.
+    /// The message type.
     pub msg_type: u16,
 }
 
 impl Start {
-    /// Reads the start of a header. Peers before 22.05 have one more field, which is skipped. The
-    /// hello to an accounting daemon, and nothing else, has its type in front a second time.
+    /// Reads the header prefix, skipping the extra field of peers before 22.05. Only the init
+    /// message to an accounting daemon is preceded by a copy of its type.
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let repeats_type = r.peek_u16().is_some_and(is_hello);
+        let repeats_type = r.peek_u16().is_some_and(is_persist_init);
         if repeats_type {
             r.field::<u16>("msg_type_in_front")?;
         }
@@ -210,15 +209,15 @@ impl Start {
         }
         let msg_type = r.field("msg_type")?;
         let to_dbd = flags & flags::DBD_CONNECTION != 0;
-        if repeats_type != to_dbd || to_dbd && !is_hello(msg_type) {
-            return Err(r.invalid("the hello to an accounting daemon is malformed"));
+        if repeats_type != to_dbd || to_dbd && !is_persist_init(msg_type) {
+            return Err(r.invalid("malformed persistent connection init header"));
         }
         Ok(Self { version, flags, msg_type })
     }
 }
 
 /// Whether a message opens a persistent connection. Neither number is a protocol version.
-fn is_hello(msg_type: u16) -> bool {
+fn is_persist_init(msg_type: u16) -> bool {
     matches!(msg_type, names::REQUEST_PERSIST_INIT | names::REQUEST_PERSIST_INIT_TLS)
 }
 
@@ -267,7 +266,6 @@ impl Wire for Returned {
     }
 }
 
-/// An invented header for property tests.
 impl Header {
     /// A header that survives a round trip in the generator's release.
     pub fn sample(g: &mut Gen) -> Self {
@@ -287,7 +285,7 @@ impl Header {
     }
 }
 
-/// Says why the announced length of a body is wrong.
+/// Checks the declared body length against the remaining input.
 pub(crate) fn check_body_length(announced: usize, r: &Reader<'_>) -> Result<(), DecodeError> {
     let left = r.left();
     match announced.cmp(&left) {

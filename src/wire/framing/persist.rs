@@ -1,9 +1,9 @@
-//! Persistent connections: to the accounting daemon, from it to controllers, and between clusters.
+//! Persistent connections: to and from the accounting daemon, and between clusters.
 //!
-//! The first message is an ordinary frame, `REQUEST_PERSIST_INIT`; towards the accounting daemon
-//! its type stands in front a second time, which `header` knows. Everything after it, the answer
-//! included, is a length, a type and a body in the release that the hello and its answer agreed
-//! on, without header or credential: whoever opened the connection is behind every message on it.
+//! The first message is an ordinary `REQUEST_PERSIST_INIT` frame, preceded by a copy of its type
+//! when sent to the accounting daemon. All later messages, including the reply, consist of a
+//! length, a type and a body in the negotiated release. They have no header or credential, and are
+//! attributed to the user who opened the connection.
 
 use crate::framing::frame::{self, FrameError, LENGTH_BYTES};
 use crate::{DecodeError, Reader, Registry, Release, Wire};
@@ -34,27 +34,27 @@ pub struct PersistInit {
     pub cluster_name: Option<String>,
     /// See `persist_types`.
     pub persist_type: u16,
-    /// Where the sender listens, if it does.
+    /// The sender's listening port, if any.
     pub port: u16,
 }
 
-/// The answer to the hello and to most requests on a persistent connection. 1433.
+/// Reply to [`PersistInit`] and to most other requests on a persistent connection. 1433.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct PersistRc {
-    /// Text for people.
+    /// Human-readable detail.
     pub comment: Option<String>,
-    /// What the accounting daemon is like, in the answer to the hello.
+    /// The accounting daemon's flags, in the reply to [`PersistInit`].
     pub flags: u16,
     /// An error number.
     pub rc: u32,
-    /// The version to speak, in the answer to the hello; otherwise the request's type.
+    /// The negotiated version in the reply to [`PersistInit`]; otherwise the request's type.
     pub ret_info: u16,
 }
 
-/// A message on a persistent connection, taken apart.
+/// A parsed message from a persistent connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Parts<'a> {
-    /// Its number.
+    /// The message type.
     pub msg_type: u16,
     /// Its body, still as bytes.
     pub body: &'a [u8],
@@ -68,19 +68,19 @@ impl Parts<'_> {
     }
 }
 
-/// The length of a message from its first bytes, judged before anything is read or allocated.
+/// Parses and validates a length prefix, before the message is read or allocated.
 pub fn length(prefix: [u8; LENGTH_BYTES], limit: u32) -> Result<usize, FrameError> {
     frame::length_within(prefix, MESSAGE_BYTES_MIN, limit)
 }
 
-/// Takes apart a message (without its length).
+/// Parses a message that excludes its length prefix.
 pub fn split(bytes: &[u8]) -> Result<Parts<'_>, FrameError> {
     let mut r = Reader::new(Release::NEWEST, bytes);
     let msg_type = r.u16()?;
     Ok(Parts { msg_type, body: r.rest() })
 }
 
-/// Puts a message together, length included.
+/// Frames an encoded body, including the length prefix.
 pub fn build(msg_type: u16, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).ok().and_then(|n| n.checked_add(MESSAGE_BYTES_MIN));
     let length = length.expect("a message stays below REPLY_BYTES_MAX");
@@ -91,7 +91,7 @@ pub fn build(msg_type: u16, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Puts a message together in a release, length included.
+/// Encodes and frames `message`, including the length prefix.
 pub fn build_message<M: Registry>(message: &M, release: Release) -> Vec<u8> {
     build(message.msg_type(), &message.to_bytes(release))
 }
@@ -115,11 +115,11 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_judged_before_reading() {
-        let judged = |length: u32| super::length(length.to_be_bytes(), frame::REQUEST_BYTES_MAX);
-        assert_eq!(judged(2), Ok(2));
+    fn lengths_are_validated_before_reading() {
+        let parse = |length: u32| super::length(length.to_be_bytes(), frame::REQUEST_BYTES_MAX);
+        assert_eq!(parse(2), Ok(2));
         for wrong in [0, 1, frame::REQUEST_BYTES_MAX + 1, 1 << 30, u32::MAX] {
-            assert!(judged(wrong).is_err(), "{wrong}");
+            assert!(parse(wrong).is_err(), "{wrong}");
         }
         assert!(split(b"\x05").is_err());
     }

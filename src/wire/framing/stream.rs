@@ -1,18 +1,18 @@
-//! Finding the frames in what one end of a connection sends.
+//! Splits one direction of a connection into frames, without doing I/O.
 //!
-//! Input: bytes as they come. Output: whole frames, those of a step's input and output
-//! included. What is no frame is handed out as it is. Knows nothing of sockets.
+//! Handles RPC frames, persistent connections and step I/O channels. Unrecognized bytes are
+//! returned unchanged.
 
 use crate::framing::frame::{LENGTH_BYTES, REQUEST_BYTES_MAX};
 use crate::{Release, io_channel, names};
 
-/// Bytes of one frame that are kept; a longer one passes by unseen.
+/// Maximum size of a buffered frame; longer ones are skipped.
 pub const FRAME_KEPT_BYTES_MAX: u32 = REQUEST_BYTES_MAX;
-/// Shortest frame of a persistent connection: the message's number.
+/// Minimum size of a persistent connection frame: the message type.
 const PERSISTENT_BYTES_MIN: u32 = 2;
-/// Shortest other frame.
+/// Minimum size of an RPC frame.
 const FRAME_BYTES_MIN: u32 = 16;
-/// Bytes that tell a header: length, version, flags, type.
+/// Bytes needed to recognize a header: length, version, flags, type.
 const START_BYTES: usize = 10;
 
 /// How the bytes of one direction are framed.
@@ -20,28 +20,28 @@ const START_BYTES: usize = 10;
 pub enum Framing {
     /// A header in front of each message.
     Frames,
-    /// Numbers and bodies in a release that both ends know.
+    /// Message types and bodies in the negotiated release.
     Persistent(Release),
-    /// The frames of a step's input and output, after their introduction.
+    /// Step I/O frames, after the init message.
     Channel,
-    /// Not messages.
+    /// Unrecognized data.
     Raw,
 }
 
-/// What was found.
+/// A unit parsed from a [`Stream`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
     /// A whole frame, length included.
     Frame(Vec<u8>),
     /// A whole frame of a persistent connection, length included.
     Persistent(Release, Vec<u8>),
-    /// What a step daemon opens a channel of input and output with, length included.
+    /// The init message of a step I/O channel, length included.
     Introduction(Vec<u8>),
-    /// A frame of such a channel, header included.
+    /// A step I/O frame, header included.
     Channel(Vec<u8>),
-    /// A frame of this announced length, which is not kept.
+    /// An oversized frame of this length, which is skipped.
     TooLong(u32),
-    /// Bytes that are no messages.
+    /// Unrecognized bytes.
     Raw(Vec<u8>),
 }
 
@@ -50,34 +50,34 @@ pub enum Piece {
 pub struct Stream {
     speech: Framing,
     buffer: Vec<u8>,
-    /// Bytes of a frame that is not kept.
+    /// Bytes left to skip of an oversized frame.
     skip: usize,
     is_first: bool,
 }
 
 impl Stream {
-    /// A direction in which nothing was sent.
+    /// Creates an empty stream.
     pub const fn new(speech: Framing) -> Self {
         Self { speech, buffer: Vec::new(), skip: 0, is_first: true }
     }
 
-    /// How what comes next is framed. Both directions of a connection change to `Persistent` after
-    /// the client's first message, which is for the caller to pass on.
+    /// Returns the current framing. When the client's first message makes it `Persistent`, the
+    /// caller must switch the opposite direction too.
     pub const fn speech(&self) -> Framing {
         self.speech
     }
 
-    /// Reads on in another way.
+    /// Changes the framing of the following bytes.
     pub const fn set_speech(&mut self, speech: Framing) {
         self.speech = speech;
     }
 
-    /// Bytes of a frame that has not come to its end.
+    /// Returns the buffered bytes of an incomplete frame.
     pub fn unfinished(&self) -> &[u8] {
         &self.buffer
     }
 
-    /// Takes bytes, and gives what they complete.
+    /// Appends `bytes` and returns the pieces that they complete.
     pub fn push(&mut self, mut bytes: &[u8]) -> Vec<Piece> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
@@ -141,7 +141,7 @@ impl Stream {
     fn follow(&mut self, piece: &Piece) {
         match piece {
             Piece::Frame(frame) => {
-                if let Some(release) = greets(frame) {
+                if let Some(release) = persistent_release(frame) {
                     self.speech = Framing::Persistent(release);
                 }
             }
@@ -152,8 +152,7 @@ impl Stream {
     }
 }
 
-/// The length of an introduction to a channel, if one starts here: its own length and a release,
-/// but no message's number.
+/// Returns the length of the step I/O init message at the start of `bytes`, if there is one.
 fn introduction(bytes: &[u8]) -> Option<usize> {
     let (prefix, rest) = bytes.split_first_chunk()?;
     let length = io_channel::Introduction::length(*prefix).ok()?;
@@ -165,8 +164,8 @@ fn introduction(bytes: &[u8]) -> Option<usize> {
     Some(LENGTH_BYTES + length)
 }
 
-/// Whether a header stands here. The first message of a step's channel has a version in the same
-/// place, but no message's number behind it.
+/// Whether `start` is an RPC header. A step I/O init message has a version at the same offset, but
+/// no message type.
 fn starts_a_message(start: &[u8; START_BYTES]) -> bool {
     let number = |at: usize| u16::from_be_bytes([start[at], start[at + 1]]);
     if number(4) == names::REQUEST_PERSIST_INIT {
@@ -174,13 +173,13 @@ fn starts_a_message(start: &[u8; START_BYTES]) -> bool {
     }
     match Release::from_version(number(4)) {
         Some(_) => names::name(number(8)).is_some(),
-        // Of a release that is not spoken, which has the version in the same form.
+        // Unsupported releases also have a zero low byte.
         None => number(4) & 0xff == 0,
     }
 }
 
 /// The release of a persistent connection that this frame opens.
-fn greets(frame: &[u8]) -> Option<Release> {
+fn persistent_release(frame: &[u8]) -> Option<Release> {
     let number =
         |at: usize| frame.get(at..at + 2).and_then(|b| b.try_into().ok()).map(u16::from_be_bytes);
     let at = if number(LENGTH_BYTES)? == names::REQUEST_PERSIST_INIT { 6 } else { LENGTH_BYTES };
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_handed_out() {
+    fn unrecognized_bytes_are_returned_raw() {
         let mut stream = Stream::new(Framing::Frames);
         let channel = b"\0\0\0\x15\x2a\0\0\0\0\0\0\0\0\x01\0\0\0\x01\0\0\0\x03key\0\0";
         assert_eq!(stream.push(channel), [Piece::Raw(channel.to_vec())]);
@@ -244,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_passes_by() {
+    fn oversized_frames_are_skipped() {
         let mut stream = Stream::new(Framing::Frames);
         assert_eq!(stream.push(&ping()).len(), 1);
         let announced = FRAME_KEPT_BYTES_MAX + 1;

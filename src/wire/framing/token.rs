@@ -1,7 +1,7 @@
-//! JSON web tokens that stand where a credential would: auth/slurm makes one for a launch, for
-//! sbcast and for nodes' addresses. Reads what they claim and says what the latter two must claim.
-//! Neither signs nor verifies: a claim counts only once whoever holds the key has verified the
-//! token.
+//! JWTs that auth/slurm uses as launch, sbcast and node address credentials.
+//!
+//! Parses their claims and builds those of the latter two. Does not sign or verify: trust claims
+//! only after verifying the token.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -11,7 +11,7 @@ use crate::messages::NodeAddrs;
 use crate::records::{Identity, SbcastBody};
 use crate::{Gen, NO_VAL, Reader, Release, StepId, UnixTime, WireAddr};
 
-/// What a token claims, by name.
+/// A token's claims, by name.
 pub type Claims = Map<String, Value>;
 
 /// Base64 of `{"`, which every token starts with.
@@ -19,7 +19,7 @@ const START: &str = "eyJ";
 /// Parts of a token: header, claims, signature.
 const PARTS: usize = 3;
 
-/// Whether a string is made like a token.
+/// Whether `text` has the syntax of a JWT.
 pub fn is_token(text: &str) -> bool {
     let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
     let parts: Vec<&[u8]> = text.as_bytes().split(|byte| *byte == b'.').collect();
@@ -28,8 +28,8 @@ pub fn is_token(text: &str) -> bool {
         && parts.iter().all(|part| part.iter().all(is_letter))
 }
 
-/// Whether a token is what a reader reads next, and not a packed credential, whose first numbers
-/// cannot be the length of a text of base64 that ends in NUL.
+/// Whether the next value is a token. A packed credential's first fields cannot parse as a
+/// NUL-terminated base64 string.
 pub(crate) fn comes_next(r: &Reader<'_>) -> bool {
     if r.release() < Release::V23_11 {
         return false;
@@ -39,7 +39,7 @@ pub(crate) fn comes_next(r: &Reader<'_>) -> bool {
     text.is_some_and(is_token)
 }
 
-/// What a token claims, if its middle part is a JSON object.
+/// Decodes a token's claims; `None` unless they are a JSON object.
 pub fn claims(token: &str) -> Option<Claims> {
     let middle = token.split('.').nth(1)?;
     let json = URL_SAFE_NO_PAD.decode(middle).ok()?;
@@ -51,8 +51,8 @@ pub fn payload(token: &str) -> Option<Vec<u8>> {
     STANDARD.decode(claims(token)?.get("payload")?.as_str()?).ok()
 }
 
-/// The claims of a credential for sbcast, beside those about its user. They hold no packed
-/// credential.
+/// Builds the sbcast-specific claims, which contain no packed credential. Identity claims are added
+/// separately.
 pub fn sbcast_claims(body: &SbcastBody) -> Claims {
     let mut sbcast = Claims::new();
     sbcast.insert("nodes".to_owned(), body.nodes.clone().into());
@@ -66,7 +66,7 @@ pub fn sbcast_claims(body: &SbcastBody) -> Claims {
     Claims::from_iter([("sbcast".to_owned(), sbcast.into())])
 }
 
-/// What a token for sbcast says, as a credential of 25.11 would.
+/// Converts an sbcast token to the equivalent 25.11 credential body.
 pub fn sbcast_body(token: &str) -> Option<SbcastBody> {
     let claims = claims(token).filter(|claims| text_of(claims, "context") == Some("sbcast"))?;
     let sbcast = claims.get("sbcast")?.as_object()?;
@@ -84,8 +84,8 @@ pub fn sbcast_body(token: &str) -> Option<SbcastBody> {
     })
 }
 
-/// The claims of a credential of nodes' addresses, beside those about its maker, in both forms that
-/// Slurm writes: the older by address, the newer by name. `names` are the nodes of `addrs` in order.
+/// Builds the node address claims in both of Slurm's forms: the older keyed by address, the newer
+/// by name. `names` lists the nodes of `addrs` in order. Identity claims are added separately.
 pub fn net_claims(addrs: &NodeAddrs, names: &[String]) -> Claims {
     let (mut by_addr, mut by_name) = (Claims::new(), Vec::new());
     for (name, addr) in names.iter().zip(&addrs.node_addrs) {
@@ -95,7 +95,7 @@ pub fn net_claims(addrs: &NodeAddrs, names: &[String]) -> Claims {
         entry.insert("ip".to_owned(), ip.clone().into());
         entry.insert("port".to_owned(), port.into());
         by_name.push(entry.into());
-        // The older form has the port as it stands in memory, in network order.
+        // The older form holds the port in network byte order.
         by_addr.insert(ip, port.swap_bytes().into());
     }
     let mut net = Claims::new();
@@ -122,7 +122,7 @@ pub fn net_addrs(token: &str) -> Option<Vec<(String, WireAddr)>> {
     entries.iter().map(read).collect()
 }
 
-/// The user whom a token is about, as far as its claims say.
+/// Extracts the user identity from `claims`.
 pub fn identity(claims: &Claims) -> Option<Identity> {
     let (uid, gid) = (number_of(claims, "uid")?, number_of(claims, "gid")?);
     let mut identity = Identity { uid, gid, ..Identity::default() };
@@ -164,14 +164,14 @@ const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const SLUID_DIGITS: u32 = 13;
 const DIGIT_BITS: u32 = 5;
 
-/// An attempt as Slurm writes it: `s` and thirteen digits.
+/// Formats a SLUID as Slurm does: `s` and 13 base-32 digits.
 pub fn sluid_text(sluid: u64) -> String {
     let digit = |at: u32| DIGITS[(sluid >> (at * DIGIT_BITS) & 0x1f) as usize];
     let digits = (0..SLUID_DIGITS).rev().map(|at| char::from(digit(at)));
     std::iter::once('s').chain(digits).collect()
 }
 
-/// The attempt that `sluid_text` wrote.
+/// Parses the output of [`sluid_text`].
 pub fn sluid_of(text: &str) -> Option<u64> {
     let digits = text.strip_prefix(['s', 'S'])?;
     if digits.len() != SLUID_DIGITS as usize {
@@ -183,7 +183,7 @@ pub fn sluid_of(text: &str) -> Option<u64> {
     })
 }
 
-/// A token with this payload and no signature to speak of.
+/// Generates a token with payload `body` and a dummy signature.
 pub(crate) fn sample(g: &mut Gen, body: &[u8]) -> String {
     let mut claims = Claims::new();
     claims.insert("iat".to_owned(), g.integer().into());
@@ -214,7 +214,7 @@ mod tests {
         }
     }
 
-    /// What whoever makes a token claims about its user.
+    /// Identity claims as the issuer writes them.
     fn user_claims(context: &str) -> Claims {
         let json = r#"{"uid":1000,"gid":100,"iat":5,"exp":65,"id":{"name":"ann",
             "gecos":"Ann \"payload\":\"x\"","dir":"/home/ann","shell":"/bin/sh",
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_tokens() {
+    fn non_tokens_are_rejected() {
         for text in ["", "eyJ", "eyJ.a", "MUNGE:eyJ..:", "eyJ.a.b.c", "fake signature", "eyJ.a.b="]
         {
             assert!(!is_token(text), "{text}");

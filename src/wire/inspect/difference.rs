@@ -1,34 +1,33 @@
-//! Where two values differ, field by field.
+//! Field-by-field comparison of values.
 
 use std::fmt;
 
 use crate::Value;
 
-/// Differences of one comparison that are told at most; the rest is only counted.
+/// A comparison stops after this many differences.
 pub const DIFFERENCES_MAX: usize = 10_000;
 
-/// One place in which two values differ.
+/// A field that differs between two values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// Names and positions from the outside in, as `body.jobs[2].user_id`.
+    /// Path of the field, such as `body.jobs[2].user_id`.
     pub path: String,
-    /// What the first one says there; `None` where it has nothing in that place.
+    /// The left value; `None` if absent.
     pub left: Option<Value>,
-    /// What the second one says there.
+    /// The right value; `None` if absent.
     pub right: Option<Value>,
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let told =
+        let render =
             |value: &Option<Value>| value.as_ref().map_or("(absent)".to_owned(), Value::to_json);
-        write!(f, "{}: {} != {}", self.path, told(&self.left), told(&self.right))
+        write!(f, "{}: {} != {}", self.path, render(&self.left), render(&self.right))
     }
 }
 
-/// Every place in which two values differ, in the order of the first one, except where a field of
-/// one of the `ignored` names stands. Such a name is a field's (`last_update`) or a path's end
-/// without positions (`jobs.user_id`).
+/// Returns the differences in the field order of `left`. Skips `ignored` fields, given as a name
+/// (`last_update`) or a path suffix without indices (`jobs.user_id`).
 pub fn differences(left: &Value, right: &Value, ignored: &[String]) -> Vec<Difference> {
     let mut comparison =
         Comparison { ignored, path: String::new(), plain: String::new(), found: Vec::new() };
@@ -39,7 +38,7 @@ pub fn differences(left: &Value, right: &Value, ignored: &[String]) -> Vec<Diffe
 struct Comparison<'a> {
     ignored: &'a [String],
     path: String,
-    /// The path without positions.
+    /// The path without indices.
     plain: String,
     found: Vec<Difference>,
 }
@@ -61,7 +60,7 @@ impl Comparison<'_> {
                     self.path.truncate(length);
                 }
             }
-            // Compared as text, in which a fraction that is no number equals itself.
+            // Compare as text, so that NaN equals NaN.
             (Some(ours), Some(theirs)) if ours.to_json() == theirs.to_json() => {}
             _ => {
                 let path = self.path.clone();
@@ -116,7 +115,7 @@ mod tests {
         Value::Record(vec![("last_update", Value::Signed(1)), ("jobs", Value::List(jobs))])
     }
 
-    fn told(left: &Value, right: &Value, ignored: &[&str]) -> Vec<String> {
+    fn render(left: &Value, right: &Value, ignored: &[&str]) -> Vec<String> {
         let ignored: Vec<String> = ignored.iter().map(|name| (*name).to_owned()).collect();
         differences(left, right, &ignored).iter().map(ToString::to_string).collect()
     }
@@ -126,22 +125,22 @@ mod tests {
         let (left, right) = (body(vec![job(1, "a"), job(2, "b")]), body(vec![job(1, "c")]));
         let expected =
             [r#"jobs[0].name: "a" != "c""#, r#"jobs[1]: {"user_id":2,"name":"b"} != (absent)"#];
-        assert_eq!(told(&left, &right, &[]), expected);
-        assert!(told(&left, &left, &[]).is_empty());
+        assert_eq!(render(&left, &right, &[]), expected);
+        assert!(render(&left, &left, &[]).is_empty());
     }
 
     #[test]
     fn ignored_fields_are_whole_names_or_ends_of_paths() {
         let (left, right) = (body(vec![job(1, "a")]), body(vec![job(2, "b")]));
-        assert_eq!(told(&left, &right, &["name"]), ["jobs[0].user_id: 1 != 2"]);
-        assert_eq!(told(&left, &right, &["jobs.name", "er_id"]), ["jobs[0].user_id: 1 != 2"]);
-        assert!(told(&left, &right, &["jobs"]).is_empty());
+        assert_eq!(render(&left, &right, &["name"]), ["jobs[0].user_id: 1 != 2"]);
+        assert_eq!(render(&left, &right, &["jobs.name", "er_id"]), ["jobs[0].user_id: 1 != 2"]);
+        assert!(render(&left, &right, &["jobs"]).is_empty());
     }
 
     #[test]
     fn a_field_that_one_side_lacks_is_a_difference() {
         let (left, right) = (Value::Record(vec![]), Value::Record(vec![("x", Value::Null)]));
-        assert_eq!(told(&left, &right, &[]), ["x: (absent) != null"]);
-        assert_eq!(told(&right, &left, &[]), ["x: null != (absent)"]);
+        assert_eq!(render(&left, &right, &[]), ["x: (absent) != null"]);
+        assert_eq!(render(&right, &left, &[]), ["x: null != (absent)"]);
     }
 }

@@ -1,5 +1,5 @@
-//! A frame taken apart for reading: every field with its place, and where the damage is if there
-//! is some. For tools; daemons use `frame::split`, which stops at the first fault.
+//! Frame dissection for tools: reports every field with its offset, and locates errors. Daemons use
+//! `frame::split`, which stops at the first error.
 
 use crate::encoding::text;
 use crate::framing::frame::{FrameError, Head, LENGTH_BYTES, read_head};
@@ -10,28 +10,28 @@ use crate::{
     Visitor, Wire, names,
 };
 
-/// What was found in a frame.
+/// Result of dissecting a frame.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Dissection {
-    /// The release it is written in, where that could be read.
+    /// The frame's release, if readable.
     pub release: Option<Release>,
-    /// The message's number, where that could be read.
+    /// The message type, if readable.
     pub msg_type: Option<u16>,
     /// Bits of the header's `flags`; 0 without a header.
     pub flags: u16,
-    /// `length`, `header`, `auth`, `body`, and `unread` for what nothing accounts for. A frame of a
-    /// persistent connection has `length`, `msg_type` and `body`.
+    /// `length`, `header`, `auth`, `body`, and `unread` for any remainder. A persistent connection
+    /// frame has `length`, `msg_type` and `body`.
     pub parts: Vec<Part>,
-    /// Why the body is shown as bytes although nothing is wrong with it.
+    /// Explains why a well-formed body is shown as raw bytes.
     pub not_understood: Option<String>,
-    /// What is wrong, and where.
+    /// Errors, with their offsets.
     pub damage: Vec<String>,
 }
 
-/// Reads the length and starts a tracing reader behind it.
+/// Reads the length prefix and returns a tracing reader for the rest.
 fn start<'a>(release: Release, bytes: &'a [u8], found: &mut Dissection) -> Option<Reader<'a>> {
     let Some((prefix, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else {
-        found.damage.push(format!("a frame starts with {LENGTH_BYTES} bytes of length"));
+        found.damage.push(format!("missing {LENGTH_BYTES}-byte length prefix"));
         return None;
     };
     let announced = u32::from_be_bytes(*prefix);
@@ -44,7 +44,7 @@ fn start<'a>(release: Release, bytes: &'a [u8], found: &mut Dissection) -> Optio
     Some(Reader::traced(release, rest, LENGTH_BYTES))
 }
 
-/// Takes a whole frame apart, length included.
+/// Dissects an RPC frame, length included.
 pub fn frame(bytes: &[u8]) -> Dissection {
     let mut found = Dissection::default();
     let Some(mut r) = start(Release::NEWEST, bytes, &mut found) else {
@@ -71,8 +71,7 @@ pub fn frame(bytes: &[u8]) -> Dissection {
     found.close(r)
 }
 
-/// Takes apart a frame of a persistent connection whose two ends have agreed on a release: a
-/// length, the message's number, its body.
+/// Dissects a persistent connection frame in the negotiated `release`, length included.
 pub fn persistent(release: Release, bytes: &[u8]) -> Dissection {
     let mut found = Dissection { release: Some(release), ..Dissection::default() };
     let Some(mut r) = start(release, bytes, &mut found) else {
@@ -81,7 +80,7 @@ pub fn persistent(release: Release, bytes: &[u8]) -> Dissection {
     match r.field("msg_type") {
         Ok(msg_type) => {
             found.msg_type = Some(msg_type);
-            // An accounting daemon's connection; else one between controllers, or to one of them.
+            // Try accounting messages first; other types are controller messages.
             match DbdMessage::registered(msg_type, release) {
                 Some(_) => body::<DbdMessage>(msg_type, &mut r, &mut found),
                 None => body::<Message>(msg_type, &mut r, &mut found),
@@ -113,7 +112,7 @@ fn body<M: Registry>(msg_type: u16, r: &mut Reader<'_>, found: &mut Dissection) 
     }
 }
 
-/// Takes apart what a step daemon opens a channel of input and output with, length included.
+/// Dissects the init message of a step I/O channel, length included.
 pub fn introduction(bytes: &[u8]) -> Dissection {
     let version = bytes.get(LENGTH_BYTES..LENGTH_BYTES + 2).map(|two| [two[0], two[1]]);
     let release = version.and_then(|version| Release::from_version(u16::from_be_bytes(version)));
@@ -134,7 +133,7 @@ pub fn introduction(bytes: &[u8]) -> Dissection {
     found.close(r)
 }
 
-/// Takes apart a frame of a channel of input and output, header included.
+/// Dissects a step I/O frame, header included.
 pub fn channel(bytes: &[u8]) -> Dissection {
     let mut found = Dissection::default();
     let mut r = Reader::traced(Release::NEWEST, bytes, 0);
@@ -157,7 +156,7 @@ pub fn channel(bytes: &[u8]) -> Dissection {
     found
 }
 
-/// The streams of a channel by their numbers.
+/// Stream names, indexed by I/O frame type.
 const STREAMS: [&str; 5] = ["stdin", "stdout", "stderr", "allstdin", "connection_test"];
 
 fn is_unknown(error: &DecodeError, expected: u16) -> bool {
@@ -166,12 +165,12 @@ fn is_unknown(error: &DecodeError, expected: u16) -> bool {
 
 impl Dissection {
     fn damaged(&mut self, error: DecodeError, r: &Reader<'_>) {
-        assert!(error.at <= r.at() + r.left(), "a fault stands in the bytes");
+        assert!(error.at <= r.at() + r.left(), "the error offset is within the input");
         let at = error.at + LENGTH_BYTES;
         self.damage.push(error.moved_to(at).to_string());
     }
 
-    /// Takes over what the reader kept, and what it has not reached.
+    /// Collects the traced fields and any unread bytes.
     fn close(mut self, r: Reader<'_>) -> Self {
         let at = LENGTH_BYTES + r.at();
         let unread = r.clone().rest().to_vec();
@@ -206,7 +205,7 @@ impl Dissection {
             fields.push(("flags", Value::List(flags)));
         }
         for part in &self.parts {
-            let shown = if offsets { placed(part) } else { part.value() };
+            let shown = if offsets { with_offsets(part) } else { part.value() };
             fields.push((part.name.unwrap_or("part"), shown));
         }
         if let Some(text) = &self.not_understood {
@@ -220,14 +219,14 @@ impl Dissection {
     }
 }
 
-fn placed(part: &Part) -> Value {
+fn with_offsets(part: &Part) -> Value {
     let number = |value: usize| Value::Unsigned(value as u64);
-    let named = |part: &Part| (part.name.unwrap_or_default(), placed(part));
+    let named = |part: &Part| (part.name.unwrap_or_default(), with_offsets(part));
     let (key, shown) = match &part.content {
         Content::Value(value) => ("value", value.clone()),
         Content::Filler(bytes) => ("filler", Value::Bytes(bytes.clone())),
         Content::Record(parts) => ("fields", Value::Record(parts.iter().map(named).collect())),
-        Content::List(parts) => ("items", Value::List(parts.iter().map(placed).collect())),
+        Content::List(parts) => ("items", Value::List(parts.iter().map(with_offsets).collect())),
         Content::Unreadable => ("unreadable", Value::Boolean(true)),
     };
     Value::Record(vec![("at", number(part.at)), ("bytes", number(part.bytes)), (key, shown)])

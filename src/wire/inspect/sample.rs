@@ -1,12 +1,12 @@
-//! Invented values for property tests: seeded, distinctive, valid for one release.
+//! Seeded generation of test values that are valid for one release.
 
 use crate::{INFINITE, NO_VAL, Release};
 
-/// Where distinctive numbers start: above every small number that means something.
+/// First distinct number; above all small values with a special meaning.
 const DISTINCT_FIRST: u64 = 1_000;
-/// What an altered number is above the one it replaces.
+/// Offset added to an altered number.
 const ALTERED_BY: u64 = 500;
-/// Where distinctive times start, seconds since 1970; they lie an hour apart.
+/// First distinct Unix time; successive times are an hour apart.
 const DISTINCT_TIME_FIRST: u64 = 1_700_000_000;
 
 /// Bits of a distinctive bitmap.
@@ -29,28 +29,27 @@ impl Gen {
         Self { release, state: seed, serial: 0, distinct: false, digits: false, altered: None }
     }
 
-    /// A generator that draws no lots: every number and text is unlike its neighbours, everything
-    /// optional is there, every list has one element. What a reader shows of such a message can be
-    /// told apart field by field.
+    /// Creates a non-random generator: numbers and strings are distinct, optional values are
+    /// present and lists have one element. Each field can then be recognized in a client's output.
     pub const fn distinct(release: Release) -> Self {
         Self { release, state: 0, serial: 0, distinct: true, digits: false, altered: None }
     }
 
-    /// The same, but for the value drawn as the `nth`, counted from one.
+    /// Alters the `nth` generated value, counting from one.
     #[must_use]
     pub const fn altering(mut self, nth: u64) -> Self {
         self.altered = Some(nth);
         self
     }
 
-    /// The same, but every text is a number: readers that take lists of numbers refuse words.
+    /// Generates numeric strings, for decoders that expect lists of IDs.
     #[must_use]
     pub const fn in_digits(mut self) -> Self {
         self.digits = true;
         self
     }
 
-    /// How many values were drawn.
+    /// Number of values generated so far.
     pub const fn drawn(&self) -> u64 {
         self.serial
     }
@@ -89,7 +88,7 @@ impl Gen {
         self.bits() % end
     }
 
-    /// Heads or tails.
+    /// Generates a boolean.
     pub fn coin(&mut self) -> bool {
         if self.distinct {
             return !self.count();
@@ -97,13 +96,14 @@ impl Gen {
         self.bits() & 1 == 1
     }
 
-    /// Whether the bit at `index` is set; from a distinct generator all are, and the first counts.
+    /// Generates the bit at `index`. A distinct generator sets all bits, and counts only the first
+    /// as a value.
     pub fn bit(&mut self, index: u32) -> bool {
         if self.distinct && index > 0 { true } else { self.coin() }
     }
 
-    /// A number that is often special and otherwise unlike its neighbours, so that a swapped field
-    /// shows.
+    /// Generates a number that is often a sentinel and otherwise distinct, which exposes swapped
+    /// fields.
     pub fn integer(&mut self) -> u64 {
         if self.distinct {
             let altered = self.count();
@@ -128,7 +128,7 @@ impl Gen {
         self.integer().cast_signed()
     }
 
-    /// A string unlike its neighbours, now and then with bytes that are not ASCII.
+    /// Generates a string that is usually distinct and sometimes non-ASCII.
     pub fn text(&mut self) -> String {
         if self.distinct {
             let altered = self.count();
@@ -161,7 +161,7 @@ impl Gen {
         usize::try_from(self.below(4)).expect("below four")
     }
 
-    /// The same for a count field.
+    /// A small value for a count field.
     pub fn few(&mut self) -> u32 {
         u32::try_from(self.below(4)).expect("below four")
     }

@@ -1,4 +1,4 @@
-//! The layout of a message in one release as rows of text: for documents and for the lock.
+//! Message layouts as text rows, for the reference pages and `schema.lock`.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl Schema {
         &self.records
     }
 
-    /// Goes into a field.
+    /// Enters a field.
     pub fn enter(&mut self, name: &'static str) {
         self.path.push(name);
     }
@@ -40,12 +40,12 @@ impl Schema {
         self.path.pop().expect("enter and leave are paired");
     }
 
-    /// A record stands here.
+    /// Registers a record's field table.
     pub fn record(&mut self, name: &'static str, fields: &'static [FieldInfo]) {
         self.records.insert(name, fields);
     }
 
-    /// A value of a kind stands here.
+    /// Adds a row for a value of `kind` at the current path.
     pub fn kind(&mut self, kind: &str) {
         let path = self.path.join(".");
         self.rows.push(if path.is_empty() { kind.to_owned() } else { format!("{path} {kind}") });

@@ -1,8 +1,8 @@
-//! Where every field of a message stands: a reader that traces keeps the name, place, length and
-//! value of all that is decoded through it.
+//! Field tracing: a tracing [`Reader`] records the name, offset, length and value of everything it
+//! decodes.
 //!
-//! Names and order come from the declarations, which announce each field to the reader. A kind
-//! written out by hand that announces nothing is one part without inner parts.
+//! Derived decoders report each field. A hand-written decoder that reports none yields a single
+//! part without children.
 
 use crate::{DecodeError, Reader, Value, Visitor, Wire};
 
@@ -11,32 +11,31 @@ use crate::{DecodeError, Reader, Value, Visitor, Wire};
 pub struct Part {
     /// The field's name; `None` for an element.
     pub name: Option<&'static str>,
-    /// Where it starts, in bytes.
+    /// Offset, in bytes.
     pub at: usize,
-    /// How long it is, in bytes.
+    /// Length, in bytes.
     pub bytes: usize,
-    /// What it says.
+    /// The decoded content.
     pub content: Content,
 }
 
-/// What a part says.
+/// Decoded content of a [`Part`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
-    /// A value without parts of its own: plain, a list of plain ones, or of a kind whose inside is
-    /// not traced.
+    /// A leaf: a scalar, a list of scalars or an untraced type.
     Value(Value),
-    /// Bytes that only fill the place of a field that is gone.
+    /// Padding in place of a removed field.
     Filler(Vec<u8>),
     /// Fields.
     Record(Vec<Part>),
     /// Elements.
     List(Vec<Part>),
-    /// Its bytes do not make sense, or there are not enough of them.
+    /// Malformed or truncated.
     Unreadable,
 }
 
 impl Part {
-    /// What it says, as a value. Fields that the release does not carry are not in it.
+    /// Converts the part to a value, omitting fields that the release lacks.
     pub fn value(&self) -> Value {
         match &self.content {
             Content::Value(value) => value.clone(),
@@ -51,16 +50,16 @@ impl Part {
         }
     }
 
-    /// Whether it says nothing.
+    /// Whether the part is filler.
     pub const fn is_filler(&self) -> bool {
         matches!(self.content, Content::Filler(_))
     }
 }
 
-/// What is being traced: the parts that have begun and not ended, outermost first.
+/// The stack of unfinished parts, outermost first.
 #[derive(Debug)]
 pub(crate) struct Trace {
-    /// Added to every place, where the reader's bytes stand in something longer.
+    /// Offset of the reader's input within its enclosing buffer.
     base: usize,
     open: Vec<Open>,
 }
@@ -90,7 +89,7 @@ impl Trace {
         outer.parts.push(part);
     }
 
-    /// The outermost parts. What has not ended was interrupted by a fault.
+    /// Returns the top-level parts, closing any that an error interrupted.
     pub(crate) fn finish(mut self, at: usize) -> Vec<Part> {
         while self.open.len() > 1 {
             self.end(at, interrupted);
@@ -99,8 +98,8 @@ impl Trace {
     }
 }
 
-/// The content of a part whose value is known. Inner parts are kept only where they fit the value:
-/// a kind written out by hand may have announced some of its fields and not others.
+/// Builds the content of a decoded part. Keeps children only if they match `value`, since a
+/// hand-written decoder may report only some fields.
 fn settled(parts: Vec<Part>, value: Value) -> Content {
     let fits = match &value {
         Value::Record(fields) => parts.iter().all(|part| {
@@ -130,19 +129,19 @@ fn interrupted(parts: Vec<Part>) -> Content {
     }
 }
 
-/// Memory that a list is given before its elements are read, in bytes for each byte of input that
-/// is left. Records are a few times as large in memory as on the wire.
+/// Limit on a list's preallocation, in bytes per remaining input byte. Records are a few times
+/// larger in memory than on the wire.
 const ROOM_FACTOR: usize = 4;
 
-/// Announcing fields. Without a trace each of these is one branch.
+/// Field tracing. Each method costs one branch when tracing is off.
 impl Reader<'_> {
-    /// Whether fields are kept.
+    /// Whether tracing is on.
     #[inline]
     pub const fn is_traced(&self) -> bool {
         self.trace.is_some()
     }
 
-    /// A field starts here. Every field that is read without a fault is ended.
+    /// Starts a field. It must be ended unless decoding fails.
     #[inline]
     pub fn begin(&mut self, name: &'static str) {
         let at = self.at();
@@ -151,7 +150,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The field begun last ends here and says what `show` shows.
+    /// Ends the current field with the value that `show` produces.
     #[cold]
     pub fn end(&mut self, show: &dyn Fn(&mut dyn Visitor)) {
         let at = self.at();
@@ -161,7 +160,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The field begun last ends here and consists of the fields announced within it.
+    /// Ends the current field as a record of the fields traced within it.
     pub fn end_record(&mut self) {
         let at = self.at();
         if let Some(trace) = &mut self.trace {
@@ -169,7 +168,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads filler and announces it.
+    /// Reads and traces filler.
     pub fn filler(
         &mut self,
         name: &'static str,
@@ -186,12 +185,12 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads a field and announces it: for kinds that are written out by hand.
+    /// Reads and traces a field; for hand-written decoders.
     pub fn field<T: Wire>(&mut self, name: &'static str) -> Result<T, DecodeError> {
         self.field_with(name, T::decode, T::view)
     }
 
-    /// Reads and announces a field in another way than its own.
+    /// Reads and traces a field with a custom decoder and view.
     pub fn field_with<T>(
         &mut self,
         name: &'static str,
@@ -206,7 +205,7 @@ impl Reader<'_> {
         Ok(value)
     }
 
-    /// Reads an element of a list and announces it.
+    /// Reads and traces a list element.
     #[inline]
     pub fn element<T: Wire>(&mut self) -> Result<T, DecodeError> {
         if !self.is_traced() {
@@ -221,7 +220,7 @@ impl Reader<'_> {
         Ok(value)
     }
 
-    /// Reads `count` elements, which must have been checked, and announces each.
+    /// Reads and traces `count` elements; `count` must have been validated.
     pub(crate) fn list<T: Wire>(&mut self, count: usize) -> Result<Vec<T>, DecodeError> {
         let room = (self.left() * ROOM_FACTOR) / std::mem::size_of::<T>().max(1);
         let mut list = Vec::with_capacity(count.min(room));
@@ -239,16 +238,15 @@ impl Reader<'_> {
         Ok(list)
     }
 
-    /// For how many more elements a full list makes room, judged by what its elements took so far
-    /// of the bytes left `before`. At least as many as it has, so that it seldom moves.
+    /// Estimates how many more elements the input holds from their average size so far; `before` is
+    /// the input length at the start of the list. At least doubles the list.
     #[cold]
     fn more<T>(&self, list: &[T], before: usize) -> usize {
         let taken = (before - self.left()).max(1);
         (self.left() * list.len() / taken).max(list.len()).max(1)
     }
 
-    /// Reads and announces a field that is a list whose count stands elsewhere. The count must have
-    /// been checked.
+    /// Reads and traces a list whose count was read and validated earlier.
     pub fn elements<T: Wire>(
         &mut self,
         name: &'static str,

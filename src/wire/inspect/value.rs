@@ -1,39 +1,39 @@
-//! A message as a tree of plain values: what a visitor was shown, kept.
+//! A dynamically typed tree of a message's values.
 
 use crate::Visitor;
 use crate::inspect::view::{push_bytes, push_fraction, push_quoted};
 
 /// Longest line that holds a whole list or record.
 const LINE_COLUMNS_MAX: usize = 100;
-/// What each container moves its content to the right by.
+/// Indentation per nesting level.
 const INDENT_COLUMNS: usize = 2;
 
 /// A value without its Rust type.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
-    /// Nothing.
+    /// An absent value.
     #[default]
     Null,
-    /// A truth value.
+    /// A boolean.
     Boolean(bool),
     /// An unsigned number.
     Unsigned(u64),
     /// A signed number.
     Signed(i64),
-    /// A fraction.
+    /// A floating-point number.
     Fraction(f64),
     /// Text.
     Text(String),
-    /// Bytes without meaning here.
+    /// Opaque bytes.
     Bytes(Vec<u8>),
     /// A list.
     List(Vec<Self>),
-    /// Fields in the order in which they were shown.
+    /// Fields in visiting order.
     Record(Vec<(&'static str, Self)>),
 }
 
 impl Value {
-    /// What `show` shows.
+    /// Builds a value from the visitor calls made by `show`.
     pub fn of(show: impl FnOnce(&mut dyn Visitor)) -> Self {
         let mut builder = Builder::default();
         show(&mut builder);
@@ -51,7 +51,7 @@ impl Value {
         fields.iter().find(|(field, _)| *field == name).map(|(_, value)| value)
     }
 
-    /// Appends JSON without blanks. Bytes become hexadecimal text.
+    /// Appends compact JSON. Bytes become hexadecimal strings.
     pub fn push_json(&self, out: &mut String) {
         match self {
             Self::Null => out.push_str("null"),
@@ -82,7 +82,7 @@ impl Value {
         }
     }
 
-    /// JSON for people: what fits in a line stands in one.
+    /// Formats indented JSON, keeping short containers on one line.
     pub fn to_pretty_json(&self) -> String {
         let mut out = String::new();
         self.push_pretty(0, 0, &mut out);
@@ -124,7 +124,7 @@ impl Value {
         out.push(close);
     }
 
-    /// All in one line, with blanks.
+    /// Appends single-line JSON with spaces.
     fn push_line(&self, out: &mut String) {
         match self {
             Self::List(items) => {
@@ -149,7 +149,7 @@ impl Value {
         }
     }
 
-    /// JSON without blanks.
+    /// Formats compact JSON.
     pub fn to_json(&self) -> String {
         let mut out = String::new();
         self.push_json(&mut out);
@@ -157,7 +157,7 @@ impl Value {
     }
 }
 
-/// Builds a value out of what it is shown.
+/// A [`Visitor`] that builds a [`Value`].
 #[derive(Debug, Default)]
 struct Builder {
     open: Vec<(Option<&'static str>, Value)>,

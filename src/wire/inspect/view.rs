@@ -1,8 +1,8 @@
-//! Showing a message to something that prints, compares or filters it.
+//! A visitor over messages, for printing, comparing and filtering them.
 
 use std::fmt::Write as _;
 
-/// Is shown a value piece by piece.
+/// Receives a depth-first traversal of a value.
 pub trait Visitor {
     /// A record starts.
     fn record_begin(&mut self, name: &'static str);
@@ -18,15 +18,15 @@ pub trait Visitor {
     fn unsigned(&mut self, value: u64);
     /// A signed number.
     fn signed(&mut self, value: i64);
-    /// A fraction.
+    /// A floating-point number.
     fn fraction(&mut self, value: f64);
-    /// A truth value.
+    /// A boolean.
     fn boolean(&mut self, value: bool);
     /// Text.
     fn text(&mut self, value: &str);
-    /// Bytes without meaning here.
+    /// Opaque bytes.
     fn bytes(&mut self, value: &[u8]);
-    /// Nothing.
+    /// An absent value.
     fn null(&mut self);
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn push_quoted(text: &str, out: &mut String) {
             '\n' => out.push_str("\\n"),
             '\t' => out.push_str("\\t"),
             c if u32::from(c) < 0x20 => {
-                write!(out, "\\u{:04x}", u32::from(c)).expect("a String takes all");
+                write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a string cannot fail");
             }
             c => out.push(c),
         }
@@ -86,15 +86,15 @@ pub(crate) fn push_bytes(bytes: &[u8], out: &mut String) {
     out.reserve(bytes.len() * 2 + 2);
     out.push('"');
     for byte in bytes {
-        write!(out, "{byte:02x}").expect("a String takes all");
+        write!(out, "{byte:02x}").expect("writing to a string cannot fail");
     }
     out.push('"');
 }
 
-/// Appends a fraction as JSON, which has no word for what is not finite.
+/// Appends a float as JSON; non-finite values become `null`.
 pub(crate) fn push_fraction(value: f64, out: &mut String) {
     match value.is_finite() {
-        true => write!(out, "{value:?}").expect("a String takes all"),
+        true => write!(out, "{value:?}").expect("writing to a string cannot fail"),
         false => out.push_str("null"),
     }
 }
@@ -166,7 +166,7 @@ impl Visitor for Json {
 }
 
 impl Json {
-    /// What was written so far.
+    /// Returns the output so far.
     pub fn text(&self) -> &str {
         &self.out
     }

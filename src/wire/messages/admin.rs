@@ -2,43 +2,42 @@
 
 use crate::{List, NO_VAL, StepId, Wire};
 
-/// Sets how much is logged. 1010, and 1013 for the scheduler's log.
+/// Sets the log level. 1010, and 1013 for the scheduler log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct DebugLevel {
     /// 0 quiet … 9 debug5.
     pub debug_level: u32,
 }
 
-/// Turns kinds of logging on and off. 1014.
+/// Changes `DebugFlags`. 1014.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct DebugFlags {
-    /// Off.
+    /// Flags to clear.
     pub debug_flags_minus: u64,
-    /// On.
+    /// Flags to set.
     pub debug_flags_plus: u64,
 }
 
 /// Reboots nodes. 1015.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct RebootNodes {
-    /// Into these features.
+    /// Features to activate.
     pub features: Option<String>,
-    /// How.
+    /// Reboot flags, such as ASAP.
     pub flags: u16,
     /// The state afterwards.
     #[wire(default = NO_VAL)]
     pub next_state: u32,
     /// The nodes.
     pub node_list: Option<String>,
-    /// Which of the configured power actions.
+    /// Name of the configured power action.
     #[wire(since = V26_05)]
     pub power_action_name: Option<String>,
-    /// Why.
+    /// Reason to record on the nodes.
     pub reason: Option<String>,
 }
 
-/// Changes what power saving leaves alone. 1025 nodes, 1026 partitions, 1027 states; 23.02 and
-/// later.
+/// Changes the power saving exclusions. 1025 nodes, 1026 partitions, 1027 states; 23.02 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SuspendExceptions {
     /// The change.
@@ -47,21 +46,21 @@ pub struct SuspendExceptions {
     pub mode: u32,
 }
 
-/// Sets how much an account's fair share counts for its parent's. 1023.
+/// Sets `FairShareDampeningFactor`. 1023.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct DampeningFactor {
     /// The factor.
     pub dampening_factor: u16,
 }
 
-/// Asks for a signed certificate. 2300, 24.11 and later.
+/// Requests a signed certificate. 2300, 24.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TlsCertRequest {
-    /// The request for signing.
+    /// The certificate signing request.
     pub csr: Option<String>,
     /// The node that the certificate is for.
     pub node_name: Option<String>,
-    /// What shows that the asker may have it.
+    /// Token that authorizes the request.
     pub token: Option<String>,
 }
 
@@ -93,30 +92,30 @@ pub struct Triggers {
 pub struct Trigger {
     /// Whether it stays after it fired.
     pub flags: u16,
-    /// Its number.
+    /// Trigger ID.
     pub trig_id: u32,
-    /// What it watches: job, node, controller, and so on.
+    /// Type of the watched resource: job, node, controller and so on.
     pub res_type: u16,
-    /// Which one.
+    /// Name or ID of the watched resource.
     pub res_id: Option<String>,
     /// The events.
     pub trig_type: u32,
-    /// Which controller.
+    /// Controller index.
     pub control_inx: u32,
     /// Seconds before or after, plus 0x8000.
     pub offset: u16,
     /// Its owner.
     pub user_id: u32,
-    /// What it runs.
+    /// Program to run.
     pub program: Option<String>,
 }
 
-/// Asks for a token. 5039.
+/// Requests a token. 5039.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TokenRequest {
-    /// Seconds that it shall be valid.
+    /// Lifetime, in seconds.
     pub lifespan: u32,
-    /// For whom.
+    /// The user to issue the token for.
     pub username: Option<String>,
 }
 
@@ -127,14 +126,14 @@ pub struct TokenResponse {
     pub token: Option<String>,
 }
 
-/// Asks about accounts, users and qualities of service that the controller holds. 2043.
+/// Queries the controller's cache of associations, users and QOS. 2043.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct AssocMgrInfoRequest {
     /// Only these accounts.
     pub acct_list: List<String>,
-    /// What is wanted.
+    /// Selects the record types to return.
     pub flags: u32,
-    /// Only these qualities of service.
+    /// Only these QOS.
     pub qos_list: List<String>,
     /// Only these users.
     pub user_list: List<String>,

@@ -14,6 +14,6 @@ pub struct ReturnCode {
 pub struct RcMsg {
     /// The error number.
     pub return_code: u32,
-    /// What the client prints.
+    /// Message for the client to print.
     pub err_msg: Option<String>,
 }

@@ -1,12 +1,12 @@
-//! Containers that scrun keeps: what its anchor is asked and what it answers. 23.02 and later.
+//! RPCs of scrun's anchor process for OCI containers. 23.02 and later.
 
 use crate::records::KeyPair;
 use crate::{List, StepId, Wire};
 
-/// A container was started, or was not. 12002.
+/// Result of starting a container. 12002.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct ContainerStarted {
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub rc: u32,
     /// The step that runs it.
     pub step_id: StepId,
@@ -28,14 +28,14 @@ pub struct ContainerSignal {
     pub signal: u32,
 }
 
-/// Ends a container. 12009.
+/// Deletes a container. 12009.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct ContainerDelete {
-    /// Even while it runs.
+    /// Delete it even if it is running.
     pub force: bool,
 }
 
-/// What a container is and does. 12012.
+/// OCI state of a container. 12012.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ContainerState {
     /// The version of the OCI runtime specification.
@@ -46,8 +46,8 @@ pub struct ContainerState {
     pub status: u32,
     /// The anchor's process.
     pub pid: u32,
-    /// The folder of its bundle.
+    /// The bundle directory.
     pub bundle: Option<String>,
-    /// What its maker noted.
+    /// OCI annotations.
     pub annotations: List<KeyPair>,
 }

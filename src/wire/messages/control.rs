@@ -1,4 +1,4 @@
-//! Daemons asking about and steering each other: pings, shutdown, configuration.
+//! Daemon control: pings, shutdown and configuration files.
 
 use crate::{List, UnixTime, Wire};
 
@@ -14,28 +14,28 @@ pub struct PingSlurmd {
     pub node_name: Option<String>,
 }
 
-/// Asks a daemon to end. 1005.
+/// Shuts a daemon down. 1005.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct Shutdown {
     /// 0: controllers and nodes, 1: with a core dump, 2: the controller only.
     pub options: u16,
 }
 
-/// Which controller leads, and since when. 2054.
+/// Identifies the active controller. 2054.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct ControlStatus {
-    /// The leader's place in the list of controllers.
+    /// Its index in the `SlurmctldHost` list.
     pub backup_inx: u16,
     /// When it took over.
     pub control_time: UnixTime,
 }
 
-/// Asks for configuration files. 2015.
+/// Requests configuration files. 2015.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct ConfigRequest {
-    /// Who asks: 0 a client, 1 a node daemon, 2 a credential daemon.
+    /// Caller type: 0 a client, 1 slurmd, 2 sackd.
     pub flags: u32,
-    /// Where the asking daemon listens for changes.
+    /// Port on which the caller listens for updates.
     #[wire(since = V25_05)]
     pub port: u16,
 }
@@ -45,7 +45,7 @@ pub struct ConfigRequest {
 pub struct ConfigResponse {
     /// The files.
     pub config_files: List<ConfigFile>,
-    /// Where the node daemon keeps its files; `None` when the asker is not one.
+    /// `SlurmdSpoolDir`; `None` unless the caller is a node daemon.
     pub slurmd_spooldir: Option<String>,
 }
 
@@ -55,10 +55,10 @@ pub struct ConfigFile {
     /// Whether there is such a file.
     #[wire(default = true)]
     pub exists: bool,
-    /// Whether it is a program.
+    /// Whether it is executable.
     #[wire(since = V23_11)]
     pub execute: bool,
-    /// Its name, without a folder.
+    /// File name without a directory.
     pub file_name: Option<String>,
     /// Its text.
     pub file_content: Option<String>,

@@ -4,7 +4,7 @@ use crate::Wire;
 use crate::encoding::codec::Count16;
 use crate::records::JobDesc;
 
-/// Asks for a user's crontab. 2200.
+/// Requests a user's crontab. 2200.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct CrontabRequest {
     /// The user.
@@ -16,7 +16,7 @@ pub struct CrontabRequest {
 pub struct CrontabResponse {
     /// Its text.
     pub crontab: Option<String>,
-    /// Lines whose jobs were cancelled, as numbers with commas.
+    /// Lines whose jobs were cancelled, as comma-separated numbers.
     pub disabled_lines: Option<String>,
 }
 
@@ -34,18 +34,18 @@ pub struct CrontabUpdate {
     pub gid: u32,
 }
 
-/// What became of a replaced crontab. 2203.
+/// Result of a crontab update. 2203.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct CrontabUpdateResponse {
-    /// Why not.
+    /// Error message.
     pub err_msg: Option<String>,
-    /// What the submission plugin says to the user.
+    /// Message to the user from the job_submit plugin.
     #[wire(since = V23_02)]
     pub job_submit_user_msg: Option<String>,
-    /// Lines that were refused, as numbers with commas.
+    /// Lines that were refused, as comma-separated numbers.
     pub failed_lines: Option<String>,
     /// The jobs, in the order of their lines.
     pub jobids: Vec<u32>,
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
 }

@@ -1,11 +1,11 @@
-//! What is asked of and told by a node daemon apart from jobs: health, energy, power, addresses.
+//! Node daemon RPCs other than job control: health, energy, power and addresses.
 
 use crate::encoding::codec::Count16;
 use crate::records::Energy;
 use crate::{Bits, Codec, DecodeError, Gen, JobRef, List, Mem, Reader, Release, Visitor, Wire};
 use crate::{UnixTime, WireAddr, Writer};
 
-/// What a node's sensors measured. 1018, 1020.
+/// A node's energy readings. 1018, 1020.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct NodeEnergy {
     /// The node.
@@ -15,47 +15,47 @@ pub struct NodeEnergy {
     pub energy: Vec<Energy>,
 }
 
-/// Asks a node for its sensors. 1019.
+/// Requests a node's energy readings. 1019.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct EnergyRequest {
-    /// The plugin that is asked.
+    /// Index of the energy plugin.
     pub context_id: u16,
-    /// Seconds that the last measurement may be old.
+    /// Maximum age of a cached reading, in seconds.
     pub delta: u16,
 }
 
 /// Tells a node whether the controller counts it as healthy. 1029, 26.05 and later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct NodeHealth {
-    /// Whether it does.
+    /// Whether the node is healthy.
     pub healthy: bool,
 }
 
-/// Has a node run a program that changes its power. 3010, 26.05 and later.
+/// Runs a power action on a node. 3010, 26.05 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct RunPowerAction {
     /// The action's name in the configuration.
     pub action_name: Option<String>,
     /// A file for the program.
     pub file_content: Option<String>,
-    /// The variable that tells the program where the file is.
+    /// Environment variable that receives the file's path.
     pub file_env_name: Option<String>,
 }
 
-/// The addresses of nodes. 3016, 23.11 and later, which names nodes only; and what the credential
-/// in 3017, in step layouts and in forwarding holds.
+/// Node addresses. In 3016 (23.11 and later) only the names are set. Also the payload of the
+/// credential in 3017, in step layouts and in forwarding headers.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NodeAddrs {
     /// The nodes' addresses.
     pub node_addrs: Vec<WireAddr>,
-    /// How many nodes.
+    /// Number of nodes.
     pub node_cnt: u32,
     /// The nodes.
     pub node_list: Option<String>,
 }
 
 impl NodeAddrs {
-    /// The bytes that a credential of addresses is made of with cred/munge.
+    /// Returns the payload for a cred/munge address credential.
     pub fn signed_bytes(&self, release: Release) -> Vec<u8> {
         let mut w = Writer::new(release);
         self.encode(&mut w);
@@ -71,44 +71,44 @@ pub struct NodeAddrsAnswer {
     pub net_cred: Option<String>,
 }
 
-/// What each node of a job gives it. 4008, 25.11 and later.
+/// A job's allocated resources, per node. 4008, 25.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ResourceLayout {
     /// The nodes.
     pub nodes: List<NodeResources>,
 }
 
-/// What one node gives a job.
+/// Resources allocated to a job on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NodeResources {
     /// The node.
     pub node: Option<String>,
-    /// MiB.
+    /// Allocated memory, in MiB.
     pub mem_alloc: u64,
     /// Its sockets.
     pub sockets_per_node: u16,
-    /// The cores of each.
+    /// Cores per socket.
     pub cores_per_socket: u16,
     /// The channel of a switch plugin.
     pub channel: u32,
-    /// The cores given, as ranges.
+    /// Allocated cores, as ranges.
     pub core_bitmap: Option<String>,
-    /// The generic resources given.
+    /// Allocated GRES.
     pub gres: List<NodeGres>,
 }
 
-/// What one node gives a job of a generic resource.
+/// One GRES allocated to a job on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NodeGres {
     /// Its name.
     pub name: Option<String>,
     /// Its type.
     pub r#type: Option<String>,
-    /// How much.
+    /// Allocated count.
     pub count: u64,
     /// Whether `index` is known.
     pub has_index: bool,
-    /// Which.
+    /// Indices of the allocated devices.
     #[wire(when = Self::has_index)]
     pub index: Option<Bits>,
 }
@@ -119,14 +119,14 @@ impl NodeGres {
     }
 }
 
-/// What a node daemon says of itself. 5025.
+/// Status of a node daemon. 5025.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SlurmdStatus {
     /// When it started.
     pub booted: UnixTime,
-    /// When the controller last spoke to it.
+    /// Time of the last message from the controller.
     pub last_slurmctld_msg: UnixTime,
-    /// How much it logs.
+    /// Log level.
     pub slurmd_debug: u16,
     /// Processors found.
     pub actual_cpus: u16,
@@ -142,11 +142,11 @@ pub struct SlurmdStatus {
     pub actual_real_mem: u64,
     /// MiB of temporary space.
     pub actual_tmp_disk: u32,
-    /// Its process.
+    /// Process ID.
     pub pid: u32,
     /// Its host.
     pub hostname: Option<String>,
-    /// Where it logs.
+    /// Path of the log file.
     pub slurmd_logfile: Option<String>,
     /// The steps that run there, as text.
     pub step_list: Option<String>,
@@ -164,16 +164,16 @@ pub struct ForwardData {
     pub data: Mem,
 }
 
-/// Which job a network connection belongs to. 5035.
+/// Looks up the job that owns a network connection. 5035.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NetworkCallerId {
-    /// The address that connects, 16 bytes of which an IPv4 address takes the first four.
+    /// Source address: 16 bytes, of which IPv4 uses the first four.
     pub ip_src: Mem,
-    /// The address connected to.
+    /// Destination address.
     pub ip_dst: Mem,
-    /// The port that connects.
+    /// Source port.
     pub port_src: u32,
-    /// The port connected to.
+    /// Destination port.
     pub port_dst: u32,
     /// The address family's number in the C library.
     pub af: u32,
@@ -184,13 +184,13 @@ pub struct NetworkCallerId {
 pub struct NetworkCallerIdAnswer {
     /// The job.
     pub job: JobRef,
-    /// 0 or why it is not known.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
     /// The node that it runs on.
     pub node_name: Option<String>,
 }
 
-/// A length, and a block with its own.
+/// A length-prefixed block, preceded by a second copy of its length.
 struct LengthTwice;
 
 impl Codec<Mem> for LengthTwice {

@@ -1,5 +1,4 @@
-//! What the controllers of a federation say to each other: bundles of messages, messages about a
-//! sibling's jobs, and dependencies between jobs of different clusters.
+//! Federation RPCs: message bundles, sibling job updates and remote dependencies.
 
 use crate::encoding::packed::{self, Packed};
 use crate::{
@@ -7,22 +6,22 @@ use crate::{
     Writer, names,
 };
 
-/// What a message is called in views.
+/// Record name shown in views.
 const KIND: &str = "Message";
 
-/// Several messages at once, and the answers to them. 4500, 4501.
+/// A bundle of requests or replies. 4500, 4501.
 ///
-/// Each stands behind its size and as a block of its own, so what is inside cannot reach beyond it.
-/// One that is not understood is carried as bytes: a controller answers it with an error of its
-/// own and goes on with the next (`_proc_multi_msg` of slurmctld).
+/// Each message is a size followed by a length-prefixed block, which bounds its decoding. An
+/// undecodable one is kept as bytes: the controller replies with an error for it and continues
+/// (slurmctld's `_proc_multi_msg`).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MultiMessage {
-    /// The messages, in the release of the one around them.
+    /// The messages, in the bundle's release.
     pub messages: Vec<Packed<Message>>,
 }
 
 impl MultiMessage {
-    /// A bundle of messages that are understood.
+    /// Bundles `messages`.
     pub fn of(messages: impl IntoIterator<Item = Message>) -> Self {
         let pack = |message| Packed::Message(Box::new(message));
         Self { messages: messages.into_iter().map(pack).collect() }
@@ -39,7 +38,7 @@ impl MultiMessage {
     fn decode_one(r: &mut Reader<'_>) -> Result<Packed<Message>, DecodeError> {
         let size = r.u32()?;
         if r.clone().u32()? != size {
-            return Err(r.invalid("a message in a bundle has two sizes"));
+            return Err(r.invalid("size mismatch in a bundled message"));
         }
         Packed::decode_block(r)
     }
@@ -99,7 +98,7 @@ fn view_message(message: &Message, v: &mut dyn Visitor) {
     packed::view_named(KIND, message, v);
 }
 
-/// A message as siblings send them to each other, now and then with one inside.
+/// Generates a typical sibling message, sometimes a nested one.
 fn sample_message(g: &mut Gen) -> Message {
     let choices = [
         names::REQUEST_PING,
@@ -115,26 +114,26 @@ fn sample_message(g: &mut Gen) -> Message {
     entry.expect("each of these is registered in every release").sample(g)
 }
 
-/// Concerns a job that has siblings in other clusters. 4502; 4503 and 4504 lock and unlock it.
+/// An update about a federated job. 4502; 4503 and 4504 lock and unlock the job.
 ///
-/// The message inside is written in a release of its own, which `head` names together with its
-/// type: a controller passes on what its client sent as it came.
+/// `head` gives the nested message's type and release, because a controller forwards its client's
+/// request unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SiblingMessage {
-    /// What should happen to which job.
+    /// The operation and its job.
     pub head: SiblingHead,
     /// The request of the client that started it, where there is one.
     pub message: Option<Box<Message>>,
 }
 
-/// The part of a sibling's message that is always there.
+/// Fixed part of a [`SiblingMessage`].
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(order(until = V25_05, fields(
     cluster_id, data_type, data_version, fed_siblings, group_id, job, job_state, return_code,
     start_time, resp_host, req_uid, sib_msg_type, submit_host, submit_proto_ver, user_id,
 )))]
 pub struct SiblingHead {
-    /// The sender's number in the federation.
+    /// The sender's cluster ID in the federation.
     pub cluster_id: u32,
     /// The type of the message inside; 0 for none.
     pub data_type: u16,
@@ -151,17 +150,17 @@ pub struct SiblingHead {
     pub return_code: u32,
     /// When the job started.
     pub start_time: UnixTime,
-    /// Where the submitting program waits.
+    /// Host on which the client awaits the response.
     pub resp_host: Option<String>,
-    /// Who asked.
+    /// UID of the requester.
     pub req_uid: u32,
-    /// What should happen: submission, start, cancelling, and so on.
+    /// The operation: submit, start, cancel and so on.
     pub sib_msg_type: u16,
     /// The job.
     pub job: JobRef,
     /// Where it was submitted.
     pub submit_host: Option<String>,
-    /// The version that the submitting program speaks.
+    /// Protocol version of the submitting client.
     #[wire(since = V23_11)]
     pub submit_proto_ver: u16,
     /// The job's user.
@@ -170,7 +169,7 @@ pub struct SiblingHead {
 }
 
 impl SiblingMessage {
-    /// With a message inside, in a release of its own.
+    /// Nests `message`, to be encoded for `release`.
     pub fn with_message(mut head: SiblingHead, release: Release, message: Message) -> Self {
         head.data_type = message.msg_type();
         head.data_version = release.version();
@@ -187,7 +186,7 @@ impl Wire for SiblingMessage {
         if let Some(message) = &self.message {
             assert_eq!(self.head.data_type, message.msg_type(), "the head names what follows");
             let release = Release::from_version(self.head.data_version);
-            let release = release.expect("the head names a release that is spoken");
+            let release = release.expect("the head names a supported release");
             w.in_release(release, |w| message.encode(w));
         }
     }
@@ -198,7 +197,7 @@ impl Wire for SiblingMessage {
             return Ok(Self { head, message: None });
         }
         let release = Release::from_version(head.data_version)
-            .ok_or_else(|| r.invalid("a message of a release that is not spoken"))?;
+            .ok_or_else(|| r.invalid("unsupported protocol version in a nested message"))?;
         r.enter()?;
         let read =
             |r: &mut Reader<'_>| r.in_release(release, |r| Message::decode_from(head.data_type, r));
@@ -242,7 +241,7 @@ impl Wire for SiblingMessage {
     }
 }
 
-/// Asks a sibling to test the dependencies of a job on jobs over there. 4505.
+/// Asks a sibling to evaluate a job's remote dependencies. 4505.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(order(until = V25_05, fields(
     array_job_id, array_task_id, dependency, is_array, job, job_name, user_id,
@@ -253,7 +252,7 @@ pub struct SendDependency {
     /// The job's task; `NO_VAL` for none.
     #[wire(default = NO_VAL)]
     pub array_task_id: u32,
-    /// The dependencies in the user's words.
+    /// The dependency expression.
     pub dependency: Option<String>,
     /// Whether the job is an array.
     pub is_array: bool,
@@ -265,7 +264,7 @@ pub struct SendDependency {
     pub user_id: u32,
 }
 
-/// Tells a job's own cluster what became of its dependencies. 4506.
+/// Reports dependency states to a job's origin cluster. 4506.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct UpdateOriginDependency {
     /// The dependencies.
@@ -280,9 +279,9 @@ pub struct Dependency {
     /// The task that is waited for; `NO_VAL` for none.
     #[wire(default = NO_VAL)]
     pub array_task_id: u32,
-    /// What is waited for: its start, its end, its success, and so on.
+    /// Dependency type: `after`, `afterany`, `afterok` and so on.
     pub depend_type: u16,
-    /// How dependencies combine, and where the job is.
+    /// Whether the dependency is ORed, and whether it is remote.
     pub depend_flags: u16,
     /// Whether it is fulfilled.
     pub depend_state: u32,
@@ -336,14 +335,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_inside_a_bundle_stays_inside() {
+    fn bundled_message_lengths_are_validated() {
         let mut sent = bundle(vec![Message::RequestPing; 2]).to_bytes(Release::V22_05);
         (sent[7], sent[11]) = (200, 200);
         let error = read(Release::V22_05, &sent).unwrap_err();
         assert!(matches!(error.fault, Fault::Truncated { .. }), "{error}");
         sent[11] = 2;
         let error = read(Release::V22_05, &sent).unwrap_err();
-        assert_eq!(error.fault, Fault::Invalid("a message in a bundle has two sizes"));
+        assert_eq!(error.fault, Fault::Invalid("size mismatch in a bundled message"));
     }
 
     #[test]
@@ -377,13 +376,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sibling_of_another_time_is_refused() {
+    fn an_unsupported_nested_release_is_rejected() {
         let head = SiblingHead { data_version: 0x2500, data_type: 1008, ..Default::default() };
         let mut w = Writer::new(Release::NEWEST);
         head.encode(&mut w);
         w.u16(1);
         let error = Message::decode(names::REQUEST_SIB_MSG, Release::NEWEST, w.bytes());
-        let fault = Fault::Invalid("a message of a release that is not spoken");
+        let fault = Fault::Invalid("unsupported protocol version in a nested message");
         assert_eq!(error.unwrap_err().fault, fault);
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of jobs: submission's answer, cancelling, holding, requeueing, completion.
+//! Job lifecycle RPCs: submit replies, cancellation, suspension, requeue and completion.
 
 use crate::encoding::codec::{Flag8, JobAndStep};
 use crate::messages::JobAcct;
@@ -12,7 +12,7 @@ pub struct SubmitResponse {
     pub step_id: StepId,
     /// 0, or why the job is accepted but cannot start.
     pub error_code: u32,
-    /// What the submission plugin says to the user.
+    /// Message to the user from the job_submit plugin.
     pub job_submit_user_msg: Option<String>,
 }
 
@@ -21,11 +21,11 @@ pub struct SubmitResponse {
 pub struct JobAllocInfo {
     /// The job.
     pub job: JobRef,
-    /// The cluster that the asker is on.
+    /// The caller's cluster.
     pub req_cluster: Option<String>,
 }
 
-/// When a job must end, and the message that says so. 7002.
+/// A job's end time. 7002.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct SrunTimeout {
     /// The job or step.
@@ -39,7 +39,7 @@ pub struct SrunTimeout {
 pub struct JobStepKill {
     /// The job or step, for 5005.
     pub step_id: StepId,
-    /// The job in the user's words, for 5032.
+    /// The job as a job ID expression, for 5032.
     pub sjob_id: Option<String>,
     /// The cluster of a federation.
     pub sibling: Option<String>,
@@ -71,7 +71,7 @@ pub mod kill_flags {
     pub const RESERVATION: u16 = 1 << 8;
     /// A signal to a step does not make the job fail.
     pub const NO_SIGNAL_FAIL: u16 = 1 << 10;
-    /// The asker wants an outcome for every job.
+    /// Report a result for every job.
     pub const VERBOSE: u16 = 1 << 11;
     /// Cancel entries of crontabs too.
     pub const CRON: u16 = 1 << 12;
@@ -79,23 +79,23 @@ pub mod kill_flags {
     pub const FAIL_JOB: u16 = 1 << 13;
 }
 
-/// Cancels every job that fits. 5041, 23.11 and later.
+/// Signals all jobs that match a filter. 5041, 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct KillJobs {
     /// Of this account.
     pub account: Option<String>,
-    /// Written into the jobs.
+    /// `AdminComment` to set on the jobs.
     #[wire(since = V25_11)]
     pub admin_comment: Option<String>,
     /// See `kill_flags`.
     pub flags: u16,
     /// Of this name.
     pub job_name: Option<String>,
-    /// These jobs, in the user's words.
+    /// Job ID expressions.
     pub jobs: Vec<String>,
     /// In this partition.
     pub partition: Option<String>,
-    /// Of this quality of service.
+    /// Of this QOS.
     pub qos: Option<String>,
     /// In this reservation.
     pub reservation: Option<String>,
@@ -108,13 +108,13 @@ pub struct KillJobs {
     pub user_id: u32,
     /// The user's name.
     pub user_name: Option<String>,
-    /// Of this workload key.
+    /// Of this WCKey.
     pub wckey: Option<String>,
     /// On these nodes.
     pub nodelist: Option<String>,
 }
 
-/// What became of each job that was to be cancelled. 5042, 23.11 and later.
+/// Per-job results of [`KillJobs`]. 5042, 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct KillJobsResponse {
     /// The jobs.
@@ -124,19 +124,19 @@ pub struct KillJobsResponse {
 /// The outcome for one job.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct KilledJob {
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub error_code: u32,
-    /// The same in words.
+    /// Error message.
     pub error_msg: Option<String>,
     /// The job as it was named.
     pub id: SelectedStep,
-    /// The job's number.
+    /// The resolved job ID.
     pub real_job_id: u32,
     /// The cluster of a federation.
     pub sibling_name: Option<String>,
 }
 
-/// A job, array task, component or step, in a user's sense.
+/// A job, array task, component or step, as selected on a command line.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SelectedStep {
     /// The job and step.
@@ -156,22 +156,22 @@ pub struct SelectedStep {
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(order(until = V25_05, fields(op, job, job_id_str)))]
 pub struct Suspend {
-    /// The job, where its number is known.
+    /// The job, if its ID is known.
     pub job: JobRef,
     /// 0 suspends, 1 resumes.
     pub op: u16,
-    /// The job in the user's words.
+    /// The job as a job ID expression.
     pub job_id_str: Option<String>,
 }
 
 /// Puts a job back into the queue. 5023.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct Requeue {
-    /// The job, where its number is known.
+    /// The job, if its ID is known.
     pub job: JobRef,
-    /// The job in the user's words.
+    /// The job as a job ID expression.
     pub job_id_str: Option<String>,
-    /// Job state bits: whether it is held, and that it is special.
+    /// Job state flags that request a hold or special exit.
     pub flags: u32,
 }
 
@@ -180,10 +180,10 @@ pub struct Requeue {
 pub struct TopJob {
     /// Reserved.
     pub op: u16,
-    /// The job, where its number is known.
+    /// The job, if its ID is known.
     #[wire(until = V25_05)]
     pub job_id: u32,
-    /// The jobs in the user's words.
+    /// The jobs as a job ID expression.
     pub job_id_str: Option<String>,
 }
 
@@ -194,19 +194,19 @@ pub struct JobArrayErrors {
     pub outcomes: Vec<JobArrayError>,
 }
 
-/// One outcome, and the tasks that it is of.
+/// A result shared by several array tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobArrayError {
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub error_code: u32,
-    /// The tasks in the user's words.
+    /// The tasks as a job ID expression.
     pub job_array_id: Option<String>,
-    /// The same in words.
+    /// Error message.
     #[wire(since = V23_02)]
     pub err_msg: Option<String>,
 }
 
-/// The holder of an allocation gives it back. 5017.
+/// Releases an allocation. 5017.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct CompleteJobAllocation {
     /// The job.
@@ -219,12 +219,12 @@ pub struct CompleteJobAllocation {
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(order(until = V25_05, fields(jobacct, step_id, job_rc, slurm_rc, user_id, node_name)))]
 pub struct CompleteBatchScript {
-    /// What it used.
+    /// Resource usage.
     #[wire(as_ = Flag8)]
     pub jobacct: Option<JobAcct>,
     /// The exit status, as `wait` gives it.
     pub job_rc: u32,
-    /// Slurm's own trouble with starting it.
+    /// Slurm error code of the launch.
     pub slurm_rc: u32,
     /// The job.
     pub step_id: JobRef,
@@ -234,7 +234,7 @@ pub struct CompleteBatchScript {
     pub node_name: Option<String>,
 }
 
-/// A node is done with a job. 6012.
+/// A job's epilog has finished on a node. 6012.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct EpilogComplete {
     /// The job.

@@ -5,7 +5,7 @@ use crate::{
     Writer,
 };
 
-/// Asks for shares. 2022.
+/// Requests shares. 2022.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SharesRequest {
     /// Only these accounts.
@@ -28,7 +28,7 @@ pub struct SharesResponse {
 /// One association's shares.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AssociationShares {
-    /// Its number.
+    /// Association ID.
     pub assoc_id: u32,
     /// The cluster.
     pub cluster: Option<String>,
@@ -38,31 +38,31 @@ pub struct AssociationShares {
     pub parent: Option<String>,
     /// The partition.
     pub partition: Option<String>,
-    /// Shares as a part of the whole.
+    /// Normalized shares.
     pub shares_norm: f64,
     /// Shares as configured.
     pub shares_raw: u32,
     /// Seconds of each resource that running jobs may still use.
     pub tres_run_secs: Vec<u64>,
-    /// Limits in minutes.
+    /// `GrpTRESMins` limits.
     pub tres_grp_mins: Vec<u64>,
-    /// Effective use.
+    /// Effective usage.
     pub usage_efctv: f64,
-    /// Use as a part of the whole.
+    /// Normalized usage.
     pub usage_norm: f64,
-    /// Use in seconds.
+    /// Raw usage, in seconds.
     pub usage_raw: u64,
-    /// Use of each resource.
+    /// Raw usage per TRES.
     pub usage_tres_raw: Vec<LongDouble>,
-    /// The factor that priorities use.
+    /// Fair-share factor.
     pub fs_factor: f64,
-    /// The factor within the level.
+    /// Fair-share factor among siblings (`LevelFS`).
     pub level_fs: f64,
-    /// Whether it is a user's.
+    /// Nonzero for a user association.
     pub user: u16,
 }
 
-/// Asks for priorities: of everything since 23.02. 2026.
+/// Requests priority factors; unfiltered since 23.02. 2026.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct PriorityFactorsRequest {
     /// Only these jobs.
@@ -83,7 +83,7 @@ pub struct PriorityFactorsResponse {
     pub jobs: List<JobPriority>,
 }
 
-/// What a job's priority is made of. The parts are absent where the priority was set by hand.
+/// A job's priority factors. They are absent if the priority was set explicitly.
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(order(until = V22_05, fields(
     job, user_id, age, assoc, fairshare, job_size, partition_factor, qos_factor, direct_prio,
@@ -101,28 +101,28 @@ pub struct JobPriority {
     /// A priority set by hand; 0 where it is computed.
     #[wire(sample = often_zero)]
     pub direct_prio: f64,
-    /// For waiting.
+    /// Age factor.
     #[wire(when = Self::is_computed)]
     pub age: f64,
-    /// For the association.
+    /// Association factor.
     #[wire(when = Self::is_computed)]
     pub assoc: f64,
-    /// For using less than one's share.
+    /// Fair-share factor.
     #[wire(when = Self::is_computed)]
     pub fairshare: f64,
-    /// For size.
+    /// Job size factor.
     #[wire(when = Self::is_computed)]
     pub job_size: f64,
-    /// For the partition.
+    /// Partition factor.
     #[wire(when = Self::is_computed)]
     pub partition_factor: f64,
-    /// For the quality of service.
+    /// QOS factor.
     #[wire(when = Self::is_computed)]
     pub qos_factor: f64,
-    /// The site's own.
+    /// Site factor.
     #[wire(when = Self::is_computed)]
     pub site: u32,
-    /// For each resource.
+    /// Factor per TRES.
     #[wire(when = Self::is_computed)]
     pub tres: Vec<f64>,
     /// Length of the arrays.
@@ -134,10 +134,10 @@ pub struct JobPriority {
     /// Their weights.
     #[wire(when = Self::is_computed)]
     pub tres_weights: Vec<f64>,
-    /// What is taken away, plus 0x80000000.
+    /// Nice value, offset by 0x80000000.
     #[wire(when = Self::is_computed)]
     pub nice: u32,
-    /// The job's quality of service.
+    /// The job's QOS.
     #[wire(since = V23_02)]
     pub qos: Option<String>,
     /// The job's user.
@@ -154,7 +154,7 @@ fn often_zero(g: &mut Gen) -> f64 {
     if g.coin() { 0.0 } else { f64::sample(g) }
 }
 
-/// A job as a bare number before 26.05, as a whole step id from then on.
+/// A job ID before 26.05, a full step ID from then on.
 struct JobNumber;
 
 impl Codec<StepId> for JobNumber {

@@ -2,19 +2,19 @@
 
 use crate::{Bits, JobRef, List, NO_VAL, Release, StepId, UnixTime, Wire};
 
-/// Asks for the configuration unless it is unchanged. 2001.
+/// Requests the configuration unless it is unchanged. 2001.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct LastUpdate {
-    /// What the asker has already; 0 for nothing.
+    /// Timestamp of the caller's cached copy; 0 if it has none.
     pub last_update: UnixTime,
 }
 
-/// Asks for all jobs. 2003.
+/// Requests all jobs. 2003.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobInfoRequest {
-    /// What the asker has already; 0 for nothing.
+    /// Timestamp of the caller's cached copy; 0 if it has none.
     pub last_update: UnixTime,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
     /// Only these jobs.
     pub job_ids: List<u32>,
@@ -25,46 +25,45 @@ pub struct JobInfoRequest {
 pub struct JobQuery {
     /// The job.
     pub job: JobRef,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
 }
 
-/// Asks for one user's jobs. 2039.
+/// Requests one user's jobs. 2039.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct JobUserInfoRequest {
     /// The user.
     pub user_id: u32,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
 }
 
-/// Asks for all of something that changes. 1021 (licences), 2007
-/// (nodes), 2009 (partitions).
+/// Requests a full listing. 1021 (licenses), 2007 (nodes), 2009 (partitions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct InfoRequest {
-    /// What the asker has already; 0 for nothing.
+    /// Timestamp of the caller's cached copy; 0 if it has none.
     pub last_update: UnixTime,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
 }
 
-/// Asks for steps. 2005.
+/// Requests steps. 2005.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct StepInfoRequest {
-    /// What the asker has already; 0 for nothing.
+    /// Timestamp of the caller's cached copy; 0 if it has none.
     pub last_update: UnixTime,
     /// This step, all of this job, or all.
     pub step_id: StepId,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
 }
 
-/// Asks for some nodes. 2040.
+/// Requests some nodes. 2040.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NodeInfoSingleRequest {
     /// The nodes, as a host list.
     pub node_name: Option<String>,
-    /// What to leave out.
+    /// Slurm's `SHOW_*` flags.
     pub show_flags: u16,
 }
 
@@ -91,7 +90,7 @@ pub struct BatchScript {
     pub script: Option<String>,
 }
 
-/// Asks for the states of jobs. 2057, 23.11 and later.
+/// Requests the states of jobs. 2057, 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobStateRequest {
     /// These jobs; none means all.
@@ -114,7 +113,7 @@ pub struct SelectedJob {
 /// The states of jobs. 2058, 23.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct JobStateResponse {
-    /// One element for each job or undivided part of an array.
+    /// One element per job or array meta record.
     pub jobs: Vec<JobState>,
 }
 
@@ -128,7 +127,7 @@ pub struct JobState {
     /// Its task.
     #[wire(default = NO_VAL, when = Self::is_array)]
     pub array_task_id: u32,
-    /// The tasks of an undivided part.
+    /// Task IDs of an array meta record.
     #[wire(when = Self::is_array)]
     pub array_task_id_bitmap: Option<Bits>,
     /// Its heterogeneous job; 0 for none.
@@ -148,14 +147,14 @@ impl JobState {
     }
 }
 
-/// Asks for reservations. 2024.
+/// Requests reservations. 2024.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct ReservationInfoRequest {
-    /// What the asker has already; 0 for nothing.
+    /// Timestamp of the caller's cached copy; 0 if it has none.
     pub last_update: UnixTime,
 }
 
-/// A list of host names to be spelled out, or spelled out. 2041, 2042, 25.05 and later.
+/// A hostlist to expand (2041), or its expansion (2042). 25.05 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct HostlistExpansion {
     /// The host list.

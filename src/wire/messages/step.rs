@@ -1,4 +1,4 @@
-//! What becomes of steps: their tasks, usage, changes, and the messages to the srun that waits.
+//! Step RPCs: tasks, usage, updates and notifications to srun.
 
 use crate::encoding::codec::{Flag8, JobAndStep};
 use crate::messages::JobAcct;
@@ -23,7 +23,7 @@ pub struct StepsOfLostNodes {
     pub step_id: StepId,
 }
 
-/// Which step runs a container. 5008, 23.02 and later.
+/// Looks up the steps that run a container. 5008, 23.02 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct ContainerQuery {
     /// As in `StepInfoRequest`.
@@ -46,28 +46,28 @@ pub struct ContainerSteps {
 pub struct StepComplete {
     /// The step.
     pub step_id: StepId,
-    /// The first of the nodes that this speaks for, counted within the step.
+    /// Index within the step of the first node covered.
     pub range_first: u32,
-    /// The last of them.
+    /// Index of the last node covered.
     pub range_last: u32,
     /// The largest exit status of any task.
     pub step_rc: u32,
-    /// What they used.
+    /// Resource usage.
     #[wire(as_ = Flag8)]
     pub jobacct: Option<JobAcct>,
-    /// Whether a step manager is to be told instead of the controller.
+    /// Whether the recipient is a step manager instead of the controller.
     #[wire(since = V24_05)]
     pub send_to_stepmgr: bool,
 }
 
-/// What a step uses on one node at present. 5020.
+/// Current usage of a step on one node. 5020.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct StepStat {
-    /// 0 or why it is not known.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
     /// Tasks on this node.
     pub num_tasks: u32,
-    /// What they used.
+    /// Resource usage.
     #[wire(as_ = Flag8)]
     pub jobacct: Option<JobAcct>,
     /// Their processes.
@@ -99,16 +99,16 @@ pub struct SuspendProcesses {
     pub op: u16,
 }
 
-/// Asks a step manager to say when the last step has ended. 5043, 26.05 and later.
+/// Subscribes to a step manager's notification that all steps have ended. 5043, 26.05 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct StepsDrainedSubscribe {
-    /// Where to say it.
+    /// The subscriber's host.
     pub host: Option<String>,
-    /// The port there.
+    /// The subscriber's port.
     pub port: u16,
     /// The job.
     pub step_id: StepId,
-    /// The certificate there.
+    /// The subscriber's TLS certificate.
     pub tls_cert: Option<String>,
 }
 
@@ -117,7 +117,7 @@ pub struct StepsDrainedSubscribe {
 pub struct LaunchedTasks {
     /// The step.
     pub step_id: StepId,
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
     /// The node.
     pub node_name: Option<String>,
@@ -134,26 +134,26 @@ pub struct LaunchedTasks {
 pub struct TaskExit {
     /// The status, as `wait` gives it.
     pub return_code: u32,
-    /// How many.
+    /// Number of tasks.
     pub num_tasks: u32,
-    /// Which, numbered within the step.
+    /// Global task IDs.
     pub task_ids: Vec<u32>,
     /// The step.
     pub step_id: StepId,
 }
 
-/// A job's memory limit becomes another one. 6010, 26.05 and later.
+/// Changes a job's memory limit. 6010, 26.05 and later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct UpdateJobMem {
     /// The job.
     pub step_id: StepId,
     /// MiB of each node.
     pub job_mem_per_node: u64,
-    /// Whether the controller wants to hear of it.
+    /// Whether to notify the controller.
     pub notify_ctld: bool,
 }
 
-/// A job's memory limit became another one on a node. 6015, 26.05 and later.
+/// Result of a memory limit change on a node. 6015, 26.05 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct UpdatedJobMem {
     /// The job.
@@ -164,11 +164,11 @@ pub struct UpdatedJobMem {
     pub job_mem_per_node: u64,
     /// Whether it holds for all nodes of the job.
     pub all_nodes: bool,
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
 }
 
-/// What a job uses on a node. 6020, 26.05 and later.
+/// A job's memory usage on a node. 6020, 26.05 and later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct JobMemUsage {
     /// The job.
@@ -177,17 +177,17 @@ pub struct JobMemUsage {
     pub mem_usage: u64,
 }
 
-/// A node runs a step that was attached to. 6008.
+/// A node's reply to a reattach request. 6008.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct Reattached {
     /// The node.
     pub node_name: Option<String>,
-    /// 0 or why not.
+    /// Slurm error code; 0 on success.
     pub return_code: u32,
-    /// Tasks there.
+    /// Number of tasks on the node.
     #[wire(sample = Gen::few)]
     pub ntasks: u32,
-    /// Their numbers within the step.
+    /// Global task IDs.
     pub gtids: Vec<u32>,
     /// Their processes.
     pub local_pids: Vec<u32>,
@@ -202,7 +202,7 @@ impl Reattached {
     }
 }
 
-/// Nodes of a step failed, or do not know it. 7003, 7007.
+/// Nodes that failed (7003) or on which the step is missing (7007).
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SrunNodes {
     /// The step.
@@ -220,7 +220,7 @@ pub struct SrunUserMsg {
     pub msg: Option<String>,
 }
 
-/// Asks srun to pass a connection on, for X11. 7010.
+/// Asks srun to forward an X11 connection. 7010.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct NetForward {
     /// The job.
@@ -233,7 +233,7 @@ pub struct NetForward {
     pub target: Option<String>,
 }
 
-/// Asks for a credential to send a file to nodes without a job. 4029, 24.11 and later.
+/// Requests a credential to send a file to nodes without a job. 4029, 24.11 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SbcastNodes {
     /// The nodes.

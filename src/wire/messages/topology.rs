@@ -2,21 +2,21 @@
 
 use crate::{Release, Wire};
 
-/// The number of the topology plugin for a tree of switches.
+/// ID of the topology plugin for a tree of switches.
 pub const TOPOLOGY_TREE: u32 = 102;
-/// The number of the topology plugin for a torus of three dimensions.
+/// ID of the topology plugin for a torus of three dimensions.
 pub const TOPOLOGY_TORUS: u32 = 101;
-/// The number of the topology plugin for blocks of nodes.
+/// ID of the topology plugin for blocks of nodes.
 pub const TOPOLOGY_BLOCK: u32 = 103;
-/// The number of the topology plugin for rings of nodes.
+/// ID of the topology plugin for rings of nodes.
 pub const TOPOLOGY_RING: u32 = 104;
-/// The number of the topology plugin without a structure.
+/// ID of the topology plugin without a structure.
 pub const TOPOLOGY_FLAT: u32 = 100;
 
-/// Asks for the topology. 2028.
+/// Requests the topology. 2028.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TopologyRequest {
-    /// Which one.
+    /// Name of the topology.
     #[wire(since = V25_05)]
     pub name: Option<String>,
 }
@@ -24,7 +24,7 @@ pub struct TopologyRequest {
 /// The topology, of whichever plugin is in use. 2029.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TopologyResponse {
-    /// The plugin that has more to say.
+    /// The topology plugin, which determines the list that follows.
     #[wire(since = V23_11, default = TOPOLOGY_FLAT, sample = plugin)]
     pub plugin_id: u32,
     /// The switches.
@@ -33,7 +33,7 @@ pub struct TopologyResponse {
     /// The blocks.
     #[wire(since = V23_11, when = Self::has_blocks)]
     pub blocks: Vec<Block>,
-    /// The tori; before 26.05 their plugin has nothing to say.
+    /// The tori; their plugin sends no data before 26.05.
     #[wire(since = V26_05, when = Self::has_tori)]
     pub tori: Vec<Torus>,
     /// The rings.
@@ -70,13 +70,13 @@ pub struct Block {
     /// Whether it consists of smaller ones.
     #[wire(since = V24_11)]
     pub aggregated: bool,
-    /// Its place.
+    /// Its index.
     pub block_index: u16,
     /// Its name.
     pub name: Option<String>,
     /// Its nodes.
     pub nodes: Option<String>,
-    /// How many nodes it has.
+    /// Node count.
     #[wire(since = V24_11)]
     pub size: u32,
 }
@@ -88,9 +88,9 @@ pub struct Ring {
     pub name: Option<String>,
     /// Its nodes.
     pub nodes: Option<String>,
-    /// Its place.
+    /// Its index.
     pub ring_index: u16,
-    /// How many nodes it has.
+    /// Node count.
     pub size: u16,
 }
 
@@ -120,7 +120,7 @@ pub struct Placement {
     pub y_size: u16,
     /// Nodes in the third dimension.
     pub z_size: u16,
-    /// Places where such a shape may begin.
+    /// Number of possible anchor positions.
     pub anchor_count: u32,
 }
 
@@ -139,7 +139,7 @@ pub struct Switch {
     pub switches: Option<String>,
 }
 
-/// The topology as a configuration file would say it. 2012, 25.05 and later.
+/// The topology in configuration file syntax. 2012, 25.05 and later.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct TopologyConfig {
     /// The text.

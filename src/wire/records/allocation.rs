@@ -7,7 +7,7 @@ use crate::dbd::Cluster;
 use crate::encoding::codec::{Count16, Flag8};
 use crate::{JobRef, List, StepId, UnixTime, Wire, WireAddr};
 
-/// The nodes that a job got, or is still to get. 4002, 4015.
+/// A granted or pending allocation. 4002, 4015.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Allocation {
     pub account: Option<String>,

@@ -70,7 +70,7 @@ pub struct BurstBuffer {
     pub user_id: u32,
 }
 
-/// How much a user has of a plugin's space.
+/// One user's usage of a plugin's space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct BurstBufferUse {
     /// Bytes.
@@ -78,13 +78,13 @@ pub struct BurstBufferUse {
     pub user_id: u32,
 }
 
-/// Passes words on to the burst buffer's own status command. 2055.
+/// Arguments for the plugin's status command. 2055.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct BurstBufferStatusRequest {
     pub argv: Vec<String>,
 }
 
-/// What the burst buffer's own status command printed. 2056.
+/// Output of the plugin's status command. 2056.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct BurstBufferStatus {
     pub status_resp: Option<String>,

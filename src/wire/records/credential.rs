@@ -1,4 +1,4 @@
-//! The job credential: what a controller signs and a node checks before it starts anything.
+//! The job credential, signed by the controller and verified by a node before any launch.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use std::borrow::Cow;
@@ -12,7 +12,7 @@ use crate::{
     WireAddr, Writer,
 };
 
-/// A user as a node needs to know them, so that it need not look them up.
+/// A user's passwd and group data, which spares the node a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct Identity {
     pub uid: u32,
@@ -26,13 +26,13 @@ pub struct Identity {
     pub gr_names: Vec<String>,
 }
 
-/// A credential as it travels.
+/// A job credential in wire form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Credential {
     /// cred/munge and cred/none: the body, then a signature over its bytes.
     Signed(Box<SignedCredential>),
-    /// cred/slurm (23.11 and later): one token that holds the body and is its own signature. What it
-    /// says counts only once the token is verified, so it is not looked into here.
+    /// cred/slurm (23.11 and later): a signed token that contains the body. Left opaque until it is
+    /// verified.
     Token(String),
 }
 
@@ -44,8 +44,8 @@ pub struct SignedCredential {
 }
 
 impl Credential {
-    /// What it allows: a token's payload, packed in `release`, where it is one, and `None` if that
-    /// is no credential. What a token says counts only once it is verified.
+    /// Returns the body, without verifying it. A token's payload is decoded as `release`; `None` if
+    /// that fails.
     pub fn body(&self, release: Release) -> Option<Cow<'_, CredentialBody>> {
         let text = match self {
             Self::Signed(signed) => return Some(Cow::Borrowed(&signed.body)),
@@ -107,7 +107,7 @@ impl Wire for Credential {
     }
 }
 
-/// What a credential allows: this step of this job, of this user, on these cores of these nodes.
+/// Authorizes a user's job step on specific nodes and cores.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct CredentialBody {
     pub step_id: StepId,
@@ -159,13 +159,13 @@ pub struct CredentialBody {
     pub job_mem_alloc: Runs<u64>,
     pub step_mem_alloc: Runs<u64>,
     pub job_selinux_context: Option<String>,
-    /// What a switch plugin adds; empty without one.
+    /// Data of the switch plugin; empty without one.
     #[wire(since = V24_11)]
     pub switch_step: Mem,
 }
 
 impl CredentialBody {
-    /// The bytes that the signature is made of.
+    /// Returns the bytes that the signature covers.
     pub fn signed_bytes(&self, release: Release) -> Vec<u8> {
         let mut w = Writer::new(release);
         self.encode(&mut w);
@@ -173,13 +173,13 @@ impl CredentialBody {
     }
 }
 
-/// What cred/none signs with before 23.11, the one signature that is sent without a final NUL.
+/// The cred/none signature before 23.11; the only one sent without a final NUL.
 pub const FAKE_SIGNATURE: &str = "fake signature";
 /// The same with its NUL, as later daemons send it to peers before 23.11.
 const FAKE_WITH_NUL: &str = "fake signature\0";
 
-/// A signature as text, or none as from cred/none since 23.11. Where a NUL tells two forms apart,
-/// it is part of the text.
+/// A signature string; `None` from cred/none since 23.11. A trailing NUL is kept where it
+/// distinguishes two encodings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signature(pub Option<String>);
 
@@ -220,8 +220,8 @@ impl Wire for Signature {
     }
 }
 
-/// A job's partition. In 23.02 to 24.05 what a switch plugin adds is hidden after the string's end,
-/// inside its length.
+/// A job's partition. In 23.02 to 24.05, switch plugin data follows the string's NUL, within its
+/// length.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionAndSwitch {
     /// The partition's name.
@@ -324,7 +324,7 @@ impl Wire for VersionedCredential {
     fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let version = r.u16()?;
         let release = Release::from_version(version)
-            .ok_or_else(|| r.invalid("credential of a release that is not spoken"))?;
+            .ok_or_else(|| r.invalid("unsupported protocol version in a credential"))?;
         let credential = r.in_release(release, Wire::decode)?;
         Ok(Self { release: Some(release).filter(|release| *release != r.release()), credential })
     }

@@ -1,4 +1,4 @@
-//! Front ends: hosts that ran the daemons of nodes which could not. Gone since 25.05.
+//! Front-end hosts, which ran slurmd on behalf of compute nodes. Removed in 25.05.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use crate::{NO_VAL, UnixTime, Wire};
@@ -20,7 +20,7 @@ pub struct FrontEndInfo {
     pub slurmd_start_time: UnixTime,
 }
 
-/// What should change about a front end. 3011.
+/// Updates a front end. 3011.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct UpdateFrontEnd {
     pub name: Option<String>,

@@ -4,10 +4,10 @@
 use crate::encoding::codec::{Count16, Flag8};
 use crate::{Bits, Codec, DecodeError, Gen, List, Reader, Release, Schema, Visitor, Wire, Writer};
 
-/// Stands at the start of every record of generic resources.
+/// Magic number at the start of every GRES record.
 pub const GRES_MAGIC: u32 = 0x438a_34d4;
 
-/// What a job asks for and has of one generic resource.
+/// A job's request and allocation for one GRES.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct GresJobState {
     #[wire(constant = GRES_MAGIC)]
@@ -26,26 +26,25 @@ pub struct GresJobState {
     pub nodes: GresJobNodes,
 }
 
-/// What a job has of one generic resource on each of its nodes; `node_cnt` is the length of every
-/// list that is there.
+/// A job's per-node allocation of one GRES. Every list that is present has `node_cnt` elements.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GresJobNodes {
     pub node_cnt: u32,
-    /// How much of it, by node.
+    /// Allocated count, by node.
     pub gres_cnt_node_alloc: Option<Vec<u64>>,
-    /// Which of it, by node.
+    /// Allocated devices, by node.
     pub gres_bit_alloc: Option<Vec<Option<Bits>>>,
-    /// How much of each shared device, by node; since 23.11.
+    /// Allocated count of each shared device, by node; since 23.11.
     pub gres_per_bit_alloc: Vec<Option<Vec<u64>>>,
-    /// Which of it steps have, by node.
+    /// Devices allocated to steps, by node.
     pub gres_bit_step_alloc: Option<Vec<Option<Bits>>>,
-    /// How much of it steps have, by node.
+    /// Count allocated to steps, by node.
     pub gres_cnt_step_alloc: Option<Vec<u64>>,
-    /// How much of each shared device steps have, by node; since 23.11.
+    /// Count of each shared device allocated to steps, by node; since 23.11.
     pub gres_per_bit_step_alloc: Vec<Option<Vec<u64>>>,
 }
 
-/// What a step asks for and has of one generic resource.
+/// A step's request and allocation for one GRES.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct GresStepState {
     #[wire(constant = GRES_MAGIC)]
@@ -64,20 +63,20 @@ pub struct GresStepState {
     pub nodes: GresStepNodes,
 }
 
-/// What a step has of one generic resource on each of its nodes.
+/// A step's per-node allocation of one GRES.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GresStepNodes {
     pub node_cnt: u32,
     pub node_in_use: Option<Bits>,
-    /// How much of it, by node.
+    /// Allocated count, by node.
     pub gres_cnt_node_alloc: Option<Vec<u64>>,
-    /// Which of it, by node.
+    /// Allocated devices, by node.
     pub gres_bit_alloc: Option<Vec<Option<Bits>>>,
-    /// How much of each shared device, by node; since 23.11.
+    /// Allocated count of each shared device, by node; since 23.11.
     pub gres_per_bit_alloc: Vec<Option<Vec<u64>>>,
 }
 
-/// What a prolog or epilog is told of one generic resource.
+/// One GRES allocation, as passed to a prolog or epilog.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct GresPrep {
     #[wire(constant = GRES_MAGIC)]
@@ -86,13 +85,13 @@ pub struct GresPrep {
     pub nodes: GresPrepNodes,
 }
 
-/// The part of `GresPrep` that is told node by node.
+/// Per-node part of [`GresPrep`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GresPrepNodes {
     pub node_cnt: u32,
-    /// How much of it, by node.
+    /// Allocated count, by node.
     pub gres_cnt_node_alloc: Option<Vec<u64>>,
-    /// Which of it, by node.
+    /// Allocated devices, by node.
     pub gres_bit_alloc: Option<Vec<Option<Bits>>>,
 }
 
@@ -121,7 +120,7 @@ pub struct GresNodeRecord {
     pub unique_id: Option<String>,
 }
 
-/// What a node has of one generic resource, and how much is in use. Part of `NodeStateRecord`.
+/// Capacity and usage of one GRES on a node. Part of `NodeStateRecord`.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct GresNodeState {
     #[wire(constant = GRES_MAGIC)]
@@ -129,7 +128,7 @@ pub struct GresNodeState {
     pub plugin_id: u32,
     pub config_flags: u32,
     pub gres_cnt_avail: u64,
-    /// Bits of the bitmap of what is in use, which is not sent itself.
+    /// Size of the allocation bitmap, which is not sent.
     pub gres_bitmap_size: u16,
     #[wire(sample = few)]
     pub topo_cnt: u16,
@@ -147,7 +146,7 @@ impl GresNodeState {
     }
 }
 
-/// Which cores of a node are near to which of a generic resource.
+/// Core affinity of a set of GRES devices.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct GresTopology {
     pub core_bitmap: Option<Bits>,
@@ -201,7 +200,7 @@ impl Codec<List<GresPrep>> for PrepList {
     }
 }
 
-/// Values for each of `count` nodes, without a count of their own, behind a flag.
+/// A presence flag followed by one value per node, without a count.
 struct EachNode(u32);
 
 impl EachNode {
@@ -266,7 +265,7 @@ impl EachNode {
     }
 }
 
-/// Shows and describes a part that is written out by hand.
+/// Implements `view` and `schema` for a hand-written codec.
 macro_rules! hand_written {
     ($name:literal { $($field:ident: $type:ty),* }) => {
         fn view(&self, v: &mut dyn Visitor) {
@@ -291,7 +290,7 @@ macro_rules! hand_written {
     };
 }
 
-/// An array behind a flag, which has a count of its own besides.
+/// A presence flag followed by a counted array.
 type Flagged = Option<Vec<u64>>;
 
 fn count_by_node(r: &mut Reader<'_>) -> Result<Flagged, DecodeError> {

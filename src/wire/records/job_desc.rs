@@ -5,10 +5,10 @@ use super::SelectJobInfo;
 use crate::encoding::codec::{Count16, Flag8};
 use crate::{Bits, NO_VAL, NO_VAL8, NO_VAL16, NO_VAL64, StepId, Text, UnixTime, Wire};
 
-/// The user and group of a request that does not say for whom it is.
+/// UID and GID of a request that specifies no user.
 pub const NOBODY: u32 = 99;
 
-/// What a job asks for, or what should change about it. 4003, 4001, 4012, 3001.
+/// A job submission or update. 4003, 4001, 4012, 3001.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct JobDesc {
     #[wire(since = V25_11)]
@@ -199,14 +199,14 @@ pub struct JobDesc {
 }
 
 impl JobDesc {
-    /// The job's number, wherever the release carries it; `None` when the request names no job.
+    /// Returns the job ID from whichever field the release uses; `None` if unset.
     pub fn job_number(&self) -> Option<u32> {
         let given = |id: &u32| *id != NO_VAL && *id != 0;
         Some(self.step_id.job_id).filter(given).or(Some(self.job_id).filter(given))
     }
 }
 
-/// When a scrontab job runs, and where its line stands in the crontab.
+/// Schedule of a scrontab job, and its lines in the crontab.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct CronEntry {
     pub flags: u32,

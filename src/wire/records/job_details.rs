@@ -1,4 +1,4 @@
-//! The details of a job's state, as a step manager is told them.
+//! Job details sent to a step manager.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::codec::Flag255;
@@ -8,7 +8,7 @@ use crate::encoding::codec::Flag8;
 use crate::messages::Dependency;
 use crate::{Bits, UnixTime, Wire};
 
-/// What a job asked for. Part of `JobStateRecord`.
+/// A job's request. Part of `JobStateRecord`.
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(order(
     until = V24_05,

@@ -157,14 +157,14 @@ pub struct JobInfo {
     pub job_resrcs: Option<JobResources>,
     /// One text for each allocated node.
     pub gres_detail_str: Vec<Option<Text>>,
-    /// Nodes as positions in the listing of nodes.
+    /// Allocated nodes, as indices into the node listing.
     pub node_inx: Option<Bits>,
     #[wire(until = V22_05)]
     pub select_jobinfo: SelectJobInfo,
     /// Whether Slurm still holds the job's details; before 24.11 it always sends them.
     #[wire(since = V24_11, default = true)]
     pub has_details: bool,
-    /// Stands in for the details where they are gone.
+    /// Replaces the details after they are purged.
     #[wire(since = V24_11, when = Self::lacks_details)]
     pub brief: JobInfoBrief,
     #[wire(when = Self::has_details)]
@@ -260,13 +260,13 @@ impl JobInfo {
         !self.has_details
     }
 
-    /// The job's number, wherever the release carries it.
+    /// Returns the job ID from whichever field the release uses.
     pub fn job_number(&self) -> u32 {
         if self.job_id == NO_VAL { self.step_id.job_id } else { self.job_id }
     }
 }
 
-/// What remains known of a job whose details are purged.
+/// Summary of a job whose details are purged.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct JobInfoBrief {
     pub num_cpus: u32,

@@ -1,4 +1,4 @@
-//! What a controller asks of a node: start a batch job, prepare for a job, end a job.
+//! Controller requests to nodes: batch launch, prolog and job termination.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::SelectJobInfo;
@@ -100,7 +100,7 @@ pub struct KillJob {
     pub work_dir: Option<String>,
 }
 
-/// Prepares a node for a job. 6017.
+/// Runs a job's prolog on a node. 6017.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct PrologLaunch {
     #[wire(since = V25_05)]
@@ -136,7 +136,7 @@ pub struct PrologLaunch {
     pub step_manager: Option<Box<StepManagerState>>,
 }
 
-/// A node is prepared for a job, or failed to be. 6018.
+/// Result of a prolog. 6018.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct PrologComplete {
     pub job: JobRef,

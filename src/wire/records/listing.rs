@@ -1,5 +1,5 @@
-//! The messages that carry lists of records. Their count stands first and the records follow a
-//! header, so these few are written out instead of derived.
+//! Messages that list records. A header separates the count from the records, so they cannot be
+//! derived.
 
 use super::{
     FrontEndInfo, JobInfo, LicenseInfo, NodeInfo, PartitionInfo, ReservationInfo, StepInfo,
@@ -20,13 +20,13 @@ macro_rules! listing {
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct $name {
             $(
-                /// What the header says under this name.
+                /// A header field, named as in Slurm.
                 pub $head: $head_type,
             )*
             /// The records.
             pub $records: Vec<$record>,
             $(
-                /// What follows the records under this name.
+                /// A trailer field, named as in Slurm.
                 pub $tail: $tail_type,
             )*
         }
@@ -135,12 +135,11 @@ listing! {
     {}
 }
 
-/// Nodes. 2008. Positions in this listing are what the node bitmaps of every other record mean, so
-/// nodes that a user may not see keep their place: before 24.11 as a record of defaults, since then
-/// as a bit in `hidden_nodes` without a record.
+/// Nodes. 2008. Node bitmaps in all other records index this listing, so hidden nodes keep their
+/// index: as a default record before 24.11, and as a bit in `hidden_nodes` since.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeInfoMsg {
-    /// When this was true.
+    /// Timestamp of the listing.
     pub last_update: UnixTime,
     /// Positions without a record; since 24.11.
     pub hidden_nodes: Option<Bits>,

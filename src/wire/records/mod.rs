@@ -75,14 +75,13 @@ pub use update::{
 
 use crate::Wire;
 
-/// The number of the select/cons_tres plugin.
+/// Plugin ID of select/cons_tres.
 pub const SELECT_CONS_TRES: u32 = 109;
 
-/// What the select plugin adds to a job: its number and, for every plugin but Cray's, no more.
-/// Before 23.02.
+/// Select plugin data of a job, before 23.02. Only the plugin ID, except on Cray.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct SelectJobInfo {
-    /// The plugin's number.
+    /// Plugin ID.
     #[wire(default = SELECT_CONS_TRES)]
     pub plugin_id: u32,
 }

@@ -98,7 +98,7 @@ pub struct Energy {
     pub slurmd_start_time: UnixTime,
 }
 
-/// What sensors outside of the node measured; before 24.05.
+/// External sensor readings; before 24.05.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ExtSensors {
     pub consumed_energy: u64,
@@ -113,7 +113,7 @@ pub struct PowerCap {
     pub cap_watts: u32,
 }
 
-/// What the select plugin says of a node; before 25.05.
+/// Select plugin data of a node; before 25.05.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct SelectNodeInfo {
     #[wire(default = SELECT_CONS_TRES)]

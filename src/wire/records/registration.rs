@@ -1,11 +1,11 @@
-//! How a node reports to a controller.
+//! Node registration.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::codec::SizedMem;
 use super::node_info::Energy;
 use crate::{List, Mem, StepId, UnixTime, Wire};
 
-/// A node reports what it has and runs. 1002.
+/// A node's resources and running steps. 1002.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct NodeRegistration {
     pub timestamp: UnixTime,

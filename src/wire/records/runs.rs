@@ -1,11 +1,11 @@
-//! Arrays that travel together behind a count of their own, and are left out where it is 0.
+//! Run-length encoded arrays, which share a leading count and are omitted if it is 0.
 
 use std::fmt::Debug;
 
 use crate::{DecodeError, Gen, Reader, Release, Schema, Visitor, Wire, Writer};
 
-/// One value for each node, run-length encoded: `values[i]` stands `repeats[i]` times. Both arrays
-/// have one length.
+/// Run-length encoded per-node values: `values[i]` repeats `repeats[i]` times. The arrays have
+/// equal length.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Runs<T> {
     /// The value of each run.
@@ -107,7 +107,7 @@ impl Wire for CoreRuns {
         let count = self.sock_core_rep_count.len();
         assert_eq!(self.cores_per_socket.len(), count, "every run has its cores");
         assert_eq!(self.sockets_per_node.len(), count, "every run has its sockets");
-        w.u16(u16::try_from(count).expect("fewer runs than nodes, which 16 bits count"));
+        w.u16(u16::try_from(count).expect("the node count fits in 16 bits"));
         if count > 0 {
             self.cores_per_socket.encode(w);
             self.sockets_per_node.encode(w);

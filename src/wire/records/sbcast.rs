@@ -7,7 +7,7 @@ use crate::{
     DecodeError, Gen, Mem, NO_VAL, Reader, Release, Schema, StepId, UnixTime, Visitor, Wire, Writer,
 };
 
-/// What an sbcast credential allows: this user to write files on these nodes.
+/// Authorizes a user to write files on specific nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(order(
     until = V23_02,
@@ -51,7 +51,7 @@ impl SbcastBody {
         }
     }
 
-    /// The bytes that the signature is made of.
+    /// Returns the bytes that the signature covers.
     pub fn signed_bytes(&self, release: Release) -> Vec<u8> {
         let mut w = Writer::new(release);
         self.encode(&mut w);
@@ -64,7 +64,7 @@ impl SbcastBody {
 pub enum SbcastCredential {
     /// Signed as cred/munge and cred/none do.
     Signed(Box<SbcastBody>, Signature),
-    /// A JSON web token that says everything in its claims, as auth/slurm makes since 23.11.
+    /// A JWT with the body in its claims; auth/slurm since 23.11.
     Token(String),
 }
 
@@ -129,13 +129,13 @@ impl Wire for SbcastCredential {
     }
 }
 
-/// The credential that was asked for. 4024.
+/// Reply with an sbcast credential. 4024.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct SbcastAnswer {
     #[wire(until = V25_05)]
     pub job_id: u32,
     pub node_list: Option<String>,
-    /// Without meaning.
+    /// Unused.
     #[wire(until = V25_05)]
     pub node_cnt: u32,
     pub sbcast_cred: SbcastCredential,

@@ -1,10 +1,10 @@
-//! What a controller has counted.
+//! Controller statistics.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::codec::{U32Until, V25_05};
 use crate::{Release, UnixTime, Wire};
 
-/// What `sdiag` shows. 2036.
+/// The statistics shown by `sdiag`. 2036.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct Stats {
     /// 0 leaves out everything up to the counts of messages; always 1 in practice.
@@ -126,7 +126,7 @@ impl Stats {
     }
 }
 
-/// Asks for what a controller has counted, or resets it. 2035.
+/// Requests or resets the statistics. 2035.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct StatsRequest {
     pub command_id: u16,

@@ -1,4 +1,4 @@
-//! Making a step: what srun asks of a controller and what it gets.
+//! Step creation requests and replies.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::SelectJobInfo;
@@ -10,20 +10,19 @@ use crate::{
     Writer,
 };
 
-/// The number of the switch/none plugin.
+/// Plugin ID of switch/none.
 pub const SWITCH_NONE: u32 = 100;
 
-/// What the switch plugin adds to a step: its number and, for switch/none, no more. 22.05 and
-/// 23.02; later releases send nothing here without a plugin, and from 24.11 on it is part of the
-/// credential.
+/// Switch plugin data of a step in 22.05 and 23.02; only the plugin ID for switch/none. Later
+/// releases send nothing without a plugin, and from 24.11 on it is part of the credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 pub struct SwitchJobInfo {
-    /// The plugin's number.
+    /// Plugin ID.
     #[wire(default = SWITCH_NONE)]
     pub plugin_id: u32,
 }
 
-/// Asks for a step. 5001.
+/// Requests a step. 5001.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct StepCreate {
     pub step_id: StepId,
@@ -84,7 +83,7 @@ pub struct StepCreate {
     pub tres_per_node: Option<String>,
     pub tres_per_socket: Option<String>,
     pub tres_per_task: Option<String>,
-    /// What a step that starts later is to be launched with.
+    /// Launch parameters of a deferred step.
     #[wire(since = V26_05, as_ = Flag8)]
     pub launch_params: Option<Box<LaunchParams>>,
 }
@@ -149,7 +148,7 @@ pub struct LaunchParams {
     pub oom_kill_step: u16,
 }
 
-/// The step that was made, and what to launch it with. 5002.
+/// A created step, with its layout and credential. 5002.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct StepCreated {
     pub def_cpu_bind_type: u32,
@@ -161,7 +160,7 @@ pub struct StepCreated {
     #[wire(since = V24_05)]
     pub stepmgr: Option<String>,
     /// Absent only in 26.05, for a step that the controller launches.
-    #[wire(as_ = MayLack, sample = MayLack::sample_cred)]
+    #[wire(as_ = OptionalCred, sample = OptionalCred::sample_cred)]
     pub cred: Option<Box<Credential>>,
     #[wire(until = V22_05)]
     pub select_jobinfo: SelectJobInfo,
@@ -174,10 +173,10 @@ pub struct StepCreated {
     pub state: u32,
 }
 
-/// Which tasks of a step run on which of its nodes. Part of 5002 and body of 5022.
+/// Distribution of a step's tasks over its nodes. Part of 5002 and body of 5022.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct StepLayout {
-    /// Without meaning since 25.05.
+    /// Unused since 25.05.
     pub front_end: Option<String>,
     pub node_list: Option<String>,
     #[wire(sample = Gen::few)]
@@ -249,16 +248,16 @@ impl Codec<StepId> for StepAlone {
     }
 }
 
-/// A credential that is behind a flag since 26.05 and always there before.
-struct MayLack;
+/// A credential that is optional since 26.05 and mandatory before.
+struct OptionalCred;
 
-impl MayLack {
+impl OptionalCred {
     fn sample_cred(g: &mut Gen) -> Option<Box<Credential>> {
         if g.release() >= Release::V26_05 { g.maybe(Wire::sample) } else { Some(Wire::sample(g)) }
     }
 }
 
-impl Codec<Option<Box<Credential>>> for MayLack {
+impl Codec<Option<Box<Credential>>> for OptionalCred {
     const KIND: &'static str = "record, u8? since 26.05";
 
     fn encode(value: &Option<Box<Credential>>, w: &mut Writer) {

@@ -60,7 +60,7 @@ pub struct StepInfo {
     pub tres_per_task: Option<String>,
 }
 
-/// A job whose steps a step manager on one of its nodes looks after.
+/// A job and the node that runs its step manager.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct StepManagerJob {
     pub job: JobRef,

@@ -1,6 +1,6 @@
-//! What a step manager on a job's first node is told, so that it can make steps without the
-//! controller: the job's, its nodes' and its partition's state. Part of 6001 and 6017, 24.05 and
-//! later. Before 24.11 it was in the order of the controller's own state files.
+//! Job, node and partition state that lets a step manager on the job's first node create steps
+//! without the controller. Part of 6001 and 6017, 24.05 and later. Before 24.11 the field order is
+//! that of the controller's state files.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use std::fmt::Debug;
@@ -19,7 +19,7 @@ use crate::{
     Visitor, Wire, Writer,
 };
 
-/// Everything that a step manager is told.
+/// The state sent to a step manager.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct StepManagerState {
     pub job: Box<JobStateRecord>,
@@ -135,7 +135,7 @@ pub struct JobStateRecord {
     pub user_name: Option<String>,
     pub wait4switch: u32,
     pub wckey: Option<String>,
-    /// The tasks of an array that its first record stands for.
+    /// Array state, in the array's meta record.
     #[wire(as_ = UnlessNoVal)]
     pub array_recs: Option<ArrayState>,
     pub time_limit: u32,
@@ -184,9 +184,9 @@ pub struct JobStateRecord {
     pub lic_req: Option<String>,
     #[wire(until = V24_11)]
     pub select_jobinfo: SelectJobInfo,
-    /// What a switch plugin adds; empty without one.
+    /// Data of the switch plugin; empty without one.
     pub switch_jobinfo: Mem,
-    /// What a topology plugin adds; empty without one.
+    /// Data of the topology plugin; empty without one.
     #[wire(since = V25_11)]
     pub topo_jobinfo: Mem,
     #[wire(as_ = UnlessNoVal)]
@@ -222,7 +222,7 @@ impl JobStateRecord {
     }
 }
 
-/// What the clusters of a federation know of a job.
+/// Federation state of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct FedState {
     pub cluster_lock: u32,
@@ -255,7 +255,7 @@ impl ArrayState {
     }
 }
 
-/// Which limits an administrator set aside for a job.
+/// Marks the job limits that an administrator has overridden.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct LimitSet {
     pub qos: u16,
@@ -443,7 +443,7 @@ const JOB_DETAILS: u16 = 0xdddd;
 const FED_DETAILS: u16 = 1;
 const STEP: u16 = 0xbbbb;
 
-/// A flag of 16 bits, `FLAG` where the value follows, before 24.11; of 8 bits since.
+/// A presence flag: 16 bits with the value `FLAG` before 24.11, 8 bits since.
 struct Narrowed<const FLAG: u16>;
 
 impl<const FLAG: u16, T: Wire + Debug> Codec<Option<T>> for Narrowed<FLAG> {
@@ -480,7 +480,7 @@ impl<const FLAG: u16, T: Wire + Debug> Codec<Option<T>> for Narrowed<FLAG> {
     }
 }
 
-/// Steps each behind a mark and a zero after the last before 24.11; a list since.
+/// Before 24.11, marker-prefixed steps terminated by zero; a list since.
 struct StepStates;
 
 impl Codec<List<StepStateRecord>> for StepStates {
@@ -502,7 +502,7 @@ impl Codec<List<StepStateRecord>> for StepStates {
             return Wire::decode(r);
         }
         let mut steps = Vec::new();
-        // Every turn takes bytes, so that their number bounds the loop.
+        // Each iteration consumes input, which bounds the loop.
         while r.u16()? == STEP {
             steps.push(StepStateRecord::decode(r)?);
         }
@@ -524,7 +524,7 @@ impl Codec<List<StepStateRecord>> for StepStates {
     }
 }
 
-/// What a switch plugin adds to a step, behind a flag; its length is known since 24.11.
+/// Optional switch plugin data of a step; length-prefixed since 24.11.
 struct SwitchStep;
 
 impl Codec<Option<Mem>> for SwitchStep {
@@ -540,7 +540,7 @@ impl Codec<Option<Mem>> for SwitchStep {
         }
         match r.u8()? {
             0 => Ok(None),
-            _ => Err(r.invalid("a switch plugin's data is not understood")),
+            _ => Err(r.invalid("unsupported switch plugin data")),
         }
     }
 

@@ -72,7 +72,7 @@ round_trips! {
     statistics_survive: Stats;
     updates_survive: UpdateNode, UpdatePartition, DeletePartition, UpdateReservation,
         ReservationName;
-    steps_survive_their_making: StepCreate, StepCreated, StepLayout, LaunchParams;
+    step_creation_round_trips: StepCreate, StepCreated, StepLayout, LaunchParams;
     attachments_survive: Reattach;
     broadcasts_survive: SbcastAnswer, SbcastCredential, FileBcast;
     registrations_survive: NodeRegistration, NodeRegistrationAnswer, GresNodeConfig;
@@ -189,13 +189,13 @@ fn a_credential_may_be_older_than_its_message() {
 }
 
 #[test]
-fn a_credential_that_is_one_token_is_told_from_one_with_a_body() {
+fn token_and_signed_credentials_are_distinguished() {
     let token = Credential::Token("eyJhbGciOiJIUzI1NiJ9.eyJjb250ZXh0IjoibGF1bmNoIn0.c2ln".into());
     for release in Release::ALL {
         let read = decode::<Credential>(release, &encode(release, &token));
         match release >= Release::V23_11 {
             true => assert_eq!(read.unwrap(), token, "{release}"),
-            // Nobody sends tokens there: what looks like one is a body that makes no sense.
+            // These releases have no tokens, so this parses as a malformed body.
             false => assert!(read.is_err(), "{release}"),
         }
         for seed in 0..200 {

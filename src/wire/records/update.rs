@@ -1,4 +1,4 @@
-//! What operators change: nodes, partitions, reservations.
+//! Administrative updates of nodes, partitions and reservations.
 #![expect(missing_docs, reason = "fields carry Slurm's own names")]
 
 use super::codec::{U16Until, V23_11};
@@ -10,7 +10,7 @@ use crate::{
 /// The time that means "leave as it is".
 const UNSET_TIME: UnixTime = UnixTime(NO_VAL as i64);
 
-/// What should change about nodes. 3002; 3015 makes them and 3014 takes them away.
+/// Updates (3002), creates (3015) or deletes (3014) nodes.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct UpdateNode {
     #[wire(since = V24_11)]
@@ -43,7 +43,7 @@ pub struct UpdateNode {
     pub weight: u32,
 }
 
-/// A new partition, or what should change about one. 3003, 3005.
+/// Creates (3003) or updates (3005) a partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct UpdatePartition {
     pub allow_accounts: Option<String>,
@@ -95,13 +95,13 @@ pub struct UpdatePartition {
     pub topology_name: Option<String>,
 }
 
-/// Takes a partition away. 3004.
+/// Deletes a partition. 3004.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 pub struct DeletePartition {
     pub name: Option<String>,
 }
 
-/// A new reservation, or what should change about one. 3006, 3009.
+/// Creates (3006) or updates (3009) a reservation.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct UpdateReservation {
     pub name: Option<String>,

@@ -1,8 +1,8 @@
-//! Every fuzz target over damaged captures and samples: a fixed number of cases, the same each time.
-//! A failure names the seed that repeats it; `FUZZ_CASES` and `FUZZ_SEED` lengthen and move the run.
-//! With `FUZZ_SEEDS` the undamaged inputs are written to that folder, where `ci/fuzz` begins.
+//! Runs every fuzz target on a fixed, seeded set of mutated captures and samples. `FUZZ_CASES` sets
+//! the number of cases and `FUZZ_SEED` the first seed. `FUZZ_SEEDS` names a directory that receives
+//! the seed corpus for `ci/fuzz`.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 mod targets;
 
@@ -15,8 +15,8 @@ use targets::{Act, TARGETS, body_input};
 
 /// Cases of one target in a plain test run.
 const CASES: u64 = 4_000;
-/// Damages of one input at most.
-const DAMAGES_MAX: u64 = 8;
+/// Maximum mutations per input.
+const MUTATIONS_MAX: u64 = 8;
 /// Inputs longer than this are not doubled.
 const LENGTH_MAX: usize = 1 << 16;
 /// Samples of each message and release among the seeds.
@@ -35,7 +35,7 @@ fn number(name: &str, default: u64) -> u64 {
 #[derive(Default)]
 struct Frames {
     plain: Vec<Vec<u8>>,
-    /// Those of persistent connections, which do not tell their release.
+    /// Persistent connection frames, which do not encode their release.
     persistent: Vec<(Release, Vec<u8>)>,
 }
 
@@ -71,7 +71,7 @@ fn samples<M: Registry>(release: Release, g: &mut Gen) -> Vec<Vec<u8>> {
     entries.map(input).collect()
 }
 
-/// What tasks say in both versions of PMI, and what srun answers.
+/// Requests in both PMI versions, and a reply from srun.
 fn pmi_seeds() -> Vec<Vec<u8>> {
     let commands = ["get_maxes", "put", "kvs-put", "kvs-fence", "info-getnodeattr", "name-lookup"];
     let mut seeds = vec![b"\0\x07\0\0\0\x02\0\0\0\x02a\0\0\0\0\x021\0".to_vec()];
@@ -95,7 +95,7 @@ fn pmi_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Undamaged inputs of a target.
+/// Returns a target's seed corpus.
 fn seeds(target: &str, frames: &Frames) -> Vec<Vec<u8>> {
     if target == "pmi" {
         return pmi_seeds();
@@ -137,9 +137,9 @@ fn seeds(target: &str, frames: &Frames) -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Changes a few bytes, counts, or the length, mostly where it hurts.
-fn damage(bytes: &mut Vec<u8>, other: &[u8], g: &mut Gen) {
-    for _ in 0..=g.below(DAMAGES_MAX) {
+/// Mutates bytes, counts or the length, favoring boundary values.
+fn mutate(bytes: &mut Vec<u8>, other: &[u8], g: &mut Gen) {
+    for _ in 0..=g.below(MUTATIONS_MAX) {
         let at = g.below(bytes.len() as u64 + 1) as usize;
         let end = bytes.len().min(at + 4);
         match g.below(8) {
@@ -169,7 +169,7 @@ fn run(target: &str, act: Act, seeds: &[Vec<u8>]) {
         let mut g = Gen::new(Release::NEWEST, seed);
         let mut pick = || &seeds[g.below(seeds.len() as u64) as usize];
         let (mut bytes, other) = (pick().clone(), pick());
-        damage(&mut bytes, other, &mut g);
+        mutate(&mut bytes, other, &mut g);
         let run = std::panic::catch_unwind(|| act(&bytes));
         assert!(run.is_ok(), "{target}: FUZZ_SEED={seed} FUZZ_CASES=1 repeats this");
     }
@@ -185,17 +185,17 @@ fn no_target_is_harmed_by_damaged_captures() {
     }
 }
 
-/// Writes where `ci/fuzz` begins, when asked to.
+/// Writes the seed corpus if `FUZZ_SEEDS` is set.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a test writes its data where it is told to")]
 fn seeds_are_written_on_demand() {
-    let Some(folder) = setting("FUZZ_SEEDS") else { return };
+    let Some(dir) = setting("FUZZ_SEEDS") else { return };
     let frames = captured_frames();
     for (target, _) in TARGETS {
-        let folder = Path::new(&folder).join(target);
-        std::fs::create_dir_all(&folder).unwrap();
+        let dir = Path::new(&dir).join(target);
+        std::fs::create_dir_all(&dir).unwrap();
         for (at, bytes) in seeds(target, &frames).iter().enumerate() {
-            std::fs::write(folder.join(format!("seed{at:05}")), bytes).unwrap();
+            std::fs::write(dir.join(format!("seed{at:05}")), bytes).unwrap();
         }
     }
 }

@@ -1,8 +1,7 @@
-//! What decoding costs: whatever a peer sends, memory stays below a small multiple of it.
+//! Checks with a counting allocator that decoding uses at most a small multiple of the input size.
 //!
-//! Each case is measured with an allocator that counts. Cases are made to hurt: counts that promise
-//! more than follows, long tails of zeros (of which nearly every kind makes the most values a
-//! byte), nests, and messages cut short.
+//! The inputs are adversarial: inflated counts, long runs of zeros (which yield the most values per
+//! byte), deep nesting and truncation.
 
 use allocation_counter::{AllocationInfo, measure};
 use flurm_wire::frame::{self, LENGTH_BYTES};
@@ -12,19 +11,19 @@ use flurm_wire::{
     Returned, Wire,
 };
 
-/// Bytes of memory at once for each byte of input, at most: a record of absent strings takes six
-/// times its bytes, and lists have room to grow.
+/// Limit on peak memory per input byte. A record of absent strings expands sixfold, and lists have
+/// spare capacity.
 const PEAK_MULTIPLE: u64 = 32;
-/// Bytes of memory in all for each byte of input, at most: lists move when they grow.
+/// Limit on total allocation per input byte; lists reallocate as they grow.
 const TOTAL_MULTIPLE: u64 = 64;
-/// Bytes that any message may take: its own record, however short its bytes.
+/// Fixed allowance for a message's own record, in bytes.
 const PER_MESSAGE: u64 = 16 << 10;
-/// Zeros behind a count.
+/// Zero bytes appended after an injected count.
 const TAIL: usize = 16 << 10;
-/// Places of one message where a count is put.
+/// Offsets per message at which a count is injected.
 const PLACES_MAX: usize = 24;
 
-/// The largest multiples met, and where.
+/// The largest multiple observed, and its case.
 #[derive(Default)]
 struct Worst {
     peak: f64,
@@ -32,7 +31,7 @@ struct Worst {
 }
 
 impl Worst {
-    fn judge(&mut self, what: &dyn Fn() -> String, length: usize, cost: &AllocationInfo) {
+    fn check(&mut self, what: &dyn Fn() -> String, length: usize, cost: &AllocationInfo) {
         let length = length as u64;
         let (peak, total) = (cost.bytes_max, cost.bytes_total);
         let allowed = length * PEAK_MULTIPLE + PER_MESSAGE;
@@ -48,7 +47,7 @@ impl Worst {
     fn decode<M: Registry>(&mut self, entry: &Registered<M>, release: Release, bytes: &[u8]) {
         let cost = measure(|| drop(M::decode(entry.msg_type, release, bytes)));
         assert_eq!(cost.bytes_current, 0, "{} {release} leaks", entry.name);
-        self.judge(&|| format!("{} {release}", entry.name), bytes.len(), &cost);
+        self.check(&|| format!("{} {release}", entry.name), bytes.len(), &cost);
     }
 }
 
@@ -59,8 +58,8 @@ fn pairs<M: Registry>() -> impl Iterator<Item = (&'static Registered<M>, Release
     M::REGISTERED.iter().flat_map(move |entry| releases(entry).map(move |r| (entry, r)))
 }
 
-/// Puts a count of every width, such as `tail` bytes could hold or not, wherever it could stand,
-/// and zeros behind it.
+/// Injects plausible and oversized 16- and 32-bit counts at offsets of `start`, each followed by
+/// zeros.
 fn with_counts(start: &[u8], g: &mut Gen, try_bytes: &mut dyn FnMut(&[u8])) {
     let stride = 1 + start.len() / PLACES_MAX;
     let first = g.below(stride as u64) as usize;
@@ -117,13 +116,13 @@ fn try_cuts<M: Registry>() {
 }
 
 #[test]
-fn what_is_cut_short_or_filled_costs_little() {
+fn truncated_and_filled_input_costs_little() {
     try_cuts::<Message>();
     try_cuts::<DbdMessage>();
 }
 
 #[test]
-fn nests_end_before_they_cost() {
+fn nesting_is_bounded() {
     let bundle = Message::registered(flurm_wire::names::REQUEST_CTLD_MULT_MSG, Release::NEWEST);
     let bundle = bundle.unwrap();
     let mut bytes = Message::RequestPing.to_bytes(Release::NEWEST);
@@ -136,9 +135,9 @@ fn nests_end_before_they_cost() {
         nested.append(&mut bytes);
         (bytes, inside) = (nested, bundle.msg_type);
         let cost = measure(|| drop(Message::decode(inside, Release::NEWEST, &bytes)));
-        Worst::default().judge(&|| "a nest of bundles".to_owned(), bytes.len(), &cost);
+        Worst::default().check(&|| "a nest of bundles".to_owned(), bytes.len(), &cost);
     }
-    // What lies deeper than may be read stays bytes.
+    // Messages beyond the depth limit stay opaque.
     assert!(Message::decode(inside, Release::NEWEST, &bytes).is_ok());
 }
 
@@ -151,7 +150,7 @@ fn many_small_messages_in_one_cost_little() {
     println!("{:.1} bytes at once for each byte of a bundle of pings", worst.peak);
 }
 
-/// What rides along in a header is read before any credential is.
+/// Aggregated replies are decoded before the credential is verified.
 #[test]
 fn many_small_answers_in_a_header_cost_little() {
     let mut header = Header::new(Release::NEWEST, flurm_wire::names::RESPONSE_PING_SLURMD);
@@ -160,7 +159,7 @@ fn many_small_answers_in_a_header_cost_little() {
     let bytes = &frame::build(header, None, b"")[LENGTH_BYTES..];
     let cost = measure(|| drop(frame::split(bytes)));
     let mut worst = Worst::default();
-    worst.judge(&|| "a header with answers".to_owned(), bytes.len(), &cost);
+    worst.check(&|| "a header with answers".to_owned(), bytes.len(), &cost);
     println!("{:.1} bytes at once for each byte of answers", worst.peak);
 }
 
@@ -189,13 +188,13 @@ fn headers_and_credentials_cost_little() {
             let bytes = frame::build(header, Some(&auth), b"")[LENGTH_BYTES..].to_vec();
             with_counts(&bytes, &mut g, &mut |bytes| {
                 let cost = measure(|| drop(frame::split(bytes)));
-                worst.judge(&|| format!("a frame of {release}"), bytes.len(), &cost);
+                worst.check(&|| format!("a frame of {release}"), bytes.len(), &cost);
             });
             let mut w = flurm_wire::Writer::new(release);
             auth.encode(&mut w);
             with_counts(w.bytes(), &mut g, &mut |bytes| {
                 let cost = measure(|| drop(AuthBlock::decode(&mut Reader::new(release, bytes))));
-                worst.judge(&|| format!("a credential of {release}"), bytes.len(), &cost);
+                worst.check(&|| format!("a credential of {release}"), bytes.len(), &cost);
             });
         }
     }

@@ -1,16 +1,15 @@
-//! Real clients judge our replies: each is served a reply in which every value is unlike its
-//! neighbours, and once more for each value with that one altered. What they print differently then
-//! tells under which name they read the value.
+//! Checks reply layouts against real Slurm clients. A client is served a reply with a distinct
+//! value in every field, then the same reply with one value altered. The change in its output shows
+//! which field it read.
 //!
-//! `decoders/<release>/<case>.txt` keeps the verdicts, one line a value: the field of our
-//! declaration, and what the client showed for it before and after. A field that moved, grew or shrank
-//! changes what the client prints for all that follow, so every fourth value is altered, other ones in
-//! other releases; `EVERY=1` alters all. `UPDATE=1` does too and rewrites the files; `CASE=node,job` is for
-//! those cases only whose names begin so.
+//! `decoders/<release>/<case>.txt` records each declared field with the client's output before and
+//! after. A moved or resized field affects all later ones, so by default every fourth value is
+//! altered, at a different phase in each release. `EVERY=1` alters all values, `UPDATE=1` also
+//! rewrites the files, and `CASE=node,job` selects cases by prefix.
 //!
-//! Needs munge and Debian's clients: 22.05 on the machine, 24.11 and 26.05 in side roots.
+//! Needs munge and Debian's clients: 22.05 installed, 24.11 and 26.05 in side roots.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 #[path = "decoders/accounting.rs"]
 mod accounting;
@@ -47,7 +46,7 @@ use serve::Server;
 
 /// One value in so many is altered.
 const ONE_IN: u64 = 4;
-/// Values of one reply; a sample with more draws lots it should not.
+/// Bound on the values in a reply; more indicates a sampler that uses randomness.
 const VALUES_MAX: u64 = 900;
 
 fn all() -> impl Iterator<Item = &'static Case> {
@@ -59,7 +58,7 @@ fn all() -> impl Iterator<Item = &'static Case> {
         .chain(accounting::CASES)
 }
 
-/// The values of a message by the names that lead to them.
+/// Returns a message's values by field path.
 fn fields(message: &Answer) -> BTreeMap<String, String> {
     let mut json = Json::default();
     message.view(&mut json);
@@ -76,7 +75,7 @@ fn fields(message: &Answer) -> BTreeMap<String, String> {
     fields
 }
 
-/// Which fields of two messages differ, and how.
+/// Lists the fields that differ between two messages.
 fn altered(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> Vec<String> {
     let differ = |(name, value): (&String, &String)| {
         let new = after.get(name).map_or("gone", String::as_str);
@@ -86,23 +85,21 @@ fn altered(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) 
 }
 
 fn ask(server: &Server, clients: &Clients, case: &Case, message: Answer) -> Result<Shown, String> {
-    server.say(vec![(case.asks, clients.seal(message))]);
+    server.set_replies(vec![(case.asks, clients.seal(message))]);
     let part = match case.sample {
         Sample::Controller(_) => "",
         Sample::Accounting(_) => "accounting",
         Sample::Sealed(_) => "sealed",
     };
-    clients
-        .run(part, case.command, case.fails)
-        .and_then(|text| output::take_apart(case.form, &text))
+    clients.run(part, case.command, case.fails).and_then(|text| output::parse(case.form, &text))
 }
 
-/// What one release's client made of one altered value.
+/// A client's response to one altered value.
 struct Verdict {
-    /// The value by our declaration.
+    /// The declared field and its change.
     field: String,
-    /// What the client then showed otherwise; `None` where it was not asked.
-    told: Option<String>,
+    /// The change in the client's output; `None` if this value was skipped.
+    printed: Option<String>,
 }
 
 fn is_set(name: &str) -> bool {
@@ -131,7 +128,7 @@ fn verdicts(
             continue;
         }
         let is_asked = every || (nth + release as u64 / 2).is_multiple_of(ONE_IN);
-        let told = is_asked.then(|| match ask(server, clients, case, message) {
+        let printed = is_asked.then(|| match ask(server, clients, case, message) {
             Ok(new) => {
                 let changes = output::changes(&shown, &new, case.volatile);
                 let lines: Vec<_> = changes.iter().map(|one| format!("    {one}\n")).collect();
@@ -139,7 +136,7 @@ fn verdicts(
             }
             Err(error) => format!("    refused: {}\n", error.trim()),
         });
-        verdicts.push(Verdict { field, told });
+        verdicts.push(Verdict { field, printed });
     }
     Ok(verdicts)
 }
@@ -148,17 +145,17 @@ fn verdicts(
 fn difference(stored: &str, fresh: &[Verdict]) -> Option<String> {
     let mut rest = stored.split_once('\n').map_or("", |(_, rest)| rest);
     let mut place = "the beginning";
-    for (at, Verdict { field, told }) in fresh.iter().enumerate() {
-        let told = told.as_deref();
-        let expected = format!("{field}\n{}", told.unwrap_or_default());
+    for (at, Verdict { field, printed }) in fresh.iter().enumerate() {
+        let printed = printed.as_deref();
+        let expected = format!("{field}\n{}", printed.unwrap_or_default());
         let Some(behind) = rest.strip_prefix(&expected) else {
             let was: String = rest.chars().take(expected.len() + 80).collect();
             return Some(format!("behind {place}:\nwas {was}\nis {expected}"));
         };
         let next = fresh.get(at + 1).map(|next| format!("\n{}\n", next.field));
-        let skipped = match (told, next) {
+        let skipped = match (printed, next) {
             (Some(_), _) => Some(0),
-            // What it was told stands before the next value.
+            // Skip the recorded output up to the next field.
             (None, Some(next)) => behind.find(&next).map(|at| at + 1),
             (None, None) => Some(behind.len()),
         };
@@ -169,10 +166,10 @@ fn difference(stored: &str, fresh: &[Verdict]) -> Option<String> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "verdicts are kept in files")]
-fn judge(release: Release) {
+fn check_release(release: Release) {
     let server = Server::start();
     let clients = Clients::new(release, server.port);
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/decoders").join(release.name());
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/decoders").join(release.name());
     let only = std::env::var("CASE").ok();
     let mut faults = Vec::new();
     for case in all().filter(|case| case.in_release(release)) {
@@ -180,7 +177,7 @@ fn judge(release: Release) {
         if only.as_deref().is_some_and(|only| !is_one(only)) {
             continue;
         }
-        let path = folder.join(format!("{}.txt", case.name));
+        let path = dir.join(format!("{}.txt", case.name));
         let fresh = match verdicts(release, &server, &clients, case) {
             Ok(fresh) => fresh,
             Err(error) => {
@@ -190,11 +187,11 @@ fn judge(release: Release) {
         };
         if is_set("UPDATE") {
             let mut text = format!("# {}\n", case.command[..case.command.len().min(4)].join(" "));
-            for Verdict { field, told } in &fresh {
+            for Verdict { field, printed } in &fresh {
                 writeln!(text, "{field}").unwrap();
-                text.push_str(told.as_deref().unwrap_or_default());
+                text.push_str(printed.as_deref().unwrap_or_default());
             }
-            std::fs::create_dir_all(&folder).unwrap();
+            std::fs::create_dir_all(&dir).unwrap();
             std::fs::write(&path, &text).unwrap();
             continue;
         }
@@ -206,7 +203,7 @@ fn judge(release: Release) {
 }
 
 #[test]
-fn every_reply_is_judged_or_has_a_reason() {
+fn every_reply_is_checked_or_has_a_reason() {
     let (document, mut faults) = report::report(all());
     faults.extend(report::compare(&document));
     assert!(faults.is_empty(), "{}", faults.join("\n"));
@@ -214,15 +211,15 @@ fn every_reply_is_judged_or_has_a_reason() {
 
 #[test]
 fn clients_of_22_05_read_every_value_under_its_name() {
-    judge(Release::V22_05);
+    check_release(Release::V22_05);
 }
 
 #[test]
 fn clients_of_24_11_read_every_value_under_its_name() {
-    judge(Release::V24_11);
+    check_release(Release::V24_11);
 }
 
 #[test]
 fn clients_of_26_05_read_every_value_under_its_name() {
-    judge(Release::V26_05);
+    check_release(Release::V26_05);
 }

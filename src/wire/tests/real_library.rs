@@ -1,19 +1,18 @@
-//! Slurm's own library judges our layouts of all eight releases: libslurmfull of each packaged
-//! release reads and writes what its older neighbours speak too, so there is a real reader and a real
-//! writer for releases without packages.
+//! Checks the layouts of all eight releases against libslurmfull. Each packaged library also packs
+//! and unpacks older protocol versions, which covers the unpackaged releases.
 //!
-//! Three kinds of evidence are gathered for every message and release:
-//! - `W`: the library read the whole of a body that we invented, or wrote for that release after a
-//!   capture of another, and wrote it again byte for byte;
-//! - `C`: the library wrote a captured body for that release, and we read it with the values of the
-//!   capture in the fields that both releases have, and wrote it again byte for byte;
-//! - `R`: the library read the whole of such a body, but does not write what it reads.
+//! Evidence per message and release:
+//! - `W`: the library unpacked a body that we generated or converted from a capture, and repacked
+//!   it byte for byte;
+//! - `C`: the library converted a capture to that release, and we decoded it with the same shared
+//!   field values and re-encoded it byte for byte;
+//! - `R`: the library unpacked our whole body but cannot repack it.
 //!
-//! `library/verdicts.txt` keeps them, and `UPDATE=1` rewrites it; `library/reasons.txt` says why a
-//! message has no more than `R`. Needs Debian's packages: 22.05 on the machine, 24.11 and 26.05 in
-//! side roots, and a C compiler.
+//! `library/verdicts.txt` records the results (`UPDATE=1` rewrites it), and `library/reasons.txt`
+//! explains those no better than `R`. Needs a C compiler and Debian's packages: 22.05 installed,
+//! 24.11 and 26.05 in side roots.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 #[path = "library/reasons.rs"]
 mod reasons;
@@ -50,8 +49,8 @@ const UNREAD: [(&str, &str); 3] = [
     ("2029_scontrol_show_topo", "of another topology plugin than the library is told of"),
 ];
 
-/// Messages with a credential, of which the library keeps the bytes for the sake of the signature:
-/// what it writes for another release holds the credential in the old form.
+/// Messages with a credential. The library keeps its signed bytes, so conversion leaves the
+/// credential in the original release's layout.
 const SIGNED: [u16; 12] = [
     names::REQUEST_BATCH_JOB_LAUNCH,
     names::RESPONSE_JOB_SBCAST_CRED,
@@ -67,8 +66,8 @@ const SIGNED: [u16; 12] = [
     names::RESPONSE_STEP_LAYOUT,
 ];
 
-/// Captured values that the library changes when it writes: message, beginning of what is said of
-/// the change, and why.
+/// Values that the library changes when repacking: message type, prefix of the reported difference,
+/// reason.
 const CHANGED: [(u16, &str, &str); 4] = [
     (1412, "ClusterCond.cluster_list: 0 elements", "an empty list is written as none"),
     (6017, "JobStateRecord", "a step manager's job is read but not written"),
@@ -76,7 +75,7 @@ const CHANGED: [(u16, &str, &str); 4] = [
     (8003, "Cluster.fed_recv_open", "whether a connection is open is true of the moment"),
 ];
 
-/// What is known of one message in one release.
+/// Evidence for one message in one release.
 #[derive(Clone, Copy, Debug, Default)]
 struct Evidence {
     written: bool,
@@ -109,14 +108,14 @@ struct Outcome {
 /// Whether the set's messages are the accounting daemon's.
 trait Set: Registry {
     const ACCOUNTING: bool;
-    /// Makes numbers that the library looks up into some that it finds.
-    fn mend(&mut self, _release: Release) {}
+    /// Replaces IDs that the library looks up with valid ones.
+    fn normalize(&mut self, _release: Release) {}
 }
 
 impl Set for Message {
     const ACCOUNTING: bool = false;
 
-    fn mend(&mut self, release: Release) {
+    fn normalize(&mut self, release: Release) {
         match self {
             Self::RequestPersistInit(init) | Self::RequestPersistInitTls(init) => {
                 init.version = release.version();
@@ -130,11 +129,11 @@ impl Set for Message {
             Self::RequestSibMsg(message)
             | Self::RequestSibJobLock(message)
             | Self::RequestSibJobUnlock(message) => {
-                message.message.iter_mut().for_each(|inner| inner.mend(release));
+                message.message.iter_mut().for_each(|inner| inner.normalize(release));
             }
             Self::RequestSubmitBatchJob(job) => select(&mut job.select_jobinfo),
             Self::ResponseJobAllocationInfo(allocation) => {
-                // Both are read over.
+                // The library discards both.
                 (allocation.alias_list, allocation.node_addr) = (None, None);
                 allocation.working_cluster_rec.iter_mut().for_each(|cluster| settle(cluster));
                 select(&mut allocation.select_jobinfo);
@@ -147,7 +146,7 @@ impl Set for Message {
     }
 }
 
-/// What is no number but a truth, or true of the moment.
+/// Normalizes boolean and transient fields.
 fn settle(cluster: &mut Cluster) {
     (cluster.fed_sync_recvd, cluster.fed_sync_sent) = (1, 1);
     (cluster.fed_recv_open, cluster.fed_send_open) = (0, 0);
@@ -171,8 +170,8 @@ fn body_of<M: Set>(answer: &Answer) -> Option<&[u8]> {
     answer.written.as_deref().and_then(|bytes| bytes.get(if M::ACCOUNTING { 2 } else { 0 }..))
 }
 
-/// Our bodies of a release, read and written in its own form.
-fn judge_ours<M: Set>(asked: &[Question], library: &Library, outcome: &mut Outcome) {
+/// Has the library repack our bodies in their own release.
+fn check_ours<M: Set>(asked: &[Question], library: &Library, outcome: &mut Outcome) {
     for (question, answer) in asked.iter().zip(library.ask(asked)) {
         let known = outcome.evidence.entry((question.msg_type, question.to)).or_default();
         known.read |= answer.is_read();
@@ -180,13 +179,13 @@ fn judge_ours<M: Set>(asked: &[Question], library: &Library, outcome: &mut Outco
     }
 }
 
-fn invented<M: Set>(releases: &[Release]) -> Vec<Question> {
+fn generated<M: Set>(releases: &[Release]) -> Vec<Question> {
     let mut asked = Vec::new();
     for entry in M::REGISTERED {
         for release in releases.iter().copied().filter(|one| entry.in_release(*one)) {
             for mut g in [Gen::distinct(release), Gen::distinct(release).in_digits()] {
                 let mut message = entry.sample(&mut g);
-                message.mend(release);
+                message.normalize(release);
                 let body = message.to_bytes(release);
                 asked.push(question(&message, release, release, body));
             }
@@ -195,7 +194,7 @@ fn invented<M: Set>(releases: &[Release]) -> Vec<Question> {
     asked
 }
 
-/// What keeps a body that the library wrote from being evidence.
+/// Returns why a body packed by the library does not match its capture, if it does not.
 fn fault<M: Set>(capture: &Captured<M>, to: Release, body: &[u8], all: &Records) -> Option<String> {
     let back = match M::decode(capture.message.msg_type(), to, body) {
         Ok(back) => back,
@@ -215,7 +214,7 @@ fn fault<M: Set>(capture: &Captured<M>, to: Release, body: &[u8], all: &Records)
 }
 
 /// Captured bodies, written by the library for each of its releases.
-fn judge_captures<M: Set>(
+fn check_captures<M: Set>(
     captured: &[Captured<M>],
     releases: &[Release],
     library: &Library,
@@ -233,7 +232,7 @@ fn judge_captures<M: Set>(
             of.push(capture);
         }
     }
-    judge_ours::<M>(&ours, library, outcome);
+    check_ours::<M>(&ours, library, outcome);
     for ((asked, answer), capture) in asked.iter().zip(library.ask(&asked)).zip(of) {
         let place = format!("{} {} in {}", capture.release, capture.file, asked.to);
         if let Some(at) = UNREAD.iter().position(|(part, _)| capture.file.contains(part)) {
@@ -267,17 +266,17 @@ fn judge_captures<M: Set>(
     }
 }
 
-fn judge(native: Release, releases: &[Release], outcome: &mut Outcome) {
+fn check_library(native: Release, releases: &[Release], outcome: &mut Outcome) {
     let library = Library::new(native);
-    judge_ours::<Message>(&invented::<Message>(releases), &library, outcome);
-    judge_ours::<DbdMessage>(&invented::<DbdMessage>(releases), &library, outcome);
+    check_ours::<Message>(&generated::<Message>(releases), &library, outcome);
+    check_ours::<DbdMessage>(&generated::<DbdMessage>(releases), &library, outcome);
     let mut messages = shared::captured::<Message>(false);
     messages.extend(shared::captured::<Message>(true));
     messages.retain(|one| one.release == native);
-    judge_captures(&messages, releases, &library, outcome);
+    check_captures(&messages, releases, &library, outcome);
     let mut accounting = shared::captured::<DbdMessage>(true);
     accounting.retain(|one| one.release == native);
-    judge_captures(&accounting, releases, &library, outcome);
+    check_captures(&accounting, releases, &library, outcome);
 }
 
 /// One line a message: its evidence in each release, `.` where there is no such message.
@@ -314,7 +313,7 @@ fn the_library_agrees_with_our_layouts() {
     assert_eq!(LIBRARIES.map(|(native, _)| native), NATIVE);
     let mut outcome = Outcome::default();
     for (native, releases) in LIBRARIES {
-        judge(native, releases, &mut outcome);
+        check_library(native, releases, &mut outcome);
     }
     outcome.faults.extend(compare(&verdicts(&outcome)));
     let texts = outcome.evidence.iter().map(|(key, known)| (*key, known.text())).collect();

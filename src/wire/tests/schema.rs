@@ -1,7 +1,7 @@
-//! Layouts are written down twice: for machines in `schema.lock`, where a released row must never
-//! change, and for people in `docs/reference/wire.md`; `coverage` keeps a third. `UPDATE=1` rewrites them.
+//! Checks the files generated from the declarations: `schema.lock`, whose released rows must never
+//! change, `docs/reference/wire.md` and the coverage page. `UPDATE=1` rewrites them.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 #[path = "coverage/mod.rs"]
 mod coverage;
@@ -35,8 +35,8 @@ fn compare(file: &str, fresh: &str) -> Result<(), String> {
     Err(format!("{file} differs; UPDATE=1 rewrites it\n{}", lines.join("\n")))
 }
 
-/// One line a message and release: how many values, and a digest of their names and kinds and of
-/// the bytes of an all-default message, which covers what the rows cannot say.
+/// Formats the lock line of a message and release: the value count, and a digest of the schema rows
+/// and of a default message's encoding, which covers what the rows omit.
 fn lock_line<M: Registry>(entry: &Registered<M>, release: Release) -> String {
     let schema = entry.schema(release);
     let rows = schema.rows();
@@ -108,8 +108,7 @@ fn table<M: Registry>(text: &mut String) {
 
 fn document() -> String {
     let mut text = String::from(
-        "# Messages\n\nGenerated from the declarations in `src/wire`; `UPDATE=1 cargo test -p \
-         flurm-wire` rewrites this file.\n\n",
+        "# Messages\n\nGenerated from the declarations in `src/wire` by `ci/docs`.\n\n",
     );
     table::<Message>(&mut text);
     text.push_str("\n# Accounting messages\n\nOn persistent connections with `slurmdbd`.\n\n");

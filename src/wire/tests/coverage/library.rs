@@ -1,5 +1,4 @@
-//! What Slurm's own library said of each message, which `real_library` keeps in
-//! `library/verdicts.txt`, and its reasons, as parts of the document.
+//! Renders the results of `real_library` (`library/verdicts.txt`) for the coverage page.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,12 +9,12 @@ use flurm_wire::{Release, names};
 const VERDICTS: &str = include_str!("../library/verdicts.txt");
 const REASONS: &str = include_str!("../library/reasons.txt");
 
-/// The words of `verdicts.txt`, and what a row of the table of totals calls them.
+/// Row labels of the totals table, and the verdicts that each counts.
 const KINDS: [(&str, &[&str]); 4] = [
-    ("our bytes read, and written again as they were", &["W", "WC"]),
-    ("captured bytes written for this release, and read and written again by us", &["C", "WC"]),
+    ("FLURM's encoding repacked unchanged", &["W", "WC"]),
+    ("capture converted by the library and round-tripped by FLURM", &["C", "WC"]),
     ("either", &["W", "C", "WC"]),
-    ("our bytes read only", &["R"]),
+    ("FLURM's encoding unpacked only", &["R"]),
 ];
 
 type Verdicts = BTreeMap<(u16, Release), &'static str>;
@@ -36,7 +35,7 @@ fn read_verdicts() -> Verdicts {
     verdicts
 }
 
-/// What stands in the cell of a message without a capture.
+/// Returns the table cell of a message without a capture.
 pub(crate) fn cell(msg_type: u16, release: Release) -> &'static str {
     match verdicts().get(&(msg_type, release)).copied() {
         Some("W" | "C" | "WC") => "library",
@@ -45,16 +44,16 @@ pub(crate) fn cell(msg_type: u16, release: Release) -> &'static str {
     }
 }
 
-/// How many messages were judged, and how.
+/// Appends the totals by verdict.
 pub(crate) fn totals(text: &mut String) {
     text.push_str(
-        "\n## Judged by Slurm's own library\n\nDebian's `libslurmfull` of 22.05, 24.11 and 26.05 \
+        "\n## Checked against Slurm's library\n\nDebian's `libslurmfull` of 22.05, 24.11 and 26.05 \
          reads and writes bodies of its own release, 24.11's also those of 23.02, 23.11 and 24.05, \
-         26.05's those of 25.05 and 25.11, which have no packages. `real_library` gives it invented \
+         26.05's those of 25.05 and 25.11, which have no packages. `real_library` gives it generated \
          bodies with a distinctive value in every field, and captured ones; a message counts where \
-         all bytes come back. Besides, every message comes back from its bytes in every release \
-         (`round_trip`), its values are as many and as wide as the sources unpack (`layouts`), and a \
-         field that a release shares with those beside it keeps its captured value there \
+         the bytes are identical. In addition, every message round-trips in every release \
+         (`round_trip`), its value count and widths match Slurm's unpack functions (`layouts`), and a \
+         field shared with adjacent releases keeps its captured value \
          (`neighbours`).\n\n| messages | ",
     );
     text.push_str(&Release::ALL.map(Release::name).join(" | "));
@@ -70,7 +69,7 @@ pub(crate) fn totals(text: &mut String) {
     }
 }
 
-/// Why the library does no more for some.
+/// Appends the reasons why some messages are not repacked.
 pub(crate) fn reasons(text: &mut String) {
     text.push_str(
         "\n## Not written by the library\n\n| numbers | releases | the library | why |\n\

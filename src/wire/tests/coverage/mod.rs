@@ -1,5 +1,5 @@
-//! Which messages are declared and which were captured, release by release, as a document that
-//! `UPDATE=1` rewrites. The list is every number of Slurm's enumerations, in `names`.
+//! Generates the coverage page: for every message type in `names`, the releases in which it is
+//! declared and captured.
 
 mod library;
 mod uncaptured;
@@ -12,9 +12,9 @@ use flurm_wire::{DbdMessage, Message, Packed, Registry, Release, frame, names, p
 
 pub(crate) const DOCUMENT: &str = "../../docs/reference/wire-coverage.md";
 
-/// Numbers that belong to nobody whom FLURM talks to, and why.
+/// Ranges of message types that FLURM never exchanges, with the reason.
 const OUT_OF_SCOPE: &[(u16, u16, &str)] = &[
-    (1456, 1456, "no release sends it: workload keys are not modified"),
+    (1456, 1456, "no release sends it: WCKeys are not modified"),
     (1482, 1484, "no release sends it: a name inside the accounting daemon"),
     (1499, 1500, "no release sends it: a name inside the accounting daemon"),
     (1505, 1507, "no release sends it: a kind of query inside the accounting daemon"),
@@ -24,7 +24,7 @@ const OUT_OF_SCOPE: &[(u16, u16, &str)] = &[
     (13001, 13004, "between a node daemon and its own step daemons"),
 ];
 
-/// How often a message was captured in each release: in a frame of its own, or in a bundle.
+/// Capture counts by message type and release.
 type Captured = BTreeMap<(u16, Release), Frames>;
 
 #[derive(Clone, Copy, Default)]
@@ -33,7 +33,7 @@ struct Frames {
     bundled: usize,
 }
 
-/// Which releases have a message according to their sources; `tests/layouts.rs` reads the same.
+/// The layouts in Slurm's sources, also read by `protocol/layouts.rs`.
 const FACTS: &str = include_str!("../layouts.txt");
 
 fn in_sources() -> BTreeSet<(u16, Release)> {
@@ -93,8 +93,8 @@ fn captured() -> Captured {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
-fn texts_in(folder: &Path) -> Vec<String> {
-    let Ok(entries) = std::fs::read_dir(folder) else {
+fn texts_in(dir: &Path) -> Vec<String> {
+    let Ok(entries) = std::fs::read_dir(dir) else {
         return Vec::new();
     };
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -163,8 +163,8 @@ fn lacks(rows: &[Row], captured: &Captured, msg_type: u16, release: Release) -> 
 
 fn not_captured(rows: &[Row], captured: &Captured, text: &mut String) {
     text.push_str(
-        "\n## Without a capture\n\nIn releases with packages, and why: \
-         `tests/captures/uncaptured.txt`, of which a test says what is missing or out of date.\n\n\
+        "\n## Without a capture\n\nPackaged releases only. The reasons come from \
+         `tests/captures/uncaptured.txt`, which a test checks for missing and stale entries.\n\n\
          | number | name | releases | why |\n|---|---|---|---|\n",
     );
     for reason in uncaptured::reasons() {
@@ -189,12 +189,12 @@ fn not_captured(rows: &[Row], captured: &Captured, text: &mut String) {
 pub(crate) fn document() -> String {
     let (rows, captured, sources) = (rows(), captured(), in_sources());
     let mut text = String::from(
-        "# Coverage of the protocol\n\nGenerated from the declarations and from the captured frames; \
-         `UPDATE=1 cargo test -p flurm-wire --test schema` rewrites this file. A message is captured \
+        "# Protocol coverage\n\nGenerated from the declarations and from the captured frames; \
+         `ci/docs` rewrites this file. A message is captured \
          where frames of it, recorded between Slurm's own programs, are kept under \
          `tests/captures`, alone or in a bundle of several; tests reproduce each byte for byte. Where there is none, *library* says \
-         that Slurm's own library was the judge, as told below; *read* that it reads our bytes to \
-         their end, but does not write such a message.\n\n",
+         that it was checked against Slurm's library (see below); *read* that the library unpacks \
+         FLURM's encoding but cannot repack it.\n\n",
     );
     totals(&rows, &captured, &mut text);
     library::totals(&mut text);
@@ -231,7 +231,7 @@ pub(crate) fn document() -> String {
 }
 
 #[test]
-fn what_is_out_of_scope_is_not_declared() {
+fn out_of_scope_messages_are_not_declared() {
     for (first, last, reason) in OUT_OF_SCOPE {
         assert!(first <= last && !reason.is_empty());
         for msg_type in *first..=*last {

@@ -22,7 +22,7 @@ impl Reason {
     }
 }
 
-/// All of them.
+/// Parses all reasons.
 pub(crate) fn reasons() -> Vec<Reason> {
     let lines = REASONS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let reason = |line: &'static str| {
@@ -35,8 +35,8 @@ pub(crate) fn reasons() -> Vec<Reason> {
     lines.map(reason).collect()
 }
 
-/// Messages without a capture and a reason, and reasons that say of a captured message that it is
-/// not, or of none at all. `uncaptured` says whether a message that a release has lacks a capture.
+/// Lists missing, stale and unused reasons. `uncaptured` returns whether a message lacks a capture,
+/// or `None` if the release lacks the message.
 pub(crate) fn faults(
     numbers: &[u16],
     uncaptured: impl Fn(u16, Release) -> Option<bool>,

@@ -1,4 +1,4 @@
-//! What the accounting daemon serves to `sacct`, `sacctmgr` and `sreport`.
+//! Accounting replies served to `sacct`, `sacctmgr` and `sreport`.
 
 use flurm_wire::dbd as d;
 use flurm_wire::persist::PersistRc;
@@ -18,7 +18,7 @@ const fn case(
     Case::new(name, asks, Sample::Accounting(sample), command, form)
 }
 
-/// A case of the releases whose clients print documents.
+/// A case for the releases whose clients print JSON.
 const fn json(
     name: &'static str,
     asks: u16,
@@ -28,7 +28,7 @@ const fn json(
     case(name, asks, sample, command, Form::Json).since(Release::V24_11).volatile(CLIENT)
 }
 
-/// The cluster that clients are of.
+/// The clients' cluster name.
 const CLUSTER: &str = "judged";
 
 /// All columns that sacctmgr of every release knows; a record leaves empty what it does not have.
@@ -45,8 +45,8 @@ const COLUMNS: &str = "format=Account%200,ActionRaw,Action,Actor,AdminLevel,Allo
     State,TimeStamp,TimeEligible,TimeEnd,TimeStart,TimeSubmit,TRES,Type,UnusedWall,UsageFactor,\
     UsageThreshold,LimitFactor,Allocated,User,WCKeys,Where";
 
-/// Columns that clusters and events do not have: sacctmgr shows what happens to stand in its memory.
-const NUMBERS_OF_NOBODY: &[&str] = &["LimitFactor", "UnusedWall", "UsageFactor", "UsageThres"];
+/// Columns that clusters and events lack, for which sacctmgr prints uninitialized memory.
+const UNINITIALIZED_COLUMNS: &[&str] = &["LimitFactor", "UnusedWall", "UsageFactor", "UsageThres"];
 const RESOURCE: &str = "format=Allowed,Cluster,CountAllowed,CountUsed,Count,Description,ID,Flags,\
     ServerType,Name,Server,Type,Allocated";
 const TRANSACTION: &str = "format=Account,ActionRaw,Action,Actor,Cluster,ID,Info,TimeStamp,User,\
@@ -70,7 +70,7 @@ macro_rules! report {
     };
 }
 
-/// All of them.
+/// The accounting cases.
 pub(crate) const CASES: &[Case] = &[
     case("sacct", names::DBD_GET_JOBS_COND, jobs, SACCT, Form::Columns),
     json("sacct_json", names::DBD_GET_JOBS_COND, jobs, &["sacct", "--json"]),
@@ -95,7 +95,7 @@ pub(crate) const CASES: &[Case] = &[
         show!("cluster", COLUMNS),
         Form::Columns,
     )
-    .volatile(NUMBERS_OF_NOBODY),
+    .volatile(UNINITIALIZED_COLUMNS),
     case(
         "sacctmgr_user",
         names::DBD_GET_USERS,
@@ -126,7 +126,7 @@ pub(crate) const CASES: &[Case] = &[
         Form::Columns,
     ),
     case("sacctmgr_event", names::DBD_GET_EVENTS, events, show!("event", COLUMNS), Form::Columns)
-        .volatile(NUMBERS_OF_NOBODY),
+        .volatile(UNINITIALIZED_COLUMNS),
     case(
         "sacctmgr_transaction",
         names::DBD_GET_TXN,
@@ -276,7 +276,7 @@ pub(crate) const CASES: &[Case] = &[
 
 const SACCT: &[&str] = &["sacct", "-a", "-D", "-P", "-o", "ALL"];
 
-/// The resources that every cluster has, in the order of their numbers.
+/// The built-in TRES, in ID order.
 const RESOURCES: [(&str, &str); 8] = [
     ("cpu", ""),
     ("mem", ""),
@@ -288,7 +288,7 @@ const RESOURCES: [(&str, &str); 8] = [
     ("pages", ""),
 ];
 
-/// What is true of a daemon that knows one cluster, which listens at `port`, and nothing of it.
+/// Default replies of a daemon with one empty cluster, whose controller listens on `port`.
 pub(crate) fn fallback(asked: u16, release: Release, port: u16) -> DbdMessage {
     match asked {
         names::DBD_GET_TRES => DbdMessage::DbdGotTres(listing(known_tres())),
@@ -351,14 +351,14 @@ fn known_cluster(release: Release, port: u16) -> d::Cluster {
     }
 }
 
-/// The number behind a drawn word, half a thousand more behind an altered one.
+/// Extracts the number from a generated string, plus 500 if it was altered.
 fn number(text: &str) -> u64 {
     let digits = text.trim_start_matches(|sign: char| !sign.is_ascii_digit());
     let number: u64 = digits.parse().unwrap_or_default();
     if text.starts_with("altered") { number + 500 } else { number }
 }
 
-/// Makes drawn words into amounts of resources, as a client takes them.
+/// Converts generated strings to valid TRES strings.
 fn amounts<'a>(texts: impl IntoIterator<Item = &'a mut Option<String>>) {
     for text in texts.into_iter().flatten() {
         let amount = number(text);
@@ -366,32 +366,32 @@ fn amounts<'a>(texts: impl IntoIterator<Item = &'a mut Option<String>>) {
     }
 }
 
-/// Makes drawn words into the number of something that a client knows.
+/// Converts generated strings to IDs that the client knows.
 pub(crate) fn numbers(list: &mut List<String>) {
     for text in list.iter_mut().flatten() {
         *text = if text.starts_with("altered") { "2" } else { "1" }.to_owned();
     }
 }
 
-fn sampled<T: Wire>(g: &mut Gen, mend: impl Fn(&mut T)) -> d::Listing<T> {
+fn sampled<T: Wire>(g: &mut Gen, normalize: impl Fn(&mut T)) -> d::Listing<T> {
     let mut record = T::sample(g);
-    mend(&mut record);
+    normalize(&mut record);
     listing(vec![record])
 }
 
 fn jobs(g: &mut Gen) -> DbdMessage {
-    DbdMessage::DbdGotJobs(sampled(g, mend_job))
+    DbdMessage::DbdGotJobs(sampled(g, normalize_job))
 }
 
-fn mend_job(job: &mut d::JobRecord) {
+fn normalize_job(job: &mut d::JobRecord) {
     job.state = pick(job.state, 3, 5);
     job.show_full = 1;
     job.qosid = pick(job.qosid, 1, 2);
     amounts([&mut job.tres_alloc_str, &mut job.tres_req_str]);
-    job.steps.iter_mut().for_each(mend_step);
+    job.steps.iter_mut().for_each(normalize_step);
 }
 
-fn mend_step(step: &mut d::StepRecord) {
+fn normalize_step(step: &mut d::StepRecord) {
     step.state = pick(step.state, 3, 5);
     amounts([&mut step.tres_alloc_str]);
     let stats = &mut step.stats;
@@ -416,16 +416,16 @@ fn mend_step(step: &mut d::StepRecord) {
 }
 
 fn runaway(g: &mut Gen) -> DbdMessage {
-    let mend = |job: &mut d::JobRecord| {
-        mend_job(job);
+    let normalize = |job: &mut d::JobRecord| {
+        normalize_job(job);
         known(&mut job.cluster);
         job.state = pick(job.state, 1, 0);
         job.steps.clear();
     };
-    DbdMessage::DbdGotJobs(sampled(g, mend))
+    DbdMessage::DbdGotJobs(sampled(g, normalize))
 }
 
-fn mend_association(assoc: &mut d::Association) {
+fn normalize_association(assoc: &mut d::Association) {
     amounts([
         &mut assoc.grp_tres,
         &mut assoc.grp_tres_mins,
@@ -438,34 +438,34 @@ fn mend_association(assoc: &mut d::Association) {
     numbers(&mut assoc.qos_list);
     assoc.def_qos_id = pick(assoc.def_qos_id, 1, 2);
     for used in assoc.accounting_list.iter_mut().flatten() {
-        mend_resource(&mut used.tres_rec);
+        normalize_resource(&mut used.tres_rec);
     }
 }
 
-/// Use is told of a resource that the client knows.
-fn mend_resource(tres: &mut TresRecord) {
+/// Selects a TRES that the client knows.
+fn normalize_resource(tres: &mut TresRecord) {
     tres.id = pick(tres.id, 1, 4);
 }
 
 fn associations(g: &mut Gen) -> DbdMessage {
-    DbdMessage::DbdGotAssocs(sampled(g, mend_association))
+    DbdMessage::DbdGotAssocs(sampled(g, normalize_association))
 }
 
 fn problems(g: &mut Gen) -> DbdMessage {
-    let mend = |assoc: &mut d::Association| {
-        mend_association(assoc);
+    let normalize = |assoc: &mut d::Association| {
+        normalize_association(assoc);
         assoc.id = pick(assoc.id, 1, 2);
     };
-    DbdMessage::DbdGotProbs(sampled(g, mend))
+    DbdMessage::DbdGotProbs(sampled(g, normalize))
 }
 
-/// What `sreport` sums up belongs to the cluster that it knows.
+/// `sreport` only counts records of a known cluster.
 fn known(cluster: &mut Option<String>) {
     *cluster = Some(CLUSTER.to_owned());
 }
 
 fn reported_association(assoc: &mut d::Association) {
-    mend_association(assoc);
+    normalize_association(assoc);
     known(&mut assoc.cluster);
 }
 
@@ -475,7 +475,7 @@ fn reported_associations(g: &mut Gen) -> DbdMessage {
 
 fn reported_wckeys(g: &mut Gen) -> DbdMessage {
     DbdMessage::DbdGotWckeys(sampled(g, |key: &mut d::WcKey| {
-        mend_wckey(key);
+        normalize_wckey(key);
         known(&mut key.cluster);
     }))
 }
@@ -488,37 +488,37 @@ fn reported_users(g: &mut Gen) -> DbdMessage {
 
 fn accounts(g: &mut Gen) -> DbdMessage {
     DbdMessage::DbdGotAccounts(sampled(g, |account: &mut d::Account| {
-        account.assoc_list.iter_mut().flatten().for_each(mend_association);
+        account.assoc_list.iter_mut().flatten().for_each(normalize_association);
     }))
 }
 
 fn users(g: &mut Gen) -> DbdMessage {
     DbdMessage::DbdGotUsers(sampled(g, |user: &mut d::User| {
         user.admin_level = pick(user.admin_level, 1, 3);
-        user.assoc_list.iter_mut().flatten().for_each(mend_association);
+        user.assoc_list.iter_mut().flatten().for_each(normalize_association);
     }))
 }
 
-fn mend_cluster(cluster: &mut d::Cluster) {
-    mend_association(&mut cluster.root_assoc);
+fn normalize_cluster(cluster: &mut d::Cluster) {
+    normalize_association(&mut cluster.root_assoc);
     amounts([&mut cluster.tres_str]);
     cluster.fed_state = pick(cluster.fed_state, 1, 2);
     for used in cluster.accounting_list.iter_mut().flatten() {
-        mend_resource(&mut used.tres_rec);
+        normalize_resource(&mut used.tres_rec);
     }
 }
 
 fn clusters(g: &mut Gen) -> DbdMessage {
-    DbdMessage::DbdGotClusters(sampled(g, mend_cluster))
+    DbdMessage::DbdGotClusters(sampled(g, normalize_cluster))
 }
 
 fn federations(g: &mut Gen) -> DbdMessage {
     DbdMessage::DbdGotFederations(sampled(g, |federation: &mut d::Federation| {
-        federation.cluster_list.iter_mut().flatten().for_each(mend_cluster);
+        federation.cluster_list.iter_mut().flatten().for_each(normalize_cluster);
     }))
 }
 
-/// One that preempts none: a document names those, and there are no others.
+/// A QOS that preempts none: JSON output looks up their names, and there are no others.
 fn lone_qos(g: &mut Gen) -> DbdMessage {
     let mut message = qos(g);
     if let DbdMessage::DbdGotQos(listing) = &mut message {
@@ -552,12 +552,12 @@ fn tres(g: &mut Gen) -> DbdMessage {
 }
 
 fn wckeys(g: &mut Gen) -> DbdMessage {
-    DbdMessage::DbdGotWckeys(sampled(g, mend_wckey))
+    DbdMessage::DbdGotWckeys(sampled(g, normalize_wckey))
 }
 
-fn mend_wckey(key: &mut d::WcKey) {
+fn normalize_wckey(key: &mut d::WcKey) {
     for used in key.accounting_list.iter_mut().flatten() {
-        mend_resource(&mut used.tres_rec);
+        normalize_resource(&mut used.tres_rec);
     }
 }
 
@@ -582,12 +582,12 @@ fn transactions(g: &mut Gen) -> DbdMessage {
 }
 
 fn reservations(g: &mut Gen) -> DbdMessage {
-    DbdMessage::DbdGotResvs(sampled(g, mend_reservation))
+    DbdMessage::DbdGotResvs(sampled(g, normalize_reservation))
 }
 
-fn mend_reservation(reservation: &mut d::ReservationRecord) {
+fn normalize_reservation(reservation: &mut d::ReservationRecord) {
     amounts([&mut reservation.tres_str]);
-    reservation.tres_list.iter_mut().flatten().for_each(mend_resource);
+    reservation.tres_list.iter_mut().flatten().for_each(normalize_resource);
 }
 
 fn instances(g: &mut Gen) -> DbdMessage {

@@ -1,4 +1,4 @@
-//! Replies that a command acts upon: what it says or does next shows what it read.
+//! Replies that a command acts on; its next action shows what it decoded.
 
 use flurm_wire::messages as m;
 use flurm_wire::records as r;
@@ -7,13 +7,13 @@ use flurm_wire::{Gen, Message, Release, Wire, names};
 use crate::cases::{Case, case, pick};
 use crate::output::Form;
 
-/// Everything is well with a job: `READY_NODE_STATE`, `READY_JOB_STATE` and `READY_PROLOG_STATE`.
+/// `READY_NODE_STATE | READY_JOB_STATE | READY_PROLOG_STATE`.
 pub(crate) const READY: u32 = 7;
-/// The node alone is well; the job is gone.
+/// Only `READY_NODE_STATE`: the job has ended.
 const GONE: u32 = 1;
 
-/// A change of size, after which a client asks what the job has and leaves it to a shell in place of
-/// what the environment says.
+/// Resizes a job; scontrol then fetches the allocation and writes a script that updates the
+/// environment.
 const RESIZE: &[&str] = &[
     "sh",
     "-c",
@@ -22,14 +22,14 @@ const RESIZE: &[&str] = &[
      cat said slurm_job_1_resize.sh",
 ];
 
-/// An allocation, whose command prints what it was given in its environment.
+/// Prints the environment of an allocation.
 const SALLOC: &[&str] = &["sh", "-c", "salloc env 2>&1"];
-/// One of two components.
+/// The same with two components.
 const SALLOC_HET: &[&str] = &["sh", "-c", "salloc -n1 : -n1 env 2>&1"];
-/// A copy to the nodes of a step, which says what allows it.
+/// Broadcasts a file and prints the credential.
 const SBCAST: &[&str] = &["sbcast", "-v", "-j", "1.2", "/etc/passwd", "/tmp/copy"];
 
-/// All of them.
+/// The cases of this module.
 pub(crate) const CASES: &[Case] = &[
     case("pid", names::REQUEST_JOB_ID, job_id, &["scontrol", "pidinfo", "1"], Form::Lines("="))
         // The time that is left.
@@ -59,7 +59,7 @@ pub(crate) const CASES: &[Case] = &[
         Form::Lines(": "),
     )
     .failing(),
-    // salloc of 26.05 now and then waits for its own threads for ever.
+    // salloc 26.05 sometimes hangs waiting for its own threads.
     case("allocated", names::REQUEST_RESOURCE_ALLOCATION, allocated, SALLOC, Form::Lines("="))
         .until(Release::V24_11),
     case(
@@ -101,7 +101,7 @@ fn ready(g: &mut Gen) -> Message {
     Message::ResponseJobReady(answer)
 }
 
-/// Two refusals that a client has words for: a job that is unknown, and one that is over.
+/// Two errors that the client has messages for: invalid job ID and job already done.
 fn refused(g: &mut Gen) -> Message {
     let mut answer = m::ReturnCode::sample(g);
     answer.return_code = pick(answer.return_code, 2017, 2021);
@@ -123,13 +123,13 @@ fn allocated(g: &mut Gen) -> Message {
     Message::ResponseResourceAllocation(Box::new(given(g)))
 }
 
-/// As many as were asked for.
+/// One allocation per requested component.
 fn components(g: &mut Gen) -> Message {
     let components = vec![given(g), given(g)];
     Message::ResponseHetJobAllocation(r::AllocationList { components })
 }
 
-/// One whose environment holds assignments; a client leaves out what is none.
+/// An allocation whose environment entries are assignments; the client drops others.
 fn given(g: &mut Gen) -> r::Allocation {
     let mut answer = allotted(g);
     answer.environment.iter_mut().for_each(|line| line.insert_str(0, "GIVEN="));
@@ -139,9 +139,9 @@ fn given(g: &mut Gen) -> r::Allocation {
 fn allotted(g: &mut Gen) -> r::Allocation {
     let mut answer = r::Allocation::sample(g);
     answer.error_code = pick(answer.error_code, 0, 0);
-    // A client would turn to the cluster named here.
+    // The client would switch to this cluster.
     answer.working_cluster_rec = None;
-    // As many as there are nodes, which is a number of its own here.
+    // The length would have to match the generated node count.
     answer.node_addr = None;
     answer.select_jobinfo = Default::default();
     let runs = answer.cpus_per_node.values.len().min(answer.cpus_per_node.repeats.len());
@@ -150,8 +150,8 @@ fn allotted(g: &mut Gen) -> r::Allocation {
     answer
 }
 
-/// Signed, where a lot would decide between that and a token. The file goes to the answer's nodes,
-/// not to the credential's.
+/// Forces a signed credential instead of a random choice. The file goes to the reply's nodes, not
+/// the credential's.
 fn broadcast(g: &mut Gen) -> Message {
     let sbcast_cred = r::SbcastCredential::Signed(Wire::sample(g), Wire::sample(g));
     let mut answer = r::SbcastAnswer { sbcast_cred, ..Wire::sample(g) };
@@ -161,7 +161,7 @@ fn broadcast(g: &mut Gen) -> Message {
     Message::ResponseJobSbcastCred(answer)
 }
 
-/// A client asks for the first of them, and prints the step that it is told of.
+/// The client queries and prints the first step.
 fn container_steps(g: &mut Gen) -> Message {
     Message::ResponseStepByContainerId(Wire::sample(g))
 }

@@ -1,5 +1,5 @@
-/* Asks through Slurm's own library what no command asks, and prints the answer's values by name.
- * Knows the records from their declarations in slurm.h.
+/* Calls Slurm library functions that no command uses, and prints the reply's fields by name.
+ * The structs follow their declarations in slurm.h.
  *
  *   answers <pids|energy>
  */

@@ -1,7 +1,7 @@
-//! Which reply is served to which client, and how what it prints is read.
+//! Test cases: a reply, the client command that requests it, and the command's output format.
 //!
-//! A sample makes what a client would reject or crash on into something it takes; what is not
-//! mended here keeps the generator's distinctive values.
+//! Samplers replace values that a client would reject or crash on; all others keep the generator's
+//! distinct values.
 
 use flurm_wire::dbd as d;
 use flurm_wire::messages as m;
@@ -11,7 +11,7 @@ use flurm_wire::{DbdMessage, Gen, Message, Registry as _, Release, Visitor, Wire
 use crate::accounting::numbers;
 use crate::output::Form;
 
-/// One client command and the reply that it reads out.
+/// A client command and the reply that it prints.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Case {
     /// Name of the file that keeps the verdict.
@@ -24,17 +24,17 @@ pub(crate) struct Case {
     pub(crate) command: &'static [&'static str],
     /// How its output is laid out.
     pub(crate) form: Form,
-    /// Labels that depend on the time of day; those that begin with one that ends in `*`.
+    /// Labels to ignore because they vary between runs; a trailing `*` matches a prefix.
     pub(crate) volatile: &'static [&'static str],
     /// First release whose client has the command.
     pub(crate) since: Release,
-    /// The last.
+    /// Last release whose client has the command.
     pub(crate) until: Release,
-    /// Whether the command prints the answer as its complaint, and fails.
+    /// Whether the command prints the reply as an error and fails.
     pub(crate) fails: bool,
 }
 
-/// Whose answer it is, and how it is made.
+/// Generator of a reply, by sender.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Sample {
     /// A controller's, or a node daemon's.
@@ -52,12 +52,12 @@ pub(crate) enum Answer {
     Controller(Message),
     /// The accounting daemon's.
     Accounting(DbdMessage),
-    /// What a controller puts in a credential.
+    /// Node addresses to wrap in a credential.
     Sealed(m::NodeAddrs),
 }
 
 impl Sample {
-    /// The answer that a generator leads to.
+    /// Generates the reply.
     pub(crate) fn make(self, g: &mut Gen) -> Answer {
         match self {
             Self::Controller(sample) => Answer::Controller(sample(g)),
@@ -78,7 +78,7 @@ impl Answer {
     }
 }
 
-/// A case of what controllers reply, in every release.
+/// A case for a controller reply, in every release.
 pub(crate) const fn case(
     name: &'static str,
     asks: u16,
@@ -136,7 +136,7 @@ impl Case {
     }
 }
 
-/// All of them.
+/// The controller query cases.
 pub(crate) const CASES: &[Case] = &[
     case("job", names::REQUEST_JOB_INFO, jobs, &["scontrol", "show", "job"], Form::Pairs)
         .volatile(&["RunTime"]),
@@ -322,7 +322,7 @@ pub(crate) const CASES: &[Case] = &[
     .volatile(CLIENT),
 ];
 
-/// Fields of documents that tell of the client.
+/// JSON fields that describe the client itself.
 pub(crate) const CLIENT: &[&str] = &["meta.slurm.version.micro", "meta.slurm.release"];
 
 const SPRIO: &str = "%i|%u|%r|%n|%o|%Y|%y|%A|%a|%B|%b|%F|%f|%J|%j|%P|%p|%Q|%q|%N|%S|%T|%t";
@@ -378,7 +378,7 @@ fn plain<T: Reply>(g: &mut Gen) -> Message {
     T::sample(g).message()
 }
 
-/// One of two values that a client knows, by whether a number is the altered one.
+/// Maps a generated number to one of two valid values, depending on whether it was altered.
 pub(crate) fn pick<T>(drawn: impl Into<u64>, plain: T, altered: T) -> T {
     if Gen::is_altered(drawn.into()) { altered } else { plain }
 }
@@ -457,7 +457,7 @@ fn triggers(g: &mut Gen) -> Message {
     Message::ResponseTriggerGet(m::Triggers::sample(g))
 }
 
-/// Names of resources stand for themselves; a client knows those of associations by their place.
+/// TRES names may be arbitrary; the client identifies an association's TRES by index.
 fn assoc_mgr(g: &mut Gen) -> Message {
     let mut info = d::AssocMgrInfo::sample(g);
     info.assocs.iter_mut().for_each(|assoc| numbers(&mut assoc.assoc.qos_list));

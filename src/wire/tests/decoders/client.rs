@@ -1,4 +1,4 @@
-//! Debian's own clients, each with nothing in its configuration but where to ask.
+//! Runs Debian's Slurm clients with a minimal configuration.
 
 #![expect(clippy::disallowed_types, reason = "real clients are real processes")]
 
@@ -14,26 +14,26 @@ use crate::side;
 
 /// Where Debian's packages of every release put Slurm's library.
 const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/slurm-wlm/libslurmfull.so";
-/// The command that is no command: a program of ours around that library.
+/// Name of the helper program that calls the library directly.
 pub(crate) const ANSWERS: &str = "answers";
-/// Seconds a client may take.
+/// Client timeout, in seconds. Only detects hangs.
 const CLIENT_MAX_S: &str = "180";
 
 /// The clients of one release.
 #[derive(Debug)]
 pub(crate) struct Clients {
     release: Release,
-    folder: PathBuf,
+    dir: PathBuf,
     sealer: Sealer,
 }
 
 impl Clients {
-    /// The clients of `release`, told to ask at `port`.
+    /// Configures the clients of `release` to connect to `port`.
     #[expect(clippy::disallowed_methods, reason = "real clients read real files")]
     pub(crate) fn new(release: Release, port: u16) -> Self {
         let name = format!("flurm-decoders-{}-{release}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
         let mut conf = format!(
             "ClusterName=judged\nSlurmctldHost=localhost(127.0.0.1)\nSlurmctldPort={port}\n\
              SlurmUser=root\nScronParameters=enable\nAuthType=auth/none\nCredType=cred/none\nMessageTimeout=20\n\
@@ -44,34 +44,34 @@ impl Clients {
         if release == Release::V22_05 {
             conf.push_str("SelectType=select/cons_tres\n");
         }
-        std::fs::write(folder.join("slurm.conf"), &conf).unwrap();
-        let folder_of = folder.join("sealed");
-        std::fs::create_dir_all(&folder_of).unwrap();
-        let socket = format!("AuthInfo=socket={}\n", Sealer::socket(&folder).display());
+        std::fs::write(dir.join("slurm.conf"), &conf).unwrap();
+        let subdir = dir.join("sealed");
+        std::fs::create_dir_all(&subdir).unwrap();
+        let socket = format!("AuthInfo=socket={}\n", Sealer::socket(&dir).display());
         let sealed = conf.replace("CredType=cred/none", "CredType=cred/munge") + &socket;
-        std::fs::write(folder_of.join("slurm.conf"), sealed).unwrap();
+        std::fs::write(subdir.join("slurm.conf"), sealed).unwrap();
         conf.push_str("AccountingStorageType=accounting_storage/slurmdbd\n");
         conf.push_str("AccountingStorageHost=127.0.0.1\nAccountingStorageTRES=gres/gpu\n");
         conf.push_str(&format!("AccountingStoragePort={port}\n"));
         conf.push_str("GresTypes=gpu\nTrackWCKey=yes\n");
-        let folder_of = folder.join("accounting");
-        std::fs::create_dir_all(&folder_of).unwrap();
-        std::fs::write(folder_of.join("slurm.conf"), conf).unwrap();
-        std::fs::write(folder.join("topology.conf"), "SwitchName=s0 Nodes=n[1-16]\n").unwrap();
-        build_answers(&folder.join(ANSWERS));
-        let sealer = Sealer::start(&folder);
-        Self { release, folder, sealer }
+        let subdir = dir.join("accounting");
+        std::fs::create_dir_all(&subdir).unwrap();
+        std::fs::write(subdir.join("slurm.conf"), conf).unwrap();
+        std::fs::write(dir.join("topology.conf"), "SwitchName=s0 Nodes=n[1-16]\n").unwrap();
+        build_answers(&dir.join(ANSWERS));
+        let sealer = Sealer::start(&dir);
+        Self { release, dir, sealer }
     }
 
-    /// The answer as it is sent: what belongs in a credential is in one.
+    /// Wraps node addresses in a munge credential; returns other replies unchanged.
     pub(crate) fn seal(&self, answer: Answer) -> Answer {
         let Answer::Sealed(addrs) = answer else { return answer };
         let net_cred = Some(self.sealer.seal(&addrs.signed_bytes(self.release)));
         Answer::Controller(Message::ResponseNodeAliasAddrs(NodeAddrsAnswer { net_cred }))
     }
 
-    /// What a client prints, or its complaint. `part` is the folder of its configuration; one that
-    /// `fails` may, and what it complains about is what it prints.
+    /// Runs a client with the configuration in subdirectory `part`, and returns its output. With
+    /// `fails`, a nonzero exit is accepted.
     pub(crate) fn run(&self, part: &str, words: &[&str], fails: bool) -> Result<String, String> {
         let mut line: Vec<String> = ["timeout", CLIENT_MAX_S].map(str::to_owned).to_vec();
         if let Some(root) = side::root(self.release) {
@@ -80,9 +80,9 @@ impl Clients {
             line.push(root.display().to_string());
         }
         if words[0] == ANSWERS {
-            // In front of the C library, which has an `error` of its own.
+            // Preload, because glibc also defines `error`.
             line.extend(["env".to_owned(), format!("LD_PRELOAD={LIBRARY}")]);
-            line.push(self.folder.join(ANSWERS).display().to_string());
+            line.push(self.dir.join(ANSWERS).display().to_string());
         } else {
             line.push(words[0].to_owned());
         }
@@ -91,7 +91,7 @@ impl Clients {
             .args(&line[1..])
             .env_clear()
             .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-            .env("SLURM_CONF", self.folder.join(part).join("slurm.conf"))
+            .env("SLURM_CONF", self.dir.join(part).join("slurm.conf"))
             .env("TZ", "UTC")
             .env("LC_ALL", "C")
             .stdin(Stdio::null())
@@ -99,13 +99,13 @@ impl Clients {
             .output()
             .map_err(|error| format!("{}: {error}", line[0]))?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        // A signal or a time-out is no complaint.
+        // A signal or timeout is never an expected failure.
         let complained = fails && matches!(output.status.code(), Some(0..100));
         if !output.status.success() && !complained {
             let status = output.status;
             return Err(format!("{status}: {}{}", text(&output.stdout), text(&output.stderr)));
         }
-        // Some name the machine they run on, and some speak on the other channel only.
+        // Some clients print the host name, and some write only to stderr.
         let host = hostname();
         let said = if output.stdout.is_empty() { &output.stderr } else { &output.stdout };
         Ok(text(said).replace(&format!(" {host} "), " HOST "))
@@ -123,7 +123,7 @@ fn build_answers(program: &Path) {
     assert!(built.is_ok_and(|status| status.success()), "answers.c is not built");
 }
 
-/// This machine's name, as clients say it.
+/// The short host name.
 #[expect(clippy::disallowed_methods, reason = "the kernel tells it in a file")]
 fn hostname() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -133,7 +133,7 @@ fn hostname() -> String {
 impl Drop for Clients {
     fn drop(&mut self) {
         self.sealer.stop();
-        // A folder that stays behind in the temporary folder harms nobody.
-        let _ = std::fs::remove_dir_all(&self.folder);
+        // Cleanup is best effort.
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

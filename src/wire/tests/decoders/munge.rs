@@ -1,4 +1,4 @@
-//! A munged of the test's own, in whose credentials addresses of nodes travel.
+//! A private munged that signs node address credentials.
 
 #![expect(clippy::disallowed_types, reason = "a real munged is a real process")]
 
@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Whoever knows it reads and makes credentials; nobody but this test's clients does.
+/// A fixed key, used only by this test.
 const KEY: [u8; 64] = [7; 64];
 /// Only the owner may read a key.
 const KEY_MODE: u32 = 0o600;
@@ -19,22 +19,22 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// Where the munged of a folder listens.
-    pub(crate) fn socket(folder: &Path) -> PathBuf {
-        folder.join("munge.socket")
+    /// Path of the socket in `dir`.
+    pub(crate) fn socket(dir: &Path) -> PathBuf {
+        dir.join("munge.socket")
     }
 
-    /// Starts one that keeps everything in `folder`. It goes to the background once it answers.
+    /// Starts munged with its files in `dir`. It daemonizes once it is ready.
     #[expect(clippy::disallowed_methods, reason = "a real munged reads a real key")]
-    pub(crate) fn start(folder: &Path) -> Self {
-        let (socket, key) = (Self::socket(folder), folder.join("munge.key"));
+    pub(crate) fn start(dir: &Path) -> Self {
+        let (socket, key) = (Self::socket(dir), dir.join("munge.key"));
         std::fs::write(&key, KEY).unwrap();
         std::fs::set_permissions(&key, PermissionsExt::from_mode(KEY_MODE)).unwrap();
         let mut command = munged(&socket);
         command.arg("--force");
         for option in ["key-file", "log-file", "pid-file", "seed-file"] {
             let name = format!("munge.{}", option.trim_end_matches("-file"));
-            command.arg(format!("--{option}={}", folder.join(name).display()));
+            command.arg(format!("--{option}={}", dir.join(name).display()));
         }
         let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap();
         assert!(status.success(), "munged: {status}");
@@ -55,15 +55,15 @@ impl Sealer {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    /// Ends it, while its folder is still there.
+    /// Stops munged; its directory must still exist.
     pub(crate) fn stop(&self) {
-        // One that is gone already needs no end.
+        // It may have exited already.
         let _ =
             munged(&self.socket).arg("--stop").stdout(Stdio::null()).stderr(Stdio::null()).status();
     }
 }
 
-/// The program, told its socket.
+/// A munged command for `socket`.
 fn munged(socket: &Path) -> Command {
     let mut command = Command::new("munged");
     command.arg(format!("--socket={}", socket.display()));

@@ -1,5 +1,4 @@
-//! What node daemons serve, and what a controller says of nodes and steps to `sinfo`, `sstat` and
-//! `sattach`.
+//! Node daemon replies, and node and step data for `sinfo`, `sstat` and `sattach`.
 
 use flurm_wire::messages as m;
 use flurm_wire::records as r;
@@ -9,7 +8,7 @@ use crate::cases::{self, Case, Sample, case};
 use crate::client::ANSWERS;
 use crate::output::Form;
 
-/// All of them.
+/// The cases of this module.
 pub(crate) const CASES: &[Case] = &[
     case("sinfo_node", names::REQUEST_NODE_INFO, nodes, SINFO_NODE, Form::Columns),
     case(
@@ -98,7 +97,7 @@ const SSTAT: &[&str] = &[
     "1.2",
 ];
 
-/// A cluster's only node, for those who ask about something else.
+/// Default node listing, with one node.
 pub(crate) fn known_nodes() -> Message {
     let node = r::NodeInfo { name: Some("n1".into()), ..Default::default() };
     Message::ResponseNodeInfo(r::NodeInfoMsg { nodes: vec![node], ..Default::default() })
@@ -141,7 +140,7 @@ pub(crate) fn known_steps(version: u16, step_id: StepId) -> Message {
     Message::ResponseJobStepInfo(r::StepInfoMsg { steps: vec![step], ..Default::default() })
 }
 
-/// Where the step is that others ask about: one task on one node.
+/// Default step layout: one task on one node.
 pub(crate) fn known_layout(version: u16) -> Message {
     let layout = r::StepLayout {
         node_list: Some("n1".to_owned()),
@@ -176,7 +175,7 @@ fn usage(g: &mut Gen) -> Message {
     let mut stat = m::StepStat::sample(g);
     stat.return_code = 0;
     if let Some(used) = &mut stat.jobacct {
-        // A client knows resources by their places, and counts what it finds.
+        // The client identifies TRES by index.
         used.tres_ids = (1..).take(used.tres_ids.len()).collect();
     }
     Message::ResponseJobStepStat(Box::new(stat))
@@ -186,7 +185,7 @@ fn layout(g: &mut Gen) -> Message {
     let mut answer = r::StepLayoutAnswer::sample(g);
     if let Some(layout) = &mut answer.layout {
         layout.start_protocol_ver = g.release().version();
-        // A client opens the credential, and these two are one list.
+        // The client would verify the credential; the two arrays need equal lengths.
         layout.net_cred = None;
         let runs = layout.cpt_compact_array.len().min(layout.cpt_compact_reps.len());
         layout.cpt_compact_array.truncate(runs);

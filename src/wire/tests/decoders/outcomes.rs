@@ -1,5 +1,4 @@
-//! Replies that tell what became of a change: names, numbers and reasons, which commands print
-//! whether they failed or not.
+//! Replies with the result of an update, which commands print on success or failure.
 
 use flurm_wire::dbd as d;
 use flurm_wire::messages as m;
@@ -11,7 +10,7 @@ use crate::output::Form;
 /// A crontab of one line, given on standard input. Debian's 22.05 has no such client.
 const SCRONTAB: &[&str] = &["sh", "-c", "echo '0 1 * * * true' | scrontab -"];
 
-/// All of them.
+/// The cases of this module.
 pub(crate) const CASES: &[Case] = &[
     case(
         "reservation_created",
@@ -92,7 +91,7 @@ pub(crate) const CASES: &[Case] = &[
     ),
 ];
 
-/// A job of each kind that has a form of its own: a plain one, a task, tasks, a component.
+/// One job per ID format: plain, array task, task range and component.
 fn killed(g: &mut Gen) -> Message {
     let mut jobs = Vec::new();
     for kind in 0..4 {

@@ -1,25 +1,25 @@
-//! What a client printed, taken apart into labels and values.
+//! Parses client output into labels and values.
 
 use std::collections::BTreeMap;
 
-/// How a client lays out what it prints.
+/// Output format of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// `Name=Value Name=Value`, over many lines.
     Pairs,
-    /// One value a line, behind this text.
+    /// One value per line, after this separator.
     Lines(&'static str),
-    /// A line of names, the first with a `|`, and lines of values, all cut by `|`.
+    /// A `|`-separated table; the first line with a `|` is the header.
     Columns,
-    /// A document.
+    /// JSON.
     Json,
 }
 
 /// The values under each label, in the order printed.
 pub(crate) type Shown = BTreeMap<String, Vec<String>>;
 
-/// Takes apart what was printed.
-pub(crate) fn take_apart(form: Form, text: &str) -> Result<Shown, String> {
+/// Parses `text` in the given format.
+pub(crate) fn parse(form: Form, text: &str) -> Result<Shown, String> {
     let mut shown = Shown::new();
     let mut put = |label: &str, value: &str| {
         shown.entry(label.trim().to_owned()).or_default().push(value.trim().to_owned());
@@ -63,7 +63,7 @@ fn columns(text: &str, put: &mut impl FnMut(&str, &str)) {
     }
 }
 
-/// Every leaf of a document under the names that lead to it.
+/// Passes every JSON leaf to `put` with its path.
 pub(crate) fn flatten(path: &str, value: &serde_json::Value, put: &mut impl FnMut(&str, &str)) {
     match value {
         serde_json::Value::Object(fields) => {

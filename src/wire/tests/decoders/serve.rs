@@ -1,4 +1,4 @@
-//! A controller and an accounting daemon that say whatever a test wants to hear read out.
+//! A mock controller and accounting daemon with canned replies.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -17,14 +17,14 @@ use crate::actions;
 use crate::cases::Answer;
 use crate::nodes;
 
-/// Longest wait for the rest of a request.
+/// Read timeout. Only detects hangs.
 const READ_WAIT_MAX: Duration = Duration::from_secs(120);
 /// When every job ends.
 const END_S: i64 = 4_000_000_000;
 /// Requests on one persistent connection.
 const REQUESTS_MAX: usize = 100;
 
-/// What is answered to each kind of request; what a cluster without anything says to any other.
+/// Canned replies by request type; other requests get default replies.
 pub(crate) type Replies = Vec<(u16, Answer)>;
 
 /// A server that answers until the test ends.
@@ -46,15 +46,15 @@ impl Server {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let replies = shared.lock().unwrap().clone();
-                // A client that hangs up early has seen enough. One may hold two connections.
+                // A client may disconnect early, or hold two connections at once.
                 std::thread::spawn(move || answer(stream, &replies));
             }
         });
         Self { port, replies }
     }
 
-    /// Replaces what is answered from here on.
-    pub(crate) fn say(&self, replies: Replies) {
+    /// Replaces the canned replies.
+    pub(crate) fn set_replies(&self, replies: Replies) {
         *self.replies.lock().unwrap() = replies;
     }
 }
@@ -74,7 +74,7 @@ fn answer(mut stream: TcpStream, replies: &Replies) -> io::Result<()> {
     let request = frame::split(&bytes).map_err(io::Error::other)?;
     let asked = request.header.msg_type;
     if asked == names::REQUEST_PERSIST_INIT {
-        return converse(stream, request.header.release, replies);
+        return serve_persistent(stream, request.header.release, replies);
     }
     let found = replies.iter().find_map(|(kind, answer)| match answer {
         Answer::Controller(message) if *kind == asked => Some(message.clone()),
@@ -84,8 +84,8 @@ fn answer(mut stream: TcpStream, replies: &Replies) -> io::Result<()> {
     stream.write_all(&reply(request.header.release, &message))
 }
 
-/// A persistent connection, up to its end.
-fn converse(mut stream: TcpStream, release: Release, replies: &Replies) -> io::Result<()> {
+/// Serves a persistent connection until it closes.
+fn serve_persistent(mut stream: TcpStream, release: Release, replies: &Replies) -> io::Result<()> {
     let port = stream.local_addr()?.port();
     let ret_info = release.version();
     let welcome = PersistRc { comment: None, flags: 0, rc: 0, ret_info };
@@ -105,7 +105,7 @@ fn converse(mut stream: TcpStream, release: Release, replies: &Replies) -> io::R
     Ok(())
 }
 
-/// What is true of a cluster that has nothing.
+/// Default replies of a minimal cluster.
 fn fallback(request: &Frame<'_>) -> Message {
     let Header { msg_type: asked, release, .. } = request.header;
     let default = |kind: u16| {
@@ -141,7 +141,7 @@ fn asked_step(request: &Frame<'_>) -> StepId {
     }
 }
 
-/// Signed in the way of auth/none, which every release believes when it is told to.
+/// Frames a reply with auth/none, which every release supports.
 fn reply(release: Release, message: &Message) -> Vec<u8> {
     let auth = AuthBlock::None { uid: 0, gid: 0, hostname: Some("localhost".to_owned()) };
     let header = Header::new(release, message.msg_type());

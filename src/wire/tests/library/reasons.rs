@@ -1,6 +1,5 @@
-//! Why the library only reads a message, or not even that: `reasons.txt`, a line a message or range
-//! of messages: first number, last number, first release, last release, `reads` or `neither`, and
-//! the reason.
+//! Parses `reasons.txt`, which explains why the library cannot repack a message. Each line has the
+//! first and last type, the first and last release, `reads` or `neither`, and the reason.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +7,7 @@ use flurm_wire::Release;
 
 const REASONS: &str = include_str!("reasons.txt");
 
-/// Messages that the library reads to an end before their own, and says nothing about it.
+/// Messages of which the library silently leaves trailing bytes unread.
 const LEAVES: [u16; 1] = [flurm_wire::names::REQUEST_DBD_RELAY];
 
 struct Reason {
@@ -52,12 +51,12 @@ pub(crate) fn leaves(msg_type: u16) -> bool {
     LEAVES.contains(&msg_type)
 }
 
-/// Whether what the library writes of this message is known to be something else.
+/// Whether the library is known not to repack this message faithfully.
 pub(crate) fn reads_only(msg_type: u16, release: Release) -> bool {
     reasons().iter().any(|reason| reason.covers(msg_type, release))
 }
 
-/// Messages without evidence of writing and without a reason, and reasons without such a message.
+/// Lists missing, wrong and unused reasons.
 pub(crate) fn faults(evidence: &BTreeMap<(u16, Release), &str>) -> Vec<String> {
     let (reasons, mut faults) = (reasons(), Vec::new());
     for ((msg_type, release), verdict) in evidence {

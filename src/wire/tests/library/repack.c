@@ -10,7 +10,7 @@
  * Standard output: one record an answer.
  *   u8 was it read  u8 was it written  u16 zero  u32 bytes not read  u32 length  bytes
  *
- * Each body is taken by a process of its own: what the library cannot stand kills that one only. */
+ * Each body runs in a child process, so that a crash in the library affects only that body. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdint.h>
@@ -95,7 +95,7 @@ static void find_places(void)
 	}
 }
 
-/* What a child has found out so far; it outlives a child that dies of writing. */
+/* The child's partial result, which survives a crash during packing. */
 static struct answer *found;
 
 static void has_read(const struct question *asked, const struct buf *in)

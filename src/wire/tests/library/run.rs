@@ -1,4 +1,4 @@
-//! Slurm's own library of one release, asked to read bodies and to write them again.
+//! Runs one release's libslurmfull to unpack and repack bodies.
 
 #![expect(clippy::disallowed_types, reason = "the library runs in a process of its own")]
 
@@ -12,7 +12,7 @@ use crate::side;
 
 /// Where Debian's packages of every release put it.
 const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/slurm-wlm/libslurmfull.so";
-/// Seconds all bodies of one release may take.
+/// Timeout for one batch, in seconds. Only detects hangs.
 const RUN_MAX_S: &str = "900";
 /// The kinds of plugins that programs load and `slurm_init` does not; not every release has each.
 const PLUGINS: [&str; 6] = [
@@ -23,7 +23,7 @@ const PLUGINS: [&str; 6] = [
     "jobacct_gather_init",
     "gres_init",
 ];
-/// What stands before the bytes of an answer.
+/// Size of a result's header.
 const ANSWER_BYTES: usize = 12;
 
 /// A body to be read and written.
@@ -31,20 +31,20 @@ const ANSWER_BYTES: usize = 12;
 pub(crate) struct Question {
     pub(crate) accounting: bool,
     pub(crate) msg_type: u16,
-    /// The release whose form it has.
+    /// The release to unpack as.
     pub(crate) from: Release,
-    /// The release whose form is wanted.
+    /// The release to pack as.
     pub(crate) to: Release,
     /// The body.
     pub(crate) body: Vec<u8>,
 }
 
-/// What the library made of it.
+/// Result of repacking a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
-    /// How many bytes it left unread; `None` if it refused what it read.
+    /// Bytes left unread; `None` if unpacking failed.
     pub(crate) left: Option<u32>,
-    /// What it wrote; `None` if it did not, or died of it.
+    /// The repacked body; `None` if packing failed or crashed.
     pub(crate) written: Option<Vec<u8>>,
 }
 
@@ -55,20 +55,20 @@ impl Answer {
     }
 }
 
-/// The library of a release whose packages there are.
+/// The library of a packaged release.
 #[derive(Debug)]
 pub(crate) struct Library {
     release: Release,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Library {
-    /// The library of `release`, and a program around it.
+    /// Configures the library of `release` and builds its driver program.
     #[expect(clippy::disallowed_methods, reason = "the library wants a configuration in a file")]
     pub(crate) fn new(release: Release) -> Self {
         let name = format!("flurm-library-{}-{release}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
         let mut conf = String::from(
             "ClusterName=judged\nSlurmctldHost=localhost(127.0.0.1)\nSlurmUser=root\n\
              AuthType=auth/none\nCredType=cred/none\nGresTypes=gpu\n\
@@ -78,23 +78,23 @@ impl Library {
         if release == Release::V22_05 {
             conf.push_str("SelectType=select/cons_tres\n");
         }
-        std::fs::write(folder.join("topology.conf"), "SwitchName=s0 Nodes=n[1-16]\n").unwrap();
-        std::fs::write(folder.join("slurm.conf"), conf).unwrap();
+        std::fs::write(dir.join("topology.conf"), "SwitchName=s0 Nodes=n[1-16]\n").unwrap();
+        std::fs::write(dir.join("slurm.conf"), conf).unwrap();
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/library/repack.c");
         let built = Command::new("cc")
             .args(["-O1", "-Wall", "-Wextra", "-Werror", "-o"])
-            .arg(folder.join("repack"))
+            .arg(dir.join("repack"))
             .arg(source)
             .arg("-ldl")
             .status();
         assert!(built.is_ok_and(|status| status.success()), "repack.c is not built");
-        Self { release, folder }
+        Self { release, dir }
     }
 
-    /// The answers, one a question.
+    /// Repacks each body.
     #[expect(clippy::disallowed_methods, reason = "questions are handed over in a file")]
     pub(crate) fn ask(&self, questions: &[Question]) -> Vec<Answer> {
-        let file = self.folder.join("questions");
+        let file = self.dir.join("questions");
         std::fs::write(&file, questions.iter().flat_map(bytes_of).collect::<Vec<u8>>()).unwrap();
         let mut line: Vec<String> = ["timeout", RUN_MAX_S].map(str::to_owned).to_vec();
         if let Some(root) = side::root(self.release) {
@@ -102,14 +102,14 @@ impl Library {
             line.extend([script.display().to_string(), "--run".to_owned()]);
             line.push(root.display().to_string());
         }
-        // In front of the C library, which has an `error` of its own.
+        // Preload, because glibc also defines `error`.
         line.extend(["env".to_owned(), format!("LD_PRELOAD={LIBRARY}")]);
-        line.push(self.folder.join("repack").display().to_string());
+        line.push(self.dir.join("repack").display().to_string());
         line.push(LIBRARY.to_owned());
         line.extend(PLUGINS.map(str::to_owned));
         let output = Command::new(&line[0])
             .args(&line[1..])
-            .env("SLURM_CONF", self.folder.join("slurm.conf"))
+            .env("SLURM_CONF", self.dir.join("slurm.conf"))
             .stdin(Stdio::from(File::open(file).unwrap()))
             .current_dir("/")
             .output()
@@ -122,8 +122,8 @@ impl Library {
 
 impl Drop for Library {
     fn drop(&mut self) {
-        // A folder that stays behind in the temporary folder harms nobody.
-        let _ = std::fs::remove_dir_all(&self.folder);
+        // Cleanup is best effort.
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

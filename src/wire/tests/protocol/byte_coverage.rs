@@ -1,27 +1,26 @@
-//! Nothing of a captured body is skipped: whatever byte of it is changed, the view of the message
-//! changes too, or the bytes are refused. What a declaration calls filler is the exception: it is
-//! read over, and written as the declared constant.
+//! Checks that no byte of a captured body is ignored: changing any byte must change the decoded
+//! view or cause an error. Declared filler is exempt.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 use std::path::Path;
 
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::{DbdMessage, FieldInfo, Json, Message, Registry, Release, names, persist};
 
-/// Bytes of one body that are tried; of longer ones every so many.
+/// Bytes tested per body; longer bodies are sampled at a stride.
 const PLACES_MAX: usize = 200;
 /// Changes of one byte: of its lowest bit, of its highest, and of all.
 const CHANGES: [u8; 3] = [0x01, 0x80, 0xff];
-/// Kinds that a change may leave as it was: filler, and the upper byte of a flag that is set.
+/// Kinds in which a change may be invisible: filler, and the upper byte of a set flag.
 const SILENT: [&str; 2] = ["filler", "u16?"];
 
-/// Kinds of which a view shows fewer digits than they have, and all that is not finite as null.
+/// Kinds that a view rounds, or shows as null if not finite.
 const ROUNDED: [&str; 2] = ["double", "longdouble"];
 
 /// Messages that carry others.
 const BUNDLES: [u16; 2] = [names::REQUEST_CTLD_MULT_MSG, names::RESPONSE_CTLD_MULT_MSG];
-/// What a place is called that lies in no field of the body itself.
+/// Name for an offset outside every field.
 const NAMELESS: &str = "no field";
 
 struct Body {
@@ -69,20 +68,20 @@ fn view<M: Registry>(body: &Body, bytes: &[u8]) -> Option<String> {
     Some(json.text().to_owned())
 }
 
-/// The places of a body that can be changed without a change of the view.
+/// Returns the offsets at which a change does not affect the view.
 fn silent<M: Registry>(body: &Body) -> Vec<usize> {
     let before =
         view::<M>(body, &body.bytes).unwrap_or_else(|| panic!("{} is not read", body.file));
     let mut bytes = body.bytes.clone();
     let mut silent = Vec::new();
     for at in (0..bytes.len()).step_by(1 + bytes.len() / PLACES_MAX) {
-        let heard = CHANGES.iter().any(|change| {
+        let visible = CHANGES.iter().any(|change| {
             bytes[at] ^= change;
             let after = view::<M>(body, &bytes);
             bytes[at] ^= change;
             after.as_ref() != Some(&before)
         });
-        if !heard {
+        if !visible {
             silent.push(at);
         }
     }
@@ -104,9 +103,9 @@ fn missing_at<M: Registry>(body: &Body, end: usize) -> (&'static str, &'static s
     (place, fields.iter().find(|field| field.name == name).map_or("unknown", kind))
 }
 
-/// Why a silent byte may not be so: it is kept though no view tells it, or it is of a kind that is
-/// told. At the very end of the bytes a list may be what is missing instead of its first value, so
-/// the places right behind count too.
+/// Explains why the invisible byte at `at` is a defect, if it is: it is preserved but not shown, or
+/// its kind should be visible. Truncation may blame a list instead of its first element, so the
+/// next few offsets count too.
 fn fault<M: Registry>(body: &Body, at: usize) -> Option<String> {
     let mut bytes = body.bytes.clone();
     bytes[at] ^= CHANGES[0];
@@ -115,7 +114,7 @@ fn fault<M: Registry>(body: &Body, at: usize) -> Option<String> {
     if message.to_bytes(body.release) != body.bytes && !ROUNDED.contains(&kind) {
         return Some(format!("byte {at} of {place} is kept, but not shown"));
     }
-    // The field of a message inside another cannot be named by a cut; such messages are captured alone too.
+    // Truncation cannot identify a field of a nested message; those are also captured on their own.
     if place == NAMELESS && BUNDLES.contains(&body.msg_type) {
         return None;
     }
@@ -123,7 +122,7 @@ fn fault<M: Registry>(body: &Body, at: usize) -> Option<String> {
     let is_silent =
         |end| SILENT.iter().chain(&ROUNDED).any(|kind| *kind == missing_at::<M>(body, end).1);
     let known = ends.into_iter().any(is_silent);
-    (!known).then(|| format!("byte {at} of {place} is read over, and is {kind}"))
+    (!known).then(|| format!("byte {at} of {place} is ignored, and is {kind}"))
 }
 
 fn faults<M: Registry>(persistent: bool, least: usize) -> Vec<String> {
@@ -140,13 +139,13 @@ fn faults<M: Registry>(persistent: bool, least: usize) -> Vec<String> {
 }
 
 #[test]
-fn every_byte_of_a_captured_body_is_told() {
+fn every_captured_byte_is_visible() {
     let faults = faults::<Message>(false, 400);
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
 #[test]
-fn every_byte_of_a_captured_accounting_body_is_told() {
+fn every_captured_accounting_byte_is_visible() {
     let mut faults = faults::<DbdMessage>(true, 50);
     faults.extend(self::faults::<Message>(true, 1));
     assert!(faults.is_empty(), "{}", faults.join("\n"));

@@ -5,11 +5,11 @@ use std::path::Path;
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::{Header, Message, Release};
 
-/// A capture's frame, taken apart.
+/// Reads and decodes a captured frame.
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
 pub(super) fn read(release: Release, name: &str) -> (Header, Message) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/captures");
-    let path = folder.join(release.name()).join(name);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/captures");
+    let path = dir.join(release.name()).join(name);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
     let bytes: Vec<u8> = flurm_base::hex::decode(&digits).expect("hexadecimal");

@@ -1,16 +1,16 @@
-//! What the captured frames say in every release, field by field: a layout can reproduce bytes and
-//! still call them by the wrong names.
+//! Checks field values of captured frames in every release, since a layout can round-trip and still
+//! misname fields.
 //!
-//! The cluster they come from: nodes n1 (2 sockets of 2 cores, two GPUs) and n2 (4 sockets),
-//! partitions debug, long (n2 only, 60 minutes) and hid. Between Debian's releases, the daemon of
-//! the next newer one answered in the older release's layout.
+//! The recorded cluster has nodes n1 (2 sockets of 2 cores, two GPUs) and n2 (4 sockets), and
+//! partitions debug, long (n2 only, 60 minutes) and hid. For releases that Debian does not package,
+//! the next newer daemon replied in the older layout.
 
 use std::ops::Deref;
 
 use flurm_wire::records::{Credential, JobInfo, NodeInfo, PartitionInfo};
 use flurm_wire::{Message, NO_VAL, Release};
 
-/// Marks an amount of memory as one for each CPU.
+/// Flags a memory size as per CPU.
 const MEM_PER_CPU: u64 = 1 << 63;
 
 /// Releases whose own daemons were recorded.

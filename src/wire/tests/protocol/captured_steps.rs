@@ -1,8 +1,8 @@
-//! What captured traffic of steps says in the three releases that were recorded, field by field: a
-//! layout can reproduce bytes and still call them by the wrong names.
+//! Checks field values of captured step traffic, since a layout can round-trip and still misname
+//! fields.
 //!
-//! The cluster: nodes n1 (2 sockets of 2 cores, two GPUs of type fast, eight shards) and n2 (4
-//! sockets of one core), partition debug; d1 and d2 are dynamic nodes.
+//! The recorded cluster has nodes n1 (2 sockets of 2 cores, two GPUs of type fast, eight shards)
+//! and n2 (4 sockets of one core) in partition debug; d1 and d2 are dynamic nodes.
 
 use std::ops::Deref;
 
@@ -38,7 +38,7 @@ fn text(value: &Option<impl Deref<Target = str>>) -> &str {
 
 /// `srun -n3 -N2 --mem=20 hostname`
 #[test]
-fn a_step_is_asked_for_in_the_words_of_the_command_line() {
+fn step_request_matches_the_command_line() {
     for release in RECORDED {
         let (_, Message::RequestJobStepCreate(asked)) = read(release, "5001_srun.hex") else {
             panic!("{release}: asks for no step");
@@ -249,7 +249,7 @@ fn addresses_of_dynamic_nodes_travel_as_a_credential() {
 }
 
 #[test]
-fn a_step_manager_is_told_of_the_job_its_nodes_and_its_partition() {
+fn step_manager_receives_job_nodes_and_partition() {
     for release in [Release::V24_11, Release::V26_05] {
         let (_, Message::RequestLaunchProlog(prolog)) = read(release, "6017_smgr_stepmgr.hex")
         else {
@@ -273,7 +273,7 @@ fn a_step_manager_is_told_of_the_job_its_nodes_and_its_partition() {
     }
 }
 
-/// Between the recorded releases, the daemons of the next newer one spoke to peers of the older.
+/// Unpackaged releases, captured from the next newer daemons talking to older peers.
 const BETWEEN: [Release; 5] =
     [Release::V23_02, Release::V23_11, Release::V24_05, Release::V25_05, Release::V25_11];
 
@@ -322,7 +322,7 @@ fn answers_about_steps_look_the_same_in_the_releases_between() {
 }
 
 #[test]
-fn a_step_manager_is_told_the_same_in_the_releases_between() {
+fn step_manager_state_matches_in_unpackaged_releases() {
     for release in [Release::V24_05, Release::V25_05, Release::V25_11] {
         let name = "6017_to_node_step_manager.hex";
         let (_, Message::RequestLaunchProlog(prolog)) = read(release, name) else {
@@ -341,7 +341,7 @@ fn a_step_manager_is_told_the_same_in_the_releases_between() {
 }
 
 #[test]
-fn a_jobs_resources_are_told_node_by_node() {
+fn resource_layout_is_per_node() {
     for release in [Release::V25_11, Release::V26_05] {
         let (_, Message::ResponseResourceLayout(layout)) = read(release, "4008_answer.hex") else {
             panic!("{release}: no resources");

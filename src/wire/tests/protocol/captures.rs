@@ -1,12 +1,11 @@
-//! Bytes recorded between Slurm's own programs outrank our opinion: each frame is taken apart and
-//! put together again without a difference, body included.
+//! Every frame captured between Slurm's own programs must decode and re-encode to the same bytes.
 //!
-//! `tests/captures/<release>/<number>_<what>.hex` holds one frame, length included, in hexadecimal;
-//! lines that start with `#` say what caused it. A line `# payload …` is what the credential in the
-//! frame held when its own daemon or key opened it; a line `# persistent …` says that the frame is of
-//! a persistent connection, which has a number and a body only.
+//! `tests/captures/<release>/<number>_<what>.hex` holds one frame in hexadecimal, length included.
+//! Lines that start with `#` describe its origin. `# payload …` is the credential's payload as
+//! decoded by its own daemon or key; `# persistent …` marks a persistent connection frame, which
+//! has only a type and a body.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,8 +15,8 @@ use flurm_wire::hash::{Coverage, HashKind, check_hash, hash_block};
 use flurm_wire::{DbdMessage, Message, Registry, Release, Wire, Writer, persist};
 
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
-fn files_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{folder:?}: {error}"));
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).unwrap_or_else(|error| panic!("{dir:?}: {error}"));
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
@@ -48,15 +47,15 @@ fn captures() -> Vec<(Release, PathBuf)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/captures");
     let mut captures = Vec::new();
     for release in Release::ALL {
-        let folder = root.join(release.name());
-        if folder.is_dir() {
-            captures.extend(files_in(&folder).into_iter().map(|path| (release, path)));
+        let dir = root.join(release.name());
+        if dir.is_dir() {
+            captures.extend(files_in(&dir).into_iter().map(|path| (release, path)));
         }
     }
     captures
 }
 
-/// Where two runs of bytes part, with what stands around that place.
+/// Describes the first difference between two byte strings, with context.
 fn difference(ours: &[u8], theirs: &[u8]) -> String {
     let at = ours.iter().zip(theirs).position(|(a, b)| a != b);
     let at = at.unwrap_or(ours.len().min(theirs.len()));
@@ -77,7 +76,7 @@ fn is_persistent(path: &Path) -> bool {
     text_in(path).lines().any(|line| line.starts_with("# persistent "))
 }
 
-/// Checks everything around the body, and gives its number and the body itself.
+/// Checks the framing, and returns the message type and body.
 fn check_frame(release: Release, bytes: &[u8]) -> Result<(u16, &[u8]), String> {
     let parts = frame::split(&bytes[LENGTH_BYTES..]).map_err(|error| error.to_string())?;
     if parts.header.release != release {
@@ -152,7 +151,7 @@ fn credentials_cover_their_bodies() {
 }
 
 #[test]
-fn a_captured_listing_says_what_was_true() {
+fn a_captured_listing_has_the_expected_values() {
     let name = "/../../tests/captures/22.05/2010_sinfo.hex";
     let bytes = bytes_in(Path::new(&format!("{}{name}", env!("CARGO_MANIFEST_DIR"))));
     let parts = frame::split(&bytes[LENGTH_BYTES..]).unwrap();

@@ -1,4 +1,4 @@
-//! What each attribute of `#[derive(Wire)]` does to the bytes.
+//! The effect of each `#[derive(Wire)]` attribute on the encoding.
 
 use flurm_wire::codec::U16In32;
 use flurm_wire::{Gen, Json, NO_VAL, Reader, Record, Release, Schema, Wire, Writer};
@@ -70,7 +70,7 @@ fn an_order_holds_for_its_releases_only() {
 }
 
 #[test]
-fn what_a_release_lacks_has_its_default() {
+fn absent_fields_decode_as_defaults() {
     let back = read(Release::V23_02, &bytes(Release::V23_02, &example()));
     assert_eq!(back, Everything { later: NO_VAL, ..example() });
     assert_eq!(read(Release::V26_05, &bytes(Release::V26_05, &example())), example());
@@ -95,7 +95,10 @@ fn filler_is_skipped_whatever_it_holds() {
 fn an_error_names_the_field() {
     let error = Everything::decode(&mut Reader::new(Release::V26_05, &[1, 2, 0])).unwrap_err();
     assert_eq!(error.field, Some("Everything.later"));
-    assert_eq!(error.to_string(), "needs 4 bytes where 1 are left at byte 2 in Everything.later");
+    assert_eq!(
+        error.to_string(),
+        "truncated input (need 4 bytes, have 1) at byte 2 in Everything.later"
+    );
 }
 
 #[test]
@@ -124,9 +127,9 @@ fn samples_keep_to_what_the_release_has() {
     }
 }
 
-/// A list whose length is told earlier.
+/// A list whose count is in an earlier field.
 #[derive(Clone, Debug, PartialEq, Wire)]
-struct Told {
+struct CountedList {
     #[wire(sample = Gen::few)]
     count: u32,
     between: u8,
@@ -134,7 +137,7 @@ struct Told {
     elements: Vec<u16>,
 }
 
-impl Told {
+impl CountedList {
     const fn count(&self) -> u32 {
         self.count
     }
@@ -142,17 +145,17 @@ impl Told {
 
 #[test]
 fn elements_are_as_many_as_an_earlier_field_says() {
-    let told = Told { count: 2, between: 9, elements: vec![5, 6] };
+    let list = CountedList { count: 2, between: 9, elements: vec![5, 6] };
     let mut w = Writer::new(Release::NEWEST);
-    told.encode(&mut w);
+    list.encode(&mut w);
     assert_eq!(w.bytes(), [0, 0, 0, 2, 9, 0, 5, 0, 6]);
-    let read = |bytes: &[u8]| Told::decode(&mut Reader::new(Release::NEWEST, bytes));
-    assert_eq!(read(w.bytes()), Ok(told));
+    let read = |bytes: &[u8]| CountedList::decode(&mut Reader::new(Release::NEWEST, bytes));
+    assert_eq!(read(w.bytes()), Ok(list));
     assert!(read(&[0, 0, 0, 3, 9, 0, 5, 0, 6]).is_err());
     assert!(read(&[0xff, 0xff, 0xff, 0xff, 9]).is_err(), "a false count costs nothing");
-    assert_eq!(Schema::of::<Told>(Release::NEWEST).rows()[2], "elements.[counted] u16");
+    assert_eq!(Schema::of::<CountedList>(Release::NEWEST).rows()[2], "elements.[counted] u16");
     for seed in 0..50 {
-        let sample = Told::sample(&mut Gen::new(Release::NEWEST, seed));
+        let sample = CountedList::sample(&mut Gen::new(Release::NEWEST, seed));
         assert_eq!(sample.elements.len(), sample.count as usize);
     }
 }

@@ -1,5 +1,5 @@
-//! Places of fields agree with the bytes and with the view, for every message in every release, and
-//! damage is named where it is.
+//! Traced offsets match the bytes and the view for every message and release, and errors are
+//! located correctly.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use flurm_wire::{
     Content, DbdMessage, Gen, Header, Message, Part, Registry, Release, Value, persist,
 };
 
-/// A message, what is seen in its frame, and the frame.
+/// A sample message with its frame and dissection.
 struct Seen {
     name: String,
     view: Value,
@@ -19,7 +19,7 @@ struct Seen {
     bytes: Vec<u8>,
 }
 
-/// Every message of a set in every release that has it, a few times.
+/// Checks several samples of every message in every release that has it.
 fn see<M: Registry>(
     dissect: fn(Release, &M) -> (Dissection, Vec<u8>),
     check: &mut dyn FnMut(Seen),
@@ -52,36 +52,35 @@ fn each_sample(mut check: impl FnMut(Seen)) {
     see(persistent, &mut check);
 }
 
-/// Inner parts stand in order inside of their part, without overlap.
-fn check_places(part: &Part, what: &str) {
+/// Checks that children lie in order within their parent, without overlap.
+fn check_offsets(part: &Part, what: &str) {
     let (Content::Record(inner) | Content::List(inner)) = &part.content else { return };
     let mut at = part.at;
     for each in inner {
         assert!(at <= each.at, "{what}: {each:?} starts before {at}");
         at = each.at + each.bytes;
-        check_places(each, what);
+        check_offsets(each, what);
     }
     assert!(at <= part.at + part.bytes, "{what}: {part:?} ends before its last part");
 }
 
 #[test]
-fn parts_stand_one_behind_another() {
+fn parts_are_contiguous() {
     each_sample(|Seen { name: what, found, bytes, .. }| {
         assert_eq!((&found.damage, &found.not_understood), (&vec![], &None), "{what}");
         let mut at = 0;
         for part in &found.parts {
             assert_eq!(part.at, at, "{what}: {part:?}");
             at += part.bytes;
-            check_places(part, &what);
+            check_offsets(part, &what);
         }
         assert_eq!(at, bytes.len(), "{what}");
     });
 }
 
-/// What the places say is what the view says; only fields that the release does not carry may be
-/// missing.
+/// Traced values equal the view, except for fields that the release lacks.
 #[test]
-fn parts_say_what_the_view_says() {
+fn parts_match_the_view() {
     each_sample(|Seen { name, view, found, .. }| {
         let body = found.part("body").expect("a body").value();
         let differing = differences(&body, &view, &[]);
@@ -90,9 +89,9 @@ fn parts_say_what_the_view_says() {
     });
 }
 
-/// Fields of every derived record have places of their own.
+/// Every field of a derived record is traced.
 #[test]
-fn every_declared_field_has_a_place() {
+fn every_declared_field_has_an_offset() {
     let mut missing = std::collections::BTreeSet::new();
     each_sample(|Seen { name, rows, found, .. }| {
         let body = found.part("body").expect("a body");
@@ -111,7 +110,7 @@ fn every_declared_field_has_a_place() {
             }
         }
     });
-    assert!(missing.is_empty(), "no place of their own: {missing:#?}");
+    assert!(missing.is_empty(), "fields without an offset: {missing:#?}");
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test reads its data")]
@@ -137,7 +136,7 @@ fn bytes_of<'a>(found: &Dissection, bytes: &'a [u8], path: &[&str]) -> &'a [u8] 
 }
 
 #[test]
-fn places_are_those_of_the_captured_bytes() {
+fn offsets_match_captured_bytes() {
     let bytes = capture("24.11/4003_sbatch.hex");
     let found = dissect::frame(&bytes);
     assert_eq!(bytes_of(&found, &bytes, &["header", "version"]), [0x2a, 0]);
@@ -152,7 +151,7 @@ fn places_are_those_of_the_captured_bytes() {
 }
 
 #[test]
-fn damage_is_named_where_it_is() {
+fn errors_report_offset_and_field() {
     let bytes = capture("24.11/4003_sbatch.hex");
     let whole = dissect::frame(&bytes);
     let name = whole.part("body").and_then(|body| match &body.content {

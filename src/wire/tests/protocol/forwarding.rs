@@ -1,5 +1,4 @@
-//! Forwarding and answers that ride along: a header carries the answers of other nodes, each with a
-//! body of any type.
+//! Tree forwarding, and replies of any type aggregated in a header.
 
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::header::flags;
@@ -9,12 +8,13 @@ fn returned(message: Message, node: u32) -> Returned {
     Returned { error: node, node_name: Some(format!("n{node}")), message }
 }
 
-/// Each type's answer stands between two plain ones: what follows it is found again.
+/// Places each reply between two others, to check that decoding finds its end.
 #[test]
-fn an_answer_of_any_type_rides_along() {
+fn any_reply_can_be_aggregated() {
     for release in Release::ALL {
         for entry in Message::REGISTERED.iter().filter(|entry| entry.in_release(release)) {
-            // It is all that is left of its frame (`_pack_dbd_relay`), and no answer of a node.
+            // A relay consumes the rest of its frame (`_pack_dbd_relay`) and is never a node's
+            // reply.
             if entry.msg_type == names::REQUEST_DBD_RELAY {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! A seeded fuzzer for frames, headers, authentication blocks and every body. `FUZZ_CASES` and
-//! `FUZZ_SEED` lengthen and move it; a failure names the seed that repeats it.
+//! A seeded fuzzer for frames, headers, authentication blocks and bodies. `FUZZ_CASES` sets the
+//! number of cases and `FUZZ_SEED` the first seed; a failure reports its seed.
 
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::io_channel::{self, Introduction};
@@ -11,10 +11,10 @@ use flurm_wire::{
 
 /// Cases of a plain test run.
 const CASES: u64 = 20_000;
-/// One of so many frames is taken apart for reading as well.
+/// One in this many frames is also dissected.
 const DISSECTED: u64 = 16;
-/// Damages of one frame at most.
-const DAMAGES_MAX: u64 = 6;
+/// Bound on mutations per frame.
+const MUTATIONS_MAX: u64 = 6;
 
 fn setting(name: &str, default: u64) -> u64 {
     #[expect(clippy::disallowed_methods, reason = "a longer run is asked for by environment")]
@@ -43,9 +43,9 @@ fn any_frame(g: &mut Gen) -> Vec<u8> {
     frame::build(header, auth.as_ref(), &message.to_bytes(release))
 }
 
-/// Changes a few bytes, counts, or the length, mostly where it hurts.
-fn damage(bytes: &mut Vec<u8>, g: &mut Gen) {
-    for _ in 0..g.below(DAMAGES_MAX) {
+/// Mutates bytes, counts or the length, favoring boundary values.
+fn mutate(bytes: &mut Vec<u8>, g: &mut Gen) {
+    for _ in 0..g.below(MUTATIONS_MAX) {
         if bytes.is_empty() {
             return;
         }
@@ -68,19 +68,19 @@ fn damage(bytes: &mut Vec<u8>, g: &mut Gen) {
     }
 }
 
-/// Whatever is accepted must be a fixed point: written again and read again it is the same.
+/// Checks that an accepted frame is stable under re-encoding.
 fn try_frame(bytes: &[u8]) {
     let Ok(frame) = frame::split(bytes) else {
         return;
     };
     let again = frame::build_raw(&frame.header, frame.auth_bytes, frame.body);
-    let reread = frame::split(&again[LENGTH_BYTES..]).expect("what was accepted is acceptable");
+    let reread = frame::split(&again[LENGTH_BYTES..]).expect("re-encoded input decodes");
     assert_eq!((&reread.header, reread.body), (&frame.header, frame.body));
     let release = frame.header.release;
     fixed_point(frame.message(), release);
 }
 
-/// The same on a persistent connection, whatever it is for.
+/// Checks the same for a persistent connection frame.
 fn try_persistent(bytes: &[u8], release: Release) {
     let Ok(parts) = persist::split(bytes) else {
         return;
@@ -94,19 +94,19 @@ fn fixed_point<M: Registry>(read: Result<M, flurm_wire::DecodeError>, release: R
     if let Ok(message) = read {
         let bytes = message.to_bytes(release);
         let reread = M::decode(message.msg_type(), release, &bytes);
-        let reread = reread.expect("what was accepted is acceptable");
+        let reread = reread.expect("re-encoded input decodes");
         assert_eq!(reread.to_bytes(release), bytes);
     }
 }
 
 #[test]
-fn nothing_a_peer_sends_does_harm() {
+fn mutated_frames_never_panic() {
     let (first, cases) = (setting("FUZZ_SEED", 1), setting("FUZZ_CASES", CASES));
     for seed in first..first + cases {
         let release = Release::ALL[(seed % 8) as usize];
         let mut g = Gen::new(release, seed);
         let mut bytes = any_frame(&mut g)[LENGTH_BYTES..].to_vec();
-        damage(&mut bytes, &mut g);
+        mutate(&mut bytes, &mut g);
         let run = std::panic::catch_unwind(|| {
             try_frame(&bytes);
             if seed % DISSECTED != 0 {
@@ -119,7 +119,7 @@ fn nothing_a_peer_sends_does_harm() {
     }
 }
 
-/// What a step daemon may send instead of its introduction and its tasks' output.
+/// Parses `bytes` as step I/O channel traffic.
 fn try_channel(bytes: &[u8]) {
     if let Ok(introduction) = Introduction::from_bytes(bytes) {
         let again = introduction.to_bytes();
@@ -132,7 +132,7 @@ fn try_channel(bytes: &[u8]) {
     }
 }
 
-/// Signatures and tokens of other people, whose claims may be of any shape.
+/// Untrusted tokens may have claims of any shape.
 #[test]
 fn damaged_tokens_do_no_harm() {
     let (first, cases) = (setting("FUZZ_SEED", 1), setting("FUZZ_CASES", CASES));
@@ -140,7 +140,7 @@ fn damaged_tokens_do_no_harm() {
         let mut g = Gen::new(Release::NEWEST, seed);
         let Credential::Token(text) = Credential::sample(&mut g) else { continue };
         let mut bytes = text.into_bytes();
-        damage(&mut bytes, &mut g);
+        mutate(&mut bytes, &mut g);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let claims = token::claims(&text);
         drop((token::payload(&text), token::net_addrs(&text), token::sbcast_body(&text)));
@@ -156,7 +156,7 @@ fn nothing_on_a_persistent_connection_does_harm() {
         let release = Release::ALL[(seed % 8) as usize];
         let mut g = Gen::new(release, seed);
         let mut bytes = any_persistent(&mut g)[LENGTH_BYTES..].to_vec();
-        damage(&mut bytes, &mut g);
+        mutate(&mut bytes, &mut g);
         let run = std::panic::catch_unwind(|| try_persistent(&bytes, release));
         assert!(run.is_ok(), "FUZZ_SEED={seed} FUZZ_CASES=1 repeats this");
     }

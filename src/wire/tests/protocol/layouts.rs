@@ -1,8 +1,8 @@
-//! Declarations against the sources: every registered message has the values, in kind and order,
-//! that the sources of each release unpack. What differs for a good reason is listed with it in
-//! `layouts.txt`; a difference that is not listed fails, and so does a listed one without effect.
+//! Compares the types and order of every message's values with Slurm's unpack functions in each
+//! release. `layouts.txt` lists justified differences; an unlisted difference fails, and so does an
+//! unused entry.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use flurm_wire::{DbdMessage, Message, Registry, Release};
 
 const FACTS: &str = include_str!("../layouts.txt");
 
-/// A line that says where and why ours differ.
+/// A justified difference listed in `layouts.txt`.
 struct Difference {
     msg_type: Option<u16>,
     releases: (Release, Release),
@@ -57,7 +57,7 @@ fn facts() -> Facts {
     facts
 }
 
-/// The letter of a kind, at the end of a row of a schema, and the path before it.
+/// Splits a schema row into its path and the letter for its type.
 fn kind(row: &str) -> (&str, &'static str) {
     const KINDS: [(&str, &str); 22] = [
         ("u32 u32", "44"),
@@ -90,7 +90,7 @@ fn kind(row: &str) -> (&str, &'static str) {
     found.unwrap_or_else(|| panic!("{row} ends with a kind that has no letter"))
 }
 
-/// What stands in front of the values inside a part of a path.
+/// Returns the flag or count that precedes the values under a path component.
 fn opening(part: &str) -> Option<&'static str> {
     match part {
         "u8?" => Some("1"),
@@ -104,7 +104,7 @@ fn opening(part: &str) -> Option<&'static str> {
     }
 }
 
-/// Our values in the letters of the facts.
+/// Converts schema rows to the notation of `layouts.txt`.
 fn ours(rows: &[String]) -> String {
     let mut letters = String::new();
     let mut open: Vec<&str> = Vec::new();
@@ -140,7 +140,7 @@ fn replaced(layout: &str, line: &Difference) -> Option<String> {
         .then(|| if empty { line.ours.to_owned() } else { layout.replace(line.theirs, line.ours) })
 }
 
-/// The facts with what is known to differ, and the lines that had an effect.
+/// Returns Slurm's layout with the known differences applied, and records those in `used`.
 fn expected(facts: &Facts, key: (u16, Release), used: &mut BTreeSet<usize>) -> Option<String> {
     let mut layout = (*facts.layouts.get(&key)?).to_owned();
     for (at, line) in facts.differences.iter().enumerate() {
@@ -158,7 +158,7 @@ fn expected(facts: &Facts, key: (u16, Release), used: &mut BTreeSet<usize>) -> O
     Some(layout)
 }
 
-/// What differs in a set of messages.
+/// Lists the layout mismatches in a registry.
 fn faults<M: Registry>(facts: &Facts, used: &mut BTreeSet<usize>) -> Vec<String> {
     let mut faults = Vec::new();
     for entry in M::REGISTERED {

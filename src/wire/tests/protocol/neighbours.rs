@@ -1,9 +1,8 @@
-//! Releases without packages, judged by their neighbours: what was captured from an older and from a
-//! newer release is written in the release between and read again, and every field that both have
-//! by declaration must come back with its value. A field that is too narrow there, or stands under
-//! another's name, does not.
+//! Checks unpackaged releases against adjacent ones. Captures from the nearest older and newer
+//! release are re-encoded in the release between them, and every shared field must keep its value.
+//! This catches fields that are too narrow or misnamed.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 #[path = "../shared/mod.rs"]
 mod shared;
@@ -13,7 +12,7 @@ use std::collections::BTreeSet;
 use flurm_wire::{DbdMessage, Message, Registry, Release};
 use shared::{Captured, EXCEPT, NATIVE, NOTHING, Shared};
 
-/// Captures with "slurm" in their names hold tokens of auth/slurm, which is as old as this.
+/// First release with auth/slurm, whose tokens are in the captures with "slurm" in their names.
 const TOKENS_SINCE: Release = Release::V23_11;
 
 /// Whether a captured release is the nearest one on its side.
@@ -23,7 +22,7 @@ fn are_neighbours(native: Release, between: Release) -> bool {
     !NATIVE.iter().any(other)
 }
 
-/// What came out of the comparison of one kind of messages.
+/// Accumulated comparison results.
 #[derive(Default)]
 struct Outcome {
     faults: Vec<String>,
@@ -69,7 +68,7 @@ fn compare<M: Registry>(persistent: bool, outcome: &mut Outcome) {
 }
 
 #[test]
-fn a_release_between_says_what_its_neighbours_say() {
+fn unpackaged_releases_preserve_shared_fields() {
     let mut outcome = Outcome::default();
     compare::<Message>(false, &mut outcome);
     compare::<DbdMessage>(true, &mut outcome);

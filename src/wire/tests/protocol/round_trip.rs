@@ -1,7 +1,7 @@
-//! Every registered message, in every release that has it, comes back from its bytes as it was;
-//! damaged bytes never do more harm than an error.
+//! Every registered message round-trips in every release that has it, and corrupt input never
+//! panics.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at a surprise")]
+#![expect(clippy::unwrap_used, reason = "tests panic on errors")]
 
 use flurm_wire::{DbdMessage, Gen, Json, Message, Registry, Release};
 use proptest::prelude::*;
@@ -66,9 +66,9 @@ fn truncations<M: Registry>() {
     }
 }
 
-/// Only a field that takes all that is left can make sense of less, and then it is what it is.
+/// Only a field that consumes the remaining input accepts truncation, and it must then round-trip.
 #[test]
-fn a_truncation_is_an_error_or_the_whole_truth() {
+fn truncated_input_fails_or_round_trips() {
     truncations::<Message>();
     truncations::<DbdMessage>();
 }
@@ -139,7 +139,7 @@ fn variants_are_slurms_names_in_camel_case() {
     camel_case::<DbdMessage>();
 }
 
-/// What damaged bytes decode to, if anything, is written as itself.
+/// Corrupt input that still decodes must be stable under re-encoding.
 fn damaged<M: Registry>(which: usize, seed: u64, damage: &[(prop::sample::Index, u8)]) {
     let (index, release) = any_pair::<M>(which);
     let message: M = sample(index, release, seed);

@@ -1,4 +1,4 @@
-//! Captures as messages, and the values that a message has in two releases by declaration.
+//! Loads captures, and extracts the fields that two releases have in common.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +12,7 @@ pub(crate) const NATIVE: [Release; 3] = [Release::V22_05, Release::V24_11, Relea
 /// A body that is absent as a whole; before 24.11 it is there and empty.
 pub(crate) const NOTHING: &str = ".: null";
 
-/// Fields that do not travel as they are, and why.
+/// Fields that do not survive conversion between releases, with the reason.
 pub(crate) const EXCEPT: &[(&str, &str, &str)] = &[
     ("StepId", "sluid", "since 24.11"),
     ("StepId", "step_id", "a bare job before 25.11"),
@@ -73,7 +73,7 @@ pub(crate) fn captured<M: Registry>(persistent: bool) -> Vec<Captured<M>> {
 /// Tables of fields by the names of their records.
 pub(crate) type Records = BTreeMap<&'static str, &'static [FieldInfo]>;
 
-/// Every record there is: messages may stand within messages.
+/// Collects the records of all messages, since messages can nest.
 pub(crate) fn records<M: Registry>() -> Records {
     let mut records = Records::new();
     for entry in M::REGISTERED {
@@ -84,7 +84,7 @@ pub(crate) fn records<M: Registry>() -> Records {
     records
 }
 
-/// The values of the fields that two releases share, in order, each behind its name.
+/// Collects the names and values of the fields that two releases share, in order.
 pub(crate) struct Shared<'a> {
     records: &'a Records,
     releases: [Release; 2],

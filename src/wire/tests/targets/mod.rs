@@ -1,7 +1,7 @@
-//! The fuzz targets: what is done with bytes that a peer might send. `tests/fuzz_targets.rs` feeds
-//! them a fixed number of damaged captures, `ci/fuzz` as many as there is time for.
+//! Fuzz targets for untrusted input, run by `tests/fuzz_targets.rs` on a fixed set of cases and by
+//! `ci/fuzz` under libFuzzer.
 //!
-//! Whatever is accepted must be a fixed point: written again and read again it is the same.
+//! Accepted input must be stable under re-encoding.
 
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::pmi::{Inbox, REQUEST_BYTES_MAX};
@@ -10,7 +10,7 @@ use flurm_wire::{
     AuthBlock, DbdMessage, Message, Reader, Registry, Release, Wire, Writer, header, persist,
 };
 
-/// What a target does with an input.
+/// Entry point of a target.
 pub(crate) type Act = fn(&[u8]);
 
 /// Every target by its name.
@@ -24,7 +24,7 @@ pub(crate) const TARGETS: &[(&str, Act)] = &[
     ("pmi", pmi),
 ];
 
-/// Bytes in front of a body: the release by its place, the message by its number.
+/// Size of the prefix of a body input: release index and message type.
 pub(crate) const BODY_PREFIX_BYTES: usize = 3;
 
 /// Input of the targets `body` and `dbd`.
@@ -42,7 +42,7 @@ fn frame(bytes: &[u8]) {
     }
 }
 
-/// A frame that says it has no authentication block, so that chance reaches what is behind.
+/// Forces `NO_AUTH`, so that random input gets past the authentication block.
 fn header(bytes: &[u8]) {
     let mut bytes = bytes.to_vec();
     if let Some(flags) = bytes.get_mut(3) {
@@ -55,7 +55,7 @@ fn header(bytes: &[u8]) {
 
 fn reframe(parts: &frame::Frame<'_>) {
     let again = frame::build_raw(&parts.header, parts.auth_bytes, parts.body);
-    let reread = frame::split(&again[LENGTH_BYTES..]).expect("what was accepted is acceptable");
+    let reread = frame::split(&again[LENGTH_BYTES..]).expect("re-encoded input decodes");
     assert_eq!((&reread.header, reread.body), (&parts.header, parts.body));
 }
 
@@ -90,8 +90,7 @@ fn any_body<M: Registry>(bytes: &[u8]) {
     }
 }
 
-/// What a task writes that speaks PMI: understood the same in whatever pieces it comes. And what srun
-/// answers.
+/// PMI requests, which must parse identically in any chunking, and srun's replies.
 fn pmi(bytes: &[u8]) {
     let said = |piece: usize| {
         let (mut inbox, mut all) = (Inbox::default(), Vec::new());
@@ -123,6 +122,6 @@ fn persistent(bytes: &[u8]) {
 fn fixed_point<M: Registry>(message: &M, release: Release) {
     let bytes = message.to_bytes(release);
     let reread = M::decode(message.msg_type(), release, &bytes);
-    let reread = reread.expect("what was accepted is acceptable");
+    let reread = reread.expect("re-encoded input decodes");
     assert_eq!(reread.to_bytes(release), bytes);
 }

@@ -1,4 +1,4 @@
-//! openraft's state machine: applies commands to the host's, and keeps its snapshots.
+//! Adapts the host's [`StateMachine`] to openraft and persists its snapshots.
 
 use std::io;
 use std::path::Path;
@@ -20,17 +20,17 @@ use crate::types::{Answer, CommittedLeader, LogId, Payload, SnapshotMeta, Stored
 
 type OpenraftSnapshot = openraft::Snapshot<CommittedLeader, u64, crate::types::PeerInfo, Bytes>;
 
-/// How far applying has come, for all to see.
+/// Apply progress, shared with the node's other tasks.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// Number of entries applied, which is the index after the last one.
     pub(crate) applied: AtomicU64,
-    /// Bytes of the commands applied since a snapshot was last begun.
+    /// Total size of the commands applied since the last snapshot started.
     pub(crate) bytes: AtomicU64,
 }
 
-/// Index of the snapshot on disk. Held while one is written: a snapshot that was being built must
-/// not replace one that a leader sent meanwhile.
+/// Index of the snapshot on disk. Locked during a write, so that a locally built snapshot cannot
+/// replace a newer one received from the leader.
 type Saved<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Option<u64>>;
 
 /// Applies the log to the host's state machine.
@@ -45,7 +45,7 @@ pub(crate) struct Applier<E: Env, S> {
 }
 
 impl<E: Env, S: StateMachine> Applier<E, S> {
-    /// Over a state machine that has applied nothing.
+    /// Wraps a state machine that is in its initial state.
     pub(crate) fn new(
         env: E,
         config: Arc<Config>,
@@ -64,7 +64,7 @@ impl<E: Env, S: StateMachine> Applier<E, S> {
     }
 }
 
-/// Saves a snapshot unless the one on disk is as new.
+/// Saves `snapshot` if it is newer than the one on disk.
 async fn save_newer<E: Env>(
     env: &E,
     folder: &Path,
@@ -131,7 +131,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
 
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
         self.progress.bytes.store(0, Ordering::Release);
-        // After a panic in `apply` the state is not worth keeping.
+        // A panic in `apply` leaves the state unfit for a snapshot.
         let data = self.machine.read().ok().map(|machine| Bytes::from(machine.snapshot()));
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
@@ -146,12 +146,12 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
         let snapshot = Snapshot { meta: meta.into(), data };
-        // Restored first: bytes that cannot be read must not replace a snapshot that can.
+        // Restore first, so that an undecodable snapshot never replaces a valid one.
         self.machine
             .write()
             .map_err(|_| panicked())?
             .restore(&snapshot.data)
-            .map_err(|text| damaged(format!("the state machine refuses the snapshot: {text}")))?;
+            .map_err(|text| damaged(format!("could not restore the snapshot: {text}")))?;
         save_newer(&self.env, &self.config.folder, &self.saved, &snapshot).await?;
         self.set_applied(meta.last_log_id);
         self.members = meta.last_membership.clone();
@@ -173,7 +173,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
     }
 }
 
-/// Writes a snapshot that was taken already.
+/// Persists a snapshot whose data has already been captured.
 pub(crate) struct Builder<E: Env> {
     env: E,
     config: Arc<Config>,

@@ -1,9 +1,9 @@
-//! Values to bytes and back, for disk and wire: `flurm_base::codec`, and the two kinds of value
-//! that must not reserve memory for a length alone.
+//! Serialization for disk and network: `flurm_base::codec`, plus byte and string types that never
+//! allocate based on an unverified length.
 //!
-//! Integers below 251 take one byte, then 251/252/253 announce 2, 4 or 8 bytes; enum variants are
-//! numbers, `Option` is 0 or 1 and the value, sequences and byte strings are a length and the
-//! items, structs are their fields in order. Golden bytes in the tests fix exactly this.
+//! Integers below 251 take one byte; the prefixes 251, 252 and 253 introduce 2, 4 and 8 bytes. An
+//! enum variant is its index, an `Option` is 0 or 1 and the value, sequences and byte strings are
+//! length-prefixed, and a struct is its fields in order. Golden tests pin this format.
 
 use std::fmt;
 
@@ -52,7 +52,7 @@ impl<'de> Deserialize<'de> for Blob {
     }
 }
 
-/// Text: encoded like a `String`, but a length alone reserves no memory when it is read.
+/// Encoded like a `String`, but decoding does not allocate based on the length prefix alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Text(pub(crate) String);
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_is_the_one_written_down() {
+    fn encoding_matches_golden_bytes() {
         round(&Shape::Empty, &[0]);
         round(&Shape::Pair { left: 250, right: None }, &[1, 250, 0]);
         round(&Shape::Pair { left: 251, right: Some(1) }, &[1, 251, 251, 0, 1, 1]);

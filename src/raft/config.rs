@@ -1,4 +1,4 @@
-//! How a node is set up.
+//! Configuration of a Raft member.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,33 +9,33 @@ use flurm_base::knob::Knob;
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Unique for the whole life of the cluster; never given to another machine.
+    /// Member ID. Never reused for another machine during the cluster's lifetime.
     pub id: u64,
     /// Name, for logs.
     pub name: String,
-    /// Where its Raft port is reached.
+    /// Address of the member's Raft port.
     pub addr: SocketAddr,
 }
 
-/// Bounds on memory and bytes.
+/// Size and concurrency limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Largest command, bytes.
+    /// Maximum size of a command.
     pub command_bytes_max: usize,
-    /// Largest forwarded request or answer, bytes.
+    /// Maximum size of a forwarded request or its reply.
     pub forward_bytes_max: usize,
-    /// Largest snapshot, bytes.
+    /// Maximum size of a snapshot.
     pub snapshot_bytes_max: usize,
-    /// Proposals waiting at once.
+    /// Maximum number of pending proposals.
     pub proposals_max: usize,
-    /// Requests waiting for one peer's answer at once, and requests of one peer served at once.
+    /// Maximum number of in-flight requests per peer, in each direction.
     pub requests_max: usize,
-    /// Connections accepted at once, those still proving themselves included.
+    /// Maximum number of inbound connections, including those still in the handshake.
     pub connections_max: usize,
-    /// A snapshot is also made once the commands since the last one have this many bytes: the
-    /// log's memory between two snapshots.
+    /// Triggers a snapshot once the commands since the last one reach this size, which bounds the
+    /// in-memory log.
     pub snapshot_after_bytes: u64,
-    /// A segment of the log is closed when it is longer than this, bytes.
+    /// Size above which a log segment is rotated.
     pub segment_bytes: u64,
 }
 
@@ -54,7 +54,7 @@ impl Default for Limits {
     }
 }
 
-/// How a node is set up.
+/// Configuration of a [`crate::Node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Name of the cluster; members of differently named clusters refuse each other.
@@ -63,31 +63,32 @@ pub struct Config {
     pub id: u64,
     /// Every member. All members must be given the same list.
     pub members: Vec<Member>,
-    /// Where to listen; `None` listens on this member's address in `members`.
+    /// Listen address; `None` uses this member's address in `members`.
     pub listen: Option<SocketAddr>,
-    /// Folder of log, vote and snapshots. Created when missing.
+    /// Data directory for the log, vote and snapshot. Created if missing.
     pub folder: PathBuf,
-    /// How often a leader shows that it lives.
+    /// Interval between leader heartbeats.
     pub heartbeat: Span,
-    /// Shortest silence after which a member asks for votes.
+    /// Minimum election timeout.
     pub election_min: Span,
-    /// Longest such silence; also how long a member protects a leader it has heard from.
+    /// Maximum election timeout. Also the leader lease: a member rejects candidates for this long
+    /// after hearing from a leader.
     pub election_max: Span,
-    /// How long [`crate::Node::propose`] waits before it answers `Unknown`.
+    /// Timeout after which [`crate::Node::propose`] returns `Unknown`.
     pub propose_wait: Span,
     /// How long [`crate::Node::read_barrier`] waits for a majority.
     pub read_wait: Span,
     /// Entries between two snapshots.
     pub snapshot_every: u64,
-    /// Entries kept behind a snapshot, so that a member that was briefly away needs no snapshot.
+    /// Entries retained before the snapshot index, so that a briefly absent member can catch up
+    /// from the log.
     pub keep_behind_snapshot: u64,
-    /// Bounds on memory and bytes.
+    /// Size and concurrency limits.
     pub limits: Limits,
 }
 
 impl Config {
-    /// A configuration with the default spans: a leader's death on a quiet network is noticed and
-    /// a successor elected within about 0.35 to 0.7 s.
+    /// Uses the default timeouts, with which failover on an idle network takes about 0.35 to 0.7 s.
     pub fn new(cluster: &str, id: u64, members: Vec<Member>, folder: PathBuf) -> Self {
         Self {
             cluster: cluster.to_owned(),
@@ -115,7 +116,7 @@ impl Config {
         self.listen.or(own).expect("a validated configuration contains this member")
     }
 
-    /// openraft's configuration. A member that has yet to join does not stand for election.
+    /// Builds openraft's configuration. A `joining` member does not start elections.
     pub(crate) fn openraft(&self, joining: bool) -> Result<openraft::Config, String> {
         let keep = self.keep_behind_snapshot;
         let config = openraft::Config {
@@ -125,53 +126,54 @@ impl Config {
             election_timeout_max: self.election_max.as_millis(),
             install_snapshot_timeout: SNAPSHOT_WAIT.as_millis(),
             max_payload_entries: ENTRIES_PER_MESSAGE.get(),
-            // A follower that is behind gets entries for as long as they exist.
+            // Replicate from the log for as long as a lagging follower's entries are retained.
             replication_lag_threshold: self.snapshot_every.saturating_add(keep).saturating_mul(4),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: keep,
             purge_batch_size: (keep / 4).max(1),
             enable_elect: !joining,
             enable_pre_vote: Some(true),
-            // A member that lost its disk starts again from nothing; `gate` keeps that safe.
+            // A member that lost its disk restarts with an empty log; `rejoin_guard` makes that
+            // safe.
             allow_log_reversion: Some(true),
-            // A leader that restarts stands for election like everyone else.
+            // A restarted leader must win a new election.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| error.to_string())
     }
 
-    /// Checks that the values make sense together.
+    /// Checks that the values are in range and consistent.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let fail = |text: String| Err(ConfigError(text));
         if self.cluster.is_empty() || CLUSTER_NAME_MAX < self.cluster.len() {
-            return fail(format!("the cluster's name is not 1 to {CLUSTER_NAME_MAX} bytes long"));
+            return fail(format!("the cluster name must be 1 to {CLUSTER_NAME_MAX} bytes long"));
         }
         if self.members.is_empty() {
-            return fail("no members are given".to_owned());
+            return fail("no members are configured".to_owned());
         }
         if self.members.len() > MEMBERS_MAX {
-            return fail(format!("more than {MEMBERS_MAX} members are given"));
+            return fail(format!("more than {MEMBERS_MAX} members are configured"));
         }
         if self.member(self.id).is_none() {
             return fail(format!("this node's id {} is not among the members", self.id));
         }
         for (at, member) in self.members.iter().enumerate() {
             if self.members[..at].iter().any(|other| other.id == member.id) {
-                return fail(format!("member id {} is given twice", member.id));
+                return fail(format!("duplicate member ID {}", member.id));
             }
             if self.members[..at].iter().any(|other| other.addr == member.addr) {
-                return fail(format!("member address {} is given twice", member.addr));
+                return fail(format!("duplicate member address {}", member.addr));
             }
         }
         if self.heartbeat.as_millis() == 0 {
             return fail("the heartbeat interval is below one millisecond".to_owned());
         }
         if self.election_min < Span(self.heartbeat.0.saturating_mul(2)) {
-            return fail("the shortest election wait is less than two heartbeats".to_owned());
+            return fail("the minimum election timeout is less than two heartbeats".to_owned());
         }
         if self.election_max <= self.election_min {
-            return fail("the longest election wait is not above the shortest".to_owned());
+            return fail("the maximum election timeout must exceed the minimum".to_owned());
         }
         if self.snapshot_every == 0 {
             return fail("the number of entries between snapshots is zero".to_owned());
@@ -199,7 +201,7 @@ impl Config {
     }
 }
 
-// What the fields of the same names are unless they are set.
+// Defaults of the fields with the same names.
 static PROPOSALS_MAX: Knob<usize> = Knob::new("raft.config.proposals_max", 16_384, 4, 16_384);
 static REQUESTS_MAX: Knob<usize> = Knob::new("raft.config.requests_max", 4_096, 4, 4_096);
 static SNAPSHOT_AFTER_BYTES: Knob<u64> =
@@ -213,13 +215,12 @@ static READ_WAIT: Knob<Span> =
 static KEEP_BEHIND_SNAPSHOT: Knob<u64> =
     Knob::new("raft.config.keep_behind_snapshot", 2_000, 1, 2_000);
 
-/// Longest time a snapshot may take to be sent and installed.
+/// Timeout for sending and installing a snapshot.
 const SNAPSHOT_WAIT: Span = Span::secs(600);
-/// Most entries in one replication message.
+/// Maximum number of entries per AppendEntries request.
 static ENTRIES_PER_MESSAGE: Knob<u64> = Knob::new("raft.config.entries_per_message", 1024, 1, 4096);
-/// Longest name of a cluster, bytes.
+/// Maximum length of a cluster name, in bytes.
 const CLUSTER_NAME_MAX: usize = 64;
-/// Most members of a cluster.
 const MEMBERS_MAX: usize = 9;
 /// Largest value of [`Limits::command_bytes_max`].
 const COMMAND_BYTES_CEILING: usize = 64 << 20;
@@ -228,7 +229,7 @@ const FORWARD_BYTES_CEILING: usize = 1 << 30;
 /// Smallest value of [`Limits::segment_bytes`].
 const SEGMENT_BYTES_FLOOR: u64 = 4096;
 
-/// What is wrong with a configuration.
+/// An invalid [`Config`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub(crate) String);

@@ -1,4 +1,4 @@
-//! What can go wrong, by operation.
+//! Error types, one per operation.
 
 use std::io;
 
@@ -7,40 +7,40 @@ use crate::config::ConfigError;
 /// Why a node could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration makes no sense.
-    #[error("could not use the Raft configuration: {0}")]
+    /// The configuration is invalid.
+    #[error("invalid Raft configuration: {0}")]
     Config(#[source] ConfigError),
     /// The Raft port could not be opened.
     #[error("could not listen on the Raft port: {0}")]
     Listen(#[source] io::Error),
-    /// The data folder could not be read or is damaged. Nothing was changed or skipped.
-    #[error("could not open the Raft data folder: {0}")]
+    /// The data directory is unreadable or corrupt. Nothing was modified or skipped.
+    #[error("could not open the Raft data directory: {0}")]
     Storage(String),
 }
 
 /// Why a command was not confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not proposed: this member does not lead. `leader` is who does, if known.
+    /// Not proposed: this member is not the leader.
     #[error("not the leader; {}", leader_hint(*.leader))]
     NotLeader {
-        /// Member id of the leader.
+        /// Member ID of the leader, if known.
         leader: Option<u64>,
     },
-    /// Not proposed: too many proposals are waiting already.
-    #[error("too many proposals are waiting")]
+    /// Not proposed: [`crate::Limits::proposals_max`] proposals are pending.
+    #[error("too many pending proposals")]
     Busy,
     /// Not proposed: the command has more bytes than [`crate::Limits::command_bytes_max`].
     #[error("command of {bytes} bytes is larger than {max}")]
     TooLarge {
-        /// Bytes of the command.
+        /// Size of the command, in bytes.
         bytes: usize,
-        /// Bytes allowed.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// May or may not be committed: leadership was lost or no answer came in time. Propose again
-    /// only under an identity by which `apply` knows a repetition.
-    #[error("outcome unknown: leadership was lost or time ran out")]
+    /// May or may not commit: leadership was lost or the proposal timed out. Retry only if `apply`
+    /// can deduplicate the command.
+    #[error("outcome unknown: leadership was lost or the proposal timed out")]
     Unknown,
     /// The node has stopped. May or may not be committed, as with [`ProposeError::Unknown`].
     #[error("outcome unknown: the node has stopped")]
@@ -50,14 +50,14 @@ pub enum ProposeError {
 /// Why a read could not be made linearizable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// This member does not lead. `leader` is who does, if known.
+    /// This member is not the leader.
     #[error("not the leader; {}", leader_hint(*.leader))]
     NotLeader {
-        /// Member id of the leader.
+        /// Member ID of the leader, if known.
         leader: Option<u64>,
     },
-    /// No majority answered in time.
-    #[error("no majority of members answered in time")]
+    /// No quorum responded before the timeout.
+    #[error("timed out waiting for a quorum")]
     NoQuorum,
     /// The node has stopped.
     #[error("the node has stopped")]
@@ -70,11 +70,11 @@ pub enum ForwardError {
     /// Not sent: no such peer, or no connection to it.
     #[error("the peer cannot be reached")]
     Unreachable,
-    /// Not acted on: says why, e.g. too many requests are waiting or the request is too large.
+    /// Rejected for the given reason, such as too many pending requests or an oversized request.
     #[error("the request was refused: {0}")]
     Refused(String),
-    /// Sent, and no answer came: the peer may or may not have acted on it.
-    #[error("the peer did not answer; it may have acted")]
+    /// Sent without a reply: the peer may or may not have processed it.
+    #[error("no reply from the peer; it may have processed the request")]
     Unknown,
 }
 

@@ -1,14 +1,13 @@
-//! Replication: an ordered log of opaque commands, agreed on by Raft and kept on disk.
+//! A durable, ordered log of opaque commands, replicated with Raft.
 //!
-//! Input: command bytes from [`Node::propose`]; output: [`StateMachine::apply`] calls, in the same
-//! order on every member. Everything outside (disk, network, time, chance) is reached through
-//! [`flurm_rt::Env`]. Refuses to know what a command means, and who a client is.
+//! Commands passed to [`Node::propose`] reach [`StateMachine::apply`] in the same order on every
+//! member. Disk, network, time and randomness come from [`flurm_rt::Env`]. This crate knows nothing
+//! about clients or the meaning of commands.
 //!
-//! A [`Node`] promises:
-//! - a reply from [`Node::propose`] means the command is on the disks of a majority, and applied
-//!   here;
-//! - at most one leader exists per term, so a term can fence the leader's acts in the world;
-//! - a damaged log stops the node; it is never skipped over.
+//! A [`Node`] guarantees that:
+//! - when [`Node::propose`] succeeds, the command is durable on a quorum and applied locally;
+//! - each term has at most one leader, so the term can serve as a fencing token;
+//! - a corrupt log stops the node and is never skipped.
 
 mod applier;
 mod codec;

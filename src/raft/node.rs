@@ -1,4 +1,4 @@
-//! A member of the cluster, as the host programs against it.
+//! [`Node`], the host's handle to a Raft member.
 
 use std::future::Future;
 use std::path::Path;
@@ -17,11 +17,11 @@ use crate::codec::Blob;
 use crate::config::{Config, Member};
 use crate::error::{ForwardError, ProposeError, ReadError, StartError};
 use crate::machine::StateMachine;
-use crate::membership::driver::Steering;
+use crate::membership::driver::MembershipDriver;
 use crate::membership::join::{self, Join};
 use crate::membership::plan::Steered;
-use crate::membership::rejoin_guard::Gate;
-use crate::membership::removal::Farewell;
+use crate::membership::rejoin_guard::RejoinGuard;
+use crate::membership::removal::RemovalDetector;
 use crate::reader::{self, Reads};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
@@ -35,14 +35,14 @@ use crate::transport::message::{Reply as PeerReply, Request};
 use crate::transport::server::{Counted, ForwardFuture, ForwardHandler, Raft, Server};
 use crate::types::Command;
 
-/// What a committed command brought.
+/// Result of applying a committed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     /// Index of its entry.
     pub index: u64,
     /// Term of its entry.
     pub term: u64,
-    /// What [`StateMachine::apply`] returned.
+    /// Return value of [`StateMachine::apply`].
     pub bytes: Vec<u8>,
 }
 
@@ -56,7 +56,7 @@ struct Inner<E: Env, S: StateMachine> {
     raft: Raft<E, S>,
     store: Store<E>,
     links: Links<E>,
-    gate: Arc<Gate>,
+    guard: Arc<RejoinGuard>,
     handler: Arc<Mutex<Option<ForwardHandler>>>,
     status: Receiver<E, Status>,
     progress: Arc<Progress>,
@@ -66,7 +66,7 @@ struct Inner<E: Env, S: StateMachine> {
     server: Mutex<Option<Handle<E>>>,
 }
 
-/// A running member of the cluster. Clones are the same member; [`Node::shutdown`] ends it.
+/// A running Raft member. Clones share it; [`Node::shutdown`] stops it.
 pub struct Node<E: Env, S: StateMachine> {
     inner: Arc<Inner<E, S>>,
 }
@@ -78,12 +78,12 @@ impl<E: Env, S: StateMachine> Clone for Node<E, S> {
 }
 
 impl<E: Env, S: StateMachine> Node<E, S> {
-    /// Opens the data folder, restores the state machine (which must be in its first state),
-    /// listens on the Raft port and takes part.
+    /// Opens the data directory, restores `machine` (which must be in its initial state), listens
+    /// on the Raft port and joins the cluster.
     ///
-    /// A cluster starts its life once, when every member of the configuration has answered that it
-    /// holds nothing yet; a restart never starts it again, and a member whose folder was lost gets
-    /// everything from the leader and has no vote until it has.
+    /// The cluster is bootstrapped once, when every configured member reports empty state, and
+    /// never by a restart. A member that lost its data directory cannot vote until it has caught up
+    /// with the leader.
     pub async fn start<H: Handshake>(
         env: E,
         config: Config,
@@ -92,12 +92,12 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     ) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
         let config = Arc::new(config);
-        let (joining, log, contents) = open_folder(&env, &config).await?;
+        let (joining, log, contents) = open_data_dir(&env, &config).await?;
         let addr = config.listen_addr();
         let listener = env.net().listen(&Addr::Ip(addr)).await.map_err(StartError::Listen)?;
 
         let (stop, stopping) = <Rt<E> as AsyncRuntime>::Watch::channel(false);
-        let gate = Arc::new(Gate::new(joining));
+        let guard = Arc::new(RejoinGuard::new(joining));
         let hook = Arc::new(handshake);
         let links = Links::start(&env, &config, &hook, &stopping);
         let disk = Disk::start(env.clone(), config.id, log);
@@ -116,12 +116,12 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             progress: Arc::clone(&progress),
             snapshot_after_bytes: config.limits.snapshot_after_bytes,
             links: links.clone(),
-            gate: Arc::clone(&gate),
+            guard: Arc::clone(&guard),
         };
         let status = follow::<E, S>(watched, config.id, stop.clone(), stopping.clone());
         let reads = reader::start::<E, S>(raft.clone(), config.read_wait, stopping.clone());
         let handler = Arc::new(Mutex::new(None));
-        let (own, answering) = (Arc::clone(&gate), Arc::clone(&handler));
+        let (own, answering) = (Arc::clone(&guard), Arc::clone(&handler));
         let server =
             Server::new(env.clone(), Arc::clone(&config), raft.clone(), hook, own, answering);
         let server = Rt::<E>::spawn(Arc::new(server).run(listener, stopping.clone()));
@@ -129,20 +129,20 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             env,
             config: Arc::clone(&config),
             raft: raft.clone(),
-            gate: Arc::clone(&gate),
+            guard: Arc::clone(&guard),
             links: links.clone(),
             progress: Arc::clone(&progress),
         };
         drop(Rt::<E>::spawn(join.run(stopping.clone())));
-        let farewell =
-            Farewell { raft: raft.clone(), gate: Arc::clone(&gate), links: links.clone() };
-        drop(Rt::<E>::spawn(farewell.run(stopping)));
+        let removal =
+            RemovalDetector { raft: raft.clone(), guard: Arc::clone(&guard), links: links.clone() };
+        drop(Rt::<E>::spawn(removal.run(stopping)));
         let inner = Inner {
             config,
             raft,
             store,
             links,
-            gate,
+            guard,
             handler,
             status,
             progress,
@@ -189,12 +189,11 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         }
     }
 
-    /// Makes a read from the state machine linearizable: confirms with a majority that this member
-    /// leads, waits until everything committed before the call is applied, and returns the index
-    /// up to which it is.
+    /// Makes a subsequent read linearizable: confirms leadership with a quorum, waits until
+    /// everything committed before the call is applied, and returns the read index.
     ///
-    /// Always asks a majority (Raft's ReadIndex) and so relies on no clock; calls made while a
-    /// round is under way share the next one.
+    /// Uses Raft's ReadIndex, so it does not depend on clocks. Calls made during a round share the
+    /// next one.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         if flurm_base::planted::is("raft_reads_without_a_majority") {
             return Ok(self.applied_index());
@@ -204,27 +203,27 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             self.inner.reads.send(promise).await.map_err(|_| ReadError::Stopped)?;
             answer.await.unwrap_or(Err(ReadError::Stopped))
         };
-        // A round that is under way, and then the one that counts.
+        // Allow for the round in progress and for the one that serves this read.
         let wait = self.inner.config.read_wait.duration() * 2;
         Rt::<E>::timeout(wait, reading).await.unwrap_or(Err(ReadError::NoQuorum))
     }
 
-    /// The leader, as far as known here.
+    /// Returns the leader known to this member.
     pub fn leader(&self) -> Option<Leader> {
         self.inner.status.borrow_watched().leader
     }
 
-    /// The newest status.
+    /// Returns the current status.
     pub fn status(&self) -> Status {
         self.inner.status.borrow_watched().clone()
     }
 
-    /// The term this member leads, once it has applied all that earlier leaders acknowledged.
+    /// Returns the term if this member is the leader and [`Status::ready`].
     pub fn leading(&self) -> Option<u64> {
         self.inner.status.borrow_watched().leading()
     }
 
-    /// Follows the status.
+    /// Subscribes to status changes.
     pub fn watch(&self) -> StatusWatch<E> {
         StatusWatch::new(self.inner.status.clone())
     }
@@ -235,7 +234,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         self.inner.progress.applied.load(Ordering::Acquire).saturating_sub(1)
     }
 
-    /// Says who answers requests that other members forward here. Until then they are refused.
+    /// Sets the handler for requests forwarded by peers. They are refused until one is set.
     pub fn on_forward<F, Fut>(&self, handler: F)
     where
         F: Fn(u64, Vec<u8>) -> Fut + Send + Sync + 'static,
@@ -270,7 +269,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             Ok(_) | Err(CallError::Lost) => Err(ForwardError::Unknown),
             Err(CallError::Unreachable) => Err(ForwardError::Unreachable),
             Err(CallError::Busy) => {
-                Err(ForwardError::Refused("too many requests are waiting".to_owned()))
+                Err(ForwardError::Refused("too many pending requests".to_owned()))
             }
         }
     }
@@ -280,32 +279,33 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         self.inner.links.reaches(peer)
     }
 
-    fn steering(&self) -> Steering<'_, E, S> {
-        let Inner { raft, links, gate, .. } = &*self.inner;
-        Steering { raft, links, gate }
+    fn membership_driver(&self) -> MembershipDriver<'_, E, S> {
+        let Inner { raft, links, guard, .. } = &*self.inner;
+        MembershipDriver { raft, links, guard }
     }
 
-    /// Whether the members may become these, as far as this member can tell.
+    /// Validates a change of the membership to `wanted`, using this member's view.
     ///
     /// # Errors
-    /// Why not: a number would mean another machine, or there would be no majority.
+    /// If a member ID would be reassigned, or no quorum would be reachable.
     pub fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
-        self.steering().may_become(wanted)
+        self.membership_driver().may_become(wanted)
     }
 
-    /// Brings the members one step nearer to these, and waits until it is committed. Only a leader can,
-    /// and a new one goes on where the last one stopped. Call it again until it is settled.
+    /// Commits one membership change toward `wanted`. Call it on the leader until it returns
+    /// [`Steered::Settled`]; a new leader resumes where its predecessor stopped.
     pub async fn steer(&self, wanted: &[Member]) -> Steered {
-        self.steering().step(wanted).await
+        self.membership_driver().step(wanted).await
     }
 
-    /// Says that this member's configuration does not name it. It takes part as before, and asks the others
-    /// until a leader does not count it any more; then it stops. The leader's own word may never have come.
+    /// Signals that the configuration omits this member. It keeps participating, but polls its
+    /// peers and stops once a leader confirms the removal, since the leader's notification may have
+    /// been lost.
     pub fn doubt_membership(&self) {
-        self.inner.gate.doubt();
+        self.inner.guard.doubt();
     }
 
-    /// Stops taking part, writes out what is pending and closes the files. Idempotent.
+    /// Stops the member, flushes pending writes and closes its files. Idempotent.
     pub async fn shutdown(&self) {
         let stop = self.inner.stop.lock().unwrap_or_else(PoisonError::into_inner).clone();
         stop.send_if_different(true);
@@ -319,8 +319,9 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     }
 }
 
-/// Opens the log and compares it with the snapshot. Tells whether this member has yet to join.
-async fn open_folder<E: Env>(
+/// Opens the log and checks it against the snapshot. The flag is set if this member still has to
+/// join.
+async fn open_data_dir<E: Env>(
     env: &E,
     config: &Config,
 ) -> Result<(bool, Log<E::Fs>, Contents), StartError> {
@@ -328,11 +329,11 @@ async fn open_folder<E: Env>(
     let fs = env.fs();
     let folder = &config.folder;
     fs.create_folder(folder, 0o700).await.map_err(|error| failed(&error))?;
-    // Every folder above may be new as well: a lost name loses all below it.
+    // Ancestors may be new too, and losing one directory entry loses everything below it.
     for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
         match fs.sync_dir(parent).await {
             Ok(()) => {}
-            // Not ours to open, so not made by us either.
+            // This process cannot have created a directory that it cannot open.
             Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => break,
             Err(error) => return Err(failed(&error)),
         }
@@ -368,7 +369,7 @@ async fn open_folder<E: Env>(
             previous.index, covered.index
         ))),
         (_, Some(_)) if created => {
-            Err(failed(&"the log is gone, and a snapshot is there; empty the folder to start anew"))
+            Err(failed(&"found a snapshot but no log; empty the data directory to start over"))
         }
         _ => Ok((joining, log, contents)),
     }

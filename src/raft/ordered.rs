@@ -1,7 +1,7 @@
-//! The seam between a host and whoever orders its commands.
+//! The interface between the host and consensus.
 //!
-//! A host knows [`OrderedLog`] only. In production that is a [`Node`]; a simulation may order
-//! commands by other means, as long as it promises what [`crate`] promises.
+//! The host depends only on [`OrderedLog`]. Production uses a [`Node`]; a simulation may substitute
+//! any implementation with the guarantees listed in [`crate`].
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,33 +19,33 @@ use crate::status::{Leader, Status, StatusWatch};
 use crate::transport::handshake::Handshake;
 use crate::transport::server::ForwardHandler;
 
-/// An answer that is waited for.
+/// Boxed future returned by [`OrderedLog`] methods.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// An ordered log of opaque commands, as one member of its cluster sees it.
+/// One member's handle to an ordered log of opaque commands.
 ///
-/// An object rather than a type parameter: each call waits for disks and peers, so its indirection
-/// costs nothing, and every component that uses a log stays generic over [`Env`] alone.
+/// Used as a trait object: dynamic dispatch is negligible next to disk and network latency, and
+/// components stay generic over [`Env`] alone.
 pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     /// Proposes a command and waits until it is committed and applied here.
     fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>>;
 
-    /// Waits until a read from the state machine is linearizable; the index up to which it is.
+    /// Waits until a read from the state machine is linearizable, and returns the read index.
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>>;
 
-    /// The leader, as far as known here.
+    /// Returns the leader known to this member.
     fn leader(&self) -> Option<Leader>;
 
-    /// The newest status.
+    /// Returns the current status.
     fn status(&self) -> Status;
 
-    /// The term this member leads, once it has applied all that earlier leaders acknowledged.
+    /// Returns the term if this member is the leader and [`Status::ready`].
     fn leading(&self) -> Option<u64>;
 
-    /// Follows the status.
+    /// Subscribes to status changes.
     fn watch(&self) -> StatusWatch<E>;
 
-    /// Says who answers requests that other members forward here. Until then they are refused.
+    /// Sets the handler for requests forwarded by peers. They are refused until one is set.
     fn on_forward(&self, handler: ForwardHandler);
 
     /// Sends a request to another member's forward handler and waits for the answer.
@@ -59,22 +59,22 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     /// Whether another member is connected at the moment.
     fn reaches(&self, peer: u64) -> bool;
 
-    /// Whether the members may become these, as far as this member can tell; else why not.
+    /// Validates a change of the membership to `wanted`, using this member's view.
     fn may_become(&self, wanted: &[Member]) -> Result<(), String>;
 
-    /// Brings the members one step nearer to these, while this member leads.
+    /// Commits one membership change toward `wanted`. Leader only.
     fn steer(&self, wanted: Vec<Member>) -> Pending<'_, Steered>;
 
-    /// Says that this member's configuration does not name it: it asks, and stops once it has left.
+    /// Signals that the configuration omits this member, which stops once its removal is confirmed.
     fn doubt_membership(&self);
 
-    /// Stops taking part. Idempotent.
+    /// Stops the member. Idempotent.
     fn shutdown(&self) -> Pending<'_, ()>;
 }
 
-/// A way to agree: makes this process a member.
+/// A consensus implementation: a factory for [`OrderedLog`].
 pub trait Consensus<E: Env>: Send + Sync + 'static {
-    /// Restores the state machine (which must be in its first state) and takes part.
+    /// Restores `machine` (which must be in its initial state) and joins the cluster.
     fn start<S: StateMachine, H: Handshake>(
         &self,
         env: E,
@@ -84,7 +84,7 @@ pub trait Consensus<E: Env>: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Arc<dyn OrderedLog<E>>, StartError>> + Send;
 }
 
-/// Agrees by Raft, among the members of the configuration.
+/// Raft consensus among the configured members.
 #[derive(Clone, Copy, Debug)]
 pub struct Replicated;
 

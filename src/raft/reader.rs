@@ -1,4 +1,4 @@
-//! Linearizable reads: one round of asking a majority serves everyone who asked before it began.
+//! Batched linearizable reads: one ReadIndex round serves all reads queued before it started.
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
@@ -17,7 +17,7 @@ static WAITING_MAX: Knob<usize> = Knob::new("raft.reader.waiting_max", 4096, 1, 
 type Outcome = Result<u64, ReadError>;
 type Promise<E> = <<<E as Env>::Rt as AsyncRuntime>::Oneshot as Oneshot>::Sender<Outcome>;
 type Queue<E> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Receiver<Promise<E>>;
-/// Where reads are asked for.
+/// Sending end of the read queue.
 pub(crate) type Reads<E> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Sender<Promise<E>>;
 
 /// Starts the task that confirms reads.
@@ -30,7 +30,7 @@ pub(crate) fn start<E: Env, S: StateMachine>(
     drop(E::Rt::spawn(async move {
         let stopping = Box::pin(stopped::<E>(&mut stop));
         let serving = Box::pin(serve::<E, S>(raft, wait, queue));
-        // Either way the queue is gone, which tells those who wait.
+        // Either branch drops the queue, which wakes the pending readers.
         E::Rt::select2(stopping, serving).await;
     }));
     sender
@@ -51,7 +51,7 @@ async fn serve<E: Env, S: StateMachine>(raft: Raft<E, S>, wait: Span, mut queue:
             Err(_) => Err(ReadError::NoQuorum),
         };
         for promise in waiting {
-            // Whoever asked may have given up.
+            // The caller may have timed out.
             drop(promise.send(outcome.clone()));
         }
     }

@@ -1,4 +1,4 @@
-//! What a node knows of itself and of its cluster, for waiting and for showing.
+//! A member's observable status, derived from openraft's metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use openraft::{RaftMetrics, ServerState};
 
 use crate::applier::Progress;
 use crate::machine::StateMachine;
-use crate::membership::rejoin_guard::Gate;
+use crate::membership::rejoin_guard::RejoinGuard;
 use crate::transport::link::StopWatch;
 use crate::transport::links::Links;
 use crate::transport::server::Raft;
@@ -23,32 +23,32 @@ pub struct Leader {
     pub term: u64,
 }
 
-/// The part a member plays at the moment.
+/// A member's current Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Not a voter (yet).
     Learner,
     /// Follows a leader, or waits for one.
     Follower,
-    /// Asks for votes.
+    /// Is requesting votes.
     Candidate,
-    /// Leads.
+    /// Won the election for its term.
     Leader,
 }
 
-/// One member's view. A view may be late; it is never ahead of what happened.
+/// One member's view of the cluster. It may be stale, but is never ahead of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.
     pub id: u64,
-    /// Part played.
+    /// Current role.
     pub role: Role,
     /// Newest term seen.
     pub term: u64,
-    /// The leader, as far as known here.
+    /// The leader known to this member.
     pub leader: Option<Leader>,
-    /// True while this member leads and has applied everything committed before its term: only then
-    /// does the state machine show all that earlier leaders acknowledged. Never of one that stopped.
+    /// Whether this member is the leader and has applied everything committed before its term, so
+    /// that its state includes every acknowledged command. False once it has stopped.
     pub ready: bool,
     /// Index of the last entry in the log.
     pub last_log: Option<u64>,
@@ -64,7 +64,7 @@ pub struct Status {
     pub voters: Vec<u64>,
     /// Why this member stopped, if it did.
     pub stopped: Option<String>,
-    /// It stopped because it is no member any more.
+    /// Whether it stopped because it was removed from the membership.
     pub dismissed: bool,
 }
 
@@ -75,7 +75,7 @@ impl Status {
         self.ready.then_some(leader.term)
     }
 
-    /// Of a member that knows nothing yet.
+    /// Returns the status of a member that has just started.
     pub fn initial(id: u64) -> Self {
         Self {
             id,
@@ -98,7 +98,7 @@ impl Status {
 type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Sender<T>;
 type Receiver<E> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<Status>;
 
-/// Follows the changing [`Status`] of a node.
+/// A subscription to a node's [`Status`].
 pub struct StatusWatch<E: Env> {
     receiver: Receiver<E>,
 }
@@ -110,12 +110,12 @@ impl<E: Env> Clone for StatusWatch<E> {
 }
 
 impl<E: Env> StatusWatch<E> {
-    /// Over a channel that holds the newest status.
+    /// Wraps a watch channel.
     pub fn new(receiver: Receiver<E>) -> Self {
         Self { receiver }
     }
 
-    /// The newest status, and marks it as seen.
+    /// Returns the current status and marks it as seen.
     pub fn current(&mut self) -> Status {
         self.receiver.borrow_and_update().clone()
     }
@@ -125,8 +125,8 @@ impl<E: Env> StatusWatch<E> {
         self.receiver.changed().await.is_ok()
     }
 
-    /// Waits until `condition` holds and returns that status; `None` when the node is gone. Bound
-    /// the wait yourself.
+    /// Waits, without a timeout, for a status that satisfies `condition`. Returns `None` if the
+    /// node stops first.
     pub async fn until(&mut self, condition: impl Fn(&Status) -> bool + Send) -> Option<Status> {
         loop {
             let status = self.current();
@@ -142,8 +142,8 @@ impl<E: Env> StatusWatch<E> {
 
 type Metrics<E> = RaftMetrics<TC<<E as Env>::Rt>>;
 
-/// Brings a status up to date; true when it changed. Metrics change with every heartbeat, statuses
-/// rarely do.
+/// Updates `status` and returns whether it changed. Metrics change on every heartbeat; the status
+/// rarely does.
 fn update<E: Env>(status: &mut Status, metrics: &Metrics<E>) -> bool {
     let index = |id: Option<crate::types::LogId>| id.map(|id| id.index);
     let same = status.term == metrics.current_term
@@ -181,7 +181,7 @@ fn status_of<E: Env>(metrics: &Metrics<E>) -> Status {
     let leader = metrics.current_leader.map(|id| Leader { id, term });
     let role = role_of(metrics.state);
     let applied_own_term = metrics.last_applied.is_some_and(|id| id.leader_id.term == term);
-    // One that has stopped may still believe that it leads; whatever it were asked would fail at once.
+    // A stopped member's metrics may still name it as leader, but every request would fail.
     let leads = leader == Some(Leader { id: metrics.id, term }) && metrics.running_state.is_ok();
     let ready = leads && applied_own_term;
     Status {
@@ -201,28 +201,27 @@ fn status_of<E: Env>(metrics: &Metrics<E>) -> Status {
     }
 }
 
-/// What is followed.
+/// Inputs of the status task.
 pub(crate) struct Watched<E: Env, S: StateMachine> {
     pub(crate) raft: Raft<E, S>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) snapshot_after_bytes: u64,
     pub(crate) links: Links<E>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) guard: Arc<RejoinGuard>,
 }
 
 impl<E: Env, S: StateMachine> Watched<E, S> {
-    /// Has a snapshot made when the log has grown long in bytes.
+    /// Triggers a snapshot once `snapshot_after_bytes` of commands have been applied.
     async fn bound_memory(&self) {
         if self.snapshot_after_bytes <= self.progress.bytes.load(Ordering::Acquire) {
             self.progress.bytes.store(0, Ordering::Release);
-            // It fails only when the node has stopped, which is seen next.
+            // Fails only if the node has stopped, which the next iteration detects.
             drop(self.raft.trigger().snapshot().await);
         }
     }
 }
 
-/// Starts the task that turns openraft's metrics into statuses. When openraft stops, so does
-/// everything else of this node.
+/// Spawns the task that publishes the status. It stops the rest of the node when openraft stops.
 pub(crate) fn follow<E: Env, S: StateMachine>(
     watched: Watched<E, S>,
     id: u64,
@@ -237,7 +236,7 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
         let mut members_at = None;
         loop {
             let changed = update::<E>(&mut status, &metrics.borrow_and_update());
-            status.dismissed = status.stopped.is_some() && watched.gate.is_dismissed();
+            status.dismissed = status.stopped.is_some() && watched.guard.is_dismissed();
             if changed {
                 sender.send_if_different(status.clone());
             }
@@ -249,7 +248,7 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
             let stopped = status.stopped.clone();
             if let Some(reason) = stopped {
                 if !*stopping.borrow_and_update() && !status.dismissed {
-                    tracing::error!("this member stops: {reason}");
+                    tracing::error!("stopping Raft member: {reason}");
                 }
                 stop.send_if_different(true);
                 return;

@@ -16,7 +16,7 @@ use crate::codec::Blob;
 /// openraft's type configuration over the runtime `R`.
 ///
 /// The leader id is the standard one (one leader per term), not openraft's default that allows
-/// several per term: the host fences the leader's acts by term alone.
+/// several per term: the host fences leader actions by term alone.
 pub(crate) struct TC<R>(PhantomData<fn() -> R>);
 
 impl<R> fmt::Debug for TC<R> {
@@ -97,11 +97,11 @@ impl fmt::Display for Command {
     }
 }
 
-/// What applying an entry brought; empty for entries that are not commands.
+/// Result of applying an entry; empty unless it is a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer(pub(crate) Vec<u8>);
 
-/// What the membership in the log says about a member.
+/// A member's name and address, as stored in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PeerInfo {
     pub(crate) name: String,

@@ -1,11 +1,13 @@
 //! Measures commits per second of three members in one process, on real files and loopback
-//! sockets: `commits FOLDER PROPOSERS SECONDS BYTES`.
+//! sockets: `commits DIR PROPOSERS SECONDS BYTES`.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
     reason = "a measurement runs on the real machine"
 )]
 
+#[path = "../tests/world/loopback.rs"]
+mod loopback;
 #[path = "../tests/world/mod.rs"]
 mod world;
 
@@ -16,7 +18,8 @@ use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
 use flurm_raft::{Config, Handshake, Member, Node, StateMachine};
-use world::{World, within};
+use loopback::World;
+use world::within;
 
 struct Counter(u64);
 
@@ -59,7 +62,7 @@ async fn start(folder: &Path) -> Vec<(World, Measured)> {
     let members: Vec<Member> = (1..=3).map(member).collect();
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        let world = World::default();
+        let world = World::new(Arc::default());
         let config = Config::new("bench", id, members.clone(), folder.join(format!("c{id}")));
         let machine = Arc::new(RwLock::new(Counter(0)));
         nodes.push((world.clone(), Node::start(world, config, machine, Trusting).await.unwrap()));
@@ -80,7 +83,7 @@ async fn leader(nodes: &[(World, Measured)]) -> usize {
 async fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     let [_, folder, proposers, seconds, bytes] = arguments.as_slice() else {
-        return println!("usage: commits FOLDER PROPOSERS SECONDS BYTES");
+        return println!("usage: commits DIR PROPOSERS SECONDS BYTES");
     };
     let (proposers, seconds): (usize, u64) = (proposers.parse().unwrap(), seconds.parse().unwrap());
     let bytes: usize = bytes.parse().unwrap();
@@ -120,7 +123,7 @@ async fn main() {
     for _ in 0..200 {
         node.read_barrier().await.unwrap();
     }
-    println!("read barrier: {:?} each, one after the other", start.elapsed() / 200);
+    println!("read barrier: {:?} each, sequentially", start.elapsed() / 200);
     for (_, node) in &nodes {
         node.shutdown().await;
     }

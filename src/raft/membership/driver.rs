@@ -1,4 +1,4 @@
-//! Takes the steps that [`crate::membership::plan`] decides, while this member leads.
+//! Executes, on the leader, the steps chosen by [`crate::membership::plan`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use openraft::ServerState;
 
 use crate::config::Member;
 use crate::machine::StateMachine;
-use crate::membership::plan::{Steered, Step, View, described};
-use crate::membership::rejoin_guard::Gate;
+use crate::membership::plan::{Steered, Step, View, peer_infos};
+use crate::membership::rejoin_guard::RejoinGuard;
 use crate::membership::removal;
 use crate::storage::stored::StoredVote;
 use crate::transport::handshake::Lane;
@@ -19,33 +19,33 @@ use crate::transport::links::Links;
 use crate::transport::message::{Reply, Request, Survey};
 use crate::transport::server::Raft;
 
-/// Longest wait for a member's answer.
+/// Timeout of a request to a member.
 static ANSWER_WAIT: Knob<Duration> = Knob::new(
     "raft.steer.answer_wait",
     Duration::from_secs(1),
     Duration::from_millis(200),
     Duration::from_secs(5),
 );
-/// Longest time in which a leader that left hands over.
+/// Timeout for a removed leader to transfer leadership.
 static SUCCESSION_WAIT: Knob<Duration> = Knob::new(
     "raft.steer.succession_wait",
     Duration::from_secs(5),
     Duration::from_secs(1),
     Duration::from_secs(15),
 );
-/// A member has caught up when it lacks no more entries than this.
+/// Maximum lag, in entries, at which a learner counts as caught up.
 static BEHIND_MAX: Knob<u64> = Knob::new("raft.steer.behind_max", 1_000, 10, 10_000);
-/// A member that left is told so at most so often.
-static TOLD_MAX: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
+/// Attempts to notify a member of its removal.
+static DISMISS_ATTEMPTS: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
 
-/// Brings members together with who is wanted.
-pub(crate) struct Steering<'a, E: Env, S: StateMachine> {
+/// Reconciles the membership with the desired one.
+pub(crate) struct MembershipDriver<'a, E: Env, S: StateMachine> {
     pub(crate) raft: &'a Raft<E, S>,
     pub(crate) links: &'a Links<E>,
-    pub(crate) gate: &'a Gate,
+    pub(crate) guard: &'a RejoinGuard,
 }
 
-impl<E: Env, S: StateMachine> Steering<'_, E, S> {
+impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
     fn view(&self) -> View {
         let metrics = self.raft.metrics();
         let members = metrics.borrow_watched().membership_config.clone();
@@ -55,28 +55,28 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
         view
     }
 
-    /// Whether the members may become these.
+    /// Validates a change of the membership to `wanted`.
     pub(crate) fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
-        self.view().may_become(&described(wanted))
+        self.view().may_become(&peer_infos(wanted))
     }
 
     /// Takes one step, and waits until it is committed.
     pub(crate) async fn step(&self, wanted: &[Member]) -> Steered {
-        let wanted = described(wanted);
+        let wanted = peer_infos(wanted);
         let mut view = self.view();
         if view.next(&wanted) == Step::None {
             return Steered::Settled;
         }
         view.caught_up.extend(self.caught_up(&view.reached).await);
         let step = view.next(&wanted);
-        let words = view.words(&step);
+        let description = view.description(&step);
         if let Step::Dismiss(id) = &step {
             self.dismiss(*id).await;
         }
         let Some(change) = step.change(view.own_id) else {
-            return if step == Step::None { Steered::Settled } else { Steered::Waits(words) };
+            return if step == Step::None { Steered::Settled } else { Steered::Waits(description) };
         };
-        // Who votes no longer learns so from the log, and is told that it left; a leader knows.
+        // A demoted voter stays a learner until it is notified. The leader needs no notification.
         let leaves = step == Step::Leave;
         match self.raft.change_membership(change, !leaves).await {
             Ok(_) => {
@@ -84,13 +84,13 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
                 if leaves {
                     self.leave().await;
                 }
-                Steered::Moved(words)
+                Steered::Moved(description)
             }
-            Err(error) => Steered::Waits(format!("{words}: {error}")),
+            Err(error) => Steered::Waits(format!("{description}: {error}")),
         }
     }
 
-    /// Goes once openraft has handed the lead over.
+    /// Shuts down once openraft has transferred leadership.
     async fn leave(&self) {
         let mut metrics = self.raft.metrics();
         let succeeded = async {
@@ -101,7 +101,7 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
             }
         };
         let _in_time = E::Rt::timeout(SUCCESSION_WAIT.get(), succeeded).await;
-        removal::leave(self.raft, self.gate).await;
+        removal::leave(self.raft, self.guard).await;
     }
 
     async fn caught_up(&self, reached: &BTreeSet<u64>) -> Vec<u64> {
@@ -121,14 +121,14 @@ impl<E: Env, S: StateMachine> Steering<'_, E, S> {
         answers.filter(|(_, survey)| is_close(survey)).map(|(id, _)| id).collect()
     }
 
-    /// Tells a member that it has left. One that cannot be told finds that nobody votes for it.
+    /// Notifies a member of its removal. Best effort: a member that misses it cannot win votes.
     async fn dismiss(&self, id: u64) {
         let vote: StoredVote = self.raft.metrics().borrow_watched().vote.into();
-        for _ in 0..TOLD_MAX.get() {
+        for _ in 0..DISMISS_ATTEMPTS.get() {
             let Some(link) = self.links.link(id, Lane::Control) else { return };
             match link.call(&Request::Dismiss(vote), ANSWER_WAIT.get()).await {
                 Ok(_) => return,
-                Err(error) => tracing::debug!(id, "a member was not told that it left: {error:?}"),
+                Err(error) => tracing::debug!(id, "could not notify removed member: {error:?}"),
             }
         }
     }

@@ -1,14 +1,15 @@
-//! How a member with an empty folder comes to take part.
+//! Bootstrap and recovery of a member whose data directory is empty.
 //!
-//! Either the cluster has never lived: then every member finds that all others hold nothing either,
-//! and starts it with the configured members; all starting it at once is harmless, since they start
-//! it with the same list. Or it has: then this member is late or lost its disk, and recovers as in
-//! Viewstamped Replication: it asks until enough others have answered that one of them must know
-//! everything this member can have agreed to, among them the leader of the newest term; it follows
-//! from that term on, and votes once it has applied all that this leader held then.
+//! If all other members are empty too, each bootstraps the cluster from the configured members.
+//! Concurrent bootstraps are harmless because they use the same list.
 //!
-//! A file says that a member has yet to join, from before its log exists until it has joined, so a
-//! crash in between changes nothing.
+//! Otherwise this member is new or lost its disk, and recovers as in Viewstamped Replication. It
+//! surveys its peers until the respondents include the leader of the highest term and intersect
+//! every quorum it may have been part of. It then follows from that term on, and votes once it has
+//! applied everything the leader held at the time of the survey.
+//!
+//! A marker file exists from before the log is created until the member has joined, so a crash in
+//! between restarts the procedure.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,8 +25,8 @@ use futures_util::future::join_all;
 use crate::applier::Progress;
 use crate::config::Config;
 use crate::machine::StateMachine;
-use crate::membership::plan::described;
-use crate::membership::rejoin_guard::{Gate, Phase};
+use crate::membership::plan::peer_infos;
+use crate::membership::rejoin_guard::{Phase, RejoinGuard};
 use crate::storage::log;
 use crate::transport::handshake::Lane;
 use crate::transport::link::{StopWatch, stopped};
@@ -36,14 +37,14 @@ use crate::transport::server::Raft;
 const JOINING_FILE: &str = "joining";
 const JOINING_TEXT: &[u8] =
     b"This member has yet to join its cluster. The file goes away when it has.\n";
-/// Pause between two rounds of asking.
+/// Delay between survey rounds.
 static ROUND_PAUSE: Knob<Duration> = Knob::new(
     "raft.join.round_pause",
     Duration::from_millis(100),
     Duration::from_millis(1),
     Duration::from_secs(1),
 );
-/// Longest wait for an answer.
+/// Timeout of a survey request.
 static ANSWER_WAIT: Knob<Duration> = Knob::new(
     "raft.join.answer_wait",
     Duration::from_secs(1),
@@ -57,8 +58,8 @@ fn path(folder: &Path) -> PathBuf {
     folder.join(JOINING_FILE)
 }
 
-/// Tells whether a member has yet to join, and makes that durable before its log exists. A cluster
-/// of one has nobody to ask.
+/// Returns whether this member still has to join, and persists that before the log is created. A
+/// single-member cluster has nothing to join.
 pub(crate) async fn begin<F: Fs>(fs: &F, config: &Config) -> io::Result<bool> {
     if config.members.len() == 1 {
         return Ok(false);
@@ -79,30 +80,30 @@ async fn end<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
     fs.sync_dir(folder).await
 }
 
-/// What one round of asking says.
+/// Conclusion of a survey round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Finding {
-    /// Nobody holds anything.
-    NeverLived,
-    /// The cluster lives; from this term on this member may follow.
-    Lives { term: u64, last: u64 },
+    /// All peers are empty.
+    Uninitialized,
+    /// The cluster exists; this member may follow leaders of `term` or later.
+    Established { term: u64, last: u64 },
     /// Not enough answers yet.
     Unclear,
 }
 
-/// What the others answered, by their ids; `None` for those that did not.
+/// Survey replies by member ID; `None` for a peer that did not respond.
 type Answers = [(u64, Option<Survey>)];
 
-/// Judges the answers of the others to the member `own`.
+/// Evaluates the survey replies received by member `own`.
 ///
-/// Who has to answer follows from the members that the newest leader knows, not from the configuration:
-/// that may name members that never took part, or lack some that did.
-fn judge(own: u64, answers: &Answers) -> Finding {
+/// Quorums come from the newest leader's membership. The configuration may list members that never
+/// joined, or omit some that did.
+fn evaluate(own: u64, answers: &Answers) -> Finding {
     let heard = || answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref()?)));
     if heard().count() == answers.len() && heard().all(|(_, survey)| !survey.established) {
-        return Finding::NeverLived;
+        return Finding::Uninitialized;
     }
-    // Only members that forgot nothing can vouch.
+    // Only members with intact state count.
     let sound = || heard().filter(|(_, survey)| !survey.joining);
     let newest = heard().map(|(_, survey)| survey.term).max().unwrap_or(0);
     let leader = sound().find(|(_, survey)| survey.leads && survey.term == newest);
@@ -115,13 +116,13 @@ fn judge(own: u64, answers: &Answers) -> Finding {
         needed <= sound().filter(|(id, _)| group.contains(id)).count()
     };
     match members.voters.iter().all(vouched) {
-        true => Finding::Lives { term: newest, last: *last },
+        true => Finding::Established { term: newest, last: *last },
         false => Finding::Unclear,
     }
 }
 
-/// Asks every other member, in the order of their ids.
-pub(crate) async fn ask<E: Env>(links: &Links<E>) -> Vec<(u64, Option<Survey>)> {
+/// Surveys all peers; replies are ordered by member ID.
+pub(crate) async fn survey_peers<E: Env>(links: &Links<E>) -> Vec<(u64, Option<Survey>)> {
     let asking = links.peers().into_iter().map(|peer| async move {
         let Some(link) = links.link(peer, Lane::Control) else { return (peer, None) };
         match link.call(&Request::Survey, ANSWER_WAIT.get()).await {
@@ -132,18 +133,18 @@ pub(crate) async fn ask<E: Env>(links: &Links<E>) -> Vec<(u64, Option<Survey>)> 
     join_all(asking).await
 }
 
-/// Brings a member into its cluster, or the cluster to life.
+/// The task that joins or bootstraps the cluster.
 pub(crate) struct Join<E: Env, S: StateMachine> {
     pub(crate) env: E,
     pub(crate) config: Arc<Config>,
     pub(crate) raft: Raft<E, S>,
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) guard: Arc<RejoinGuard>,
     pub(crate) links: Links<E>,
     pub(crate) progress: Arc<Progress>,
 }
 
 impl<E: Env, S: StateMachine> Join<E, S> {
-    /// Works until this member takes part fully.
+    /// Runs until this member has joined or the node stops.
     pub(crate) async fn run(self, mut stop: StopWatch<E>) {
         let stopping = Box::pin(stopped::<E>(&mut stop));
         if let Select2::Second(Err(text)) = E::Rt::select2(stopping, Box::pin(self.work())).await {
@@ -157,41 +158,42 @@ impl<E: Env, S: StateMachine> Join<E, S> {
         }
         let mut round: u64 = 0;
         loop {
-            let phase = self.gate.phase();
+            let phase = self.guard.phase();
             if let Phase::Follow { last, .. } = phase {
                 if last < self.progress.applied.load(Ordering::Acquire) {
                     flurm_base::sometimes!("a member with an empty folder caught up");
-                    tracing::info!("caught up with the cluster; this member votes from here on");
+                    tracing::info!("caught up with the cluster; voting enabled");
                     return self.open().await;
                 }
             } else {
                 if phase == Phase::Open && self.is_initialized().await? {
                     return Ok(());
                 }
-                let answers = ask(&self.links).await;
+                let answers = survey_peers(&self.links).await;
                 self.meet(&answers);
-                match judge(self.config.id, &answers) {
-                    Finding::NeverLived => return self.bring_to_life(phase).await,
-                    Finding::Lives { term, last } if phase == Phase::Shut => {
+                match evaluate(self.config.id, &answers) {
+                    Finding::Uninitialized => return self.bootstrap(phase).await,
+                    Finding::Established { term, last } if phase == Phase::Shut => {
                         tracing::info!(
                             term,
                             last,
-                            "this member's folder is empty but the cluster lives; catching up"
+                            "empty data directory in an existing cluster; catching up"
                         );
-                        self.gate.set(Phase::Follow { term, last });
+                        self.guard.set(Phase::Follow { term, last });
                     }
-                    Finding::Lives { .. } | Finding::Unclear => {}
+                    Finding::Established { .. } | Finding::Unclear => {}
                 }
                 round += 1;
                 if round.is_multiple_of(ROUNDS_PER_LINE) {
-                    self.say_who_is_missing(&answers);
+                    self.log_unresponsive(&answers);
                 }
             }
             E::Rt::sleep(ROUND_PAUSE.get()).await;
         }
     }
 
-    /// The configuration may lack members that are to leave, and one of them may lead: others know it.
+    /// Connects to members named in the replies. The leader may be about to be removed, and
+    /// therefore missing from the local configuration.
     fn meet(&self, answers: &Answers) {
         let known = answers.iter().filter_map(|(_, answer)| answer.as_ref());
         for (id, (_, addr)) in known.flat_map(|survey| &survey.members.nodes) {
@@ -205,21 +207,21 @@ impl<E: Env, S: StateMachine> Join<E, S> {
         self.raft.is_initialized().await.map_err(|error| error.to_string())
     }
 
-    fn say_who_is_missing(&self, answers: &Answers) {
+    fn log_unresponsive(&self, answers: &Answers) {
         let silent = answers.iter().filter(|(_, answer)| answer.is_none());
         let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
-        tracing::info!(?silent, "this member waits for others before it takes part");
+        tracing::info!(not_responding = ?silent, "cannot join yet: need a leader and a quorum with state, or all members to bootstrap");
     }
 
     async fn open(&self) -> Result<(), String> {
         let ended = end(self.env.fs(), &self.config.folder).await;
         ended.map_err(|error| error.to_string())?;
-        self.gate.set(Phase::Open);
+        self.guard.set(Phase::Open);
         self.raft.runtime_config().elect(true);
         Ok(())
     }
 
-    async fn bring_to_life(&self, phase: Phase) -> Result<(), String> {
+    async fn bootstrap(&self, phase: Phase) -> Result<(), String> {
         if phase != Phase::Open {
             self.open().await?;
         }
@@ -227,17 +229,17 @@ impl<E: Env, S: StateMachine> Join<E, S> {
     }
 }
 
-/// Starts the cluster with the configured members. Harmless when it has started meanwhile.
+/// Bootstraps the cluster with the configured members. A no-op if it is already initialized.
 pub(crate) async fn initialize<E: Env, S: StateMachine>(
     raft: &Raft<E, S>,
     config: &Config,
 ) -> Result<(), String> {
-    match raft.initialize(described(&config.members)).await {
-        Ok(()) => tracing::info!("the cluster starts its life"),
+    match raft.initialize(peer_infos(&config.members)).await {
+        Ok(()) => tracing::info!("bootstrapped a new cluster"),
         Err(error) => match error.fatal() {
             Some(fatal) => return Err(fatal.to_string()),
-            // A leader was faster.
-            None => tracing::debug!("the cluster was started already: {error}"),
+            // A leader replicated to this member first.
+            None => tracing::debug!("the cluster is already initialized: {error}"),
         },
     }
     Ok(())
@@ -271,45 +273,45 @@ mod tests {
         Some(Survey { joining, established, term, leads, last, members })
     }
 
-    /// Judges for the last member.
-    fn judged(answers: &[Option<Survey>]) -> Finding {
+    /// Evaluates `answers` as the member with the highest ID.
+    fn evaluated(answers: &[Option<Survey>]) -> Finding {
         let answers: Vec<_> = (1..).zip(answers.iter().cloned()).collect();
-        judge(answers.len() as u64 + 1, &answers)
+        evaluate(answers.len() as u64 + 1, &answers)
     }
 
     #[test]
     fn a_cluster_starts_only_when_all_others_hold_nothing() {
-        assert_eq!(judged(&[blank(), blank()]), Finding::NeverLived);
-        assert_eq!(judged(&[blank(), None]), Finding::Unclear);
-        assert_eq!(judged(&[blank(), of(3, 1, true, 5)]), Finding::Unclear);
+        assert_eq!(evaluated(&[blank(), blank()]), Finding::Uninitialized);
+        assert_eq!(evaluated(&[blank(), None]), Finding::Unclear);
+        assert_eq!(evaluated(&[blank(), of(3, 1, true, 5)]), Finding::Unclear);
     }
 
     #[test]
     fn following_needs_enough_sound_members_and_the_newest_leader() {
-        let lives = Finding::Lives { term: 4, last: 9 };
-        assert_eq!(judged(&[of(3, 4, true, 9), of(3, 4, false, 8)]), lives);
-        assert_eq!(judged(&[of(3, 4, true, 9), None]), Finding::Unclear);
-        // An older leader that does not know of its successor's election.
-        assert_eq!(judged(&[of(3, 4, true, 9), of(3, 5, false, 8)]), Finding::Unclear);
+        let established = Finding::Established { term: 4, last: 9 };
+        assert_eq!(evaluated(&[of(3, 4, true, 9), of(3, 4, false, 8)]), established);
+        assert_eq!(evaluated(&[of(3, 4, true, 9), None]), Finding::Unclear);
+        // A stale leader that has not seen the newer term.
+        assert_eq!(evaluated(&[of(3, 4, true, 9), of(3, 5, false, 8)]), Finding::Unclear);
         let two = [of(5, 4, true, 9), of(5, 3, false, 1), blank(), None];
-        assert_eq!(judged(&two), Finding::Unclear);
+        assert_eq!(evaluated(&two), Finding::Unclear);
         let three = [of(5, 4, true, 9), of(5, 3, false, 1), None, of(5, 2, false, 0)];
-        assert_eq!(judged(&three), lives);
-        assert_eq!(judged(&[of(2, 4, true, 9)]), lives);
+        assert_eq!(evaluated(&three), established);
+        assert_eq!(evaluated(&[of(2, 4, true, 9)]), established);
     }
 
     #[test]
-    fn who_must_answer_is_for_the_leader_to_say() {
-        let lives = Finding::Lives { term: 4, last: 9 };
-        // A fourth one that nobody has taken in yet: two of the three are a majority.
-        assert_eq!(judged(&[of(3, 4, true, 9), None, of(3, 4, false, 9)]), lives);
-        assert_eq!(judged(&[of(3, 4, true, 9), None, None]), Finding::Unclear);
-        // The second and third of a cluster that was one member so far.
-        assert_eq!(judged(&[of(1, 4, true, 9), blank()]), lives);
-        // While members change, both groups have to vouch.
+    fn quorum_comes_from_the_leaders_membership() {
+        let established = Finding::Established { term: 4, last: 9 };
+        // A fourth member that has not been added: two of the three voters suffice.
+        assert_eq!(evaluated(&[of(3, 4, true, 9), None, of(3, 4, false, 9)]), established);
+        assert_eq!(evaluated(&[of(3, 4, true, 9), None, None]), Finding::Unclear);
+        // A single-member cluster growing to three.
+        assert_eq!(evaluated(&[of(1, 4, true, 9), blank()]), established);
+        // Joint consensus needs a quorum of both voter sets.
         let mut leader = of(3, 4, true, 9);
         leader.as_mut().unwrap().members.voters.push([1, 4, 5].into());
-        assert_eq!(judged(&[leader.clone(), of(3, 4, false, 9), None, None]), Finding::Unclear);
-        assert_eq!(judged(&[leader, of(3, 4, false, 9), None, of(3, 4, false, 9)]), lives);
+        assert_eq!(evaluated(&[leader.clone(), of(3, 4, false, 9), None, None]), Finding::Unclear);
+        assert_eq!(evaluated(&[leader, of(3, 4, false, 9), None, of(3, 4, false, 9)]), established);
     }
 }

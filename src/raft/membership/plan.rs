@@ -1,9 +1,10 @@
-//! How the members become others while the cluster lives.
+//! Plans online membership changes, one step at a time.
 //!
-//! Input: the membership in the log, who is reached, and who is wanted. Output: the one next step. The
-//! leader takes it, looks again, and so on; a new leader goes on where the last one stopped, because
-//! each step is in the log. New members learn first and vote once they have caught up; others leave only
-//! when everybody who is wanted votes, the leader last. Voters change by joint consensus, one at a time.
+//! The next step is a function of the membership in the log, the reachable members and the desired
+//! members. Every step is a log entry, so a new leader resumes where its predecessor stopped. New
+//! members start as learners and are promoted once they have caught up. Removals wait until all
+//! desired members are voters, and the leader is removed last. Voters change one at a time, by
+//! joint consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,29 +14,29 @@ use openraft::ChangeMembers;
 use crate::config::Member;
 use crate::types::{PeerInfo, StoredMembership};
 
-/// What became of an attempt to come nearer to the members that are wanted.
+/// Result of one attempt to move toward the desired membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Steered {
-    /// The members are those that are wanted.
+    /// The membership is the desired one.
     Settled,
-    /// A step was taken: which one.
+    /// The described step was committed.
     Moved(String),
-    /// Nothing can be done yet: why.
+    /// No step is possible yet, for the given reason.
     Waits(String),
 }
 
-/// What the leader sees of its cluster.
+/// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct View {
     /// The leader.
     pub(crate) own_id: u64,
-    /// Groups of voters; two while a change is on its way.
+    /// Voter sets; two during joint consensus.
     pub(crate) groups: Vec<BTreeSet<u64>>,
-    /// Everybody who gets the log, voters among them.
+    /// Voters and learners.
     pub(crate) nodes: BTreeMap<u64, PeerInfo>,
-    /// Who is connected, the leader itself among them.
+    /// Connected members, including the leader.
     pub(crate) reached: BTreeSet<u64>,
-    /// Who has caught up with the log, and remembers what it said.
+    /// Members that have caught up with the log and finished joining.
     pub(crate) caught_up: BTreeSet<u64>,
 }
 
@@ -44,21 +45,21 @@ pub(crate) struct View {
 pub(crate) enum Step {
     /// Nothing is left to do.
     None,
-    /// Ends a change that was begun.
+    /// Leaves joint consensus.
     Finish,
-    /// Notes another name or address.
-    Describe(u64, PeerInfo),
-    /// A new member gets the log.
-    Teach(u64, PeerInfo),
-    /// A member that has caught up votes.
+    /// Updates a member's name or address.
+    Update(u64, PeerInfo),
+    /// Adds a learner.
+    AddLearner(u64, PeerInfo),
+    /// Makes a caught-up learner a voter.
     Promote(u64),
-    /// A member votes no longer.
+    /// Makes a voter a learner.
     Demote(u64),
-    /// A member that does not vote gets the log no longer.
+    /// Removes a learner.
     Dismiss(u64),
-    /// The leader is no member any more, and another one leads.
+    /// Removes the leader itself and transfers leadership.
     Leave,
-    /// Something has to happen first.
+    /// Blocked, for the given reason.
     Wait(String),
 }
 
@@ -84,8 +85,8 @@ impl View {
         names.join(", ")
     }
 
-    /// Whether these voters could agree on anything with the members that are reached. `new` ones are
-    /// taken for reached: they vote only once they are.
+    /// Checks that a majority of `voters` is reachable. `new` members count as reachable, since
+    /// they are promoted only when they are.
     fn have_majority(&self, voters: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Result<(), String> {
         let silent = voters.iter().filter(|id| !self.reached.contains(id) && !new.contains(id));
         let silent: Vec<u64> = silent.copied().collect();
@@ -100,10 +101,10 @@ impl View {
         Err(text)
     }
 
-    /// Whether the members may become these.
+    /// Validates a change of the membership to `wanted`.
     ///
     /// # Errors
-    /// Why not: a number would mean another machine, or there would be no majority.
+    /// If a member ID would be reassigned, or no quorum would be reachable.
     pub(crate) fn may_become(&self, wanted: &BTreeMap<u64, PeerInfo>) -> Result<(), String> {
         if wanted.is_empty() {
             return Err("no controllers would be left".to_owned());
@@ -122,7 +123,7 @@ impl View {
                 self.nodes.iter().find(|(other, known)| *other != id && known.name == info.name)
             {
                 return Err(format!(
-                    "{} is the controller with Id {other}, not {id}: say so in flurm.conf",
+                    "{} is the controller with Id {other}, not {id}: correct its Id in flurm.conf",
                     info.name
                 ));
             }
@@ -133,7 +134,7 @@ impl View {
         self.have_majority(&all, &new)
     }
 
-    /// The next step towards the members that are wanted.
+    /// Returns the next step toward `wanted`.
     pub(crate) fn next(&self, wanted: &BTreeMap<u64, PeerInfo>) -> Step {
         if self.groups.len() > 1 {
             return Step::Finish;
@@ -141,8 +142,8 @@ impl View {
         let voters = self.voters();
         for (id, info) in wanted {
             match self.nodes.get(id) {
-                None => return Step::Teach(*id, info.clone()),
-                Some(known) if known != info => return Step::Describe(*id, info.clone()),
+                None => return Step::AddLearner(*id, info.clone()),
+                Some(known) if known != info => return Step::Update(*id, info.clone()),
                 Some(_) => {}
             }
         }
@@ -150,7 +151,7 @@ impl View {
         if let Some(id) = learning.iter().find(|id| self.caught_up.contains(id)) {
             return Step::Promote(*id);
         }
-        // What does not vote any more is told so first, whoever else is still learning.
+        // Remove unwanted learners without waiting for others to catch up.
         let idle = |id: &&u64| !voters.contains(id) && !wanted.contains_key(id);
         if let Some(id) = self.nodes.keys().find(idle) {
             return Step::Dismiss(*id);
@@ -173,33 +174,35 @@ impl View {
         if id == self.own_id { Step::Leave } else { Step::Demote(id) }
     }
 
-    /// What a step is, for people.
-    pub(crate) fn words(&self, step: &Step) -> String {
+    /// Describes `step` for the log.
+    pub(crate) fn description(&self, step: &Step) -> String {
         match step {
-            Step::None => "nothing is left to do".to_owned(),
-            Step::Finish => "a change that was begun is done".to_owned(),
-            Step::Describe(_, info) => format!("{} is reached at {}", info.name, info.addr),
-            Step::Teach(_, info) => format!("{} gets the log", info.name),
-            Step::Promote(id) => format!("{} votes", self.names([*id])),
-            Step::Demote(id) => format!("{} votes no longer", self.names([*id])),
-            Step::Dismiss(id) => format!("{} is no member any more", self.names([*id])),
-            Step::Leave => format!("{} leaves its place to another", self.names([self.own_id])),
+            Step::None => "membership is up to date".to_owned(),
+            Step::Finish => "joint consensus completed".to_owned(),
+            Step::Update(_, info) => format!("{} has address {}", info.name, info.addr),
+            Step::AddLearner(_, info) => format!("{} added as learner", info.name),
+            Step::Promote(id) => format!("{} promoted to voter", self.names([*id])),
+            Step::Demote(id) => format!("{} demoted to learner", self.names([*id])),
+            Step::Dismiss(id) => format!("{} removed from the membership", self.names([*id])),
+            Step::Leave => {
+                format!("{} removed; transferring leadership", self.names([self.own_id]))
+            }
             Step::Wait(text) => text.clone(),
         }
     }
 }
 
 impl Step {
-    /// What openraft is to make of the membership; `None` for a step that leaves it as it is.
+    /// Converts the step to an openraft change; `None` if it changes nothing.
     pub(crate) fn change(&self, own_id: u64) -> Option<ChangeMembers<u64, PeerInfo>> {
         let of = |id: &u64, info: &PeerInfo| BTreeMap::from([(*id, info.clone())]);
         match self {
             Self::None | Self::Wait(_) => None,
-            // Without a change of its own it leaves the newer of the two groups.
+            // An empty change moves from the joint configuration to its newer voter set.
             Self::Finish => Some(ChangeMembers::AddVoterIds(BTreeSet::new())),
-            // Safe with a wrong address too: whoever is called checks the number.
-            Self::Describe(id, info) => Some(ChangeMembers::SetNodes(of(id, info))),
-            Self::Teach(id, info) => Some(ChangeMembers::AddNodes(of(id, info))),
+            // Safe even with a wrong address: the handshake verifies the member ID.
+            Self::Update(id, info) => Some(ChangeMembers::SetNodes(of(id, info))),
+            Self::AddLearner(id, info) => Some(ChangeMembers::AddNodes(of(id, info))),
             Self::Promote(id) => Some(ChangeMembers::AddVoterIds(BTreeSet::from([*id]))),
             Self::Demote(id) => Some(ChangeMembers::RemoveVoters(BTreeSet::from([*id]))),
             Self::Leave => Some(ChangeMembers::RemoveVoters(BTreeSet::from([own_id]))),
@@ -208,8 +211,8 @@ impl Step {
     }
 }
 
-/// Members as the log has them.
-pub(crate) fn described(members: &[Member]) -> BTreeMap<u64, PeerInfo> {
+/// Converts configured members to their representation in the log.
+pub(crate) fn peer_infos(members: &[Member]) -> BTreeMap<u64, PeerInfo> {
     let info =
         |member: &Member| PeerInfo { name: member.name.clone(), addr: member.addr.to_string() };
     members.iter().map(|member| (member.id, info(member))).collect()
@@ -224,7 +227,7 @@ mod tests {
         ids.iter().map(|id| (*id, info(*id))).collect()
     }
 
-    /// A cluster that member 1 leads, with everybody there and up to date.
+    /// A cluster led by member 1, with all members connected and caught up.
     fn cluster(ids: &[u64]) -> View {
         let all: BTreeSet<u64> = ids.iter().copied().collect();
         View {
@@ -236,20 +239,20 @@ mod tests {
         }
     }
 
-    /// Takes all steps there are, each as openraft does; says them.
+    /// Applies every possible step as openraft would, and returns their descriptions.
     fn steps(view: &mut View, wanted: &[u64]) -> Vec<String> {
         let wanted = named(wanted);
         let mut said = Vec::new();
         for _ in 0..20 {
             let step = view.next(&wanted);
-            let words = view.words(&step);
+            let description = view.description(&step);
             match &step {
                 Step::None | Step::Wait(_) | Step::Leave => {
-                    said.push(words);
+                    said.push(description);
                     return said;
                 }
                 Step::Finish => drop(view.groups.remove(0)),
-                Step::Teach(id, info) | Step::Describe(id, info) => {
+                Step::AddLearner(id, info) | Step::Update(id, info) => {
                     view.nodes.insert(*id, info.clone());
                 }
                 Step::Promote(id) => drop(view.groups[0].insert(*id)),
@@ -257,28 +260,35 @@ mod tests {
                 Step::Dismiss(id) => drop(view.nodes.remove(id)),
             }
             assert!(step.change(1).is_some());
-            said.push(words);
+            said.push(description);
         }
-        panic!("it never ends: {said:?}");
+        panic!("the plan does not converge: {said:?}");
     }
 
     #[test]
     fn a_new_member_learns_before_it_votes() {
         let mut view = cluster(&[1, 2, 3]);
-        assert_eq!(steps(&mut view, &[1, 2, 3, 4]), ["c4 gets the log", "c4 has yet to catch up"]);
+        assert_eq!(
+            steps(&mut view, &[1, 2, 3, 4]),
+            ["c4 added as learner", "c4 has yet to catch up"]
+        );
         view.caught_up.insert(4);
         view.reached.insert(4);
-        assert_eq!(steps(&mut view, &[1, 2, 3, 4]), ["c4 votes", "nothing is left to do"]);
+        assert_eq!(
+            steps(&mut view, &[1, 2, 3, 4]),
+            ["c4 promoted to voter", "membership is up to date"]
+        );
     }
 
     #[test]
-    fn who_is_replaced_stays_until_the_new_one_votes() {
+    fn replaced_member_stays_until_its_successor_votes() {
         let mut view = cluster(&[1, 2, 3]);
         view.reached.remove(&3);
-        assert_eq!(steps(&mut view, &[1, 2, 4]), ["c4 gets the log", "c4 has yet to catch up"]);
+        assert_eq!(steps(&mut view, &[1, 2, 4]), ["c4 added as learner", "c4 has yet to catch up"]);
         view.caught_up.insert(4);
         view.reached.insert(4);
-        let rest = ["c4 votes", "c3 votes no longer", "c3 is no member any more"];
+        let rest =
+            ["c4 promoted to voter", "c3 demoted to learner", "c3 removed from the membership"];
         assert_eq!(steps(&mut view, &[1, 2, 4])[..3], rest);
     }
 
@@ -288,19 +298,23 @@ mod tests {
         let said = steps(&mut view, &[2, 3, 4]);
         assert_eq!(
             said,
-            ["c5 votes no longer", "c5 is no member any more", "c1 leaves its place to another"]
+            [
+                "c5 demoted to learner",
+                "c5 removed from the membership",
+                "c1 removed; transferring leadership"
+            ]
         );
     }
 
     #[test]
-    fn a_change_that_was_begun_is_finished_first() {
+    fn joint_consensus_is_completed_first() {
         let mut view = cluster(&[1, 2, 3]);
         view.groups.push(BTreeSet::from([1, 2]));
         assert_eq!(view.next(&named(&[1, 2, 3])), Step::Finish);
     }
 
     #[test]
-    fn nobody_leaves_whom_the_majority_needs() {
+    fn removal_that_would_lose_quorum_is_refused() {
         let mut view = cluster(&[1, 2, 3]);
         view.reached.remove(&3);
         let text = "c2 cannot leave: c1, c3 would have no majority: no connection to c3";
@@ -313,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_never_means_another_machine() {
+    fn member_ids_cannot_be_reassigned() {
         let view = cluster(&[1, 2, 3]);
         let mut wanted = named(&[1, 2, 3]);
         wanted.get_mut(&3).unwrap().name = "c9".to_owned();
@@ -322,6 +336,6 @@ mod tests {
         let mut moved = named(&[1, 2]);
         moved.insert(7, named(&[3])[&3].clone());
         let refused = view.may_become(&moved).unwrap_err();
-        assert_eq!(refused, "c3 is the controller with Id 3, not 7: say so in flurm.conf");
+        assert_eq!(refused, "c3 is the controller with Id 3, not 7: correct its Id in flurm.conf");
     }
 }

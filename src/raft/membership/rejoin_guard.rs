@@ -1,38 +1,38 @@
-//! What a member that may have lost its memory is allowed to do.
+//! Restricts a member that may have lost its persistent state.
 //!
-//! A member whose folder is empty cannot know whether it never took part or lost its disk. If it
-//! did take part, its votes and the entries it acknowledged may have decided something, and voting
-//! again could undo that. So it acts on nothing until it has learned enough from others.
+//! A member with an empty data directory cannot tell whether it is new or lost its disk. Its
+//! earlier votes and acknowledgements may have completed a quorum, and voting again could undo that
+//! decision. It therefore rejects Raft requests until it has recovered from its peers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// How much a member may do.
+/// Recovery phase of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Nothing: it neither votes nor follows.
+    /// Neither votes nor accepts entries.
     Shut,
-    /// It follows leaders of this term or later, until it has applied all that the term's leader
-    /// held when it was asked; it has no vote.
+    /// Accepts entries from leaders of `term` or later, but does not vote until it has applied
+    /// `last`.
     Follow {
-        /// The largest term that any other member knew.
+        /// Highest term reported by any peer.
         term: u64,
-        /// Index of that leader's last entry then.
+        /// Last log index of that term's leader at the time of the survey.
         last: u64,
     },
-    /// Everything.
+    /// Participates fully.
     Open,
 }
 
-/// The phase of this member.
-pub(crate) struct Gate {
+/// This member's recovery phase and removal state.
+pub(crate) struct RejoinGuard {
     phase: Mutex<Phase>,
     doubtful: AtomicBool,
     dismissed: AtomicBool,
 }
 
-impl Gate {
-    /// Shut for a member that must join first.
+impl RejoinGuard {
+    /// Starts in [`Phase::Shut`] if `joining`, otherwise in [`Phase::Open`].
     pub(crate) fn new(joining: bool) -> Self {
         let phase = Mutex::new(if joining { Phase::Shut } else { Phase::Open });
         Self { phase, doubtful: AtomicBool::new(false), dismissed: AtomicBool::new(false) }
@@ -42,44 +42,43 @@ impl Gate {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The phase.
     pub(crate) fn phase(&self) -> Phase {
         *self.locked()
     }
 
-    /// Moves on.
+    /// Advances to `phase`. [`Phase::Open`] is final.
     pub(crate) fn set(&self, phase: Phase) {
         let mut current = self.locked();
-        assert!(*current != Phase::Open, "an open gate is never shut again");
+        assert!(*current != Phase::Open, "the open phase is final");
         *current = phase;
     }
 
-    /// It may be no member any more: its configuration does not name it.
+    /// Records that the configuration omits this member, so it may have been removed.
     pub(crate) fn doubt(&self) {
         self.doubtful.store(true, Ordering::Release);
     }
 
-    /// Whether it has to ask if it is still a member.
+    /// Whether this member must poll its peers to detect its removal.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful.load(Ordering::Acquire)
     }
 
-    /// It is no member any more, and is about to stop.
+    /// Records that this member was removed and is about to stop.
     pub(crate) fn dismiss(&self) {
         self.dismissed.store(true, Ordering::Release);
     }
 
-    /// Whether it left.
+    /// Whether this member was removed.
     pub(crate) fn is_dismissed(&self) -> bool {
         self.dismissed.load(Ordering::Acquire)
     }
 
-    /// May it vote, or say that it would?
+    /// Whether this member may grant votes and pre-votes.
     pub(crate) fn may_vote(&self) -> bool {
         self.phase() == Phase::Open
     }
 
-    /// May it acknowledge what a leader of this term sends?
+    /// Whether this member may acknowledge a leader of `leader_term`.
     pub(crate) fn may_follow(&self, leader_term: u64) -> bool {
         match self.phase() {
             Phase::Shut => false,

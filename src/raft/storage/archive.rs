@@ -1,8 +1,7 @@
-//! Reads the data folder of a member without changing it and without taking part: what its log and
-//! its snapshot say, for whoever wants to know how a state came about.
+//! Read-only, offline access to a member's log and snapshot, for diagnosis and replay.
 //!
-//! Input: the folder's files as bytes. Output: entries in order, with commands still opaque. The
-//! same checks are made as when the member itself opens its log; damage is an error, never skipped.
+//! Takes the contents of the data directory's files and returns the entries in order, with commands
+//! left opaque. Applies the same checks as recovery: corruption is an error and is never skipped.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +13,25 @@ use crate::storage::snapshot;
 use crate::storage::stored::{StoredEntry, StoredPayload};
 use crate::storage::watermark;
 
-/// What an entry carries.
+/// Payload of an [`ArchivedEntry`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Archived {
     /// A new leader's first entry.
     Blank,
     /// A command.
     Command(Bytes),
-    /// The members from here on, as people read them.
+    /// A new membership, as one `ID name address` string per member.
     Members(Vec<String>),
 }
 
 /// An entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchivedEntry {
-    /// Its place, from 0.
+    /// Log index, starting at 0.
     pub index: u64,
     /// The term of the leader that made it.
     pub term: u64,
-    /// What it carries.
+    /// The payload.
     pub what: Archived,
 }
 
@@ -47,12 +46,12 @@ pub struct ArchivedSnapshot {
     pub data: Bytes,
 }
 
-/// What a folder holds.
+/// Contents of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archive {
     /// The cluster's name.
     pub cluster: String,
-    /// The member whose folder it is.
+    /// ID of the member that owns the directory.
     pub member: u64,
     /// Entries, without gaps.
     pub entries: Vec<ArchivedEntry>,
@@ -60,7 +59,7 @@ pub struct Archive {
     pub committed: Option<u64>,
     /// The snapshot, when there is one.
     pub snapshot: Option<ArchivedSnapshot>,
-    /// What is left out as a write that never finished.
+    /// Description of a torn write that was ignored, if any.
     pub cut: Option<String>,
 }
 
@@ -79,10 +78,10 @@ fn archived(entry: StoredEntry) -> ArchivedEntry {
 }
 
 impl Archive {
-    /// Reads the files of a data folder, by name. `Err` says what is wrong with them.
+    /// Decodes and validates a data directory, given as file contents by name.
     pub fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Self, String> {
         let segments = log::segments_of(files);
-        let first = segments.first().ok_or("there is no log in the folder")?;
+        let first = segments.first().ok_or("no log in the directory")?;
         let config = match segment::decode_header(first.1) {
             Ok((header, _)) => LogConfig {
                 folder: std::path::PathBuf::new(),
@@ -90,12 +89,12 @@ impl Archive {
                 node: header.node,
                 segment_bytes: 0,
             },
-            Err(segment::Bad::Broken(text)) => return Err(format!("the log is damaged: {text}")),
+            Err(segment::Bad::Broken(text)) => return Err(format!("the log is corrupt: {text}")),
             Err(segment::Bad::Foreign(text)) => return Err(text),
         };
         let marked =
             files.get(watermark::MARK_FILE).and_then(|bytes| watermark::position_in(bytes));
-        let marked = marked.ok_or("the log's mark file is gone or broken")?;
+        let marked = marked.ok_or("the file log-mark is missing or corrupt")?;
         let (contents, cut) =
             log::replay_bytes(&config, &segments, marked).map_err(|error| error.to_string())?;
         let snapshot = match files.get(snapshot::SNAPSHOT_FILE) {
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_reads_as_what_was_written_to_it() {
+    fn archive_returns_the_written_entries() {
         let fs = written(40);
         let archive = Archive::read(&files(&fs)).unwrap();
         assert_eq!((archive.cluster.as_str(), archive.member), ("c", 2));
@@ -174,7 +173,7 @@ mod tests {
         torn.get_mut(&last).unwrap().extend([9; 700]);
         let archive = Archive::read(&torn).unwrap();
         assert_eq!(archive.entries.len(), 40);
-        assert!(archive.cut.unwrap().contains("never finished"));
+        assert!(archive.cut.unwrap().contains("torn write"));
         for name in whole.keys().filter(|name| *name != watermark::MARK_FILE) {
             let mut damaged = whole.clone();
             damaged.get_mut(name).unwrap()[600] ^= 1;

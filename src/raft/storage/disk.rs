@@ -1,8 +1,7 @@
-//! The task that owns the log's files, and groups what waits into one write and one sync.
+//! The task that owns the log files and implements group commit.
 //!
-//! Requests are served strictly in order. While one group is being synced, what arrives meanwhile
-//! forms the next; so under load a sync carries many commands and without load a command waits for
-//! one sync only.
+//! Requests are served in order. Those that arrive during a sync form the next group, so one sync
+//! covers many commands under load, and a command on an idle system waits for only one.
 
 use std::io;
 use std::time::Duration;
@@ -19,11 +18,11 @@ use crate::storage::segment::Record;
 use crate::storage::stored::{StoredEntry, StoredLogId, StoredPayload};
 use crate::types::TC;
 
-/// Requests that may wait for the disk.
+/// Capacity of the request queue.
 static QUEUE_MAX: Knob<usize> = Knob::new("raft.disk.queue_max", 1024, 1, 1024);
-/// A group takes no further request once its commands have this many bytes.
+/// Size at which a group is closed.
 static GROUP_BYTES: Knob<usize> = Knob::new("raft.disk.group_bytes", 4 << 20, 1, 8 << 20);
-/// The mark follows once the log has been idle for so long.
+/// Idle time after which the sync watermark is advanced.
 static MARK_DELAY: Knob<Duration> = Knob::new(
     "raft.disk.mark_delay",
     Duration::from_millis(200),
@@ -35,23 +34,23 @@ type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Sender<T>;
 type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Receiver<T>;
 type Promise<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Oneshot as Oneshot>::Sender<T>;
 
-/// Who is told when a request is done.
+/// Completion callback of a request.
 pub(crate) enum Done<E: Env> {
-    /// openraft, about appended entries.
+    /// openraft's callback for appended entries.
     Flushed(IOFlushed<TC<E::Rt>>),
     /// A waiting caller.
     Caller(Promise<E, io::Result<()>>),
 }
 
 impl<E: Env> Done<E> {
-    fn tell(self, result: &io::Result<()>) {
+    fn complete(self, result: &io::Result<()>) {
         let result = match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         };
         match self {
             Self::Flushed(callback) => callback.io_completed(result),
-            // A caller that went away does not want to know.
+            // The caller may have been cancelled.
             Self::Caller(promise) => drop(promise.send(result)),
         }
     }
@@ -59,12 +58,13 @@ impl<E: Env> Done<E> {
 
 enum Request<E: Env> {
     Write(Vec<Record>, Done<E>),
-    /// Remove what is only about entries up to this one; with `true` the log restarts behind it.
+    /// Removes segments that hold only entries up to this one. If `true`, the log restarts after
+    /// it.
     Purge(StoredLogId, bool, Done<E>),
     Close(Done<E>),
 }
 
-/// Sends requests to the disk task; clones reach the same one.
+/// Cloneable handle to the disk task.
 pub(crate) struct Disk<E: Env> {
     sender: Sender<E, Request<E>>,
 }
@@ -80,7 +80,7 @@ fn gone() -> io::Error {
 }
 
 impl<E: Env> Disk<E> {
-    /// Starts the task of a member.
+    /// Spawns the disk task.
     pub(crate) fn start(env: E, member: u64, log: Log<E::Fs>) -> Self {
         let (sender, receiver) = <E::Rt as AsyncRuntime>::Mpsc::channel(QUEUE_MAX.get());
         drop(E::Rt::spawn(run(Owner { env, member }, log, receiver)));
@@ -94,7 +94,7 @@ impl<E: Env> Disk<E> {
                 let result = Err(gone());
                 match refused.0 {
                     Request::Write(_, done) | Request::Purge(_, _, done) | Request::Close(done) => {
-                        done.tell(&result)
+                        done.complete(&result)
                     }
                 }
                 result
@@ -102,7 +102,7 @@ impl<E: Env> Disk<E> {
         }
     }
 
-    /// Queues records; `done` hears when they are durable.
+    /// Queues `records`; `done` completes once they are durable.
     pub(crate) async fn write(&self, records: Vec<Record>, done: Done<E>) -> io::Result<()> {
         self.request(Request::Write(records, done)).await
     }
@@ -114,24 +114,25 @@ impl<E: Env> Disk<E> {
         answer.await.unwrap_or_else(|_| Err(gone()))
     }
 
-    /// Removes entries up to `upto`. With `restart`, all entries: the log goes on behind it.
+    /// Removes entries up to `upto`. With `restart`, removes all entries and continues after
+    /// `upto`.
     pub(crate) async fn purge(&self, upto: StoredLogId, restart: bool) -> io::Result<()> {
         let (promise, answer) = <E::Rt as AsyncRuntime>::Oneshot::channel();
         self.request(Request::Purge(upto, restart, Done::Caller(promise))).await?;
         answer.await.unwrap_or_else(|_| Err(gone()))
     }
 
-    /// Writes what is pending, moves the mark and ends the task. Idempotent.
+    /// Flushes pending writes, advances the watermark and stops the task. Idempotent.
     pub(crate) async fn close(&self) {
         let (promise, answer) = <E::Rt as AsyncRuntime>::Oneshot::channel();
         if self.request(Request::Close(Done::Caller(promise))).await.is_ok() {
-            // An error means that the task ended first, which is as good.
+            // An error means that the task has already stopped.
             drop(answer.await);
         }
     }
 }
 
-/// Bytes that a record brings to a group, about.
+/// Approximate encoded size of `record`, in bytes.
 fn weight(record: &Record) -> usize {
     let payload = match record {
         Record::Entry(StoredEntry { payload: StoredPayload::Command(bytes), .. }) => bytes.0.len(),
@@ -150,7 +151,7 @@ struct Group<E: Env> {
     waiting: Vec<Done<E>>,
 }
 
-/// Whose disk it is.
+/// The member that owns the log.
 struct Owner<E> {
     env: E,
     member: u64,
@@ -186,20 +187,20 @@ async fn run<E: Env>(owner: Owner<E>, mut log: Log<E::Fs>, mut receiver: Receive
             Request::Purge(upto, restart, done) => {
                 let result = purge(&owner, &mut log, upto, restart).await;
                 report("remove old log files", &result);
-                done.tell(&result);
+                done.complete(&result);
             }
             Request::Close(done) => {
                 if log.unmarked() {
-                    report("mark the log", &log.set_mark().await);
+                    report("write the sync watermark", &log.set_mark().await);
                 }
-                done.tell(&Ok(()));
+                done.complete(&Ok(()));
                 return;
             }
         }
     }
 }
 
-/// Waits for a request; moves the mark when none comes for a while.
+/// Waits for a request, advancing the watermark while idle.
 async fn receive<E: Env>(
     log: &mut Log<E::Fs>,
     receiver: &mut Receiver<E, Request<E>>,
@@ -208,12 +209,12 @@ async fn receive<E: Env>(
         if let Ok(request) = E::Rt::timeout(MARK_DELAY.get(), receiver.recv()).await {
             return request;
         }
-        report("mark the log", &log.set_mark().await);
+        report("write the sync watermark", &log.set_mark().await);
     }
     receiver.recv().await
 }
 
-/// Adds what waits already to a group. Returns a request that does not fit into one.
+/// Adds queued writes to `group`. Returns the first request that is not a write.
 fn gather<E: Env>(
     group: &mut Group<E>,
     receiver: &mut Receiver<E, Request<E>>,
@@ -232,10 +233,10 @@ fn gather<E: Env>(
     None
 }
 
-/// Writes a group, in pieces if one request alone is larger than a group may be.
+/// Writes a group, splitting it if it exceeds the group size limit.
 async fn write_group<E: Env>(owner: &Owner<E>, log: &mut Log<E::Fs>, mut group: Group<E>) {
     if flurm_base::planted::is("raft_acknowledges_before_sync") {
-        group.waiting.drain(..).for_each(|done| done.tell(&Ok(())));
+        group.waiting.drain(..).for_each(|done| done.complete(&Ok(())));
     }
     let mut result = Ok(());
     let mut rest = group.records.as_slice();
@@ -252,7 +253,7 @@ async fn write_group<E: Env>(owner: &Owner<E>, log: &mut Log<E::Fs>, mut group: 
     }
     report("write the log", &result);
     for done in group.waiting {
-        done.tell(&result);
+        done.complete(&result);
     }
 }
 
@@ -272,6 +273,6 @@ async fn purge<E: Env>(
 fn report(doing: &str, result: &io::Result<()>) {
     if let Err(error) = result {
         flurm_base::sometimes!("a member stopped because its disk failed");
-        tracing::error!("could not {doing}: {error}; this member stops");
+        tracing::error!("could not {doing}: {error}; stopping Raft member");
     }
 }

@@ -1,7 +1,7 @@
-//! A disk in memory that can lose power at any operation and rot, for tests.
+//! An in-memory file system for tests, with power loss and bit rot.
 //!
-//! What was written but not synced is lost, kept or torn per 512-byte sector; names that were added
-//! or removed without a sync of their folder are kept or lost one by one.
+//! On power loss, each unsynced 512-byte sector is lost, kept or torn, and each unsynced directory
+//! change is independently kept or lost.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,7 +40,7 @@ pub(crate) struct MemoryFs {
 }
 
 fn died() -> io::Error {
-    io::Error::other("the power is gone")
+    io::Error::other("simulated power loss")
 }
 
 impl Disk {
@@ -61,7 +61,7 @@ impl Disk {
 }
 
 impl MemoryFs {
-    /// Takes the power away during the `count`-th operation from now.
+    /// Cuts power during the `count`-th operation from now.
     pub(crate) fn die_after(&self, count: u64) {
         let mut disk = self.disk.lock().unwrap();
         disk.dies_at = Some(disk.operations + count);
@@ -73,12 +73,12 @@ impl MemoryFs {
         disk.sync_fails_at = Some(disk.syncs + count);
     }
 
-    /// True when the power went away.
+    /// Whether power has been cut.
     pub(crate) fn is_dead(&self) -> bool {
         self.disk.lock().unwrap().dead
     }
 
-    /// Power comes back: what was not synced is lost, kept or torn, as the seed says.
+    /// Restores power. `seed` decides whether unsynced data is lost, kept or torn.
     pub(crate) fn restart(&self, seed: u64) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut disk = self.disk.lock().unwrap();
@@ -117,7 +117,7 @@ impl MemoryFs {
         disk.names.iter().map(|(p, i)| (p.clone(), disk.inodes[i].current.clone())).collect()
     }
 
-    /// Puts a file on the disk, durably.
+    /// Creates a file durably.
     pub(crate) fn put(&self, path: &Path, bytes: Vec<u8>) {
         let mut disk = self.disk.lock().unwrap();
         let inode = disk.next_inode;
@@ -127,7 +127,7 @@ impl MemoryFs {
         disk.synced_names.insert(path.to_owned(), inode);
     }
 
-    /// Takes a file off the disk, durably.
+    /// Removes a file durably.
     pub(crate) fn take(&self, path: &Path) {
         let mut disk = self.disk.lock().unwrap();
         disk.names.remove(path);

@@ -1,8 +1,7 @@
-//! What a member's storage shows of Raft: its votes, its entries, what of both is on the disk, and
-//! what it knows to be committed.
+//! Reports a member's votes, entries, disk writes and commit index to a thread-local observer.
 //!
-//! A simulator has it judged by `tla/Raft/RaftHistory.tla`. Without a watcher on its thread each
-//! place costs one look at a flag; nothing here changes what a member does.
+//! The simulator checks these events against `tla/Raft/RaftHistory.tla`. Without an observer each
+//! hook costs one flag check. Observation never changes a member's behavior.
 
 use std::cell::{Cell, RefCell};
 
@@ -10,10 +9,10 @@ use crate::storage::segment::Record;
 use crate::storage::stored::{StoredLogId, StoredVote};
 use crate::types::{Entry, Payload};
 
-/// Place and term of an entry.
+/// Index and term of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Its place in the log; entry 0 is the cluster's first membership.
+    /// Log index; entry 0 is the initial membership.
     pub index: u64,
     /// The term of the leader that made it.
     pub term: u64,
@@ -24,59 +23,58 @@ pub struct Position {
 pub struct Ballot {
     /// The term.
     pub term: u64,
-    /// For whom.
+    /// The member voted for.
     pub candidate: u64,
-    /// It is for a leader, whom a quorum elected.
+    /// Whether a quorum has elected the candidate.
     pub elected: bool,
 }
 
-/// What an entry carries.
+/// Kind of payload in an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Carried {
     /// A leader's first entry.
     Blank,
     /// A command.
     Command,
-    /// A membership: groups of members, each of which must agree by majority.
+    /// A membership, as voter sets that each need a majority.
     Members(Vec<Vec<u64>>),
 }
 
-/// What a record makes of the log on the disk.
+/// Effect of a record on the durable log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// The next entry.
     Entry(Position),
-    /// A vote in the place of the one before.
+    /// Replaces the stored vote.
     Vote(Ballot),
-    /// Entries after this place are void; all when `None`.
+    /// Truncates the entries after this index, or all if `None`.
     Cut(Option<u64>),
-    /// The log goes on behind this entry, which a snapshot holds.
+    /// Restarts the log after this entry, which a snapshot covers.
     Reset(Position),
 }
 
-/// Something that was seen of a member.
+/// An event observed on a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visible {
-    /// Its process begins with what is on its disk.
+    /// The member started with this vote and last entry on disk.
     Opened(Option<Ballot>, Option<Position>),
-    /// It keeps a vote from now on.
+    /// A vote was saved.
     Voted(Ballot),
-    /// It tells a candidate, whose log ends so, that it has its vote.
+    /// A vote was granted to a candidate with this last entry.
     Granted(Ballot, Option<Position>),
-    /// Its log has one more entry, not yet on its disk.
+    /// An entry was appended but is not yet durable.
     Appended(Position, Carried),
-    /// Its log ends here from now on; it is empty when `None`.
+    /// The log was truncated after this index, or emptied if `None`.
     Cut(Option<u64>),
-    /// It holds nothing any more up to this entry: a snapshot does.
+    /// Entries up to this one were purged; a snapshot covers them.
     Purged(Position),
-    /// A change is on its way to its disk, in one group with those before it since the last
-    /// `Written`.
+    /// A change is being written, in one group with all changes since the last `Written`.
     Writes(Change),
-    /// The group is on its disk.
+    /// The group is durable.
     Written,
-    /// It knows that everything up to this entry is committed.
+    /// The commit index advanced to this entry.
     Committed(Position),
-    /// It has applied an entry.
+    /// An entry was applied.
     Applied(Position, Carried),
 }
 
@@ -87,28 +85,28 @@ thread_local! {
     static WATCHER: RefCell<Option<Watcher>> = const { RefCell::new(None) };
 }
 
-/// Calls `watcher` with the member and what is seen of it, on this thread, until [`unwatch`].
+/// Calls `watcher` with the member ID and event for every event on this thread, until [`unwatch`].
 pub fn watch(watcher: impl FnMut(u64, Visible) + 'static) {
     WATCHER.set(Some(Box::new(watcher)));
     WATCHED.set(true);
 }
 
-/// Ends [`watch`].
+/// Removes the observer installed by [`watch`].
 pub fn unwatch() {
     WATCHED.set(false);
     WATCHER.set(None);
 }
 
-/// Shows something to whoever watches this thread.
+/// Reports an event to this thread's observer, if any.
 #[inline]
 pub(crate) fn show(member: u64, what: impl FnOnce() -> Visible) {
     if WATCHED.get() {
-        tell(member, what());
+        notify(member, what());
     }
 }
 
 #[cold]
-fn tell(member: u64, what: Visible) {
+fn notify(member: u64, what: Visible) {
     WATCHER.with_borrow_mut(|watcher| {
         if let Some(watcher) = watcher {
             watcher(member, what);
@@ -116,7 +114,7 @@ fn tell(member: u64, what: Visible) {
     });
 }
 
-/// Shows that these records are on their way to the disk.
+/// Reports that `records` are being written.
 pub(crate) fn show_writes(member: u64, records: &[Record]) {
     for record in records {
         let change = match record {
@@ -162,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watcher_sees_what_is_shown_until_it_goes() {
+    fn observer_receives_events_until_removed() {
         let seen = Rc::new(RefCell::new(Vec::new()));
         let at = Position { index: 3, term: 2 };
         show(1, || Visible::Committed(at));

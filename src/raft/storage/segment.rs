@@ -1,11 +1,11 @@
-//! The bytes of a log segment: a header, then groups of records.
+//! Log segment format: a header, then groups of records.
 //!
 //! ```text
 //! header   "FLURMLOG"  version u32  body_len u32  crc u32  body            padded to 512 bytes
 //! group    "FGRP"  body_len u32  count u32  chain u32  offset u64  crc u32  zero u32
 //!          then `count` records, each  len u32  record                     padded to 512 bytes
 //! ```
-//! Integers are little-endian; header body and records are `codec` values. A group is what was
+//! Integers are little-endian; header body and records are `codec` values. A group is the unit
 //! written and synced at once. Its checksum (CRC-32C) covers the segment's random salt, its own
 //! header and its records, so bytes inside a command can never pass for a group; `chain` is the
 //! checksum of the group before it (of the segment header for the first), so a group proves that
@@ -21,7 +21,7 @@ use crate::storage::stored::{StoredEntry, StoredLogId, StoredVote};
 pub(crate) const SECTOR: usize = 512;
 /// Newest segment format this release writes. It reads all from 1.
 pub(crate) const FORMAT_VERSION: u32 = 1;
-/// Most bytes of records in one group.
+/// Maximum total size of the records in a group, in bytes.
 pub(crate) const GROUP_BODY_MAX: usize = 256 << 20;
 
 const HEADER_MAGIC: &[u8; 8] = b"FLURMLOG";
@@ -29,10 +29,10 @@ const HEADER_FIXED: usize = 20;
 const GROUP_MAGIC: &[u8; 4] = b"FGRP";
 const GROUP_FIXED: usize = 32;
 
-/// What a segment starts from: replaying it needs nothing of the segments before.
+/// The state at the start of a segment, which lets it be replayed without earlier segments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// Number of the segment; its file is named for it.
+    /// Sequence number, also used in the file name.
     pub(crate) sequence: u64,
     /// Random; goes into every group's checksum.
     pub(crate) salt: u64,
@@ -50,27 +50,27 @@ pub(crate) struct Header {
     pub(crate) committed: Option<StoredLogId>,
 }
 
-/// One step in the life of a log.
+/// A change to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
     /// The next entry.
     Entry(StoredEntry),
-    /// A vote replaces the one before.
+    /// Replaces the stored vote.
     Vote(StoredVote),
-    /// Entries after this one are void; all when `None`.
+    /// Discards the entries after this one, or all if `None`.
     Truncate(Option<StoredLogId>),
-    /// All entries are void; the log goes on behind this one, which a snapshot contains.
+    /// Discards all entries and restarts the log after this one, which a snapshot covers.
     Reset(StoredLogId),
     /// Entries up to this one are committed.
     Committed(Option<StoredLogId>),
 }
 
-/// Why bytes are not what they should be.
+/// Failure to decode a header or group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Bad {
-    /// Not there, or not whole: what a write that never finished leaves, or damage.
+    /// Missing or invalid data: a torn write or corruption.
     Broken(&'static str),
-    /// Whole, but not to be understood by this release.
+    /// Valid checksum, but a format that this release cannot read.
     Foreign(String),
 }
 
@@ -86,7 +86,7 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from(u32_at(bytes, at)) | (u64::from(u32_at(bytes, at + 4)) << 32)
 }
 
-/// A segment header as bytes, and its checksum.
+/// Returns the encoded header and its checksum.
 pub(crate) fn encode_header(header: &Header) -> (Vec<u8>, u32) {
     let body = codec::encode(header);
     assert!(HEADER_FIXED + body.len() <= SECTOR, "cluster names are bounded by the configuration");
@@ -104,15 +104,15 @@ pub(crate) fn encode_header(header: &Header) -> (Vec<u8>, u32) {
 /// Reads a segment header and its checksum.
 pub(crate) fn decode_header(bytes: &[u8]) -> Result<(Header, u32), Bad> {
     if bytes.len() < SECTOR {
-        return Err(Bad::Broken("the segment header is cut short"));
+        return Err(Bad::Broken("the segment header is truncated"));
     }
     if &bytes[..8] != HEADER_MAGIC {
-        return Err(Bad::Broken("the segment header does not start as one"));
+        return Err(Bad::Broken("the segment header has a bad magic number"));
     }
     let version = u32_at(bytes, 8);
     let body_len = u32_at(bytes, 12) as usize;
     if SECTOR - HEADER_FIXED < body_len {
-        return Err(Bad::Broken("the segment header has an impossible length"));
+        return Err(Bad::Broken("the segment header has an invalid length"));
     }
     let body = &bytes[HEADER_FIXED..HEADER_FIXED + body_len];
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..16]), body);
@@ -130,14 +130,14 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Result<(Header, u32), Bad> {
     }
 }
 
-/// A group as bytes (padded), and its checksum.
+/// Returns the encoded, padded group and its checksum.
 pub(crate) fn encode_group(
     salt: u64,
     offset: u64,
     chain: u32,
     records: &[Vec<u8>],
 ) -> (Vec<u8>, u32) {
-    assert!(!records.is_empty(), "an empty group says nothing");
+    assert!(!records.is_empty(), "a group has at least one record");
     assert!(offset.is_multiple_of(SECTOR as u64), "groups start on sector boundaries");
     let body_len: usize = records.iter().map(|record| 4 + record.len()).sum();
     assert!(body_len <= GROUP_BODY_MAX, "the writer bounds its groups");
@@ -163,11 +163,11 @@ fn group_crc(salt: u64, head: &[u8], body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(crc, head), body)
 }
 
-/// A group found whole at its place.
+/// A group with a valid checksum and offset.
 pub(crate) struct Group<'a> {
     /// Checksum of the group before, as its writer saw it.
     pub(crate) chain: u32,
-    /// Own checksum.
+    /// This group's checksum.
     pub(crate) crc: u32,
     /// Offset of the next group.
     pub(crate) end: u64,
@@ -177,20 +177,20 @@ pub(crate) struct Group<'a> {
 
 /// Looks for a group at `offset` of the segment file `bytes`.
 pub(crate) fn find_group(bytes: &[u8], salt: u64, offset: u64) -> Result<Group<'_>, Bad> {
-    let start = usize::try_from(offset).map_err(|_| Bad::Broken("the offset is impossible"))?;
+    let start = usize::try_from(offset).map_err(|_| Bad::Broken("the offset is out of range"))?;
     let rest = bytes.get(start..).unwrap_or(&[]);
     if rest.len() < GROUP_FIXED {
-        return Err(Bad::Broken("a group is cut short"));
+        return Err(Bad::Broken("a group is truncated"));
     }
     if &rest[..4] != GROUP_MAGIC {
-        return Err(Bad::Broken("a group does not start as one"));
+        return Err(Bad::Broken("a group has a bad magic number"));
     }
     let body_len = u32_at(rest, 4) as usize;
     if rest.len() - GROUP_FIXED < body_len {
-        return Err(Bad::Broken("a group is cut short"));
+        return Err(Bad::Broken("a group is truncated"));
     }
     if u64_at(rest, 16) != offset {
-        return Err(Bad::Broken("a group belongs elsewhere"));
+        return Err(Bad::Broken("group offset mismatch"));
     }
     let body = &rest[GROUP_FIXED..GROUP_FIXED + body_len];
     let crc = group_crc(salt, &rest[..24], body);
@@ -202,25 +202,23 @@ pub(crate) fn find_group(bytes: &[u8], salt: u64, offset: u64) -> Result<Group<'
 }
 
 impl Group<'_> {
-    /// The records inside, in order.
+    /// Decodes the group's records.
     pub(crate) fn records(&self) -> Result<Vec<Record>, Bad> {
         let mut records = Vec::new();
         let mut rest = self.body;
         while !rest.is_empty() {
-            let foreign = || Bad::Foreign("a whole group holds a record of odd length".to_owned());
+            let foreign = || Bad::Foreign("invalid record length in an intact group".to_owned());
             let (len, tail) = rest.split_first_chunk::<4>().ok_or_else(foreign)?;
             let len = u32::from_le_bytes(*len) as usize;
             let (record, tail) = tail.split_at_checked(len).ok_or_else(foreign)?;
             let record = codec::decode(record).map_err(|error| {
-                Bad::Foreign(format!(
-                    "a whole group holds a record that this release does not know: {error}"
-                ))
+                Bad::Foreign(format!("unknown record in an intact group: {error}"))
             })?;
             records.push(record);
             rest = tail;
         }
         if records.len() != self.count {
-            return Err(Bad::Foreign("a whole group holds another number of records".to_owned()));
+            return Err(Bad::Foreign("record count mismatch in an intact group".to_owned()));
         }
         Ok(records)
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! "FLURMSNP"  version u32  head_len u32  head_crc u32  data_crc u32  data_len u64  head  data
 //! ```
-//! `head` is a `codec` value saying what the snapshot is of; `head_crc` covers everything before
+//! `head` is the `codec` encoding of the snapshot metadata; `head_crc` covers everything before
 //! it and the head. There is one file, replaced atomically, so the older one is gone exactly when
 //! the newer one is durable.
 
@@ -24,7 +24,7 @@ const FIXED: usize = 32;
 const HEAD_BYTES_MAX: usize = 1 << 20;
 const UNIX_MODE: u32 = 0o600;
 
-/// A snapshot: what it is of, and the state machine's bytes.
+/// Snapshot metadata and the serialized state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) meta: StoredSnapshotMeta,
@@ -35,7 +35,7 @@ fn path(folder: &Path) -> PathBuf {
     folder.join(SNAPSHOT_FILE)
 }
 
-/// A snapshot as the bytes of its file.
+/// Encodes a snapshot file.
 pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let head = codec::encode(&snapshot.meta);
     assert!(head.len() <= HEAD_BYTES_MAX, "members and their names are bounded");
@@ -53,11 +53,11 @@ pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
     bytes
 }
 
-/// Reads the bytes of a snapshot file. `Err` says what is wrong with them.
+/// Decodes and validates a snapshot file.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
     let bytes = Bytes::from(bytes);
     if bytes.len() < FIXED || &bytes[..8] != MAGIC {
-        return Err("the snapshot does not start as one".to_owned());
+        return Err("the snapshot has a bad magic number".to_owned());
     }
     let u32_at =
         |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
@@ -71,12 +71,12 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
     let head_len = u32_at(12) as usize;
     let data_len = u64::from(u32_at(24)) | (u64::from(u32_at(28)) << 32);
     if HEAD_BYTES_MAX < head_len || bytes.len() < FIXED + head_len {
-        return Err("the snapshot is cut short".to_owned());
+        return Err("the snapshot is truncated".to_owned());
     }
     let mut head = bytes[..FIXED + head_len].to_vec();
     head[16..20].fill(0);
     if crc32c::crc32c(&head) != u32_at(16) {
-        return Err("the snapshot's head has a wrong checksum".to_owned());
+        return Err("the snapshot header has a wrong checksum".to_owned());
     }
     let data = bytes.slice(FIXED + head_len..);
     if data.len() as u64 != data_len {
@@ -87,7 +87,7 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
         return Err("the snapshot's checksum is wrong".to_owned());
     }
     let meta = codec::decode(&head[FIXED..])
-        .map_err(|error| format!("the snapshot's head cannot be read: {error}"))?;
+        .map_err(|error| format!("the snapshot header cannot be read: {error}"))?;
     Ok(Snapshot { meta, data })
 }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn format_1_is_read_and_written_for_ever() {
+    fn format_1_matches_golden_bytes() {
         let golden = include_bytes!("../golden/snapshot-format-1");
         assert!(encode(&sample()) == golden);
         assert_eq!(decode(golden.to_vec()), Ok(sample()));

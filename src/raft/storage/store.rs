@@ -1,8 +1,8 @@
-//! openraft's log storage: entries in memory for reading, behind them the disk task.
+//! openraft's log storage: reads come from memory, writes go to the disk task.
 //!
-//! Every record goes through one queue to one file, so votes and entries reach the disk in the
-//! order openraft asked for, and a vote is durable before it is answered. All entries that are not
-//! purged are held in memory; snapshots bound how many that are.
+//! All records pass through one queue, so votes and entries become durable in the order openraft
+//! issued them, and a vote is durable before it is acknowledged. Every unpurged entry stays in
+//! memory; snapshots bound their number.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -22,7 +22,7 @@ use crate::storage::segment::Record;
 use crate::storage::stored::{StoredLogId, StoredVote};
 use crate::types::{Entry, LogId, Payload, TC, Vote};
 
-/// A replication message takes no further entry once its commands have this many bytes.
+/// Payload size at which an AppendEntries batch is closed.
 static MESSAGE_BYTES: Knob<usize> = Knob::new("raft.store.message_bytes", 1 << 20, 1, 4 << 20);
 
 struct Memory {
@@ -67,7 +67,7 @@ impl Memory {
     }
 }
 
-/// The log as openraft sees it. Clones are the same log.
+/// Cloneable handle to a member's log.
 pub(crate) struct Store<E: Env> {
     member: u64,
     memory: Arc<Mutex<Memory>>,
@@ -81,7 +81,7 @@ impl<E: Env> Clone for Store<E> {
 }
 
 impl<E: Env> Store<E> {
-    /// A member's store over what was recovered from the disk.
+    /// Creates the store from the recovered log contents.
     pub(crate) fn new(member: u64, contents: Contents, disk: Disk<E>) -> Result<Self, String> {
         let (vote, last) = (contents.vote.map(Into::into), contents.last().map(Into::into));
         observer::show(member, || Visible::Opened(vote, last));
@@ -93,8 +93,8 @@ impl<E: Env> Store<E> {
             vote: contents.vote.map(Into::into),
             committed: contents.committed.map(Into::into),
         };
-        // What a snapshot covered may be recorded as committed before the log restarts behind it.
-        // Without the entry itself the record says nothing about this log.
+        // A snapshot's last entry may be recorded as committed before the log is reset to it.
+        // Ignore a commit record whose entry is not in this log.
         if !memory.committed.is_some_and(|id| memory.holds(id)) {
             memory.committed = None;
         }
@@ -105,19 +105,19 @@ impl<E: Env> Store<E> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the disk task after what is pending.
+    /// Flushes pending writes and stops the disk task.
     pub(crate) async fn close(&self) {
         self.disk.close().await;
     }
 
-    /// Adds entries to memory, as they will be on disk.
+    /// Appends entries to the in-memory log.
     fn remember(&self, entries: &[Entry]) -> io::Result<()> {
         let mut memory = self.memory();
         for entry in entries {
             let expected = memory.last().map_or(0, |id| id.index + 1);
             if entry.log_id.index != expected {
                 return Err(io::Error::other(format!(
-                    "entry {} was to be appended where {expected} belongs",
+                    "cannot append entry {}: expected index {expected}",
                     entry.log_id.index
                 )));
             }
@@ -175,14 +175,14 @@ impl<E: Env> RaftLogStorage<TC<E::Rt>> for Store<E> {
         if !flurm_base::planted::is("raft_forgets_its_vote") {
             self.disk.write_through(vec![Record::Vote((*vote).into())]).await?;
         }
-        // Readers compare it to decide whether a leader still leads: only once it is durable.
+        // Publish the vote only once it is durable: readers use it to detect a leader change.
         self.memory().vote = Some(*vote);
         observer::show(self.member, || Visible::Voted(StoredVote::from(*vote).into()));
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // It only has to be on disk some time: it goes with whatever is synced next.
+        // The commit index needs no sync of its own; it is written with the next append.
         self.memory().committed = committed;
         if let Some(upto) = committed.map(StoredLogId::from) {
             observer::show(self.member, || Visible::Committed(upto.into()));

@@ -1,8 +1,7 @@
-//! The forms in which Raft's values are stored and sent.
+//! Disk and network representations of Raft's types.
 //!
-//! They are declared here, not taken from openraft, so that a change of openraft's own types cannot
-//! change a byte on a disk or a wire. Fields and variants are never reordered; a change is a new
-//! version of the file format or of the peer protocol.
+//! They are independent of openraft's types, so upgrading openraft cannot change the formats. Never
+//! reorder fields or variants; any change needs a new file format or peer protocol version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +60,7 @@ impl From<StoredVote> for Vote {
     }
 }
 
-/// Who is in the cluster.
+/// A cluster membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredMembers {
     /// One voter set, or two during a change.
@@ -98,7 +97,7 @@ impl TryFrom<StoredMembers> for Membership {
     }
 }
 
-/// What an entry carries.
+/// Payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StoredPayload {
     /// A new leader's first entry.
@@ -140,7 +139,7 @@ impl TryFrom<StoredEntry> for Entry {
     }
 }
 
-/// What a snapshot is of.
+/// Snapshot metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredSnapshotMeta {
     /// The last entry contained.

@@ -1,15 +1,14 @@
-//! The mark: how far the log is known to be synced, kept beside it.
+//! The sync watermark: a separate file that records how much of the log is known to be durable.
 //!
-//! A broken last group is either a write that never finished, which nobody was told of, or synced
-//! data that rotted since. Everything before the last group is proven by the groups after it; for
-//! the last one the mark decides. It is written once the log has been idle for a moment, so it may
-//! lag, but it is never ahead of the disk.
+//! An invalid last group is either a torn, unacknowledged write or synced data that was corrupted
+//! later. Earlier groups are known to be synced because others follow them; for the last one the
+//! watermark decides. It is written when the log is idle, so it may lag but never leads.
 //!
 //! ```text
-//! slot (512 bytes), twice:  "FLURMMRK"  version u32  crc u32  generation u64
-//!                           sequence u64  offset u64  chain u32
+//! slot (512 bytes), twice:
+//! "FLURMMRK"  version u32  crc u32  generation u64  sequence u64  offset u64  chain u32
 //! ```
-//! The slots are written in turn; the whole one with the larger generation counts.
+//! The slots are written alternately; the valid one with the higher generation wins.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,26 +17,26 @@ use flurm_rt::{File, Fs, OpenMode};
 
 use crate::storage::segment::SECTOR;
 
-/// File name of the mark.
+/// File name of the watermark.
 pub(crate) const MARK_FILE: &str = "log-mark";
 const MAGIC: &[u8; 8] = b"FLURMMRK";
 const VERSION: u32 = 1;
 const SLOTS: usize = 2;
 const USED: usize = 44;
 
-/// A place in the log.
+/// A byte position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    /// Segment.
+    /// Segment sequence number.
     pub(crate) sequence: u64,
-    /// Offset in it.
+    /// Byte offset in the segment.
     pub(crate) offset: u64,
     /// Checksum of the last group before that offset.
     pub(crate) chain: u32,
 }
 
-/// The open mark file.
-pub(crate) struct Mark<F: Fs> {
+/// The open watermark file.
+pub(crate) struct Watermark<F: Fs> {
     file: F::File,
     generation: u64,
     position: Position,
@@ -73,26 +72,26 @@ fn decode(slot: &[u8]) -> Option<(u64, Position)> {
     Some((u64_at(16), position))
 }
 
-/// The whole slot that counts, of the bytes of a mark file.
+/// Returns the valid slot with the highest generation.
 fn best_in(bytes: &[u8]) -> Option<(u64, Position)> {
     bytes.chunks(SECTOR).filter_map(decode).max_by_key(|(generation, _)| *generation)
 }
 
-/// How far a log is known to be synced, from the bytes of its mark file.
+/// Decodes the position from the contents of a watermark file.
 pub(crate) fn position_in(bytes: &[u8]) -> Option<Position> {
     best_in(bytes).map(|(_, position)| position)
 }
 
-impl<F: Fs> Mark<F> {
+impl<F: Fs> Watermark<F> {
     fn path(folder: &Path) -> PathBuf {
         folder.join(MARK_FILE)
     }
 
-    /// Makes a new mark that says nothing, before the first segment is made.
+    /// Creates a watermark at position zero. Must precede the first segment.
     pub(crate) async fn create(fs: &F, folder: &Path) -> io::Result<Self> {
         let file = fs.open(&Self::path(folder), OpenMode::Create).await?;
         let position = Position { sequence: 0, offset: 0, chain: 0 };
-        // Generation 1 belongs into the second slot; the first is what generation 2 overwrites.
+        // Generation 1 goes in the second slot; generation 2 overwrites the first.
         let mut bytes = vec![0; SECTOR];
         bytes.append(&mut encode(1, position));
         file.write_at(0, bytes).await?;
@@ -101,7 +100,7 @@ impl<F: Fs> Mark<F> {
         Ok(Self { file, generation: 1, position })
     }
 
-    /// Opens the mark. `None`: there is none, or none that is whole.
+    /// Opens the watermark; `None` if the file is missing or has no valid slot.
     pub(crate) async fn open(fs: &F, folder: &Path) -> io::Result<Option<Self>> {
         let file = match fs.open(&Self::path(folder), OpenMode::Update).await {
             Ok(file) => file,
@@ -117,9 +116,9 @@ impl<F: Fs> Mark<F> {
         self.position
     }
 
-    /// Moves the mark. Only after the log was synced up to there.
+    /// Advances the watermark. The log must already be synced up to `position`.
     pub(crate) async fn set(&mut self, position: Position) -> io::Result<()> {
-        assert!(self.position <= position, "the log grows");
+        assert!(self.position <= position, "the watermark never moves back");
         let generation = self.generation + 1;
         let slot = generation % SLOTS as u64;
         self.file.write_at(slot * SECTOR as u64, encode(generation, position)).await?;
@@ -135,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_has_the_bytes_written_down() {
+    fn slot_matches_golden_bytes() {
         let position = Position { sequence: 3, offset: 1024, chain: 0xAABB_CCDD };
         let slot = encode(7, position);
         let mut golden = b"FLURMMRK\x01\0\0\0".to_vec();

@@ -1,11 +1,11 @@
-//! What members say to each other, for people who watch the network.
+//! One-line descriptions of peer messages, for traces.
 
 use crate::codec;
 use crate::transport::frame::{HEAD, Kind};
 use crate::transport::message::{AppendAnswer, Reply, Request};
 
-/// Describes bytes that begin with a whole frame of the peer protocol. `None` for anything else. The
-/// checksum is not looked at: whoever watches does not act on it.
+/// Describes the peer protocol frame at the start of `bytes`; `None` if there is no complete frame.
+/// Does not verify the checksum.
 pub fn describe(bytes: &[u8]) -> Option<String> {
     let head = bytes.get(..HEAD)?;
     let len = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
@@ -37,16 +37,16 @@ fn request(request: &Request) -> String {
             format!("vote for {} in term {}", ballot.vote.node, ballot.vote.term)
         }
         Request::PreVote(ballot) => {
-            format!("would you vote for {} in term {}?", ballot.vote.node, ballot.vote.term)
+            format!("pre-vote for {} in term {}", ballot.vote.node, ballot.vote.term)
         }
         Request::Snapshot { len, offset, part, .. } => {
             let end = offset + part.0.len() as u64;
             format!("snapshot, bytes {offset} to {end} of {len}")
         }
-        Request::Transfer { to, .. } => format!("leadership goes to {to}"),
+        Request::Transfer { to, .. } => format!("transfer leadership to {to}"),
         Request::Survey => "survey".to_owned(),
         Request::Forward(bytes) => format!("forwarded request of {} bytes", bytes.0.len()),
-        Request::Dismiss(vote) => format!("you left, says the leader of term {}", vote.term),
+        Request::Dismiss(vote) => format!("removal notice, term {}", vote.term),
     }
 }
 
@@ -62,13 +62,13 @@ fn reply(reply: &Reply) -> String {
         }
         Reply::Vote { granted: true, vote, .. } => format!("vote granted in term {}", vote.term),
         Reply::Vote { granted: false, vote, .. } => format!("vote refused, term is {}", vote.term),
-        Reply::SnapshotMore => "snapshot: go on".to_owned(),
-        Reply::SnapshotDone(_) => "snapshot taken over".to_owned(),
-        Reply::Transfer(_) => "leadership answered".to_owned(),
+        Reply::SnapshotMore => "snapshot chunk received".to_owned(),
+        Reply::SnapshotDone(_) => "snapshot installed".to_owned(),
+        Reply::Transfer(_) => "leadership transfer reply".to_owned(),
         Reply::Survey(survey) => format!("survey: term {}", survey.term),
         Reply::Forward(bytes) => format!("forwarded answer of {} bytes", bytes.0.len()),
         Reply::Refused(text) => format!("refused: {}", text.0),
-        Reply::Dismissed => "understood".to_owned(),
+        Reply::Dismissed => "removal acknowledged".to_owned(),
     }
 }
 

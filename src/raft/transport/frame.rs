@@ -1,4 +1,4 @@
-//! Frames: how messages are cut out of a peer connection's byte stream.
+//! Framing of the peer protocol.
 //!
 //! ```text
 //! len u32  kind u8  id u64  payload (len bytes)  crc u32
@@ -12,30 +12,31 @@ use bytes::Bytes;
 use flurm_base::knob::Knob;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Bytes around a payload.
+/// Size of the frame header, in bytes.
 pub(crate) const HEAD: usize = 13;
 const TAIL: usize = 4;
-/// A payload is read in pieces of this size, so that a length alone reserves no memory.
+/// Payloads are read in chunks of this size, so that a length prefix alone cannot force a large
+/// allocation.
 static PIECE: Knob<usize> = Knob::new("raft.frame.piece", 256 << 10, 64, 1 << 20);
 
-/// What a frame is.
+/// Frame type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Client's first.
+    /// Opens the handshake.
     Hello = 1,
     /// Server's answer to it, with its proof.
     Welcome = 2,
     /// Client's proof.
     Proof = 3,
-    /// The server is convinced.
+    /// The server accepted the client's proof.
     Accepted = 4,
-    /// The server will not talk; the payload says why.
+    /// The server rejected the connection; the payload is the reason.
     Refused = 5,
-    /// Asks for a sign of life.
+    /// Keepalive probe.
     Ping = 6,
-    /// The sign of life.
+    /// Reply to `Ping`.
     Pong = 7,
-    /// A request; its id is free among those unanswered.
+    /// A request, with an ID that is unique among those in flight.
     Request = 16,
     /// The answer to the request of the same id.
     Reply = 17,
@@ -58,7 +59,7 @@ impl Kind {
     }
 }
 
-/// A frame, checked.
+/// A frame with a verified checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,
@@ -72,12 +73,12 @@ pub(crate) enum FrameError {
     /// The connection ended, between frames or inside one.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The bytes are no frame.
+    /// The frame is malformed.
     #[error("{0}")]
     Bad(String),
 }
 
-/// A frame as bytes.
+/// Encodes a frame.
 pub(crate) fn encode(kind: Kind, id: u64, payload: &[u8]) -> Vec<u8> {
     let len = u32::try_from(payload.len()).expect("senders bound their payloads far below this");
     let mut bytes = Vec::with_capacity(HEAD + payload.len() + TAIL);
@@ -128,7 +129,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     #[test]
-    fn a_frame_has_the_bytes_written_down() {
+    fn frame_matches_golden_bytes() {
         let golden =
             [3, 0, 0, 0, 16, 7, 0, 0, 0, 0, 0, 0, 0, b'a', b'b', b'c', 0x93, 0xE2, 0xEF, 0xF4];
         assert_eq!(encode(Kind::Request, 7, b"abc"), golden);

@@ -1,4 +1,4 @@
-//! How two members convince each other of who they are, when a connection opens.
+//! Mutual authentication of a new peer connection.
 //!
 //! ```text
 //! client  Hello    version, cluster, both ids, lane, nonce
@@ -18,18 +18,17 @@ use crate::codec::{self, Blob};
 use crate::transport::frame::{self, Frame, Kind};
 use crate::transport::message::PROTOCOL_VERSION;
 
-/// Proves this member to others and verifies their proofs; given by the host.
+/// Creates and verifies authentication proofs; supplied by the host.
 ///
-/// A challenge is the hash of both sides' fresh nonces, both ids, the cluster's name, the lane and
-/// the direction, so a proof made for one connection, one pair of members or one direction is
-/// worthless for any other. Frames after the handshake carry a checksum, not a signature: who can
-/// change bytes between two controllers can still do harm.
+/// The challenge hashes both nonces, both member IDs, the cluster name, the lane and the direction,
+/// so a proof cannot be replayed or reflected. Later frames are checksummed but not authenticated:
+/// an attacker who can modify traffic between controllers can still do harm.
 pub trait Handshake: Send + Sync + 'static {
     /// Makes a proof over `challenge`, at most 16 KiB.
     fn prove(&self, challenge: &[u8; 32]) -> impl Future<Output = Result<Vec<u8>, String>> + Send;
 
-    /// Judges the proof that a member claiming to be `peer` made over `challenge`. `Err` says why
-    /// it is refused.
+    /// Verifies the `proof` over `challenge` from a member that claims to be `peer`. `Err` is the
+    /// reason for rejection.
     fn verify(
         &self,
         peer: u64,
@@ -38,12 +37,12 @@ pub trait Handshake: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// Largest proof, bytes.
 const PROOF_BYTES_MAX: usize = 16 << 10;
-/// Largest frame before both sides are convinced, bytes.
+/// Frame size limit until the handshake completes.
 const FRAME_BYTES_MAX: usize = PROOF_BYTES_MAX + 1024;
 
-/// What a connection is for: small urgent messages must not wait behind large ones.
+/// Traffic class of a connection. Separate connections keep urgent messages from queueing behind
+/// large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Lane {
     /// Heartbeats, votes, surveys.
@@ -121,18 +120,18 @@ async fn receive<S: AsyncRead + Unpin>(stream: &mut S, kind: Kind) -> Result<Byt
         let text: String = String::from_utf8_lossy(&payload).chars().take(200).collect();
         return Err(format!("refused by the peer: {text}"));
     }
-    Err(format!("{found:?} came instead of {kind:?}"))
+    Err(format!("expected {kind:?}, received {found:?}"))
 }
 
 async fn prove<H: Handshake>(hook: &H, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
     let proof = hook.prove(challenge).await?;
     if PROOF_BYTES_MAX < proof.len() {
-        return Err(format!("the own proof has {} bytes", proof.len()));
+        return Err(format!("the local proof is too large: {} bytes", proof.len()));
     }
     Ok(proof)
 }
 
-/// Opens a connection to `peer`.
+/// Runs the client side of the handshake.
 pub(crate) async fn open<S, H>(
     stream: &mut S,
     hook: &H,
@@ -163,10 +162,10 @@ where
     Ok(())
 }
 
-/// Answers a connection. Returns who it is from and what it is for.
+/// Runs the server side of the handshake, and returns the peer's ID and lane.
 ///
-/// Whoever proves itself may ask, also when nothing here says that it is a member: it may have become
-/// one while this member was away. What it may decide follows from the log.
+/// Any authenticated peer is accepted, even an unknown one: it may have been added while this
+/// member was down. The membership in the log determines its authority.
 pub(crate) async fn answer<S, H>(
     stream: &mut S,
     hook: &H,
@@ -181,11 +180,11 @@ where
     let refusal = if hello.version != PROTOCOL_VERSION {
         Some(format!("peer protocol {} is not {PROTOCOL_VERSION}", hello.version))
     } else if hello.cluster != side.cluster_hash() {
-        Some("another cluster".to_owned())
+        Some("cluster name mismatch".to_owned())
     } else if hello.to != side.id {
-        Some(format!("member {} was called, this is member {}", hello.to, side.id))
+        Some(format!("connection for member {} reached member {}", hello.to, side.id))
     } else if hello.from == side.id {
-        Some("this member calls itself".to_owned())
+        Some("the peer has this member's ID".to_owned())
     } else {
         None
     };

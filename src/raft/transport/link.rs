@@ -1,8 +1,7 @@
-//! A kept connection to one peer, on one lane: many requests in flight, answers in any order.
+//! A persistent, multiplexed connection to one peer on one lane.
 //!
-//! The link reconnects for as long as it lives, with a bounded back-off. A request made while there
-//! is no connection fails at once; one whose connection breaks has an unknown outcome. A link lives as
-//! long as somebody holds it.
+//! The link reconnects with bounded backoff until its last handle is dropped. A request fails
+//! immediately while disconnected, and has an unknown outcome if the connection breaks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,21 +21,21 @@ use crate::transport::frame::{self, Kind};
 use crate::transport::handshake::{self, Handshake, Lane, Side};
 use crate::transport::message::{Reply, Request};
 
-/// Longest wait for a connection to open.
+/// Connect timeout.
 static CONNECT_WAIT: Knob<Duration> = Knob::new(
     "raft.link.connect_wait",
     Duration::from_secs(1),
     Duration::from_millis(300),
     Duration::from_secs(5),
 );
-/// Longest wait for a peer to prove itself.
+/// Handshake timeout.
 static HANDSHAKE_WAIT: Knob<Duration> = Knob::new(
     "raft.link.handshake_wait",
     Duration::from_secs(5),
     Duration::from_secs(1),
     Duration::from_secs(10),
 );
-/// First and longest pause between two attempts.
+/// Initial and maximum reconnect backoff.
 static PAUSE_MIN: Knob<Duration> = Knob::new(
     "raft.link.pause_min",
     Duration::from_millis(30),
@@ -49,34 +48,34 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_millis(200),
     Duration::from_secs(3),
 );
-/// A silent peer is asked for a sign of life so often.
+/// Keepalive interval while nothing is received.
 static PING_EVERY: Knob<Duration> = Knob::new(
     "raft.link.ping_every",
     Duration::from_millis(500),
     Duration::from_millis(200),
     Duration::from_millis(900),
 );
-/// A connection on which nothing came for so long is given up.
+/// The connection is closed after receiving nothing for this long.
 static SILENCE_MAX: Knob<Duration> = Knob::new(
     "raft.link.silence_max",
     Duration::from_secs(2),
     Duration::from_secs(2),
     Duration::from_secs(10),
 );
-/// Longest wait for a peer to take a batch of bytes.
+/// Timeout for writing one batch.
 static WRITE_WAIT: Knob<Duration> = Knob::new(
     "raft.link.write_wait",
     Duration::from_secs(10),
     Duration::from_secs(2),
     Duration::from_secs(30),
 );
-/// Requests are written together up to about this many bytes.
+/// Approximate size limit of a write batch.
 static WRITE_BYTES: Knob<usize> = Knob::new("raft.link.write_bytes", 256 << 10, 1, 1 << 20);
-/// Requests that may wait to be written.
+/// Capacity of the send queue.
 static QUEUE_MAX: Knob<usize> = Knob::new("raft.link.queue_max", 1024, 1, 4096);
 
 type Rt<E> = <E as Env>::Rt;
-type Moment<E> = <Rt<E> as AsyncRuntime>::Instant;
+type InstantOf<E> = <Rt<E> as AsyncRuntime>::Instant;
 type Promise<E> = <<Rt<E> as AsyncRuntime>::Oneshot as Oneshot>::Sender<Bytes>;
 type Queue<E> = <<Rt<E> as AsyncRuntime>::Mpsc as Mpsc>::Receiver<Queued>;
 type QueueSender<E> = <<Rt<E> as AsyncRuntime>::Mpsc as Mpsc>::Sender<Queued>;
@@ -97,14 +96,14 @@ pub(crate) async fn stopped<E: Env>(stop: &mut StopWatch<E>) {
 pub(crate) enum CallError {
     /// Not sent: no connection.
     Unreachable,
-    /// Not sent: too many wait already.
+    /// Not sent: too many requests are in flight.
     Busy,
-    /// Sent, perhaps; no answer came in time or the connection broke.
+    /// Possibly sent: the request timed out or the connection broke.
     Lost,
 }
 
-/// A request on its way, and the connection it was made for: whoever made it is told when that
-/// connection breaks, so it must not be sent on another.
+/// A queued request, tagged with its connection. The caller gets an error when that connection
+/// breaks, so the request must not be sent on a later one.
 struct Queued {
     connection: u64,
     bytes: Vec<u8>,
@@ -112,14 +111,14 @@ struct Queued {
 
 struct Shared<E: Env> {
     connected: bool,
-    /// Number of the present or latest connection.
+    /// Generation of the current or most recent connection.
     connection: u64,
     next_id: u64,
     waiting: BTreeMap<u64, Promise<E>>,
-    heard: Moment<E>,
+    last_received: InstantOf<E>,
 }
 
-/// The link. Clones are the same link.
+/// Cloneable handle to a link.
 pub(crate) struct Link<E: Env> {
     shared: Arc<Mutex<Shared<E>>>,
     queue: QueueSender<E>,
@@ -140,7 +139,7 @@ fn locked<E: Env>(shared: &Mutex<Shared<E>>) -> MutexGuard<'_, Shared<E>> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What a link needs to know.
+/// Endpoint and limits of a link.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) cluster: String,
@@ -152,7 +151,7 @@ pub(crate) struct Target {
     pub(crate) waiting_max: usize,
 }
 
-/// Forgets a request that nobody waits for any more.
+/// Unregisters an in-flight request on drop.
 struct Waiting<'a, E: Env> {
     shared: &'a Mutex<Shared<E>>,
     id: u64,
@@ -178,7 +177,7 @@ impl<E: Env> Link<E> {
             connection: 0,
             next_id: 0,
             waiting: BTreeMap::new(),
-            heard: Moment::<E>::now(),
+            last_received: InstantOf::<E>::now(),
         }));
         let waiting_max = target.waiting_max;
         let driver = Driver { env, target, hook, shared: Arc::clone(&shared), queue: receiver };
@@ -237,7 +236,7 @@ type Stream<E> = <<E as Env>::Net as Net>::Stream;
 impl<E: Env, H: Handshake> Driver<E, H> {
     async fn run(mut self, mut stop: StopWatch<E>) {
         let mut pause = PAUSE_MIN.get();
-        let mut told = false;
+        let mut logged = false;
         loop {
             let mut stopping = stop.clone();
             let attempt = self.connect();
@@ -247,23 +246,23 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 Select2::Second(Ok(stream)) => {
                     tracing::debug!(peer = self.target.peer, lane = ?self.target.lane, "connected");
                     pause = PAUSE_MIN.get();
-                    told = false;
+                    logged = false;
                     let ended = self.session(stream, &mut stop).await;
                     self.disconnect();
                     let Some(reason) = ended else { break };
-                    self.tell(&reason, &mut told);
+                    self.log_failure(&reason, &mut logged);
                 }
                 Select2::Second(Err(reason)) => {
-                    self.tell(&reason, &mut told);
-                    // Drawn, so that members that lost each other do not stay in step.
-                    let pausing = Rt::<E>::sleep(self.draw(pause));
+                    self.log_failure(&reason, &mut logged);
+                    // Jitter keeps members from reconnecting in lockstep.
+                    let pausing = Rt::<E>::sleep(self.jitter(pause));
                     let mut stopping = stop.clone();
                     let stopping = Box::pin(stopped::<E>(&mut stopping));
                     if let Select2::First(()) = Rt::<E>::select2(stopping, pausing).await {
                         break;
                     }
                     pause = (pause * 2).min(PAUSE_MAX.get());
-                    if self.is_forsaken() {
+                    if self.is_abandoned() {
                         break;
                     }
                 }
@@ -272,11 +271,11 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         self.disconnect();
     }
 
-    /// Whether nobody holds the link any more: its peer is no member now, or has another address.
-    fn is_forsaken(&mut self) -> bool {
+    /// Whether all handles were dropped, because the peer was removed or changed its address.
+    fn is_abandoned(&mut self) -> bool {
         loop {
             match self.queue.try_recv() {
-                // Made for a connection that broke.
+                // Discard requests queued for a broken connection.
                 Ok(_) => {}
                 Err(TryRecvError::Empty) => return false,
                 Err(TryRecvError::Disconnected) => return true,
@@ -284,15 +283,15 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         }
     }
 
-    /// Logs the first of a row of failures.
-    fn tell(&self, reason: &str, told: &mut bool) {
-        if !*told && self.target.lane == Lane::Control {
+    /// Logs only the first of consecutive failures.
+    fn log_failure(&self, reason: &str, logged: &mut bool) {
+        if !*logged && self.target.lane == Lane::Control {
             tracing::info!(peer = self.target.peer, "no connection to the peer: {reason}");
         }
-        *told = true;
+        *logged = true;
     }
 
-    fn draw(&self, pause: Duration) -> Duration {
+    fn jitter(&self, pause: Duration) -> Duration {
         let mut byte = [0];
         self.env.random(&mut byte);
         pause / 2 + pause * u32::from(byte[0]) / 512
@@ -304,7 +303,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         let mut stream = match Rt::<E>::timeout(CONNECT_WAIT.get(), connecting).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err("connecting took too long".to_owned()),
+            Err(_) => return Err("connect timed out".to_owned()),
         };
         let mut nonce = [0; 32];
         self.env.random(&mut nonce);
@@ -313,7 +312,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         let shaking = handshake::open(&mut stream, &*self.hook, &side, peer, lane);
         match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), shaking).await {
             Ok(result) => result?,
-            Err(_) => return Err("the handshake took too long".to_owned()),
+            Err(_) => return Err("handshake timed out".to_owned()),
         }
         Ok(stream)
     }
@@ -321,7 +320,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     fn disconnect(&mut self) {
         let mut shared = locked(&self.shared);
         shared.connected = false;
-        // Dropping the promises tells the callers.
+        // Dropping the senders wakes the callers.
         shared.waiting.clear();
         drop(shared);
     }
@@ -334,7 +333,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         let (_open, over) = <Rt<E> as AsyncRuntime>::Oneshot::channel::<()>();
         {
             let mut shared = locked(&self.shared);
-            shared.heard = Moment::<E>::now();
+            shared.last_received = InstantOf::<E>::now();
             shared.connected = true;
             shared.connection += 1;
         }
@@ -345,30 +344,31 @@ impl<E: Env, H: Handshake> Driver<E, H> {
                 let stopping = Box::pin(stopped::<E>(&mut stopping));
                 let next = Rt::<E>::select3(stopping, over, reading).await;
                 if let Select3::Third(reason) = next {
-                    // When the session has ended already, nobody needs to hear.
+                    // The session may have ended already.
                     drop(broken.send(reason));
                 }
             }
         }));
-        let mut tick = Moment::<E>::now() + PING_EVERY.get();
+        let mut tick = InstantOf::<E>::now() + PING_EVERY.get();
         loop {
             let ticking = Rt::<E>::sleep_until(tick);
             let next = Rt::<E>::select3(&mut breaking, self.queue.recv(), ticking).await;
             let mut bytes = match next {
                 Select3::First(Ok(reason)) => return Some(reason),
-                // The reader stopped because the node does.
+                // The node is shutting down.
                 Select3::First(Err(_)) => return None,
                 Select3::Second(Some(first)) => self.gather(first),
                 Select3::Second(None) => return None,
                 Select3::Third(()) => Vec::new(),
             };
-            // Looked at however busy the queue is: sending proves nothing about the peer.
-            let now = Moment::<E>::now();
+            // Check even when the queue is busy: successful writes do not prove that the peer is
+            // alive.
+            let now = InstantOf::<E>::now();
             if tick <= now {
                 tick = now + PING_EVERY.get();
-                let silence = now.saturating_duration_since(locked(&self.shared).heard);
+                let silence = now.saturating_duration_since(locked(&self.shared).last_received);
                 if SILENCE_MAX.get() <= silence {
-                    return Some(format!("nothing was heard for {} ms", silence.as_millis()));
+                    return Some(format!("nothing received for {} ms", silence.as_millis()));
                 }
                 if PING_EVERY.get() <= silence {
                     bytes.extend_from_slice(&frame::encode(Kind::Ping, 0, &[]));
@@ -383,7 +383,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         }
     }
 
-    /// Adds what waits already.
+    /// Batches `first` with the other queued requests.
     fn gather(&mut self, first: Queued) -> Vec<u8> {
         let connection = locked(&self.shared).connection;
         let mut bytes = Vec::new();
@@ -403,7 +403,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     }
 }
 
-/// Writes bytes whole, within a bound.
+/// Writes and flushes `bytes`, with a timeout.
 pub(crate) async fn write<E: Env>(
     writer: &mut WriteHalf<Stream<E>>,
     bytes: &[u8],
@@ -415,11 +415,11 @@ pub(crate) async fn write<E: Env>(
     match Rt::<E>::timeout(WRITE_WAIT.get(), writing).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err("the peer took no bytes".to_owned()),
+        Err(_) => Err("write timed out".to_owned()),
     }
 }
 
-/// Hands answers to those who wait, until the connection breaks; returns why it did.
+/// Dispatches replies to their callers until the connection breaks, and returns the cause.
 async fn read<E: Env>(
     reader: ReadHalf<Stream<E>>,
     shared: Arc<Mutex<Shared<E>>>,
@@ -436,7 +436,7 @@ where
         };
         let promise = {
             let mut shared = locked(&shared);
-            shared.heard = Moment::<E>::now();
+            shared.last_received = InstantOf::<E>::now();
             match frame.kind {
                 Kind::Reply => shared.waiting.remove(&frame.id),
                 Kind::Pong => None,
@@ -446,11 +446,11 @@ where
                 | Kind::Accepted
                 | Kind::Refused
                 | Kind::Ping
-                | Kind::Request => return format!("{:?} came where an answer belongs", frame.kind),
+                | Kind::Request => return format!("expected a reply, received {:?}", frame.kind),
             }
         };
         if let Some(promise) = promise {
-            // Whoever asked may have given up.
+            // The caller may have timed out.
             drop(promise.send(frame.payload));
         }
     }

@@ -1,4 +1,4 @@
-//! The kept connections to every other member, which begin and end as members come and go.
+//! The links to all peers, kept in step with the membership.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ struct Shared<E: Env> {
     held: Mutex<BTreeMap<u64, Held<E>>>,
 }
 
-/// The links to every other member. Clones are the same ones.
+/// Cloneable handle to the links to all peers.
 pub(crate) struct Links<E: Env> {
     shared: Arc<Shared<E>>,
 }
@@ -41,7 +41,7 @@ impl<E: Env> Clone for Links<E> {
 }
 
 impl<E: Env> Links<E> {
-    /// Links to the members of the configuration.
+    /// Starts links to the configured members.
     pub(crate) fn start<H: Handshake>(
         env: &E,
         config: &Arc<Config>,
@@ -95,7 +95,7 @@ impl<E: Env> Links<E> {
         self.link(peer, Lane::Control).is_some_and(|link| link.is_connected())
     }
 
-    /// Keeps connections to a member at an address.
+    /// Starts links to `peer`, replacing any to a different address.
     fn reach(&self, peer: u64, addr: SocketAddr) {
         if peer == self.shared.own_id {
             return;
@@ -108,15 +108,15 @@ impl<E: Env> Links<E> {
         held.insert(peer, Held { addr, lanes: LANES.into_iter().map(start).collect() });
     }
 
-    /// Keeps connections to a member that was heard of, unless it is known already.
+    /// Starts links to `peer` unless it already has some.
     pub(crate) fn meet(&self, peer: u64, addr: SocketAddr) {
         if self.link(peer, Lane::Control).is_none() {
             self.reach(peer, addr);
         }
     }
 
-    /// Follows a membership of the log: whoever is in it is reached where it says, and nobody else. The
-    /// first one only adds to the configuration, which may name newer addresses.
+    /// Updates the links to match a membership from the log. The first membership only adds peers,
+    /// because the configuration may have newer addresses.
     pub(crate) fn follow(&self, members: &StoredMembership, is_first: bool) {
         let known: BTreeMap<u64, SocketAddr> =
             members.nodes().filter_map(|(id, info)| Some((*id, info.addr.parse().ok()?))).collect();
@@ -129,7 +129,7 @@ impl<E: Env> Links<E> {
         if is_first {
             return;
         }
-        // A link whose last holder lets go of it ends.
+        // A link stops when its last handle is dropped.
         self.held().retain(|id, _| known.contains_key(id));
     }
 }

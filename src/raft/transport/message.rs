@@ -1,4 +1,4 @@
-//! What members ask each other, as sent.
+//! Messages of the peer protocol.
 //!
 //! Variants and fields are never reordered; additions raise [`PROTOCOL_VERSION`].
 
@@ -29,17 +29,17 @@ pub(crate) enum Request {
     },
     /// Raft's RequestVote.
     Vote(Ballot),
-    /// Would you vote so?
+    /// Raft's PreVote.
     PreVote(Ballot),
-    /// Raft's InstallSnapshot, one part of it. Parts come in order, on one connection.
+    /// One chunk of Raft's InstallSnapshot. Chunks arrive in order on one connection.
     Snapshot { vote: StoredVote, meta: StoredSnapshotMeta, len: u64, offset: u64, part: Blob },
-    /// Please take over.
+    /// Transfers leadership to member `to`.
     Transfer { vote: StoredVote, to: u64, last: Option<StoredLogId> },
-    /// What do you know of the cluster? Asked by a member that holds nothing.
+    /// Requests the peer's [`Survey`].
     Survey,
-    /// For the host.
+    /// An opaque request for the host's forward handler.
     Forward(Blob),
-    /// You are no member any more, says the leader with this vote.
+    /// Removal notice from the leader that holds this vote.
     Dismiss(StoredVote),
 }
 
@@ -68,13 +68,13 @@ pub(crate) enum Reply {
     Survey(Survey),
     /// To `Forward`.
     Forward(Blob),
-    /// No answer to any of them; says why.
+    /// Rejects any request, with the reason.
     Refused(Text),
     /// To `Dismiss`.
     Dismissed,
 }
 
-/// How an append went.
+/// Result of AppendEntries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendAnswer {
     Success,
@@ -83,10 +83,10 @@ pub(crate) enum AppendAnswer {
     HigherVote(StoredVote),
 }
 
-/// What a member knows of the cluster.
+/// A member's view of the cluster, used for joining and membership changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Survey {
-    /// This member holds nothing itself and may have lost what it held.
+    /// The member started empty and has not finished recovery.
     pub(crate) joining: bool,
     /// The cluster has had a leader, as far as this member knows.
     pub(crate) established: bool,
@@ -96,7 +96,7 @@ pub(crate) struct Survey {
     pub(crate) leads: bool,
     /// Index of the last entry of its log.
     pub(crate) last: Option<u64>,
-    /// The members as its log has them.
+    /// The membership in its log.
     pub(crate) members: StoredMembers,
 }
 
@@ -119,7 +119,7 @@ impl Request {
     }
 }
 
-/// openraft's request from the parts of a [`Request::Append`].
+/// Validates the fields of a [`Request::Append`] and converts them to openraft's request.
 pub(crate) fn append_request<R: AsyncRuntime>(
     vote: StoredVote,
     previous: Option<StoredLogId>,
@@ -131,12 +131,12 @@ pub(crate) fn append_request<R: AsyncRuntime>(
         let expected = before.map_or(Some(0), |id| id.index.checked_add(1));
         let grows = before.is_none_or(|id| id.term <= entry.id.term);
         if Some(entry.id.index) != expected || !grows {
-            return Err("entries of an append do not follow each other".to_owned());
+            return Err("AppendEntries has non-consecutive entries".to_owned());
         }
         before = Some(entry.id);
     }
     if before.is_some_and(|id| vote.term < id.term) {
-        return Err("an entry of an append is newer than its leader".to_owned());
+        return Err("an entry's term exceeds the leader's term".to_owned());
     }
     Ok(AppendEntriesRequest {
         vote: vote.into(),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn protocol_2_has_the_bytes_written_down() {
+    fn protocol_2_matches_golden_bytes() {
         let golden: [&[u8]; 8] = [
             &[0, 7, 2, 1, 0, 1, 6, 251, 44, 1, 1, 2, b'x', b'y', 1, 6, 251, 44, 1],
             &[1, 7, 2, 1, 1, 6, 251, 44, 1, 0],

@@ -1,4 +1,4 @@
-//! openraft's network: its requests over the links.
+//! openraft's network interface, implemented over [`Links`].
 
 use std::future::Future;
 use std::time::Duration;
@@ -25,9 +25,10 @@ use crate::transport::links::Links;
 use crate::transport::message::{Ballot, Reply, Request};
 use crate::types::{CommittedLeader, PeerInfo, TC, Vote};
 
-/// A part of a snapshot, bytes.
+/// Size of a snapshot chunk, in bytes.
 static SNAPSHOT_PART: Knob<usize> = Knob::new("raft.network.snapshot_part", 1 << 20, 256, 1 << 20);
-/// Longest wait for a peer to take one part; the last one is answered once it is installed.
+/// Timeout per chunk. The last chunk is acknowledged only after installation and has its own
+/// timeout.
 static SNAPSHOT_PART_WAIT: Knob<Duration> = Knob::new(
     "raft.network.snapshot_part_wait",
     Duration::from_secs(10),
@@ -40,8 +41,8 @@ static SNAPSHOT_INSTALL_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(10),
     Duration::from_secs(300),
 );
-/// Longest wait for a peer to sync what it was sent. openraft's own bound is a heartbeat, which a
-/// slow disk may exceed; sending the same again would only slow it further.
+/// Timeout for a follower to sync appended entries. openraft's own is one heartbeat, which a slow
+/// disk may exceed; resending would only add load.
 static APPEND_WAIT: Knob<Duration> = Knob::new(
     "raft.network.append_wait",
     Duration::from_secs(5),
@@ -72,7 +73,7 @@ impl<E: Env> RaftNetworkFactory<TC<E::Rt>> for Links<E> {
     }
 }
 
-/// openraft's way to one peer.
+/// RPC client for one peer.
 pub(crate) struct Client<E: Env> {
     target: u64,
     lane: Lane,
@@ -90,13 +91,13 @@ impl<E: Env> Client<E> {
     ) -> Result<Reply, Rpc<E>> {
         let unreachable = |text: &str| RPCError::Unreachable(Unreachable::from_string(text));
         let Some(link) = self.links.link(self.target, self.lane) else {
-            return Err(unreachable("the member has no address here"));
+            return Err(unreachable("no address known for the member"));
         };
         match link.call(request, wait).await {
             Ok(Reply::Refused(text)) => Err(RPCError::Network(NetworkError::from_string(text.0))),
             Ok(reply) => Ok(reply),
             Err(CallError::Unreachable) => Err(unreachable("no connection")),
-            Err(CallError::Busy) => Err(unreachable("too many requests are waiting")),
+            Err(CallError::Busy) => Err(unreachable("too many pending requests")),
             Err(CallError::Lost) => Err(RPCError::Timeout(Timeout {
                 action,
                 id: self.links.own_id(),
@@ -106,8 +107,8 @@ impl<E: Env> Client<E> {
         }
     }
 
-    fn odd<T>(&self) -> Result<T, Rpc<E>> {
-        let text = format!("member {} answered something else", self.target);
+    fn unexpected_reply<T>(&self) -> Result<T, Rpc<E>> {
+        let text = format!("unexpected reply type from member {}", self.target);
         Err(RPCError::Network(NetworkError::from_string(text)))
     }
 
@@ -128,7 +129,7 @@ impl<E: Env> Client<E> {
             | Reply::Survey(_)
             | Reply::Forward(_)
             | Reply::Refused(_)
-            | Reply::Dismissed => self.odd(),
+            | Reply::Dismissed => self.unexpected_reply(),
         }
     }
 
@@ -161,7 +162,7 @@ impl<E: Env> Client<E> {
                 | Reply::Survey(_)
                 | Reply::Forward(_)
                 | Reply::Refused(_)
-                | Reply::Dismissed => return self.odd(),
+                | Reply::Dismissed => return self.unexpected_reply(),
             }
         }
     }
@@ -191,7 +192,7 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
             | Reply::Survey(_)
             | Reply::Forward(_)
             | Reply::Refused(_)
-            | Reply::Dismissed => self.odd(),
+            | Reply::Dismissed => self.unexpected_reply(),
         }
     }
 
@@ -236,7 +237,7 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
         match self.call(RPCTypes::TransferLeader, &request, option.hard_ttl()).await? {
             Reply::Transfer(true) => Ok(Ok(())),
             Reply::Transfer(false) => {
-                let text = "the peer would not take over";
+                let text = "the peer refused the leadership transfer";
                 Err(RPCError::Network(NetworkError::from_string(text)))
             }
             Reply::Append(_)
@@ -246,7 +247,7 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
             | Reply::Survey(_)
             | Reply::Forward(_)
             | Reply::Refused(_)
-            | Reply::Dismissed => self.odd(),
+            | Reply::Dismissed => self.unexpected_reply(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Answers peers: accepts their connections, lets them prove themselves, and serves their requests.
+//! Accepts and authenticates peer connections, and serves their requests.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use crate::applier::Applier;
 use crate::codec::{self, Blob, Text};
 use crate::config::Config;
 use crate::machine::StateMachine;
-use crate::membership::rejoin_guard::{Gate, Phase};
+use crate::membership::rejoin_guard::{Phase, RejoinGuard};
 use crate::storage::observer::{self, Visible};
 use crate::storage::stored::{StoredSnapshotMeta, StoredVote};
 use crate::transport::frame::{self, Kind};
@@ -28,36 +28,36 @@ use crate::transport::link::{self, StopWatch, stopped};
 use crate::transport::message::{self, Reply, Request, Survey};
 use crate::types::{SnapshotMeta, TC, Vote};
 
-/// Longest wait for a peer to prove itself.
+/// Handshake timeout.
 static HANDSHAKE_WAIT: Knob<Duration> = Knob::new(
     "raft.server.handshake_wait",
     Duration::from_secs(5),
     Duration::from_secs(1),
     Duration::from_secs(10),
 );
-/// A connection on which nothing came for so long is given up; peers ping twice a second.
+/// Idle timeout of a connection; peers ping twice a second.
 static SILENCE_MAX: Knob<Duration> = Knob::new(
     "raft.server.silence_max",
     Duration::from_secs(10),
     Duration::from_secs(3),
     Duration::from_secs(30),
 );
-/// Connections that have not proven themselves, at once.
+/// Maximum number of concurrent handshakes.
 static PROVING_MAX: Knob<usize> = Knob::new("raft.server.proving_max", 16, 2, 64);
-/// Answers waiting to be written on one connection.
+/// Capacity of a connection's reply queue.
 static ANSWERS_MAX: Knob<usize> = Knob::new("raft.server.answers_max", 256, 1, 1024);
-/// Answers are written together up to about this many bytes.
+/// Approximate size limit of a write batch.
 static WRITE_BYTES: Knob<usize> = Knob::new("raft.server.write_bytes", 256 << 10, 1, 1 << 20);
 /// A frame may be longer than the largest command or request inside by this much.
 pub(crate) const FRAME_SLACK: usize = 4 << 20;
-/// Refused connections are logged at most so often.
-const COMPLAINT_EVERY: Duration = Duration::from_secs(1);
+/// Minimum interval between warnings about refused connections.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failed accept, so that a lack of descriptors does not become a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers one forwarded request.
+/// The pending reply to a forwarded request.
 pub type ForwardFuture = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
-/// The host's answerer of forwarded requests.
+/// The host's handler for forwarded requests; takes the peer's ID and the request.
 pub type ForwardHandler = Arc<dyn Fn(u64, Vec<u8>) -> ForwardFuture + Send + Sync>;
 
 /// openraft, over this crate's types.
@@ -66,39 +66,39 @@ pub(crate) type Raft<E, S> = openraft::Raft<TC<<E as Env>::Rt>, Applier<E, S>>;
 type Stream<E> = <<E as Env>::Net as Net>::Stream;
 type Answers<E> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Sender<Vec<u8>>;
 type AnswerQueue<E> = <<<E as Env>::Rt as AsyncRuntime>::Mpsc as Mpsc>::Receiver<Vec<u8>>;
-type Moment<E> = <<E as Env>::Rt as AsyncRuntime>::Instant;
+type InstantOf<E> = <<E as Env>::Rt as AsyncRuntime>::Instant;
 
-/// What serving needs. Shared by all connections.
+/// Server state shared by all connections.
 pub(crate) struct Server<E: Env, S: StateMachine, H> {
     env: E,
     config: Arc<Config>,
     raft: Raft<E, S>,
     hook: Arc<H>,
-    gate: Arc<Gate>,
+    guard: Arc<RejoinGuard>,
     handler: Arc<Mutex<Option<ForwardHandler>>>,
     counts: Counts,
-    complained: Mutex<Option<Moment<E>>>,
+    last_warning: Mutex<Option<InstantOf<E>>>,
 }
 
-/// Connections at the moment.
+/// Current connection counts.
 #[derive(Default)]
 struct Counts {
     all: AtomicUsize,
     proving: AtomicUsize,
 }
 
-/// Counts something for as long as it lives.
+/// Holds one unit of a counter until dropped.
 pub(crate) struct Counted<'a>(&'a AtomicUsize);
 
 impl<'a> Counted<'a> {
-    /// `None` when `max` are counted already.
+    /// Increments `count`; `None` if it has reached `max`.
     pub(crate) fn enter(count: &'a AtomicUsize, max: usize) -> Option<Self> {
         let entered = count
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
                 if now < max { Some(now + 1) } else { None }
             })
             .is_ok();
-        // Made only then: what is dropped at once would count down what was not counted up.
+        // Construct lazily: dropping an unused guard would decrement the counter.
         entered.then(|| Self(count))
     }
 }
@@ -123,17 +123,16 @@ pub(crate) fn frame_bytes_max(config: &Config) -> usize {
 }
 
 impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
-    /// Serves this member's peers.
     pub(crate) fn new(
         env: E,
         config: Arc<Config>,
         raft: Raft<E, S>,
         hook: Arc<H>,
-        gate: Arc<Gate>,
+        guard: Arc<RejoinGuard>,
         handler: Arc<Mutex<Option<ForwardHandler>>>,
     ) -> Self {
-        let (counts, complained) = (Counts::default(), Mutex::new(None));
-        Self { env, config, raft, hook, gate, handler, counts, complained }
+        let (counts, last_warning) = (Counts::default(), Mutex::new(None));
+        Self { env, config, raft, hook, guard, handler, counts, last_warning }
     }
 
     /// Accepts connections until the node stops.
@@ -151,18 +150,18 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                     drop(E::Rt::spawn(Arc::clone(&self).serve(stream, stop.clone())));
                 }
                 Select2::Second(Err(error)) => {
-                    self.complain(&format!("could not accept a connection: {error}"));
+                    self.warn(&format!("could not accept a connection: {error}"));
                     E::Rt::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
     }
 
-    /// Logs a refusal, unless one was logged a moment ago.
-    fn complain(&self, text: &str) {
-        let now = Moment::<E>::now();
-        let mut last = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
-        if last.is_none_or(|last| COMPLAINT_EVERY <= now.saturating_duration_since(last)) {
+    /// Logs a rate-limited warning.
+    fn warn(&self, text: &str) {
+        let now = InstantOf::<E>::now();
+        let mut last = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.is_none_or(|last| WARNING_INTERVAL <= now.saturating_duration_since(last)) {
             *last = Some(now);
             tracing::warn!("Raft port: {text}");
         }
@@ -171,9 +170,9 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     async fn serve(self: Arc<Self>, mut stream: Stream<E>, stop: StopWatch<E>) {
         let max = self.config.limits.connections_max;
         let Some(_counted) = Counted::enter(&self.counts.all, max) else {
-            return self.complain("too many connections");
+            return self.warn("too many connections");
         };
-        let Some((peer, lane)) = self.prove(&mut stream).await else { return };
+        let Some((peer, lane)) = self.authenticate(&mut stream).await else { return };
         tracing::debug!(peer, ?lane, "peer connected");
         let (reader, writer) = tokio::io::split(stream);
         let (answers, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(ANSWERS_MAX.get());
@@ -186,9 +185,9 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         }
     }
 
-    async fn prove(&self, stream: &mut Stream<E>) -> Option<(u64, Lane)> {
+    async fn authenticate(&self, stream: &mut Stream<E>) -> Option<(u64, Lane)> {
         let Some(_proving) = Counted::enter(&self.counts.proving, PROVING_MAX.get()) else {
-            self.complain("too many connections are proving themselves");
+            self.warn("too many concurrent handshakes");
             return None;
         };
         let mut nonce = [0; 32];
@@ -198,17 +197,17 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         match E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking).await {
             Ok(Ok(proven)) => Some(proven),
             Ok(Err(reason)) => {
-                self.complain(&format!("refused a connection: {reason}"));
+                self.warn(&format!("refused a connection: {reason}"));
                 None
             }
             Err(_) => {
-                self.complain("refused a connection: it did not prove itself in time");
+                self.warn("refused a connection: handshake timed out");
                 None
             }
         }
     }
 
-    /// Serves requests until the connection breaks; returns why it did.
+    /// Serves requests until the connection breaks, and returns the cause.
     async fn read_requests(
         self: Arc<Self>,
         peer: u64,
@@ -224,12 +223,12 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             let frame = match E::Rt::timeout(SILENCE_MAX.get(), reading).await {
                 Ok(Ok(frame)) => frame,
                 Ok(Err(error)) => return error.to_string(),
-                Err(_) => return "nothing was heard".to_owned(),
+                Err(_) => return "idle timeout".to_owned(),
             };
             match frame.kind {
                 Kind::Ping => {
                     if answers.send(frame::encode(Kind::Pong, 0, &[])).await.is_err() {
-                        return "answers cannot be sent".to_owned();
+                        return "could not send a reply".to_owned();
                     }
                     continue;
                 }
@@ -240,23 +239,23 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 | Kind::Accepted
                 | Kind::Refused
                 | Kind::Pong
-                | Kind::Reply => return format!("{:?} came where a request belongs", frame.kind),
+                | Kind::Reply => return format!("expected a request, received {:?}", frame.kind),
             }
             let request: Request = match codec::decode(&frame.payload) {
                 Ok(request) => request,
-                Err(error) => return format!("a request cannot be read: {error}"),
+                Err(error) => return format!("malformed request: {error}"),
             };
             let request = match self.gather(request, &mut incoming) {
                 Ok(request) => request,
                 Err(reply) => {
                     if !send::<E>(&answers, frame.id, &reply).await {
-                        return "answers cannot be sent".to_owned();
+                        return "could not send a reply".to_owned();
                     }
                     continue;
                 }
             };
             let job = Arc::clone(&self).answer(peer, frame.id, request, answers.clone());
-            // Above the bound the connection is read on only once this request is served.
+            // Backpressure: at the limit, stop reading until this request completes.
             if serving.fetch_add(1, Ordering::AcqRel) < self.config.limits.requests_max {
                 let serving = Arc::clone(&serving);
                 drop(E::Rt::spawn(async move {
@@ -270,7 +269,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         }
     }
 
-    /// Puts the parts of a snapshot together. `Err` is the answer to a part that is not the last.
+    /// Reassembles snapshot chunks. `Err` is the immediate reply to a non-final or invalid chunk.
     fn gather(&self, request: Request, incoming: &mut Option<Incoming>) -> Result<Work, Reply> {
         let Request::Snapshot { vote, meta, len, offset, part } = request else {
             return Ok(Work::Plain(request));
@@ -306,30 +305,30 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     }
 
     async fn answer(self: Arc<Self>, peer: u64, id: u64, work: Work, answers: Answers<E>) {
-        let reply = match self.act(peer, work).await {
+        let reply = match self.handle(peer, work).await {
             Ok(reply) => reply,
             Err(text) => Reply::Refused(Text(text)),
         };
-        // When the connection is gone the peer asks again on another.
+        // If the connection broke, the peer retries on a new one.
         send::<E>(&answers, id, &reply).await;
     }
 
-    /// A peer speaks for itself only, and as the request's kind demands.
+    /// Checks that `vote` belongs to `peer`, suits the request type and passes the rejoin guard.
     fn check(&self, peer: u64, vote: StoredVote, leads: bool) -> Result<(), String> {
         if vote.node != peer {
-            return Err(format!("member {peer} speaks for member {}", vote.node));
+            return Err(format!("member {peer} sent the vote of member {}", vote.node));
         }
         if vote.committed != leads {
             return Err("the vote is of the wrong kind".to_owned());
         }
-        let allowed = if leads { self.gate.may_follow(vote.term) } else { self.gate.may_vote() };
+        let allowed = if leads { self.guard.may_follow(vote.term) } else { self.guard.may_vote() };
         if !allowed {
-            return Err("this member has yet to learn what it may have forgotten".to_owned());
+            return Err("this member has not yet recovered from empty Raft state".to_owned());
         }
         Ok(())
     }
 
-    async fn act(&self, peer: u64, work: Work) -> Result<Reply, String> {
+    async fn handle(&self, peer: u64, work: Work) -> Result<Reply, String> {
         let request = match work {
             Work::Plain(request) => request,
             Work::Snapshot(incoming) => return self.install(peer, incoming).await,
@@ -363,10 +362,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 let done = self.raft.handle_transfer_leader(request).await;
                 Ok(Reply::Transfer(done.map_err(|error| error.to_string())?.is_ok()))
             }
-            Request::Survey => Ok(Reply::Survey(survey(&self.raft, &self.gate))),
+            Request::Survey => Ok(Reply::Survey(survey(&self.raft, &self.guard))),
             Request::Forward(bytes) => self.forward(peer, bytes).await,
             Request::Dismiss(vote) => self.dismiss(peer, vote),
-            Request::Snapshot { .. } => Err("parts of snapshots are gathered first".to_owned()),
+            Request::Snapshot { .. } => Err("snapshot chunk was not reassembled".to_owned()),
         }
     }
 
@@ -380,10 +379,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         Ok(Reply::SnapshotDone(done.map_err(|error| error.to_string())?.vote.into()))
     }
 
-    /// openraft stops a member that is given a snapshot no leader can have.
+    /// Rejects a snapshot that no leader can have, which openraft would treat as fatal.
     fn check_snapshot(&self, meta: &SnapshotMeta, leader_term: u64) -> Result<(), String> {
         let Some(last) = meta.last_log_id else {
-            return Err("the snapshot is of nothing".to_owned());
+            return Err("the snapshot has no last log ID".to_owned());
         };
         let metrics = self.raft.metrics();
         let committed = metrics.borrow_watched().local_committed;
@@ -396,13 +395,13 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         Ok(())
     }
 
-    /// A leader whose term is over has no say in who is a member.
+    /// Handles a removal notice, unless it comes from a deposed leader.
     fn dismiss(&self, peer: u64, vote: StoredVote) -> Result<Reply, String> {
         self.check(peer, vote, true)?;
         if vote.term < self.raft.metrics().borrow_watched().current_term {
             return Err("another leader was elected".to_owned());
         }
-        self.gate.dismiss();
+        self.guard.dismiss();
         let raft = self.raft.clone();
         drop(E::Rt::spawn(async move {
             // A task that panicked has reported that itself.
@@ -429,12 +428,12 @@ enum Work {
     Snapshot(Incoming),
 }
 
-/// What this member knows of the cluster.
-pub(crate) fn survey<E: Env, S: StateMachine>(raft: &Raft<E, S>, gate: &Gate) -> Survey {
+/// Returns this member's view of the cluster.
+pub(crate) fn survey<E: Env, S: StateMachine>(raft: &Raft<E, S>, guard: &RejoinGuard) -> Survey {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     Survey {
-        joining: gate.phase() != Phase::Open,
+        joining: guard.phase() != Phase::Open,
         established: metrics.vote.is_committed()
             || metrics.last_applied.is_some()
             || metrics.last_log_index.is_some_and(|index| 0 < index),
@@ -468,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_not_counted_is_not_counted_down_either() {
+    fn failed_enter_leaves_the_count_unchanged() {
         let count = AtomicUsize::new(0);
         let first = Counted::enter(&count, 1);
         assert!(first.is_some());

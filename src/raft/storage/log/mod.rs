@@ -1,8 +1,8 @@
-//! The log on disk: numbered segments of groups, written and synced one group at a time.
+//! The write-ahead log: numbered segments, written and synced one group of records at a time.
 //!
-//! Input: records to keep, in order. Output: after a crash, exactly what was synced, perhaps with
-//! the one group that was being written. Knows nothing of Raft's rules. A failed write or sync is
-//! final: the log refuses everything after it, since what the disk holds is then unknown.
+//! Recovery returns everything that was synced, and possibly the one group in flight at the crash.
+//! This module knows nothing of Raft's rules. After a failed write or sync the disk contents are
+//! unknown, so all further operations fail.
 
 #[cfg(test)]
 mod tests;
@@ -16,45 +16,45 @@ use flurm_rt::{File, Fs, OpenMode};
 use crate::codec;
 use crate::storage::segment::{self, Header, Record, SECTOR};
 use crate::storage::stored::{StoredEntry, StoredLogId, StoredVote};
-use crate::storage::watermark::{Mark, Position};
+use crate::storage::watermark::{Position, Watermark};
 
 const NAME_PREFIX: &str = "log-";
 const NAME_DIGITS: usize = 16;
 
-/// Gives unpredictable numbers, for the salts of segments.
+/// Source of unpredictable segment salts.
 pub(crate) type Random = Box<dyn FnMut() -> u64 + Send>;
 
-/// Whose log it is and how it is cut.
+/// Location, owner and segment size of a log.
 #[derive(Clone, Debug)]
 pub(crate) struct LogConfig {
-    /// Folder, existing.
+    /// An existing directory.
     pub(crate) folder: PathBuf,
     /// Name of the cluster.
     pub(crate) cluster: String,
     /// The member whose log it is.
     pub(crate) node: u64,
-    /// A segment is closed when it is longer than this, bytes.
+    /// Size above which a segment is rotated.
     pub(crate) segment_bytes: u64,
 }
 
 /// Why a log could not be opened or used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogError {
-    /// The disk refused.
-    #[error("the disk refused: {0}")]
+    /// An I/O operation failed.
+    #[error("I/O error: {0}")]
     Io(#[from] io::Error),
-    /// What is on the disk is not what was written there.
+    /// The data on disk is corrupt.
     #[error(
-        "the log is damaged: {0}; nothing was changed; restore this member from its peers by \
+        "the log is corrupt: {0}; nothing was changed; restore this member from its peers by \
          emptying its data directory"
     )]
     Damaged(String),
     /// Written by another release, member or cluster.
-    #[error("the log does not belong here: {0}")]
+    #[error("incompatible log: {0}")]
     Foreign(String),
 }
 
-/// What the records of a log add up to.
+/// State obtained by replaying a log's records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     /// The entry before the first one kept.
@@ -83,7 +83,7 @@ impl Contents {
                 let expected = next_index(self.last());
                 if entry.id.index != expected {
                     return Err(format!(
-                        "entry {} stands where entry {expected} belongs",
+                        "found entry {}, expected entry {expected}",
                         entry.id.index
                     ));
                 }
@@ -115,14 +115,14 @@ impl Contents {
     }
 }
 
-/// What opening a log brought to light.
+/// Result of recovery.
 #[derive(Debug)]
 pub(crate) struct Recovered {
     /// The state of the log.
     pub(crate) contents: Contents,
     /// True when there was no log: a new member, or one that lost its disk.
     pub(crate) created: bool,
-    /// What was cut off as a write that never finished.
+    /// Description of a torn write that was discarded, if any.
     pub(crate) cut: Option<String>,
 }
 
@@ -136,12 +136,12 @@ struct Segment {
 pub(crate) struct Log<F: Fs> {
     config: LogConfig,
     random: Random,
-    mark: Mark<F>,
+    mark: Watermark<F>,
     segments: Vec<Segment>,
     file: F::File,
     end: Position,
     salt: u64,
-    /// What a new segment's header must repeat.
+    /// State carried over into the next segment's header.
     last: Option<StoredLogId>,
     vote: Option<StoredVote>,
     committed: Option<StoredLogId>,
@@ -197,19 +197,19 @@ impl Replay {
             && sequence != before.sequence + 1
         {
             let gone = name(before.sequence + 1);
-            return Err(LogError::Damaged(format!("file {gone} is gone")));
+            return Err(LogError::Damaged(format!("file {gone} is missing")));
         }
         self.header(config, sequence, bytes)?;
         match self.groups(bytes, marked)? {
             None => Ok(()),
-            Some(text) if is_last => self.judge_tail(bytes, marked, text),
+            Some(text) if is_last => self.classify_tail(bytes, marked, text),
             Some(text) => self.damaged(sequence, self.end.offset, text),
         }
     }
 
     fn finish(self, marked: Position) -> Result<Self, LogError> {
         if (self.end.sequence, self.end.offset) < (marked.sequence, marked.offset) {
-            let text = "the log ends before the place up to which it was synced";
+            let text = "the log ends before the sync watermark";
             return self.damaged(self.end.sequence, self.end.offset, text);
         }
         Ok(self)
@@ -229,7 +229,7 @@ impl Replay {
         };
         if header.cluster != config.cluster || header.node != config.node {
             return Err(LogError::Foreign(format!(
-                "it is of member {} of cluster {:?}, not of member {} of cluster {:?}",
+                "written by member {} of cluster {:?}, expected member {} of cluster {:?}",
                 header.node, header.cluster, config.node, config.cluster
             )));
         }
@@ -256,7 +256,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Replays the groups of a segment; stops at its end or at the first broken group.
+    /// Replays a segment's groups. Returns the defect of the first invalid group, if any.
     fn groups(&mut self, bytes: &[u8], mark: Position) -> Result<Option<&'static str>, LogError> {
         let sequence = self.end.sequence;
         while self.end.offset < bytes.len() as u64 {
@@ -268,7 +268,7 @@ impl Replay {
                 Err(segment::Bad::Foreign(text)) => return Err(LogError::Foreign(text)),
             };
             if group.chain != self.end.chain {
-                return self.damaged(sequence, offset, "a group does not follow the one before");
+                return self.damaged(sequence, offset, "broken checksum chain");
             }
             let records = match group.records() {
                 Ok(records) => records,
@@ -292,14 +292,15 @@ impl Replay {
     fn check_mark(&self, mark: Position) -> Result<(), LogError> {
         let here = mark.sequence == self.end.sequence && mark.offset == self.end.offset;
         if here && mark.chain != self.end.chain {
-            let text = "the log is not the one that was marked as synced";
+            let text = "the log does not match the sync watermark";
             return self.damaged(self.end.sequence, self.end.offset, text);
         }
         Ok(())
     }
 
-    /// The last segment ends in something broken: was it ever synced?
-    fn judge_tail(
+    /// Classifies an invalid tail of the last segment as a torn write or as corruption of synced
+    /// data.
+    fn classify_tail(
         &mut self,
         bytes: &[u8],
         mark: Position,
@@ -312,7 +313,7 @@ impl Replay {
         let mut later = offset + SECTOR as u64;
         while later < bytes.len() as u64 {
             if segment::find_group(bytes, self.salt, later).is_ok() {
-                let text = format!("{text}, yet a whole group follows at offset {later}");
+                let text = format!("{text}, but a valid group follows at offset {later}");
                 return self.damaged(sequence, offset, &text);
             }
             later += SECTOR as u64;
@@ -320,14 +321,14 @@ impl Replay {
         let name = name(sequence);
         let lost = bytes.len() as u64 - offset;
         self.cut = Some(format!(
-            "file {name}: cut {lost} bytes at offset {offset}, a write that never finished ({text})"
+            "file {name}: discarded a torn write of {lost} bytes at offset {offset} ({text})"
         ));
         Ok(())
     }
 }
 
 impl<F: Fs> Log<F> {
-    /// Opens the log in a folder, or makes one.
+    /// Opens the log in the configured directory, creating it if necessary.
     pub(crate) async fn open(
         fs: &F,
         config: LogConfig,
@@ -340,7 +341,7 @@ impl<F: Fs> Log<F> {
             .filter_map(|entry| sequence_of(&entry.name))
             .collect();
         sequences.sort_unstable();
-        let mark = Mark::open(fs, &config.folder).await?;
+        let mark = Watermark::open(fs, &config.folder).await?;
         let marked = match &mark {
             Some(mark) => mark.position(),
             None => Position { sequence: 0, offset: 0, chain: 0 },
@@ -348,12 +349,12 @@ impl<F: Fs> Log<F> {
         let removed = drop_unfinished_segment(fs, &config, &mut sequences, marked).await?;
         if sequences.is_empty() {
             if 0 < marked.sequence {
-                return Err(LogError::Damaged("all its segments are gone".to_owned()));
+                return Err(LogError::Damaged("all segments are missing".to_owned()));
             }
             return Self::create(fs, config, random).await;
         }
         let Some(mark) = mark else {
-            return Err(LogError::Damaged("its mark file is gone or broken".to_owned()));
+            return Err(LogError::Damaged("the file log-mark is missing or corrupt".to_owned()));
         };
         let replay = replay(fs, &config, &sequences, marked).await?;
         let (log, mut recovered) = Self::resume(fs, config, random, mark, replay).await?;
@@ -366,7 +367,7 @@ impl<F: Fs> Log<F> {
         config: LogConfig,
         mut random: Random,
     ) -> Result<(Self, Recovered), LogError> {
-        let mark = Mark::create(fs, &config.folder).await?;
+        let mark = Watermark::create(fs, &config.folder).await?;
         let salt = random();
         let header = Header {
             sequence: 1,
@@ -396,14 +397,14 @@ impl<F: Fs> Log<F> {
         Ok((log, recovered))
     }
 
-    /// Makes what was read durable before anyone relies on it: after a mere process crash it may
-    /// exist in memory only, and after a failed sync the memory may be all there is of the last
-    /// group, so that group is written again.
+    /// Makes the recovered state durable before it is used. After a process crash it may exist only
+    /// in the page cache. After a failed sync another sync is not enough, so the last group is
+    /// rewritten.
     async fn resume(
         fs: &F,
         config: LogConfig,
         random: Random,
-        mark: Mark<F>,
+        mark: Watermark<F>,
         replay: Replay,
     ) -> Result<(Self, Recovered), LogError> {
         let path = config.folder.join(name(replay.end.sequence));
@@ -434,8 +435,7 @@ impl<F: Fs> Log<F> {
         Ok((log, Recovered { contents, created: false, cut: replay.cut }))
     }
 
-    /// Writes records as one group and syncs it. When this returns `Ok` they survive anything that
-    /// leaves the disk whole.
+    /// Writes `records` as one group. They are durable when this returns `Ok`.
     pub(crate) async fn write(&mut self, fs: &F, records: &[Record]) -> io::Result<()> {
         self.guard()?;
         self.failed = true;
@@ -510,8 +510,8 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Removes segments that hold no entry after `upto`, oldest first, each removal durable before
-    /// the next, so that what is left is always whole.
+    /// Removes segments with no entry after `upto`, oldest first. Each removal is synced before the
+    /// next, so a crash leaves no gap.
     pub(crate) async fn purge(&mut self, fs: &F, upto: StoredLogId) -> io::Result<()> {
         self.guard()?;
         self.failed = true;
@@ -525,12 +525,12 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// True when the mark lags behind what is synced.
+    /// Whether the watermark lags behind the synced end of the log.
     pub(crate) fn unmarked(&self) -> bool {
         !self.failed && self.mark.position() != self.end
     }
 
-    /// Moves the mark to the end of the log.
+    /// Advances the watermark to the end of the log.
     pub(crate) async fn set_mark(&mut self) -> io::Result<()> {
         self.guard()?;
         self.failed = true;
@@ -559,7 +559,8 @@ async fn create_segment<F: Fs>(
     Ok((file, Position { sequence: header.sequence, offset: SECTOR as u64, chain }))
 }
 
-/// A crash while a segment was being made leaves a last file with no whole header and no group.
+/// Removes a last segment with an incomplete header and no groups, left by a crash during its
+/// creation.
 async fn drop_unfinished_segment<F: Fs>(
     fs: &F,
     config: &LogConfig,
@@ -583,7 +584,7 @@ async fn drop_unfinished_segment<F: Fs>(
     fs.remove(&path).await?;
     fs.sync_dir(&config.folder).await?;
     sequences.pop();
-    Ok(Some(format!("file {}: removed, a segment that was never finished", name(last))))
+    Ok(Some(format!("file {}: removed incomplete segment", name(last))))
 }
 
 async fn replay<F: Fs>(
@@ -603,15 +604,14 @@ async fn replay<F: Fs>(
     replay.finish(marked)
 }
 
-/// The segments among the files of a folder, in order.
+/// Returns the segments among `files`, in sequence order.
 pub(crate) fn segments_of(files: &BTreeMap<String, Vec<u8>>) -> Vec<(u64, &[u8])> {
     // Names have a fixed width, so their order is that of the numbers.
     let files = files.iter().map(|(name, bytes)| (sequence_of(name), bytes.as_slice()));
     files.filter_map(|(sequence, bytes)| Some((sequence?, bytes))).collect()
 }
 
-/// Replays segments that were read already; nothing on a disk is changed. Also what was left out as
-/// a write that never finished.
+/// Replays segments from memory. Also returns a description of any torn write that was ignored.
 pub(crate) fn replay_bytes(
     config: &LogConfig,
     segments: &[(u64, &[u8])],
@@ -624,7 +624,7 @@ pub(crate) fn replay_bytes(
         && bytes.len() <= SECTOR
         && matches!(segment::decode_header(bytes), Err(segment::Bad::Broken(_)))
     {
-        unfinished = Some(format!("file {}: a segment that was never finished", name(*last)));
+        unfinished = Some(format!("file {}: incomplete segment", name(*last)));
         segments = before;
     }
     let mut replay = Replay::new();

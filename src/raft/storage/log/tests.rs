@@ -1,4 +1,4 @@
-//! The log against a disk that loses power, tears sectors, fails to sync and rots.
+//! Log recovery under power loss, torn sectors, failed syncs and bit rot.
 
 use std::path::{Path, PathBuf};
 
@@ -32,7 +32,7 @@ fn entry(term: u64, index: u64, bytes: usize) -> Record {
     Record::Entry(StoredEntry { id: StoredLogId { term, index }, payload })
 }
 
-/// What the log should hold, kept in the simplest way.
+/// Reference model of the log's contents.
 #[derive(Clone, Default)]
 struct Model {
     contents: Contents,
@@ -64,7 +64,7 @@ impl Model {
         }
     }
 
-    /// The model agrees with what was recovered, purged entries aside.
+    /// Whether the model matches the recovered contents, ignoring purged entries.
     fn agrees(&self, found: &Contents) -> bool {
         let live = |contents: &Contents| -> Vec<StoredEntry> {
             let after = self.purged.map_or(0, |index| index + 1);
@@ -128,8 +128,8 @@ fn step(model: &Model, term: &mut u64, rng: &mut StdRng) -> Step {
     Step::Write(records)
 }
 
-/// Drives a log until the power goes; returns the model of what was acknowledged, and of that plus
-/// the step in flight.
+/// Runs random operations until power is lost. Leaves the acknowledged state in `model`, and
+/// returns it with the in-flight operation applied.
 fn drive(fs: &MemoryFs, log: &mut Log<MemoryFs>, model: &mut Model, rng: &mut StdRng) -> Model {
     let mut term = model.last().map_or(1, |id| id.term) + 1;
     for _ in 0..rng.random_range(1..60) {
@@ -207,7 +207,7 @@ fn every_crash_leaves_what_was_acknowledged() {
             model.contents = recovered.contents;
         }
     }
-    // The crashes reached the interesting places.
+    // Check that enough crashes interrupted a write.
     assert!(250 < cuts + half, "torn tails {cuts}, unacknowledged survivors {half}");
 }
 
@@ -246,7 +246,7 @@ fn rot_in_synced_data_is_refused_and_nothing_is_changed() {
                 refused += 1;
                 assert_eq!(rotten.files(), before, "a damaged log is left as it is");
             }
-            // The bit was in padding, which means nothing.
+            // The flipped bit was padding.
             Ok((_, recovered)) => assert_eq!(recovered.contents, contents),
         }
     }
@@ -309,12 +309,12 @@ fn a_failed_sync_is_final_and_its_group_is_written_again() {
     assert!(now(log.write(&fs, &[entry(1, 1, 10)])).is_err());
     assert!(now(log.write(&fs, &[entry(1, 1, 10)])).is_err(), "never tried again");
     assert!(now(log.set_mark()).is_err());
-    // The process restarts: memory still shows the group, the disk may not.
+    // After a process restart the group is in the page cache, but may not be on disk.
     fs.reopen();
     let (_, recovered) = open(&fs, 2).unwrap();
     let kept = recovered.contents.entries.len();
     assert_eq!(kept, 2);
-    // What was shown once must now survive a power loss.
+    // Recovered data must survive a power loss.
     fs.restart(9);
     assert_eq!(open(&fs, 3).unwrap().1.contents, recovered.contents);
 }
@@ -347,7 +347,7 @@ fn purging_removes_files_and_keeps_the_rest() {
 fn a_command_cannot_pass_for_a_group() {
     let (fs, _) = written(1, true);
     let (path, bytes) = fs.files().remove(0);
-    // The image of a real group of this very file, at every sector of a command.
+    // A command filled with copies of a valid group from the same segment.
     let image = bytes[512..1024].to_vec();
     let (mut log, _) = open(&fs, 3).unwrap();
     let payload = StoredPayload::Command(Blob(Bytes::from(image.repeat(8))));
@@ -365,7 +365,7 @@ fn golden_path() -> &'static Path {
 }
 
 #[test]
-fn format_1_is_read_for_ever() {
+fn format_1_stays_readable() {
     let golden: &[u8] = include_bytes!("../../golden/log-format-1");
     let mark: &[u8] = include_bytes!("../../golden/log-mark-format-1");
     let fs = MemoryFs::default();
@@ -379,7 +379,7 @@ fn format_1_is_read_for_ever() {
 }
 
 #[test]
-fn format_1_is_written_as_ever() {
+fn format_1_matches_golden_bytes() {
     let fs = golden_log();
     let files = fs.files();
     assert!(files[0].1 == include_bytes!("../../golden/log-format-1"));

@@ -1,4 +1,4 @@
-//! What the tests replicate, and how their members trust each other.
+//! Test fixtures: a state machine, a handshake and a temporary directory.
 #![expect(
     clippy::disallowed_methods,
     clippy::unwrap_used,
@@ -9,10 +9,10 @@ use std::path::PathBuf;
 
 use flurm_raft::{Handshake, StateMachine};
 
-/// A folder of its own for one test, removed at its end.
-pub(crate) struct Folder(pub(crate) PathBuf);
+/// A temporary directory, removed on drop.
+pub(crate) struct TempDir(pub(crate) PathBuf);
 
-impl Folder {
+impl TempDir {
     pub(crate) fn new(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("flurm-raft-{name}-{}", std::process::id()));
         drop(std::fs::remove_dir_all(&path));
@@ -21,13 +21,13 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }
 }
 
-/// Keeps every command in order; a command's answer is how many there are.
+/// Records every command in order and replies with their count.
 #[derive(Default)]
 pub(crate) struct Journal {
     pub(crate) commands: Vec<Vec<u8>>,
@@ -52,9 +52,9 @@ impl StateMachine for Journal {
         let mut commands = Vec::new();
         let mut rest = bytes;
         while !rest.is_empty() {
-            let (len, tail) = rest.split_first_chunk::<4>().ok_or("cut short")?;
+            let (len, tail) = rest.split_first_chunk::<4>().ok_or("truncated")?;
             let (command, tail) =
-                tail.split_at_checked(u32::from_le_bytes(*len) as usize).ok_or("cut short")?;
+                tail.split_at_checked(u32::from_le_bytes(*len) as usize).ok_or("truncated")?;
             commands.push(command.to_vec());
             rest = tail;
         }
@@ -63,7 +63,7 @@ impl StateMachine for Journal {
     }
 }
 
-/// A shared secret, as a proof of having it: secret and challenge, xored.
+/// A shared secret; the proof is the challenge XORed with it.
 #[derive(Clone)]
 pub(crate) struct Secret(pub(crate) u8);
 

@@ -1,14 +1,16 @@
-//! A real machine for tests: tokio, loopback sockets and a folder on the disk.
+//! A test [`Env`] with real files. The sibling modules supply its runtime and network.
+//!
+//! File operations block the runtime, so they take no virtual time.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
     clippy::unwrap_used,
-    reason = "a test world reaches the real machine and may fail at once"
+    reason = "tests use real files and panic on errors"
 )]
 
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::marker::PhantomData;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,22 +18,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use flurm_base::{Span, Time};
 use flurm_rt::{
-    Access, Addr, Child, Clock, Container, Entry, Env, ExitStatus, File, Fs, Ident, Listener, Net,
-    OpenMode, Peer, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
+    Access, AsyncRuntime, Child, Clock, Container, Entry, Env, ExitStatus, File, Fs, Ident, Net,
+    OpenMode, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
 };
-use openraft_rt_tokio::TokioRuntime;
 use rand::Rng;
 
-/// One machine.
-#[derive(Clone, Default)]
-pub(crate) struct World {
-    net: Arc<TestNet>,
+/// One member's environment, on runtime `R` and network `N`.
+pub(crate) struct TestEnv<R, N> {
+    runtime: PhantomData<fn() -> R>,
+    net: Arc<N>,
     pub(crate) fs: Arc<TestFs>,
 }
 
-/// The network.
-#[derive(Default)]
-pub(crate) struct TestNet;
+impl<R, N> Clone for TestEnv<R, N> {
+    fn clone(&self) -> Self {
+        Self { runtime: PhantomData, net: Arc::clone(&self.net), fs: Arc::clone(&self.fs) }
+    }
+}
 
 /// The disk; syncs are counted and can be made to fail.
 #[derive(Clone, Default)]
@@ -39,7 +42,7 @@ pub(crate) struct TestFs {
     pub(crate) syncs: Arc<Syncs>,
 }
 
-/// What happened to syncs, and what is to happen.
+/// Sync counter and fault injection.
 #[derive(Default)]
 pub(crate) struct Syncs {
     count: AtomicU64,
@@ -56,21 +59,25 @@ impl Syncs {
     }
 }
 
-impl World {
+impl<R, N> TestEnv<R, N> {
+    pub(crate) fn new(net: Arc<N>) -> Self {
+        Self { runtime: PhantomData, net, fs: Arc::default() }
+    }
+
     pub(crate) fn syncs(&self) -> u64 {
         self.fs.syncs.count.load(Ordering::Relaxed)
     }
 }
 
-impl Env for World {
-    type Rt = TokioRuntime;
-    type Net = TestNet;
+impl<R: AsyncRuntime, N: Net> Env for TestEnv<R, N> {
+    type Rt = R;
+    type Net = N;
     type Fs = TestFs;
     type Clock = NoClock;
     type Proc = NoProc;
     type Ident = NoIdent;
 
-    fn net(&self) -> &TestNet {
+    fn net(&self) -> &N {
         &self.net
     }
 
@@ -91,60 +98,11 @@ impl Env for World {
     }
 
     fn random(&self, bytes: &mut [u8]) {
-        rand::rng().fill_bytes(bytes);
+        R::thread_rng().fill_bytes(bytes);
     }
 
     fn hostname(&self) -> String {
         "test".to_owned()
-    }
-}
-
-pub(crate) struct TestListener(tokio::net::TcpListener);
-
-fn only_ip(addr: &Addr) -> io::Result<SocketAddr> {
-    match addr {
-        Addr::Ip(addr) => Ok(*addr),
-        Addr::Local(_) => Err(io::ErrorKind::Unsupported.into()),
-    }
-}
-
-impl Net for TestNet {
-    type Stream = tokio::net::TcpStream;
-    type Listener = TestListener;
-
-    async fn listen(&self, addr: &Addr) -> io::Result<TestListener> {
-        let socket = tokio::net::TcpSocket::new_v4()?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(only_ip(addr)?)?;
-        Ok(TestListener(socket.listen(64)?))
-    }
-
-    async fn connect(&self, addr: &Addr) -> io::Result<tokio::net::TcpStream> {
-        let stream = tokio::net::TcpStream::connect(only_ip(addr)?).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
-    }
-
-    async fn resolve(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn hung_up(_stream: &tokio::net::TcpStream) -> bool {
-        false
-    }
-}
-
-impl Listener for TestListener {
-    type Stream = tokio::net::TcpStream;
-
-    async fn accept(&mut self) -> io::Result<(tokio::net::TcpStream, Peer)> {
-        let (stream, addr) = self.0.accept().await?;
-        stream.set_nodelay(true)?;
-        Ok((stream, Peer { addr: Addr::Ip(addr), credential: None }))
-    }
-
-    fn local_addr(&self) -> io::Result<Addr> {
-        self.0.local_addr().map(Addr::Ip)
     }
 }
 
@@ -266,12 +224,12 @@ impl File for TestFile {
     }
 }
 
-/// Replication asks for no clock.
+/// Replication uses no clock.
 pub(crate) struct NoClock;
 
 impl Clock for NoClock {
     fn wall(&self) -> Time {
-        unreachable!("replication asks for no wall clock")
+        unreachable!("replication uses no wall clock")
     }
 
     fn monotonic(&self) -> Span {
@@ -279,7 +237,7 @@ impl Clock for NoClock {
     }
 
     fn boot(&self) -> Time {
-        unreachable!("replication asks for no wall clock")
+        unreachable!("replication uses no wall clock")
     }
 }
 
@@ -392,7 +350,7 @@ impl Proc for NoProc {
     }
 }
 
-/// Replication knows no users.
+/// Replication looks up no users.
 pub(crate) struct NoIdent;
 
 impl Ident for NoIdent {
@@ -413,7 +371,7 @@ impl Ident for NoIdent {
     }
 }
 
-/// Waits for something, at most `secs` seconds.
+/// Awaits `future`; panics after `secs` seconds on the runtime's clock.
 pub(crate) async fn within<T>(secs: u64, what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(std::time::Duration::from_secs(secs), future).await {
         Ok(value) => value,

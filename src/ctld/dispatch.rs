@@ -1,12 +1,11 @@
 //! Every request that a controller answers from the replicated state.
 
-use flurm_base::{JobId, RequestKey, Time};
+use flurm_base::{JobId, Time};
 use flurm_model::{
-    Cluster, Command, Errno, Event, Job, Node, NodeName, PriorityChange, Reply, RequeueFlags,
-    TaskAct,
+    Cluster, Command, Errno, Event, Job, Node, PriorityChange, Reply, RequeueFlags, TaskAct,
 };
 use flurm_wire::messages::{
-    BatchScript, JobQuery, JobStateResponse, Requeue, ReturnCode, SubmitResponse, kill_flags,
+    BatchScript, JobQuery, JobStateResponse, Requeue, SubmitResponse, kill_flags,
 };
 use flurm_wire::records::{
     FrontEndInfoMsg, JobDesc, JobInfo, JobInfoMsg, NodeInfo, NodeInfoMsg, NodeRegistrationAnswer,
@@ -14,19 +13,20 @@ use flurm_wire::records::{
 };
 use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, NO_VAL, StepId, UnixTime};
 
-use crate::StartEstimates;
-use crate::access::identity::{Identity, Level};
+use crate::access::identity::Identity;
+use crate::access::job::{own, own_target};
 use crate::access::visibility::Visibility;
-use crate::access::{self, Applicant};
 use crate::admin::partition_update;
+use crate::job::admission::{check_access, submitter_of};
 use crate::job::association_update;
 use crate::job::kill;
-use crate::job::submit::{Submitter, batch_job, owner_uid};
-use crate::job::target::{self, Found, Target};
+use crate::job::submit::batch_job;
+use crate::job::target::{self, Target};
 use crate::job::update;
 use crate::node::reports::{batch_complete, epilog_complete, register, tres_records};
 use crate::node::update as node_update;
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request, code};
 use crate::view::context::ViewContext;
 
 /// Job state bits in a requeue's flags: hold afterwards, hold as special, only unless it succeeded
@@ -40,148 +40,6 @@ const JOB_INCOMPLETE: u32 = 1;
 const AGAIN: u32 = 11;
 /// In a request for jobs: what they have of each node (slurm.h, `SHOW_DETAIL`).
 const SHOW_DETAIL: u16 = 2;
-
-/// One request, with what the host knows about it.
-pub struct Request<'a> {
-    /// Who asks.
-    pub identity: Identity,
-    /// What.
-    pub message: &'a Message,
-    /// Ties retries together.
-    pub key: Option<RequestKey>,
-    /// Protocol number of the asker's release.
-    pub release: u16,
-    /// The asker's login name and groups, where known.
-    pub user: Option<(String, Vec<u32>)>,
-    /// Names of the groups that [`groups_to_name`] asks for.
-    pub group_names: Vec<String>,
-    /// Groups that a reservation names, with their numbers.
-    pub named_groups: Vec<(String, u32)>,
-    /// The address that the asker connected from; empty where it is not known.
-    pub peer: String,
-    /// `PrivateData` as bits.
-    pub private_data: u16,
-    /// How often tasks are looked at (`JobAcctGatherFrequency`), seconds; 0 for never.
-    pub gather_s: u64,
-    /// The scheduler has a log of its own (`SlurmSchedLogFile`).
-    pub has_scheduler_log: bool,
-    /// What the planner expects of waiting jobs.
-    pub outlook: &'a StartEstimates,
-}
-
-/// The groups whose names decide about a request: those of a job's owner, where a partition asks for
-/// them.
-pub fn groups_to_name(
-    message: &Message,
-    user: Option<&(String, Vec<u32>)>,
-    cluster: &Cluster,
-) -> Vec<u32> {
-    if !access::asks_for_groups(cluster) {
-        return Vec::new();
-    }
-    match message {
-        Message::RequestSubmitBatchJob(_)
-        | Message::RequestSubmitBatchHetJob(_)
-        | Message::RequestHetJobAllocation(_)
-        | Message::RequestResourceAllocation(_)
-        | Message::RequestUpdateCrontab(_)
-        | Message::RequestJobWillRun(_) => user.map(|(_, groups)| groups.clone()),
-        Message::RequestUpdateJob(desc) => {
-            let found = update::target_of(desc, cluster).and_then(|target| target.find(cluster));
-            found.ok().map(|(_, job)| job.spec.groups.clone())
-        }
-        message if lists_partitions(message) => user.map(|(_, groups)| groups.clone()),
-        _ => None,
-    }
-    .unwrap_or_default()
-}
-
-/// Whether partitions that are not open to its sender's groups are left out of the answer.
-pub fn is_for_groups(message: &Message, cluster: &Cluster) -> bool {
-    lists_partitions(message) && access::asks_for_groups(cluster)
-}
-
-fn lists_partitions(message: &Message) -> bool {
-    matches!(message, Message::RequestPartitionInfo(_) | Message::RequestJobInfo(_))
-}
-
-/// How to answer.
-#[derive(Debug)]
-pub enum Decision {
-    /// Nothing changes: this is the reply.
-    Reply(Message),
-    /// Propose the command, then answer with [`committed`].
-    Propose(Box<Command>, ReplyKind),
-    /// Propose the commands one after the other; the reply is made by [`crate::committed_many`].
-    ProposeMany(Vec<Box<Command>>, Gather),
-    /// Ask the planner when this job would start.
-    WillRun(crate::job::will_run::WillRunQuery),
-    /// Not a request that the replicated state answers.
-    Elsewhere,
-}
-
-/// How the replies of several commands become one message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Gather {
-    /// A return code: the first refusal's, if there is one.
-    FirstRefusal,
-    /// One outcome a job.
-    Killed(Vec<JobId>),
-    /// Success, with the nodes that were left out where the client shows that.
-    Rebooted {
-        /// The nodes.
-        names: Vec<NodeName>,
-        /// Whether it does.
-        tells: bool,
-    },
-}
-
-/// How a committed command's reply becomes a message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReplyKind {
-    /// A submission's answer.
-    Submitted,
-    /// A return code.
-    Code,
-    /// What became of the tasks of an array, by error.
-    Tasks,
-    /// A return code of an array that is signalled as a whole: what is over already is left out.
-    ArrayKilled,
-    /// A return code of tasks that are signalled: the worst.
-    TasksKilled,
-    /// An allocation's answer: the host makes it once the planner has looked at the job.
-    Allocated {
-        /// Refuse it when it could not start at once.
-        immediate: bool,
-    },
-    /// The same for a job of several components.
-    HetAllocated {
-        /// Refuse it when it could not start at once.
-        immediate: bool,
-    },
-    /// A step's answer: the host makes it, since it needs a signature.
-    StepCreated {
-        /// Protocol number of the asker's release.
-        release: u16,
-    },
-    /// What became of a crontab.
-    Crontab,
-    /// The name of the reservation that was made.
-    Reserved(String),
-    /// A return code that asks for the same request once more.
-    Again,
-    /// The same code although it is done: what the client is to know of it.
-    But(u32),
-    /// A return code; a late report is success, since there is no reason to repeat it.
-    Report,
-    /// A node's registration: its answer, if it asked for one.
-    Registered {
-        /// The node.
-        node: NodeName,
-        /// It wants the list of trackable resources.
-        wants_tres: bool,
-    },
-}
 
 /// Answers a request from the state, or says what to propose.
 pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
@@ -385,105 +243,11 @@ fn nothing_of(message: &Message) -> Decision {
     }
 }
 
-pub(crate) fn code(return_code: u32) -> Message {
-    Message::ResponseSlurmRc(ReturnCode { return_code })
-}
-
-fn known(cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
-    cluster.job(JobId(id)).ok_or_else(|| Errno::InvalidJobId.into())
-}
-
-/// The job, provided it is the asker's own, or he is an operator.
-pub(crate) fn own(asker: Identity, cluster: &Cluster, id: JobId) -> Result<&Job, Refused> {
-    let job = known(cluster, id.0)?;
-    if !asker.owns(job, cluster.settings()) {
-        return Err(Errno::AccessDenied.into());
-    }
-    Ok(job)
-}
-
-/// What a request is about, provided the asker may change it.
-pub(crate) fn own_target<'a>(
-    asker: Identity,
-    cluster: &'a Cluster,
-    target: &Target,
-) -> Result<(Found, &'a Job), Refused> {
-    let (found, job) = target.find(cluster)?;
-    if !asker.may_change(job, cluster.settings()) {
-        return Err(Errno::AccessDenied.into());
-    }
-    Ok((found, job))
-}
-
 /// A client that has seen everything is told so. Times are whole seconds on the wire, so only a
 /// change in an earlier second counts as seen.
 fn unless_unchanged(seen: UnixTime, updated: Time) -> Result<(), Refused> {
     if seen.0 != 0 && updated.secs() < seen.0 {
         return Err(Refused::plain(WireErrno::SLURM_NO_CHANGE_IN_DATA.0));
-    }
-    Ok(())
-}
-
-/// Who submits. Names and groups are told of those only for whom the asker may speak.
-pub(crate) fn submitter_of<'a>(
-    request: &'a Request<'_>,
-    desc: &JobDesc,
-    cluster: &'a Cluster,
-) -> Submitter<'a> {
-    let asker = &request.identity;
-    let settings = cluster.settings();
-    let level = asker.level(settings);
-    let for_self = owner_uid(desc, asker.uid) == asker.uid;
-    let user = request.user.as_ref().filter(|_| for_self || level == Level::SlurmUser);
-    Submitter {
-        identity: asker,
-        user_name: user.map(|(name, _)| name.clone()),
-        groups: user.map(|(_, groups)| groups.clone()).unwrap_or_default(),
-        level,
-        client_release: request.release,
-        array_size_max: settings.array_size_max(),
-        gres_types: &settings.gres_types,
-    }
-}
-
-/// Whether the partitions let the job's owner in, and what it names exists. Of several reasons to refuse a job
-/// its user is told the same one as by Slurm.
-pub(crate) fn check_access(
-    request: &Request<'_>,
-    spec: &flurm_model::JobSpec,
-    cluster: &Cluster,
-) -> Result<(), Refused> {
-    let applicant = Applicant {
-        asker: request.identity,
-        owner_uid: spec.uid,
-        groups: &request.group_names,
-        account: spec.account.as_deref(),
-        qos: spec.qos.as_deref(),
-    };
-    cluster.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))?;
-    if !spec.partitions.is_empty() {
-        cluster.known_partitions(&spec.partitions)?;
-    }
-    access::check(cluster, &spec.partitions, &applicant)?;
-    cluster.check_licenses(spec)?;
-    crate::launch::prepare::check_display(spec, cluster.settings())?;
-    check_frequency(spec, cluster, request.gather_s)?;
-    crate::job::constraint::check(cluster, spec.features.as_deref(), Errno::InvalidFeature)?;
-    crate::job::constraint::check_batch(spec)?;
-    crate::job::constraint::check(cluster, spec.requests.prefer.as_deref(), Errno::InvalidPrefer)
-}
-
-/// Whoever has a limit of memory is looked at as often as the site wants, or more often
-/// (`acct_gather_check_acct_freq_task`).
-fn check_frequency(
-    spec: &flurm_model::JobSpec,
-    cluster: &Cluster,
-    gather_s: u64,
-) -> Result<(), Refused> {
-    let asked = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
-    let has_limit = spec.size.memory.or(cluster.settings().memory_default).is_some();
-    if gather_s != 0 && has_limit && asked.is_some_and(|asked| asked == 0 || asked > gather_s) {
-        return Err(Refused::plain(WireErrno::ESLURMD_INVALID_ACCT_FREQ.0));
     }
     Ok(())
 }

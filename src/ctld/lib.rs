@@ -11,20 +11,20 @@ mod config;
 mod dispatch;
 mod job;
 mod launch;
+mod lookups;
 mod node;
 mod node_liveness;
 mod options;
 mod plugins;
 mod refused;
+mod request;
 mod view;
 
 pub use access::identity::Identity;
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
 pub use config::cluster_config;
-pub use dispatch::{
-    Decision, Gather, ReplyKind, Request, answer, audit, committed, groups_to_name, is_for_groups,
-};
+pub use dispatch::{answer, audit, committed};
 pub use flurm_wire::launch_fields::{
     CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,
     TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
@@ -35,9 +35,9 @@ pub use job::cron::refused as crontab_refused;
 pub use job::kill::committed_many;
 pub use job::submit::{Submitter, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
-pub use job::will_run::WillRunQuery;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
+pub use lookups::{groups_to_name, is_for_groups};
 pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
 pub use node::power::{ResumedFor, is_for_run};
@@ -51,6 +51,7 @@ pub use plugins::job_submit::{
 pub use plugins::mail::MailProgCall;
 pub use plugins::script_fields::{FieldKind, Fields, LuaValue, settable};
 pub use refused::Refused;
+pub use request::{Decision, Gather, ReplyKind, Request, WillRunQuery};
 pub use view::build_info::{BuildFacts, build_info, version};
 pub use view::context::ViewContext;
 pub use view::diagnostics::{Diagnostics, SchedulerPass};

@@ -4,6 +4,7 @@
 //! job is not kept waiting in a partition that will never run it.
 
 pub(crate) mod identity;
+pub(crate) mod job;
 pub(crate) mod visibility;
 
 use flurm_model::{Cluster, Errno, PartitionConf, PartitionName};

@@ -4,8 +4,8 @@
 use flurm_model::{Cluster, Errno, Job, Partition};
 
 use crate::access::identity::Identity;
-use crate::dispatch::Request;
 use crate::refused::Refused;
+use crate::request::Request;
 
 /// Bits of `PrivateData` (slurm.h, `PRIVATE_DATA_*`). The others are about the accounting daemon.
 const JOBS: u16 = 1 << 0;

@@ -9,9 +9,9 @@ use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind};
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind};
 
 /// Bits of an update's flags: one to set, the next to clear (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: (u32, u32) = (1, 1 << 8);

@@ -13,9 +13,9 @@ use flurm_wire::records::{
 };
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL64, Release, UnixTime};
 
-use crate::dispatch::{Decision, ReplyKind, Request};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
 
 /// Slurm takes times that lie so little in the past.

@@ -8,9 +8,9 @@ use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind};
 use crate::view::context::ViewContext;
 
 /// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).

@@ -8,8 +8,8 @@ use flurm_conf::words;
 use flurm_model::{Cluster, Command, Tune};
 use flurm_wire::{Errno, Message, Release};
 
-use crate::dispatch::{Decision, ReplyKind, Request};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 
 /// What Slurm answers to whoever may not.
 const EACCES: u32 = 13;

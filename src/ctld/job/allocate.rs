@@ -9,9 +9,11 @@ use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind, Request, check_access, own, submitter_of};
+use crate::access::job::own;
+use crate::job::admission::{check_access, submitter_of};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, memory, unix};
 
 /// Bits of the answer whether a job is ready (slurm.h, `READY_*`): nodes, job, prolog.

@@ -8,9 +8,9 @@ use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
 use crate::access::{self, Applicant};
-use crate::dispatch::Request;
 use crate::job::target::Found;
 use crate::refused::Refused;
+use crate::request::Request;
 
 /// Returns whether a request may change a job's association or QOS.
 ///

@@ -7,9 +7,10 @@ use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind, Request, check_access, submitter_of};
+use crate::job::admission::{check_access, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 
 // Which parts of an entry are a `*` (cron.h, `CRON_WILD_*`).
 const WILD_MINUTE: u32 = 1 << 1;

@@ -9,10 +9,12 @@ use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind, Request, check_access, own, submitter_of};
+use crate::access::job::own;
+use crate::job::admission::{check_access, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
 
 /// SLURM_ERROR, which Slurm gives for a list of no components.

@@ -6,9 +6,10 @@ use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, S
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, Gather, ReplyKind, code, own, own_target};
+use crate::access::job::{own, own_target};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
+use crate::request::{Decision, Gather, ReplyKind, code};
 
 /// The largest signal number.
 const SIGNAL_MAX: u16 = 64;

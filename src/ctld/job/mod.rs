@@ -1,5 +1,6 @@
 //! Requests that create, change or signal jobs and steps.
 
+pub(crate) mod admission;
 pub(crate) mod allocate;
 pub(crate) mod association_update;
 pub(crate) mod constraint;

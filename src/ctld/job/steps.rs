@@ -11,12 +11,13 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno as WireErrno};
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::access::identity::Identity;
+use crate::access::job::{own, own_target};
 use crate::access::visibility::Visibility;
-use crate::dispatch::{Decision, ReplyKind, Request, own, own_target};
 use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
 use crate::job::target::Target;
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, given, seconds, tres, unix};
 
 /// SLURM_DIST_ARBITRARY.

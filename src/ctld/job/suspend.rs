@@ -8,10 +8,10 @@ use flurm_model::{Cluster, Errno, TaskAct};
 use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 
-use crate::Decision;
 use crate::access::identity::Identity;
 use crate::job::target::Target;
 use crate::refused::Refused;
+use crate::request::Decision;
 
 /// Stops (slurm.h, `suspend_opts`).
 const SUSPEND_JOB: u16 = 0;

@@ -7,8 +7,8 @@ use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutco
 use flurm_wire::messages::{JobArrayError, JobArrayErrors, ReturnCode};
 use flurm_wire::{Errno as WireErrno, Message};
 
-use crate::ReplyKind;
 use crate::refused::Refused;
+use crate::request::ReplyKind;
 
 /// The jobs that a text names.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use flurm_wire::messages::TopJob;
 use crate::access::identity::Identity;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::{Decision, ReplyKind};
+use crate::request::{Decision, ReplyKind};
 
 /// Jobs that one request may name.
 const JOBS_MAX: usize = 1_000;

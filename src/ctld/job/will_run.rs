@@ -1,24 +1,16 @@
 //! `--test-only`: when a job would start, were it submitted.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
+use flurm_model::{Cluster, Errno, JobBase, PartitionName, Placement};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
-use crate::Decision;
-use crate::dispatch::{Request, check_access, own, submitter_of};
+use crate::access::job::own;
+use crate::job::admission::{check_access, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
+use crate::request::{Decision, Request, WillRunQuery};
 use crate::view::context::ViewContext;
-
-/// The job whose start is asked for.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WillRunQuery {
-    /// One that waits.
-    Waiting(JobId),
-    /// One that is not submitted, settled as it would be.
-    New(Box<JobSpec>),
-}
 
 /// Judges the request; the host asks the planner.
 pub(crate) fn decide(

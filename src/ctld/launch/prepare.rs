@@ -9,8 +9,8 @@ use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind};
 use crate::view::context::{ViewContext, unix};
 
 /// An order to make a node ready, but for the signature of its credential.

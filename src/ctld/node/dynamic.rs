@@ -6,9 +6,9 @@ use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, Gather, ReplyKind};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
+use crate::request::{Decision, Gather, ReplyKind};
 
 /// A daemon whose node is to be made (slurm_protocol_defs.h, `DYN_NODE_NORM`).
 const DYNAMIC_NORM: u8 = 2;

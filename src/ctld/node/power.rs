@@ -10,9 +10,9 @@ use flurm_wire::messages::{RcMsg, RebootNodes};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, Gather, code};
 use crate::job::submit::nodes;
 use crate::refused::Refused;
+use crate::request::{Decision, Gather, code};
 use crate::view::context::ViewContext;
 
 /// Do not wait for an idle moment: take no new jobs (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).

@@ -8,8 +8,8 @@ use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, ReplyKind};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;

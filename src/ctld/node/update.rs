@@ -6,9 +6,9 @@ use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
 use crate::access::identity::Identity;
-use crate::dispatch::{Decision, Gather};
 use crate::job::submit::{nodes, number};
 use crate::refused::Refused;
+use crate::request::{Decision, Gather};
 
 // Node states and flags as an update carries them (slurm.h, `enum node_states` and
 // `NODE_STATE_*`).

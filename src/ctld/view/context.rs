@@ -7,7 +7,7 @@ use flurm_base::{Time, hostlist};
 use flurm_model::{Cluster, Memory, NodeName, PartitionName, PriorityCalculator};
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
-use crate::StartEstimates;
+use crate::view::estimates::StartEstimates;
 
 /// The cluster, with the positions of its nodes.
 pub struct ViewContext<'a> {

@@ -5,9 +5,9 @@ use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
-use crate::Expected;
 use crate::job::submit::NICE_OFFSET;
 use crate::view::context::{ViewContext, given, limit, memory, seconds, tres, unix};
+use crate::view::estimates::Expected;
 
 /// Slurm shows an unlimited job's end one year after its start.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);

@@ -13,7 +13,7 @@ use flurm_base::knob::Knob;
 use flurm_raft::{Config as RaftConfig, Member};
 use flurm_rt::{AsyncRuntime, Env, Fs};
 
-use crate::controller::Controller;
+use crate::controller::state::Controller;
 use crate::setup::Setup;
 
 /// In the controller's folder: its number and the address of its Raft port.

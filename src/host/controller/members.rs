@@ -13,7 +13,7 @@ use flurm_model::ControllerConf;
 use flurm_raft::{Member, Steered};
 use flurm_rt::{AsyncRuntime, Env};
 
-use crate::controller::Controller;
+use crate::controller::state::Controller;
 use crate::task::detach;
 
 /// Pause before a step that could not be taken is tried again.

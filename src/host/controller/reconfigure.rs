@@ -11,22 +11,16 @@
 
 use std::time::Duration;
 
-use flurm_base::RequestKey;
 use flurm_base::knob::Knob;
-use flurm_model::{NodeBase, NodeName};
-use flurm_rt::{AsyncRuntime, Env};
-use flurm_wire::messages::ReturnCode;
-use flurm_wire::{Errno, Message, Release};
+use flurm_model::{Command, NodeBase, NodeName};
+use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_wire::Message;
 
 use crate::auth::current::AuthCell;
-use crate::controller::Controller;
-use crate::controller::leader;
-use crate::controller::leader::agent;
-use crate::controller::members::Occasion;
-use crate::controller::peers::{Forwarded, ForwardedAnswer};
-use crate::controller::rpc::session;
+use crate::controller::members::{self, Occasion};
+use crate::controller::orders;
+use crate::controller::state::{ConfigLock, Controller, ProposeFailure};
 use crate::net::rpc::Rpc;
-use crate::notify::Notify;
 use crate::task::detach;
 
 /// Nodes told at the same time.
@@ -48,7 +42,7 @@ static TRY_PAUSE: Knob<Duration> = Knob::new(
 /// others.
 pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<(), String> {
     let before = controller.setup().auth_cell().frozen();
-    leader::configure(controller, Occasion::Order).await?;
+    configure(controller, Occasion::Order).await?;
     let nodes: Vec<NodeName> = {
         let replica = controller.replica();
         let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
@@ -72,7 +66,7 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
 async fn tell<E: Env>(controller: Controller<E>, before: AuthCell<E>, node: NodeName) {
     let rpc = Rpc::new(controller.env().clone(), before);
     for _ in 0..TRIES_MAX.get() {
-        let told = agent::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
+        let told = orders::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
         match told {
             Ok(_) => return,
             Err(text) => tracing::debug!("{node} was not told to read its files again: {text}"),
@@ -92,42 +86,32 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     controller.setup().reload_or_log().await;
 }
 
-/// Serves a controller's bell for ever.
-pub(crate) async fn run<E: Env>(controller: Controller<E>, bell: Notify) {
-    loop {
-        bell.heard().await;
-        if let Err(text) = ask_leader(&controller).await {
-            tracing::error!("could not reconfigure: {text}");
-        }
-        // Whether or not there was a leader: a controller with old keys may be the reason.
-        controller.setup().reload_or_log().await;
+/// Reads the configuration and makes it the cluster's, unless it is already.
+pub(crate) async fn configure<E: Env>(
+    controller: &Controller<E>,
+    occasion: Occasion,
+) -> Result<(), String> {
+    // Otherwise a new leader's could take back who is a member by an order of the same moment.
+    let _turn = ConfigLock::take(controller).await;
+    let setup = controller.setup();
+    let read = setup.read_again().await?;
+    let mut config = Box::new(setup.cluster_config(&read).await?);
+    config.settings.controllers = members::wanted(controller, read.members(), occasion)?;
+    config.by_order = occasion == Occasion::Order;
+    setup.adopt(read).await?;
+    if let Some(rules) = &mut config.settings.burst {
+        rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
     }
-}
-
-async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
-    let mut key = [0; 16];
-    controller.env().random(&mut key);
-    let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
-    let request = Forwarded {
-        uid: controller.setup().slurm_uid(),
-        gid: 0,
-        key: Some(RequestKey(key).0),
-        user: None,
-        peer: String::new(),
-        release: release.version(),
-        msg_type: message.msg_type(),
-        body: message.to_bytes(release),
-    };
-    let wait = controller.hold_max();
-    let (msg_type, body) = match session::ask_leader(controller, &request, wait).await {
-        Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
-        Some(ForwardedAnswer::NotLeader) | None => return Err("no controller leads".into()),
-    };
-    match Message::decode(msg_type, release, &body) {
-        Ok(Message::ResponseSlurmRc(ReturnCode { return_code: 0 })) => Ok(()),
-        Ok(Message::ResponseSlurmRc(answer)) => Err(Errno(answer.return_code).to_string()),
-        Ok(Message::ResponseSlurmRcMsg(answer)) => Err(answer.err_msg.unwrap_or_default()),
-        Ok(other) => Err(format!("unexpected reply {}", other.name())),
-        Err(error) => Err(error.to_string()),
+    let at = controller.env().clock().wall();
+    match controller.propose(&Command::Configure { at, config }).await {
+        Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
+        Ok(_) => Ok(()),
+        Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {
+            Err("leadership was lost".into())
+        }
+        Err(ProposeFailure::Busy) => Err("too many commands are waiting".into()),
+        Err(ProposeFailure::TooLarge) => {
+            Err("the configuration is larger than the log takes".into())
+        }
     }
 }

@@ -11,8 +11,8 @@ use flurm_rt::{AsyncRuntime, Env, Select2};
 use flurm_wire::messages::{ReturnCode, Shutdown};
 use flurm_wire::{Errno, Message};
 
-use crate::controller::Controller;
-use crate::controller::leader::agent;
+use crate::controller::orders;
+use crate::controller::state::Controller;
 
 /// Controllers and node daemons (`SLURMCTLD_SHUTDOWN_ALL` in slurm.h).
 const ALL: u16 = 0;
@@ -57,7 +57,7 @@ async fn tell_nodes<E: Env>(controller: &Controller<E>) {
             let (controller, node) = (controller.clone(), node.clone());
             E::Rt::spawn(async move {
                 let order = Message::RequestShutdown(Shutdown { options: ALL });
-                if let Err(text) = agent::ask(&controller, &node, &order).await {
+                if let Err(text) = orders::ask(&controller, &node, &order).await {
                     tracing::debug!("{node} was not told to end: {text}");
                 }
             })

@@ -5,33 +5,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
-use flurm_model::{Command, Job, NodeName, Order};
+use flurm_model::{Command, NodeName, Order};
 use flurm_rt::{Clock, Env};
 use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
-use crate::controller::Controller;
+use crate::controller::orders::{ask, commit, current};
 use crate::controller::rpc::allocations;
+use crate::controller::state::Controller;
 use crate::log_target::AGENT;
-use crate::net::rpc::TRY_AGAIN;
-use crate::net::rpc::{Rpc, return_code};
+use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::task::detach;
 
 /// Orders on their way at once.
 static ORDERS_MAX: Knob<usize> = Knob::new("host.launcher.orders_max", 256, 1, 1024);
-/// A node must answer within this time.
-static ANSWER_MAX: Knob<Duration> = Knob::new(
-    "host.launcher.answer_max",
-    Duration::from_secs(10),
-    Duration::from_secs(2),
-    Duration::from_secs(20),
-);
 /// First pause before an order is repeated; doubled up to [`RETRY_MAX`].
 static RETRY_MIN: Knob<Span> =
     Knob::new("host.launcher.retry_min", Span::millis(100), Span::millis(1), Span::secs(2));
@@ -187,23 +179,6 @@ async fn carry_out<E: Env>(
     let pause = Span(RETRY_MIN.get().0.saturating_mul(1 << failures.min(10))).min(RETRY_MAX.get());
     let at = controller.env().clock().monotonic() + pause;
     (order, Some(Standing::Waits(at, failures.saturating_add(1))))
-}
-
-/// The job, if the order still holds.
-pub(crate) fn current<T>(
-    controller: &Controller<impl Env>,
-    term: u64,
-    job: JobId,
-    attempt: AttemptId,
-    read: impl FnOnce(&flurm_ctld::ViewContext<'_>, &Job) -> T,
-) -> Result<Option<T>, String> {
-    if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
-    }
-    Ok(controller.with_tables(|tables| {
-        let job = tables.cluster.job(job).filter(|job| job.attempt == attempt)?;
-        Some(read(tables, job))
-    }))
 }
 
 async fn launch<E: Env>(
@@ -371,47 +346,4 @@ async fn end_orphan<E: Env>(
     let now = controller.env().clock().wall();
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
     end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
-}
-
-/// Proposes what an order has brought about.
-pub(crate) async fn commit<E: Env>(
-    controller: &Controller<E>,
-    command: &Command,
-) -> Result<(), String> {
-    let taken = controller.propose(command).await;
-    taken.map(|_| ()).map_err(|error| format!("not committed: {error:?}"))
-}
-
-/// Asks a node daemon, and notes that it answered.
-pub(crate) async fn ask<E: Env>(
-    controller: &Controller<E>,
-    node: &NodeName,
-    message: &Message,
-) -> Result<Message, String> {
-    ask_by(&controller.setup().rpc(), controller, node, message).await
-}
-
-/// The same signed as `rpc` signs.
-pub(crate) async fn ask_by<E: Env>(
-    rpc: &Rpc<E>,
-    controller: &Controller<E>,
-    node: &NodeName,
-    message: &Message,
-) -> Result<Message, String> {
-    let place = {
-        let replica = controller.replica();
-        let found = replica.cluster().node(node).map(|node| &node.conf);
-        found.map(|conf| (conf.address.clone(), conf.port))
-    };
-    let (host, port) = place.ok_or_else(|| format!("{node} is gone"))?;
-    let addr = controller.setup().resolve(&host, port).await?;
-    let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call(addr, message, reader, ANSWER_MAX.get()).await;
-    match reply {
-        Ok(reply) => {
-            crate::controller::leader::node_ping::heard(controller, node);
-            Ok(reply)
-        }
-        Err(error) => Err(error.to_string()),
-    }
 }

@@ -12,8 +12,8 @@ use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Proc, Standard};
 use flurm_wire::Message;
 use tokio::io::AsyncReadExt;
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::commit;
+use crate::controller::orders::commit;
+use crate::controller::state::Controller;
 use crate::log_target::BURST_BUFFER;
 
 /// What a function may say, and what it may write about paths.

@@ -8,8 +8,8 @@ use flurm_model::{Command, NodeBase, NodeName, PowerUse};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::ask;
+use crate::controller::orders::ask;
+use crate::controller::state::Controller;
 use crate::task::detach;
 
 /// Nodes asked at the same time.

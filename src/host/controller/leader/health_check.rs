@@ -8,8 +8,8 @@ use flurm_ctld::{nodes_to_check, takes_turns};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::ask;
+use crate::controller::orders::ask;
+use crate::controller::state::Controller;
 use crate::log_target::HEALTH_CHECK;
 use crate::task::detach;
 

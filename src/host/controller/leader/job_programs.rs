@@ -9,8 +9,8 @@ use flurm_base::{AttemptId, JobId};
 use flurm_model::{Command, JobProgram};
 use flurm_rt::{Clock, Env, Ident};
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::commit;
+use crate::controller::orders::commit;
+use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
 
 /// How long a program may run where `PrologEpilogTimeout` does not say: a year.

@@ -9,8 +9,8 @@ use flurm_base::{JobId, Time};
 use flurm_model::Command;
 use flurm_rt::{Clock, Env};
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::commit;
+use crate::controller::orders::commit;
+use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
 
 /// How long `MailProg` may run (`MAIL_PROG_TIMEOUT`).

@@ -28,9 +28,9 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use crate::controller::leader::energy::MeterReader;
 use crate::controller::leader::peer_liveness::Silence;
 use crate::controller::leader::scheduler::Planning;
-use crate::controller::members::{self, Occasion, Steward};
+use crate::controller::members::{Occasion, Steward};
 use crate::controller::reconfigure;
-use crate::controller::{ConfigLock, Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -138,38 +138,8 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
 /// What a new leader reads may be wrong or unreadable: an earlier leader's configuration stays then,
 /// and where there is none, the leader tries again.
 async fn configure_anew<E: Env>(controller: &Controller<E>) {
-    if let Err(text) = configure(controller, Occasion::Election).await {
+    if let Err(text) = reconfigure::configure(controller, Occasion::Election).await {
         tracing::error!("could not put the configuration into the log: {text}");
-    }
-}
-
-/// Reads the configuration and makes it the cluster's, unless it is already.
-pub(crate) async fn configure<E: Env>(
-    controller: &Controller<E>,
-    occasion: Occasion,
-) -> Result<(), String> {
-    // Otherwise a new leader's could take back who is a member by an order of the same moment.
-    let _turn = ConfigLock::take(controller).await;
-    let setup = controller.setup();
-    let read = setup.read_again().await?;
-    let mut config = Box::new(setup.cluster_config(&read).await?);
-    config.settings.controllers = members::wanted(controller, read.members(), occasion)?;
-    config.by_order = occasion == Occasion::Order;
-    setup.adopt(read).await?;
-    if let Some(rules) = &mut config.settings.burst {
-        rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
-    }
-    let at = controller.env().clock().wall();
-    match controller.propose(&Command::Configure { at, config }).await {
-        Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),
-        Ok(_) => Ok(()),
-        Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {
-            Err("leadership was lost".into())
-        }
-        Err(ProposeFailure::Busy) => Err("too many commands are waiting".into()),
-        Err(ProposeFailure::TooLarge) => {
-            Err("the configuration is larger than the log takes".into())
-        }
     }
 }
 

@@ -12,8 +12,8 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use flurm_wire::messages::PingSlurmd;
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::ask;
+use crate::controller::orders::{ask, clock_now};
+use crate::controller::state::Controller;
 use crate::log_target::NODE_PING;
 use crate::task::detach;
 
@@ -28,15 +28,6 @@ static WHOLE_EVERY: Knob<u64> = Knob::new("host.health.whole_every", 10, 1, 40);
 /// Longest round of pings.
 static ROUND_MAX: Knob<Span> =
     Knob::new("host.health.round_max", Span::secs(100), Span::secs(2), Span::secs(300));
-
-/// What this leader has heard of nodes.
-pub(crate) type Health = NodeLiveness;
-
-/// A node has answered.
-pub(crate) fn heard<E: Env>(controller: &Controller<E>, node: &NodeName) {
-    let now = clock_now(controller);
-    lock(controller.health()).heard(now, node);
-}
 
 /// Watches over the nodes for one term.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
@@ -77,15 +68,6 @@ async fn watch_over<E: Env>(controller: &Controller<E>, term: u64) {
         rounds += 1;
         E::Rt::sleep(pause(round)).await;
     }
-}
-
-/// The leader's own time, which no clock adjustment moves.
-fn clock_now<E: Env>(controller: &Controller<E>) -> Span {
-    let clock = controller.env().clock();
-    if flurm_base::planted::is("host_judges_silence_by_the_wall_clock") {
-        return Span(u64::try_from(clock.wall().0).unwrap_or(0));
-    }
-    clock.monotonic()
 }
 
 fn pause(round: Span) -> Duration {
@@ -141,6 +123,6 @@ async fn judge<E: Env>(controller: &Controller<E>, term: u64, silence_max: Span)
     }
 }
 
-fn lock(health: &Mutex<Health>) -> std::sync::MutexGuard<'_, Health> {
+fn lock(health: &Mutex<NodeLiveness>) -> std::sync::MutexGuard<'_, NodeLiveness> {
     health.lock().unwrap_or_else(PoisonError::into_inner)
 }

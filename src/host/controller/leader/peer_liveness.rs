@@ -6,7 +6,7 @@ use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_rt::{Clock, Env};
 
-use crate::controller::Controller;
+use crate::controller::state::Controller;
 
 /// How long a controller may be out of reach before it counts as failed: a new leader has to find the
 /// others first, and a restart is no failure.

@@ -12,8 +12,8 @@ use flurm_model::{Command, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
-use crate::controller::leader::agent::{ask, commit};
-use crate::controller::{Controller, ProposeFailure};
+use crate::controller::orders::{ask, commit};
+use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::POWER;
 use crate::net::rpc::return_code;
 use crate::site_program::{self, SiteProgram};

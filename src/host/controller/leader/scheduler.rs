@@ -15,7 +15,7 @@ use flurm_model::{Command, LimitUsage, NodeName, Reason};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_sched::{Plan, STARTS_MAX, Snapshot};
 
-use crate::controller::{Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
 
 /// Planning passes in a row before the rest of the duties get their turn.

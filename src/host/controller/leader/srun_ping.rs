@@ -15,8 +15,8 @@ use flurm_wire::messages::SrunTimeout;
 use flurm_wire::{Message, Release, StepId, UnixTime};
 
 use crate::auth::munge::UID_ANY;
-use crate::controller::Controller;
 use crate::controller::rpc::allocations::send;
+use crate::controller::state::Controller;
 use crate::task::detach;
 
 /// Clients asked at the same time.

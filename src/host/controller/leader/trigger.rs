@@ -10,9 +10,9 @@ use flurm_model::{Command, TriggerAct};
 use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Ident, Proc, Spawn, User};
 use flurm_wire::Message;
 
-use crate::controller::Controller;
-use crate::controller::leader::agent::commit;
+use crate::controller::orders::commit;
 use crate::controller::peers::Forwarded;
+use crate::controller::state::Controller;
 use crate::log_target::TRIGGER;
 use crate::task::detach;
 

@@ -1,8 +1,6 @@
 //! What a controller owes the clients of allocations and steps: answers that wait for the planner,
 //! credentials, and news on the ports where they listen.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -17,9 +15,9 @@ use flurm_wire::records::SbcastAnswer;
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::auth::munge::UID_ANY;
-use crate::controller::leader::agent::{ask, commit, current};
+use crate::controller::orders::{ask, commit, current};
 use crate::controller::peers::Forwarded;
-use crate::controller::{Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
 use crate::task::detach;
@@ -55,83 +53,6 @@ static TELL_MAX: Knob<Duration> = Knob::new(
 );
 /// Tries before a client counts as gone.
 static TELL_TRIES_MAX: Knob<u32> = Knob::new("host.allocations.tell_tries_max", 6, 1, 8);
-/// Steps that wait for others, over all jobs; beyond it clients find out by asking again.
-const WAITERS_MAX: usize = 4_096;
-/// Answers that named nodes and may still be remembered.
-const ANSWERS_MAX: usize = 4_096;
-
-/// Requests for allocations that are being answered (false), or were answered with nodes (true): their
-/// clients listen for no news of them any more, and another program may have their port.
-#[derive(Default)]
-pub(crate) struct Answers {
-    jobs: Mutex<BTreeMap<JobId, bool>>,
-}
-
-impl Answers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, bool>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn begin(&self, job: JobId) {
-        let mut jobs = self.lock();
-        if jobs.len() >= ANSWERS_MAX {
-            jobs.retain(|_, has_nodes| !*has_nodes);
-        }
-        jobs.insert(job, false);
-    }
-
-    fn end(&self, job: JobId, has_nodes: bool) {
-        let mut jobs = self.lock();
-        if has_nodes {
-            jobs.insert(job, true);
-        } else {
-            jobs.remove(&job);
-        }
-    }
-
-    /// True once, if the client was answered with its nodes. While it is being answered, waits, but no
-    /// longer than an answer may take.
-    async fn named_nodes<E: Env>(controller: &Controller<E>, job: JobId) -> bool {
-        let clock = controller.env().clock();
-        let deadline = clock.monotonic() + PLANNER_MAX.get() + PLANNER_MAX.get();
-        while controller.answers().lock().get(&job) == Some(&false) && clock.monotonic() < deadline
-        {
-            E::Rt::sleep(ANSWER_PAUSE.get()).await;
-        }
-        controller.answers().lock().remove(&job) == Some(true)
-    }
-}
-
-/// The sruns that wait for CPUs of their job.
-#[derive(Default)]
-pub(crate) struct Waiters {
-    waiting: Mutex<BTreeMap<JobId, Vec<Waiter>>>,
-}
-
-struct Waiter {
-    host: String,
-    port: u16,
-    release: u16,
-}
-
-impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Vec<Waiter>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self, job: JobId, spec: &StepSpec) {
-        let Some(host) = spec.host.clone().filter(|_| spec.port != 0) else { return };
-        let mut waiting = self.lock();
-        if waiting.values().map(Vec::len).sum::<usize>() < WAITERS_MAX {
-            let waiter = Waiter { host, port: spec.port, release: spec.client_release };
-            waiting.entry(job).or_default().push(waiter);
-        }
-    }
-
-    fn take(&self, job: JobId) -> Vec<Waiter> {
-        self.lock().remove(&job).unwrap_or_default()
-    }
-}
 
 /// Clients of 23.02 and later are told the name of their job's group, as their controller knows it.
 pub(crate) async fn with_groups<E: Env>(
@@ -466,7 +387,7 @@ pub(crate) async fn tell<E: Env>(
         };
         Some((client, told))
     })?;
-    let knows = news == AllocationNotice::Allocated && Answers::named_nodes(controller, job).await;
+    let knows = news == AllocationNotice::Allocated && named_nodes(controller, job).await;
     if let Some((client, told)) = found.flatten().filter(|_| !knows) {
         let AllocClient { host, allocation_port, message_port, release } = &client;
         let (port, message) = match news {
@@ -607,4 +528,15 @@ pub(crate) async fn signal_step<E: Env>(
         }
     }
     commit(controller, &Command::StepSignalDelivered { job, attempt, step, sequence }).await
+}
+
+/// True once, if the client was answered with its nodes. While it is being answered, waits, but no
+/// longer than an answer may take.
+async fn named_nodes<E: Env>(controller: &Controller<E>, job: JobId) -> bool {
+    let clock = controller.env().clock();
+    let deadline = clock.monotonic() + PLANNER_MAX.get() + PLANNER_MAX.get();
+    while controller.answers().lock().get(&job) == Some(&false) && clock.monotonic() < deadline {
+        E::Rt::sleep(ANSWER_PAUSE.get()).await;
+    }
+    controller.answers().lock().remove(&job) == Some(true)
 }

@@ -16,7 +16,7 @@ use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit;
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
-use crate::controller::{Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure};
 
 /// What sdiag asks for: to start its counts anew (`STAT_COMMAND_RESET`).
 const STATS_RESET: u16 = 0;
@@ -507,7 +507,7 @@ async fn after<E: Env>(
     reply: &Reply,
 ) {
     if let (ReplyKind::Registered { node, .. }, Reply::Registered { orphans }) = (then, reply) {
-        crate::controller::leader::node_ping::heard(controller, node);
+        crate::controller::orders::heard(controller, node);
         for (job, attempt) in orphans {
             tracing::warn!(
                 job = job.0,

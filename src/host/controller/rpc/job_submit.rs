@@ -16,8 +16,9 @@ use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::controller::Controller;
 use crate::controller::peers::Forwarded;
+use crate::controller::state::Controller;
+use crate::controller::state::script::Running;
 use crate::site_program;
 
 /// How long a script may think about one job.
@@ -26,27 +27,6 @@ const JUDGED_MAX: Duration = Duration::from_secs(5);
 const ANSWER_MAX: usize = 16 << 20;
 /// The container of the script's process.
 const CONTAINER: &str = "job_submit";
-
-type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
-type PipeOf<E> = <ChildOf<E> as Child>::Pipe;
-
-/// The process that has the script; none before the first question, and after a failure.
-pub(crate) struct Script<E: Env> {
-    running: <E::Rt as AsyncRuntime>::Mutex<Option<Running<E>>>,
-}
-
-struct Running<E: Env> {
-    /// Keeps the process ours: it ends when its input does.
-    _child: ChildOf<E>,
-    input: PipeOf<E>,
-    output: PipeOf<E>,
-}
-
-impl<E: Env> Default for Script<E> {
-    fn default() -> Self {
-        Self { running: <E::Rt as AsyncRuntime>::Mutex::new(None) }
-    }
-}
 
 /// A request as the site's rules leave it, and what they say to the user.
 pub(crate) type Judged<'a> = (Cow<'a, Message>, Option<String>);

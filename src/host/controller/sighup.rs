@@ -1,0 +1,51 @@
+//! SIGHUP to any controller acts like `scontrol reconfigure`.
+
+use flurm_base::RequestKey;
+use flurm_rt::Env;
+use flurm_wire::messages::ReturnCode;
+use flurm_wire::{Errno, Message, Release};
+
+use crate::controller::peers::{Forwarded, ForwardedAnswer};
+use crate::controller::rpc::session;
+use crate::controller::state::Controller;
+use crate::notify::Notify;
+
+/// Serves a controller's bell for ever.
+pub(crate) async fn run<E: Env>(controller: Controller<E>, bell: Notify) {
+    loop {
+        bell.heard().await;
+        if let Err(text) = ask_leader(&controller).await {
+            tracing::error!("could not reconfigure: {text}");
+        }
+        // Whether or not there was a leader: a controller with old keys may be the reason.
+        controller.setup().reload_or_log().await;
+    }
+}
+
+async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+    let mut key = [0; 16];
+    controller.env().random(&mut key);
+    let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
+    let request = Forwarded {
+        uid: controller.setup().slurm_uid(),
+        gid: 0,
+        key: Some(RequestKey(key).0),
+        user: None,
+        peer: String::new(),
+        release: release.version(),
+        msg_type: message.msg_type(),
+        body: message.to_bytes(release),
+    };
+    let wait = controller.hold_max();
+    let (msg_type, body) = match session::ask_leader(controller, &request, wait).await {
+        Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
+        Some(ForwardedAnswer::NotLeader) | None => return Err("no controller leads".into()),
+    };
+    match Message::decode(msg_type, release, &body) {
+        Ok(Message::ResponseSlurmRc(ReturnCode { return_code: 0 })) => Ok(()),
+        Ok(Message::ResponseSlurmRc(answer)) => Err(Errno(answer.return_code).to_string()),
+        Ok(Message::ResponseSlurmRcMsg(answer)) => Err(answer.err_msg.unwrap_or_default()),
+        Ok(other) => Err(format!("unexpected reply {}", other.name())),
+        Err(error) => Err(error.to_string()),
+    }
+}

@@ -1,0 +1,25 @@
+//! Handle to the process that keeps `job_submit.lua` loaded.
+
+use flurm_rt::{AsyncRuntime, Child, Env, Mutex as _, Proc};
+
+type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
+
+type PipeOf<E> = <ChildOf<E> as Child>::Pipe;
+
+/// The process that has the script; none before the first question, and after a failure.
+pub(crate) struct Script<E: Env> {
+    pub(crate) running: <E::Rt as AsyncRuntime>::Mutex<Option<Running<E>>>,
+}
+
+pub(crate) struct Running<E: Env> {
+    /// Keeps the process ours: it ends when its input does.
+    pub(crate) _child: ChildOf<E>,
+    pub(crate) input: PipeOf<E>,
+    pub(crate) output: PipeOf<E>,
+}
+
+impl<E: Env> Default for Script<E> {
+    fn default() -> Self {
+        Self { running: <E::Rt as AsyncRuntime>::Mutex::new(None) }
+    }
+}

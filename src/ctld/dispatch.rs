@@ -2,7 +2,7 @@
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    Cluster, Command, Errno, Event, Job, Node, PriorityChange, Reply, RequeueFlags, TaskAct,
+    Cluster, Command, Errno, Job, Node, PriorityChange, Reply, RequeueFlags, TaskAct,
 };
 use flurm_wire::messages::{
     BatchScript, JobQuery, JobStateResponse, Requeue, SubmitResponse, kill_flags,
@@ -43,7 +43,7 @@ const SHOW_DETAIL: u16 = 2;
 
 /// Answers a request from the state, or says what to propose.
 pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
-    match decide(request, cluster, now) {
+    match route(request, cluster, now) {
         Ok(answer) => answer,
         Err(refused) => Decision::Reply(refused.message()),
     }
@@ -74,20 +74,7 @@ pub fn committed(then: &ReplyKind, reply: &Reply) -> Message {
     }
 }
 
-/// What changed, in words for the log; most events need none.
-pub fn audit(event: &Event) -> Option<String> {
-    match event {
-        Event::JobSubmitted(job) => Some(format!("job {job} submitted")),
-        Event::JobStarted(job, attempt) => Some(format!("job {job} started, attempt {attempt}")),
-        Event::JobEnded(job, _) => Some(format!("job {job} ended")),
-        Event::JobSuspended(job, attempt) => Some(format!("job {job} suspended ({attempt})")),
-        Event::JobResumed(job, attempt) => Some(format!("job {job} goes on ({attempt})")),
-        Event::JobRequeued(job, attempt) => Some(format!("job {job} requeued as {attempt}")),
-        _ => None,
-    }
-}
-
-fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
+fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let outlook = request.outlook;
     let tables = || ViewContext::new(cluster, now).read_by(request.release).expecting(outlook);
     let asker = request.identity;

@@ -6,6 +6,7 @@
 //! replication, or of which replica it runs on.
 
 mod access;
+mod action;
 mod admin;
 mod config;
 mod dispatch;
@@ -21,14 +22,17 @@ mod request;
 mod view;
 
 pub use access::identity::Identity;
+pub use access::token::TokenPolicy;
+pub use action::{Action, decide};
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
 pub use config::cluster_config;
-pub use dispatch::{answer, audit, committed};
+pub use dispatch::{answer, committed};
 pub use flurm_wire::launch_fields::{
     CLIENT_ENTRY, GRES_CONF_HAS_FILE, GRES_CONF_ONE_SHARING, GRES_CONF_SHARED, RUN_ENTRY,
     TERM_ENTRY, attempt_of, gres_plugin_id, run_of, term_of,
 };
+pub use job::admission::is_accepted;
 pub use job::allocate::not_now;
 pub use job::association_update::changes_association;
 pub use job::cron::refused as crontab_refused;
@@ -37,7 +41,7 @@ pub use job::submit::{Submitter, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
-pub use lookups::{groups_to_name, is_for_groups};
+pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};
 pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
 pub use node::power::{ResumedFor, is_for_run};
@@ -57,6 +61,7 @@ pub use view::context::ViewContext;
 pub use view::diagnostics::{Diagnostics, SchedulerPass};
 pub use view::estimates::{Expected, StartEstimates};
 pub use view::explain;
+pub use view::job_log::{audit, job_log_line};
 pub use view::node::power_use;
 
 // Released names.

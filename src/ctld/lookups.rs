@@ -1,10 +1,94 @@
 //! Selects the user, group and file lookups that a request needs. The host performs them.
 
 use flurm_model::Cluster;
-use flurm_wire::Message;
+use flurm_wire::{Errno, Message};
 
 use crate::access;
+use crate::admin::trigger;
+use crate::job::submit::owner_uid;
 use crate::job::update;
+use crate::refused::Refused;
+
+/// The lookups that must precede the decision on a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lookups<'a> {
+    /// The uid to resolve into [`crate::Request::user`]: the owner of a submitted job, or the caller
+    /// if permissions depend on their name or groups. [`groups_to_name`] builds on the result.
+    pub uid: Option<u32>,
+    /// User names that must exist.
+    pub users: Vec<&'a str>,
+    /// Group names to resolve into [`crate::Request::named_groups`].
+    pub groups: Vec<&'a str>,
+    /// A trigger program to check with [`crate::Identity::may_execute`].
+    pub program: Option<&'a str>,
+}
+
+/// A lookup result that causes the request to be refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LookupFailure<'a> {
+    /// The user does not exist.
+    UnknownUser(&'a str),
+    /// The group does not exist.
+    UnknownGroup(&'a str),
+    /// The name service failed for the group, with this error.
+    GroupUnavailable(&'a str, String),
+    /// The program is missing, or the caller may not execute it.
+    NotExecutable,
+}
+
+impl From<LookupFailure<'_>> for Refused {
+    fn from(failure: LookupFailure<'_>) -> Self {
+        let (user, group) = (Errno::ESLURM_USER_ID_MISSING.0, Errno::ESLURM_GROUP_ID_MISSING.0);
+        match failure {
+            LookupFailure::UnknownUser(name) => {
+                Self::because(user, format!("there is no user {name}"))
+            }
+            LookupFailure::UnknownGroup(name) => {
+                Self::because(group, format!("there is no group {name}"))
+            }
+            LookupFailure::GroupUnavailable(name, error) => {
+                Self::because(group, format!("could not look up group {name}: {error}"))
+            }
+            LookupFailure::NotExecutable => Self::plain(Errno::ESLURM_ACCESS_DENIED.0),
+        }
+    }
+}
+
+/// Returns the lookups that `message` needs.
+pub fn lookups<'a>(message: &'a Message, caller_uid: u32, cluster: &Cluster) -> Lookups<'a> {
+    let uid = uid_to_resolve(message, caller_uid, cluster);
+    let mut lookups = Lookups { uid, program: trigger::program_of(message), ..Lookups::default() };
+    if let Message::RequestCreateReservation(change) | Message::RequestUpdateReservation(change) =
+        message
+    {
+        lookups.users = names(change.users.as_deref()).collect();
+        lookups.groups = names(change.groups.as_deref()).filter(|name| !name.is_empty()).collect();
+    }
+    lookups
+}
+
+/// Splits a reservation's list of names and strips the `+` and `-` prefixes.
+fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
+    let entries = list.unwrap_or("").split(',').filter(|entry| !entry.is_empty());
+    entries.map(|entry| entry.trim_start_matches(['+', '-']))
+}
+
+fn uid_to_resolve(message: &Message, caller_uid: u32, cluster: &Cluster) -> Option<u32> {
+    match message {
+        Message::RequestSubmitBatchJob(desc)
+        | Message::RequestResourceAllocation(desc)
+        | Message::RequestJobWillRun(desc) => Some(owner_uid(desc, caller_uid)),
+        // All components have the same owner.
+        Message::RequestSubmitBatchHetJob(list) | Message::RequestHetJobAllocation(list) => {
+            Some(owner_uid(list.components.first()?, caller_uid))
+        }
+        Message::RequestUpdateCrontab(update) => Some(update.uid),
+        Message::RequestDeleteReservation(_) => Some(caller_uid),
+        _ => {
+            (cluster.settings().mcs.shown || is_for_groups(message, cluster)).then_some(caller_uid)
+        }
+    }
+}
 
 /// The groups whose names decide about a request: those of a job's owner, where a partition asks for
 /// them.

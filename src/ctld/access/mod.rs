@@ -5,6 +5,7 @@
 
 pub(crate) mod identity;
 pub(crate) mod job;
+pub(crate) mod token;
 pub(crate) mod visibility;
 
 use flurm_model::{Cluster, Errno, PartitionConf, PartitionName};

@@ -1,14 +1,15 @@
 //! Admission: the checks that a new job passes before it is proposed.
 
-use flurm_model::{Cluster, Errno};
-use flurm_wire::Errno as WireErrno;
+use flurm_base::{AttemptId, RequestKey, Time};
+use flurm_model::{Cluster, Command, Errno, JobSpec, Refusal, Reply};
 use flurm_wire::records::JobDesc;
+use flurm_wire::{Errno as WireErrno, Message};
 
 use crate::access::identity::Level;
 use crate::access::{self, Applicant};
 use crate::job::submit::{Submitter, owner_uid};
 use crate::refused::Refused;
-use crate::request::Request;
+use crate::request::{ReplyKind, Request};
 
 /// Who submits. Names and groups are told of those only for whom the asker may speak.
 pub(crate) fn submitter_of<'a>(
@@ -36,7 +37,7 @@ pub(crate) fn submitter_of<'a>(
 /// its user is told the same one as by Slurm.
 pub(crate) fn check_access(
     request: &Request<'_>,
-    spec: &flurm_model::JobSpec,
+    spec: &JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     let applicant = Applicant {
@@ -61,15 +62,80 @@ pub(crate) fn check_access(
 
 /// Whoever has a limit of memory is looked at as often as the site wants, or more often
 /// (`acct_gather_check_acct_freq_task`).
-fn check_frequency(
-    spec: &flurm_model::JobSpec,
-    cluster: &Cluster,
-    gather_s: u64,
-) -> Result<(), Refused> {
+fn check_frequency(spec: &JobSpec, cluster: &Cluster, gather_s: u64) -> Result<(), Refused> {
     let asked = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
     let has_limit = spec.size.memory.or(cluster.settings().memory_default).is_some();
     if gather_s != 0 && has_limit && asked.is_some_and(|asked| asked == 0 || asked > gather_s) {
         return Err(Refused::plain(WireErrno::ESLURMD_INVALID_ACCT_FREQ.0));
     }
     Ok(())
+}
+
+/// Returns whether `key` belongs to a submission that was already accepted.
+pub fn is_accepted(key: Option<RequestKey>, cluster: &Cluster) -> bool {
+    key.is_some_and(|key| cluster.submitted(&key).is_some())
+}
+
+/// Returns the refusal for a command that submits a job which even an idle cluster could not run.
+/// A retry of an accepted submission is not checked again.
+pub(crate) fn refuse_infeasible(command: &Command, cluster: &Cluster) -> Option<Message> {
+    let (at, key, specs): (_, _, &[JobSpec]) = match command {
+        Command::Submit { at, key, spec, .. } | Command::Allocate { at, key, spec, .. } => {
+            (at, key, std::slice::from_ref(&**spec))
+        }
+        Command::SubmitHet { at, key, specs, .. } => (at, key, specs),
+        Command::SetCrontab { at, specs, .. } => {
+            return specs.iter().find_map(|spec| {
+                let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
+                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, *at)?.into()))
+            });
+        }
+        _ => return None,
+    };
+    if is_accepted(*key, cluster) {
+        return None;
+    }
+    let refusal = specs.iter().find_map(|spec| infeasible(cluster, spec, *at))?;
+    Some(Refused::from(refusal).message())
+}
+
+/// Why a job could never start, whatever ends.
+pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<Refusal> {
+    let partitions = match spec.partitions.is_empty() {
+        false => spec.partitions.clone(),
+        true => cluster.partition_default().map(|it| it.conf.name.clone()).into_iter().collect(),
+    };
+    let known_partitions = partitions.iter().all(|name| cluster.partition(name).is_some());
+    let known_nodes = spec.nodes_required.iter().all(|name| cluster.node(name).is_some());
+    if partitions.is_empty() || !known_partitions || !known_nodes {
+        // The command itself refuses these, with the right words.
+        return None;
+    }
+    let refusal = flurm_sched::could_run(cluster, at, spec, &partitions).err()?;
+    let exceeded = partitions.first().and_then(|name| cluster.exceeds_partition(spec, name));
+    Some(exceeded.unwrap_or(refusal))
+}
+
+/// The job that a repeated submission became the first time. It is the answer also where the same request would
+/// be refused by now, since its node or partition is gone: whoever is refused takes it that there is no job.
+pub(crate) fn accepted_before(
+    request: &Request<'_>,
+    cluster: &Cluster,
+) -> Option<(ReplyKind, Reply)> {
+    let then = match request.message {
+        Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => {
+            ReplyKind::Submitted
+        }
+        Message::RequestResourceAllocation(desc) => {
+            ReplyKind::Allocated { immediate: desc.immediate != 0 }
+        }
+        Message::RequestHetJobAllocation(list) => ReplyKind::HetAllocated {
+            immediate: list.components.iter().any(|desc| desc.immediate != 0),
+        },
+        _ => return None,
+    };
+    let job = cluster.submitted(&request.key?)?;
+    let attempt = cluster.job(job).map_or(AttemptId(0), |job| job.attempt);
+    flurm_base::sometimes!("a submission was repeated that would be refused by now");
+    Some((then, Reply::Submitted { job, attempt, repeated: true }))
 }

@@ -2,11 +2,12 @@
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Errno, JobBase, PartitionName, Placement};
+use flurm_sched::{Asked, Forecast};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
 use crate::access::job::own;
-use crate::job::admission::{check_access, submitter_of};
+use crate::job::admission::{check_access, infeasible, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
 use crate::request::{Decision, Request, WillRunQuery};
@@ -59,5 +60,25 @@ impl ViewContext<'_> {
             start_time: UnixTime(start.secs()),
             sys_usage_per: 0.0,
         })
+    }
+}
+
+/// When a job would start.
+pub(crate) fn forecast(tables: &ViewContext<'_>, query: &WillRunQuery) -> Message {
+    let (cluster, now) = (tables.cluster, tables.now);
+    let (job, asked) = match query {
+        WillRunQuery::Waiting(job) => (Some(*job), Asked::Waiting(*job)),
+        WillRunQuery::New(spec) => {
+            if let Some(refusal) = infeasible(cluster, spec, now) {
+                return Refused::from(refusal).message();
+            }
+            (None, Asked::New(spec, &spec.partitions))
+        }
+    };
+    match flurm_sched::forecast(cluster, now, asked) {
+        Some(Forecast { start, partition, placements }) => {
+            tables.will_run(job, start, &partition, &placements)
+        }
+        None => Refused::from(Errno::NodeNotAvail).message(),
     }
 }

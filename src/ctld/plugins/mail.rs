@@ -77,7 +77,7 @@ fn word(kind: u16) -> &'static str {
 }
 
 /// A state as Slurm writes it.
-fn state(base: JobBase) -> &'static str {
+pub(crate) fn state(base: JobBase) -> &'static str {
     match base {
         JobBase::Pending => "PENDING",
         JobBase::Running => "RUNNING",

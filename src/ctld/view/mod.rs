@@ -9,6 +9,7 @@ pub(crate) mod diagnostics;
 pub(crate) mod estimates;
 pub mod explain;
 pub(crate) mod job;
+pub(crate) mod job_log;
 pub(crate) mod license;
 pub(crate) mod node;
 pub(crate) mod partition;

@@ -88,8 +88,8 @@ impl StateMachine for Replica {
         }
         for event in &applied.events {
             self.diagnostics.lock().event(&self.cluster, event);
-            if let Some(text) = flurm_ctld::audit(event) {
-                tracing::info!(index, "{text}");
+            if let Some(text) = flurm_ctld::job_log_line(event, &self.cluster) {
+                tracing::info!("{text}");
             }
         }
         codec::encode(&applied.reply)

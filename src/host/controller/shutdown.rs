@@ -27,8 +27,8 @@ pub(crate) async fn obey<E: Env>(
     asker: Identity,
     order: Shutdown,
 ) -> Message {
-    let may = controller.with_tables(|tables| asker.is_administrator(tables.cluster.settings()));
-    if !may && !controller.setup().auth().is_slurm_user(asker.uid) {
+    let slurm_uid = controller.setup().slurm_uid();
+    if !asker.may_shut_down(controller.replica().cluster().settings(), slurm_uid) {
         tracing::info!(uid = asker.uid, "refused REQUEST_SHUTDOWN");
         return code(Errno::ESLURM_USER_ID_MISSING);
     }

@@ -3,40 +3,18 @@
 //! A program is started once its event is committed, and that it was started is committed at once: it
 //! is started twice only if the leader is lost between the two.
 
-use std::path::Path;
 use std::time::Duration;
 
 use flurm_model::{Command, TriggerAct};
-use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Ident, Proc, Spawn, User};
-use flurm_wire::Message;
+use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Ident, Proc, Spawn, User};
 
 use crate::controller::orders::commit;
-use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
 use crate::log_target::TRIGGER;
 use crate::task::detach;
 
 /// How long a program may run (`MAX_PROG_TIME`).
 const PROGRAM_MAX: Duration = Duration::from_secs(300);
-
-/// Whether the program that a request would have run is there, and its user may run it.
-pub(crate) async fn may_run<E: Env>(
-    controller: &Controller<E>,
-    request: &Forwarded,
-    message: &Message,
-) -> bool {
-    let Some(program) = flurm_ctld::trigger_program(message) else { return true };
-    match controller.env().fs().access(Path::new(program)).await {
-        Ok(access) => {
-            let own = if access.uid == request.uid { 0o100 } else { 0o011 };
-            access.unix_mode & own != 0
-        }
-        Err(error) => {
-            tracing::info!(target: TRIGGER, uid = request.uid, "trigger program {program}: {error}");
-            false
-        }
-    }
-}
 
 /// Starts a program that is due.
 pub(crate) async fn run<E: Env>(

@@ -11,12 +11,11 @@ use flurm_model::{
 };
 use flurm_rt::{AsyncRuntime, Clock, Env, Ident, Select2};
 use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SignalTasks, SrunUserMsg};
-use flurm_wire::records::SbcastAnswer;
+use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::auth::munge::UID_ANY;
 use crate::controller::orders::{ask, commit, current};
-use crate::controller::peers::Forwarded;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
@@ -216,40 +215,24 @@ pub(crate) async fn step_created<E: Env>(
 }
 
 /// What sbcast shows to the nodes of a job, to its owner alone.
-pub(crate) async fn sbcast_credential<E: Env>(
+pub(crate) async fn sign_sbcast<E: Env>(
     controller: &Controller<E>,
-    request: &Forwarded,
-    step: StepId,
+    body: SbcastBody,
+    release: u16,
 ) -> Message {
-    let asker = request.identity();
-    let refused = |errno: Errno| Refused::plain(errno.0).message();
-    let body = controller.with_tables(|tables| {
-        let job = tables.cluster.job(JobId(step.job_id)).ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
-        if job.spec.uid != asker.uid {
-            return Err(Errno::ESLURM_USER_ID_MISSING);
-        }
-        match job.base {
-            JobBase::Running => tables.sbcast(job, step.number()).ok_or(Errno::ESLURM_JOB_PENDING),
-            JobBase::Pending | JobBase::Suspended => Err(Errno::ESLURM_JOB_PENDING),
-            _ => Err(Errno::ESLURM_ALREADY_DONE),
-        }
-    });
-    let body = match body {
-        Ok(body) => body,
-        Err(errno) => return refused(errno),
-    };
+    let job_id = body.job_id;
     let node_list = body.nodes.clone();
-    let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
+    let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     let reader = controller.setup().slurmd_uid();
     match controller.setup().auth().sign_sbcast(body, release, reader).await {
         Ok(sbcast_cred) => Message::ResponseJobSbcastCred(SbcastAnswer {
-            job_id: step.job_id,
+            job_id,
             node_list,
             node_cnt: 0,
             sbcast_cred,
         }),
         Err(text) => {
-            tracing::error!(target: ALLOCATION, job = step.job_id, "could not sign a credential for sbcast: {text}");
+            tracing::error!(target: ALLOCATION, job = job_id, "could not sign a credential for sbcast: {text}");
             Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text).message()
         }
     }
@@ -258,31 +241,12 @@ pub(crate) async fn sbcast_credential<E: Env>(
 /// Shows a text to whoever holds an allocation (`scontrol notify`), for its owner and SlurmUser.
 ///
 /// Sent once: like Slurm, nobody promises that a client which is being restarted shows it.
-pub(crate) async fn show_text<E: Env>(
+pub(crate) fn show_text<E: Env>(
     controller: &Controller<E>,
-    request: &Forwarded,
+    client: AllocClient,
     wanted: &JobNotify,
 ) -> Message {
     let id = JobId(wanted.step_id.job_id);
-    let client = controller.with_tables(|tables| {
-        let job = tables.cluster.job(id).ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
-        let asker = request.identity();
-        if asker.uid != job.spec.uid && !asker.is_slurm_user(tables.cluster.settings()) {
-            return Err(Errno::ESLURM_USER_ID_MISSING);
-        }
-        if !matches!(job.base, JobBase::Pending | JobBase::Running) {
-            return Err(Errno::ESLURM_ALREADY_DONE);
-        }
-        let client = tables.cluster.steps_of(id).and_then(|steps| steps.client.clone());
-        let host = job.allocation.as_ref().filter(|_| job.is_batch()).map(|all| all.batch_host());
-        Ok((client, host.cloned()))
-    });
-    let client = match client {
-        Ok((Some(client), _)) => client,
-        Ok((None, Some(host))) => return show_script(controller, host, wanted),
-        Ok((None, None)) => return Refused::plain(Errno::ESLURM_DISABLED.0).message(),
-        Err(errno) => return Refused::plain(errno.0).message(),
-    };
     let text = SrunUserMsg { job: JobRef::job(id.0), msg: wanted.message.clone() };
     let AllocClient { host, message_port, release, .. } = client;
     let controller = controller.clone();
@@ -296,7 +260,11 @@ pub(crate) async fn show_text<E: Env>(
 }
 
 /// Shows a text in the output of a batch job.
-fn show_script<E: Env>(controller: &Controller<E>, host: NodeName, wanted: &JobNotify) -> Message {
+pub(crate) fn show_script<E: Env>(
+    controller: &Controller<E>,
+    host: NodeName,
+    wanted: &JobNotify,
+) -> Message {
     let (controller, message) = (controller.clone(), Message::RequestJobNotify(wanted.clone()));
     let job = wanted.step_id.job_id;
     detach::<E>(async move {

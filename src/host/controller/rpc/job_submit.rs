@@ -42,8 +42,8 @@ pub(crate) async fn judge<'a, E: Env>(
     message: &'a Message,
 ) -> Result<Judged<'a>, Message> {
     let rules = SiteRule::of(&controller.setup().conf().job_submit_plugins);
-    let known = |key| controller.replica().cluster().submitted(&key).is_some();
-    if rules.is_empty() || !flurm_ctld::is_judged(message) || request.key().is_some_and(known) {
+    let is_retry = || flurm_ctld::is_accepted(request.key(), controller.replica().cluster());
+    if rules.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {
         return Ok((Cow::Borrowed(message), None));
     }
     let mut judged = message.clone();

@@ -12,7 +12,7 @@ use flurm_base::knob::Knob;
 use flurm_base::{RequestKey, Span};
 use flurm_ctld::Refused;
 use flurm_raft::{ForwardError, ForwardFuture};
-use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Ident, Listener, Net, Peer, Select2};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Listener, Net, Peer, Select2};
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Frame, Header, Message, Release, frame};
 
@@ -21,7 +21,7 @@ use crate::auth::munge::UID_ANY;
 use crate::auth::settings::Kind;
 use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
-use crate::controller::rpc::dispatch;
+use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, read_frame, write_frame};
@@ -210,7 +210,7 @@ async fn respond<E: Env>(
         uid: verified.identity.uid,
         gid: verified.identity.gid,
         key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
-        user: user_of(controller, &message, &verified).await,
+        user: lookup::user_of(controller, &message, &verified).await,
         peer: match &peer.addr {
             Addr::Ip(addr) => addr.ip().to_string(),
             Addr::Local(_) => String::new(),
@@ -232,49 +232,13 @@ fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
 /// A credential that munged has seen may be the client's own repetition of a submission that was
 /// accepted; everything else that comes twice is refused.
 fn is_repetition<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
-    let Some(key) = verified.key else { return false };
-    controller.replica().cluster().submitted(&key).is_some()
+    flurm_ctld::is_accepted(verified.key, controller.replica().cluster())
 }
 
 fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
     let mut key = [0; 16];
     controller.env().random(&mut key);
     RequestKey(key)
-}
-
-/// Name and groups of the user a submission is for, or of who asks where they decide what he sees:
-/// from the sender's own credential where it tells, else as this machine knows them.
-async fn user_of<E: Env>(
-    controller: &Controller<E>,
-    message: &Message,
-    sender: &Verified,
-) -> Option<(String, Vec<u32>)> {
-    let uid = match message {
-        Message::RequestSubmitBatchJob(desc)
-        | Message::RequestResourceAllocation(desc)
-        | Message::RequestJobWillRun(desc) => flurm_ctld::owner_uid(desc, sender.identity.uid),
-        // All components are for the same user.
-        Message::RequestSubmitBatchHetJob(list) | Message::RequestHetJobAllocation(list) => {
-            flurm_ctld::owner_uid(list.components.first()?, sender.identity.uid)
-        }
-        Message::RequestUpdateCrontab(update) => update.uid,
-        Message::RequestDeleteReservation(_) => sender.identity.uid,
-        _ if controller.replica().cluster().settings().mcs.shown => sender.identity.uid,
-        _ if flurm_ctld::is_for_groups(message, controller.replica().cluster()) => {
-            sender.identity.uid
-        }
-        _ => return None,
-    };
-    if let Some(user) = sender.user.as_ref().filter(|_| uid == sender.identity.uid) {
-        return Some((user.name.clone(), user.groups.clone()));
-    }
-    match controller.env().ident().user_by_id(uid).await {
-        Ok(user) => user.map(|user| (user.name, user.groups)),
-        Err(error) => {
-            tracing::warn!(target: CONTROLLER_RPC, "could not look up uid {uid}: {error}");
-            None
-        }
-    }
 }
 
 /// Asks whoever leads, again and again until there is an answer, the client hangs up, or the client

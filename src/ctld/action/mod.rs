@@ -1,0 +1,106 @@
+//! The leader's entry point: turns a request into an authorised, admitted [`Action`].
+
+#[cfg(test)]
+mod tests;
+
+use flurm_base::Time;
+use flurm_model::{AllocClient, Cluster, Command, Errno, NodeName, Reply};
+use flurm_wire::Message;
+use flurm_wire::messages::JobNotify;
+use flurm_wire::records::SbcastBody;
+
+use crate::access::identity::Identity;
+use crate::access::job::{job_to_notify, sbcast_credential};
+use crate::dispatch::answer;
+use crate::job::{admission, will_run};
+use crate::refused::Refused;
+use crate::request::{Decision, Gather, ReplyKind, Request};
+use crate::view::context::ViewContext;
+
+/// `sdiag --reset` (`STAT_COMMAND_RESET`).
+const STATS_RESET: u16 = 0;
+
+/// The work that the host does for a request. It needs no further permission check.
+#[derive(Debug)]
+pub enum Action {
+    /// Send this reply.
+    Reply(Message),
+    /// Reply to a retried submission as if it had just been committed with this result.
+    Replay(ReplyKind, Reply),
+    /// Propose the command, then reply as [`ReplyKind`] describes.
+    Propose(Box<Command>, ReplyKind),
+    /// Propose the commands in order, then reply with [`crate::committed_many`].
+    ProposeMany(Vec<Box<Command>>, Gather),
+    /// Reload the configuration on all daemons.
+    Reconfigure,
+    /// Reply with the sdiag statistics.
+    Statistics {
+        /// Reset the counters first.
+        reset: bool,
+    },
+    /// Sign this sbcast credential and reply with it.
+    SignSbcast(Box<SbcastBody>),
+    /// Reply with the output of `slurm_bb_get_status` for these arguments.
+    BurstBufferStatus(Vec<String>),
+    /// Send a message to the salloc or srun that holds an allocation.
+    NotifyClient(AllocClient, JobNotify),
+    /// Send a message to the node that runs a batch script.
+    NotifyBatchHost(NodeName, JobNotify),
+}
+
+/// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
+pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
+    let view = ViewContext::new(cluster, now);
+    match answer(request, cluster, now) {
+        Decision::Reply(reply) => match admission::accepted_before(request, cluster) {
+            Some((kind, earlier)) => Action::Replay(kind, earlier),
+            None => Action::Reply(reply),
+        },
+        Decision::Propose(command, kind) => match admission::refuse_infeasible(&command, cluster) {
+            Some(refusal) => Action::Reply(refusal),
+            None => Action::Propose(command, kind),
+        },
+        Decision::ProposeMany(commands, gather) => Action::ProposeMany(commands, gather),
+        Decision::WillRun(query) => Action::Reply(will_run::forecast(&view, &query)),
+        Decision::Elsewhere => {
+            host_action(request, &view).unwrap_or_else(|refused| Action::Reply(refused.message()))
+        }
+    }
+}
+
+/// Decides the requests that need I/O or the leader's local state.
+fn host_action(request: &Request<'_>, view: &ViewContext<'_>) -> Result<Action, Refused> {
+    let (caller, settings) = (request.identity, view.cluster.settings());
+    match request.message {
+        Message::RequestReconfigure if caller.is_administrator(settings) => Ok(Action::Reconfigure),
+        Message::RequestReconfigure => Err(Errno::AccessDenied.into()),
+        Message::RequestStatsInfo(query) => {
+            let reset = query.command_id == STATS_RESET;
+            if reset && !caller.is_operator(settings) {
+                return Err(Errno::AccessDenied.into());
+            }
+            Ok(Action::Statistics { reset })
+        }
+        Message::RequestJobSbcastCred(query) => {
+            Ok(Action::SignSbcast(Box::new(sbcast_credential(caller, query.step_id, view)?)))
+        }
+        Message::RequestBurstBufferStatus(query) => {
+            Ok(Action::BurstBufferStatus(query.argv.clone()))
+        }
+        Message::RequestJobNotify(notice) => notify(caller, notice, view.cluster),
+        other => {
+            let text = format!("{} is not supported by this controller", other.name());
+            Err(Refused::because(Errno::NotSupported.number(), text))
+        }
+    }
+}
+
+/// Selects the recipient of `scontrol notify`.
+fn notify(caller: Identity, notice: &JobNotify, cluster: &Cluster) -> Result<Action, Refused> {
+    let job = job_to_notify(caller, cluster, notice.step_id.job_id)?;
+    if let Some(client) = cluster.steps_of(job.id).and_then(|steps| steps.client.clone()) {
+        return Ok(Action::NotifyClient(client, notice.clone()));
+    }
+    let allocation = job.allocation.as_ref().filter(|_| job.is_batch()).ok_or(Errno::Disabled)?;
+    Ok(Action::NotifyBatchHost(allocation.batch_host().clone(), notice.clone()))
+}

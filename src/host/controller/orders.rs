@@ -1,6 +1,7 @@
 //! Building blocks for executing an order: check that it still applies, send an RPC to a node, and
 //! commit the result.
 
+use std::path::PathBuf;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -8,10 +9,36 @@ use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_model::{Command, Job, NodeName};
 use flurm_rt::{Clock, Env};
-use flurm_wire::Message;
+use flurm_wire::{Errno, Message};
 
-use crate::controller::state::Controller;
-use crate::net::rpc::Rpc;
+use crate::auth::munge::MungeError;
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::net::rpc::{Rpc, RpcError};
+
+/// The reason an order is not complete. The agent retries it while it is outstanding.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OrderError {
+    #[error("no longer the leader")]
+    NotLeader,
+    #[error("the order is obsolete, or leadership was lost")]
+    Obsolete,
+    #[error("the node is not ready yet")]
+    NotReady,
+    #[error("in progress on the node")]
+    InProgress,
+    #[error("refused by the node: {0}")]
+    Refused(Errno),
+    #[error("node {0} no longer exists")]
+    UnknownNode(NodeName),
+    #[error(transparent)]
+    Rpc(#[from] RpcError),
+    #[error("could not sign the credential: {0}")]
+    Sign(#[from] MungeError),
+    #[error("could not commit the result: {0}")]
+    Propose(#[from] ProposeFailure),
+    #[error("{}: {source}", path.display())]
+    File { path: PathBuf, source: std::io::Error },
+}
 
 /// A node must answer within this time.
 static ANSWER_MAX: Knob<Duration> = Knob::new(
@@ -28,9 +55,9 @@ pub(crate) fn current<T>(
     job: JobId,
     attempt: AttemptId,
     read: impl FnOnce(&flurm_ctld::ViewContext<'_>, &Job) -> T,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     Ok(controller.with_tables(|tables| {
         let job = tables.cluster.job(job).filter(|job| job.attempt == attempt)?;
@@ -42,9 +69,9 @@ pub(crate) fn current<T>(
 pub(crate) async fn commit<E: Env>(
     controller: &Controller<E>,
     command: &Command,
-) -> Result<(), String> {
-    let taken = controller.propose(command).await;
-    taken.map(|_| ()).map_err(|error| format!("not committed: {error:?}"))
+) -> Result<(), OrderError> {
+    controller.propose(command).await?;
+    Ok(())
 }
 
 /// Asks a node daemon, and notes that it answered.
@@ -52,7 +79,7 @@ pub(crate) async fn ask<E: Env>(
     controller: &Controller<E>,
     node: &NodeName,
     message: &Message,
-) -> Result<Message, String> {
+) -> Result<Message, OrderError> {
     ask_by(&controller.setup().rpc(), controller, node, message).await
 }
 
@@ -62,23 +89,18 @@ pub(crate) async fn ask_by<E: Env>(
     controller: &Controller<E>,
     node: &NodeName,
     message: &Message,
-) -> Result<Message, String> {
+) -> Result<Message, OrderError> {
     let place = {
         let replica = controller.replica();
         let found = replica.cluster().node(node).map(|node| &node.conf);
         found.map(|conf| (conf.address.clone(), conf.port))
     };
-    let (host, port) = place.ok_or_else(|| format!("{node} is gone"))?;
-    let addr = controller.setup().resolve(&host, port).await?;
+    let (host, port) = place.ok_or_else(|| OrderError::UnknownNode(node.clone()))?;
+    let addr = controller.setup().resolve(&host, port).await.map_err(RpcError::NotSent)?;
     let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call(addr, message, reader, ANSWER_MAX.get()).await;
-    match reply {
-        Ok(reply) => {
-            heard(controller, node);
-            Ok(reply)
-        }
-        Err(error) => Err(error.to_string()),
-    }
+    let reply = rpc.call(addr, message, reader, ANSWER_MAX.get()).await?;
+    heard(controller, node);
+    Ok(reply)
 }
 
 /// A node has answered.

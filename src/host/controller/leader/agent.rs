@@ -15,7 +15,7 @@ use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
-use crate::controller::orders::{ask, commit, current};
+use crate::controller::orders::{OrderError, ask, commit, current};
 use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
@@ -187,18 +187,18 @@ async fn launch<E: Env>(
     job: JobId,
     attempt: AttemptId,
     node: &NodeName,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let unsigned = current(controller, term, job, attempt, |tables, job| tables.launch(job, term))?;
     let Some(unsigned) = unsigned.flatten() else { return Ok(()) };
     let message = sign(controller, unsigned).await?;
     let reply = ask(controller, node, &message).await?;
-    let errno = return_code(&reply).map_err(|error| error.to_string())?;
+    let errno = return_code(&reply)?;
     let at = controller.env().clock().wall();
     let node = node.clone();
     let command = if errno == Errno::SLURM_SUCCESS {
         Command::LaunchConfirmed { at, job, attempt, node }
     } else if errno == TRY_AGAIN {
-        return Err("the node is not ready yet".into());
+        return Err(OrderError::NotReady);
     } else {
         tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
         Command::LaunchFailed { at, job, attempt, node, errno: errno.0 }
@@ -209,7 +209,7 @@ async fn launch<E: Env>(
 async fn sign<E: Env>(
     controller: &Controller<E>,
     unsigned: UnsignedLaunch,
-) -> Result<Message, String> {
+) -> Result<Message, OrderError> {
     let UnsignedLaunch { mut launch, credential } = unsigned;
     launch.cred = sealed(controller, credential).await?.into();
     Ok(Message::RequestBatchJobLaunch(Box::new(launch)))
@@ -218,10 +218,10 @@ async fn sign<E: Env>(
 async fn sealed<E: Env>(
     controller: &Controller<E>,
     body: CredentialBody,
-) -> Result<Credential, String> {
+) -> Result<Credential, OrderError> {
     let reader = controller.setup().slurmd_uid();
     let signed = controller.setup().auth().sign_credential(body, Release::NEWEST, reader).await;
-    signed.map_err(|error| error.to_string())
+    Ok(signed?)
 }
 
 /// Has a node get ready for an attempt. An error until it said that it is.
@@ -231,7 +231,7 @@ async fn prepare<E: Env>(
     job: JobId,
     attempt: AttemptId,
     node: &NodeName,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let unsigned =
         current(controller, term, job, attempt, |tables, job| tables.prepare(job, node, term))?;
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
@@ -239,9 +239,9 @@ async fn prepare<E: Env>(
     };
     launch.cred = Box::new(sealed(controller, credential).await?);
     let reply = ask(controller, node, &Message::RequestLaunchProlog(Box::new(launch))).await?;
-    match return_code(&reply).map_err(|error| error.to_string())? {
-        Errno::SLURM_SUCCESS => Err("the node gets ready".into()),
-        TRY_AGAIN => Err("the node is not ready yet".into()),
+    match return_code(&reply)? {
+        Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
+        TRY_AGAIN => Err(OrderError::NotReady),
         errno => {
             tracing::warn!(target: AGENT, job = job.0, "{node} refused to get ready: {errno}");
             let (at, node) = (controller.env().clock().wall(), node.clone());
@@ -258,7 +258,7 @@ async fn terminate<E: Env>(
     node: &NodeName,
     cause: flurm_model::EndCause,
     is_first: bool,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if is_first && cause != flurm_model::EndCause::Finished {
         allocations::tell_steps(controller, term, job, attempt, node);
     }
@@ -283,9 +283,9 @@ async fn end<E: Env>(
     attempt: AttemptId,
     node: &NodeName,
     message: &Message,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let reply = ask(controller, node, message).await?;
-    match return_code(&reply).map_err(|error| error.to_string())? {
+    match return_code(&reply)? {
         Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE => {
             let at = controller.env().clock().wall();
             let node = node.clone();
@@ -293,8 +293,8 @@ async fn end<E: Env>(
             commit(controller, &done).await
         }
         // The node reports when nothing is left; until then the order stays and is repeated.
-        Errno::SLURM_SUCCESS => Err("being ended".into()),
-        errno => Err(format!("refused: {errno}")),
+        Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
+        errno => Err(OrderError::Refused(errno)),
     }
 }
 
@@ -305,10 +305,10 @@ async fn deliver<E: Env>(
     nodes: &[NodeName],
     wanted: SignalTasks,
     sequence: u32,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     for node in nodes {
         let reply = ask(controller, node, &Message::RequestSignalTasks(wanted)).await?;
-        let errno = return_code(&reply).map_err(|error| error.to_string())?;
+        let errno = return_code(&reply)?;
         if errno != Errno::SLURM_SUCCESS {
             tracing::debug!(target: AGENT, job = job.0, "{node} did not signal: {errno}");
         }
@@ -320,15 +320,15 @@ async fn suspend<E: Env>(
     controller: &Controller<E>,
     order: SuspendOrder,
     node: &NodeName,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let reply = ask(controller, node, &Message::RequestSuspendInt(order.message())).await?;
-    match return_code(&reply).map_err(|error| error.to_string())? {
+    match return_code(&reply)? {
         Errno::SLURM_SUCCESS => {
             let SuspendOrder { job, attempt, sequence, .. } = order;
             let (at, node) = (controller.env().clock().wall(), node.clone());
             commit(controller, &Command::SuspensionTold { at, job, attempt, node, sequence }).await
         }
-        errno => Err(format!("not done: {errno}")),
+        errno => Err(OrderError::Refused(errno)),
     }
 }
 
@@ -339,9 +339,9 @@ async fn end_orphan<E: Env>(
     job: JobId,
     attempt: AttemptId,
     node: &NodeName,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     let now = controller.env().clock().wall();
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);

@@ -12,7 +12,7 @@ use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Proc, Standard};
 use flurm_wire::Message;
 use tokio::io::AsyncReadExt;
 
-use crate::controller::orders::commit;
+use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::log_target::BURST_BUFFER;
 
@@ -65,11 +65,11 @@ async fn call<E: Env>(
 }
 
 /// A folder for scripts and paths that functions look at.
-async fn folder<E: Env>(controller: &Controller<E>) -> Result<PathBuf, String> {
+async fn folder<E: Env>(controller: &Controller<E>) -> Result<PathBuf, OrderError> {
     let state = controller.setup().conf().paths.state_save_location.clone();
     let folder = Path::new(&state).join("burst_buffer");
     let made = controller.env().fs().create_folder(&folder, 0o700).await;
-    made.map_err(|error| format!("{}: {error}", folder.display()))?;
+    made.map_err(|source| OrderError::File { path: folder.clone(), source })?;
     Ok(folder)
 }
 
@@ -79,9 +79,9 @@ pub(crate) async fn work<E: Env>(
     term: u64,
     job: JobId,
     turn: u32,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     let folder = folder(controller).await?;
     let (script, paths) =
@@ -92,7 +92,7 @@ pub(crate) async fn work<E: Env>(
     let fs = controller.env().fs();
     for (path, text) in [(&script, work.script.as_str()), (&paths, "")] {
         let written = fs.replace(path, text.as_bytes(), 0o600).await;
-        written.map_err(|error| format!("{}: {error}", path.display()))?;
+        written.map_err(|source| OrderError::File { path: path.clone(), source })?;
     }
     let mut error = None;
     for one in &work.calls {
@@ -126,7 +126,8 @@ pub(crate) async fn judge<E: Env>(
     let mut random = [0; 8];
     controller.env().random(&mut random);
     let judged = async {
-        let path = folder(controller).await?.join(flurm_base::hex::encode(&random));
+        let folder = folder(controller).await.map_err(|error| error.to_string())?;
+        let path = folder.join(flurm_base::hex::encode(&random));
         let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
         let written = controller.env().fs().replace(&path, script.as_bytes(), 0o600).await;
         written.map_err(|error| error.to_string())?;

@@ -63,7 +63,7 @@ async fn ask_all<E: Env>(controller: &Controller<E>, term: u64) {
         }
         let at = controller.env().clock().wall();
         if let Err(error) = controller.propose(&Command::EnergyUsed { at, readings }).await {
-            tracing::debug!("the energy of nodes was not committed: {error:?}");
+            tracing::debug!("the energy of nodes was not committed: {error}");
         }
     }
 }

@@ -9,7 +9,7 @@ use flurm_base::{AttemptId, JobId};
 use flurm_model::{Command, JobProgram};
 use flurm_rt::{Clock, Env, Ident};
 
-use crate::controller::orders::commit;
+use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
 
@@ -23,7 +23,7 @@ pub(crate) async fn run<E: Env>(
     job: JobId,
     attempt: AttemptId,
     program: JobProgram,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let told = || {
         let leads = controller.leading() == Some(term);
         let look = |tables: &flurm_ctld::ViewContext<'_>| {
@@ -33,7 +33,7 @@ pub(crate) async fn run<E: Env>(
         leads.then(|| controller.with_tables(look)).flatten()
     };
     let Some((mut environment, gid)) = told() else {
-        return Err("no longer the leader, or not wanted".into());
+        return Err(OrderError::Obsolete);
     };
     if let Ok(Some(group)) = controller.env().ident().group_name(gid).await {
         environment.push(format!("SLURM_JOB_GROUP={group}"));
@@ -64,7 +64,7 @@ pub(crate) async fn run<E: Env>(
         }
     }
     if told().is_none() {
-        return Err("no longer the leader, or not wanted".into());
+        return Err(OrderError::Obsolete);
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::ProgramRan { at, job, attempt, program, failed }).await

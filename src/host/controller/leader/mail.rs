@@ -9,7 +9,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::Command;
 use flurm_rt::{Clock, Env};
 
-use crate::controller::orders::commit;
+use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
 
@@ -22,9 +22,9 @@ pub(crate) async fn send<E: Env>(
     job: JobId,
     kind: u16,
     written: Time,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     let envelope = controller.with_tables(|tables| tables.envelope(job, kind, written));
     if let Some(envelope) = envelope {

@@ -89,7 +89,7 @@ async fn look<E: Env>(controller: Controller<E>, term: u64, node: NodeName, whol
     let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
     let command = Command::NodeResponding { at, node, cpu_load, free_memory_mb };
     if let Err(error) = controller.propose(&command).await {
-        tracing::debug!(target: NODE_PING, "a node's answer was not committed: {error:?}");
+        tracing::debug!(target: NODE_PING, "a node's answer was not committed: {error}");
     }
 }
 

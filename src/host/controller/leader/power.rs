@@ -12,7 +12,7 @@ use flurm_model::{Command, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
-use crate::controller::orders::{ask, commit};
+use crate::controller::orders::{OrderError, ask, commit};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::POWER;
 use crate::net::rpc::return_code;
@@ -36,9 +36,9 @@ pub(crate) async fn run<E: Env>(
     program: PowerProgram,
     since: Time,
     nodes: &[NodeName],
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     let key = match program {
         PowerProgram::Reboot => {
@@ -83,19 +83,19 @@ async fn told<E: Env>(
     program: PowerProgram,
     since: Time,
     nodes: &[NodeName],
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let at = controller.env().clock().wall();
     let nodes = nodes.to_vec();
     commit(controller, &Command::PowerTold { at, program, since, nodes }).await
 }
 
-async fn reboot<E: Env>(controller: &Controller<E>, node: &NodeName) -> Result<(), String> {
+async fn reboot<E: Env>(controller: &Controller<E>, node: &NodeName) -> Result<(), OrderError> {
     let order = controller.with_tables(|tables| tables.reboot_order(node));
     let Some(order) = order else { return Ok(()) };
     let reply = ask(controller, node, &Message::RequestRebootNodes(order)).await?;
-    match return_code(&reply).map_err(|error| error.to_string())? {
+    match return_code(&reply)? {
         Errno::SLURM_SUCCESS => Ok(()),
-        errno => Err(format!("{node} does not restart: {errno}")),
+        errno => Err(OrderError::Refused(errno)),
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use flurm_model::{Command, TriggerAct};
 use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Ident, Proc, Spawn, User};
 
-use crate::controller::orders::commit;
+use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::log_target::TRIGGER;
 use crate::task::detach;
@@ -21,9 +21,9 @@ pub(crate) async fn run<E: Env>(
     controller: &Controller<E>,
     term: u64,
     run: u32,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     if controller.leading() != Some(term) {
-        return Err("no longer the leader".into());
+        return Err(OrderError::NotLeader);
     }
     let call = controller.with_tables(|tables| tables.trigger_call(run));
     if let Some(call) = call

@@ -15,7 +15,7 @@ use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::auth::munge::UID_ANY;
-use crate::controller::orders::{ask, commit, current};
+use crate::controller::orders::{OrderError, ask, commit, current};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
@@ -269,7 +269,7 @@ pub(crate) fn show_script<E: Env>(
     let job = wanted.step_id.job_id;
     detach::<E>(async move {
         let shown = match ask(&controller, &host, &message).await {
-            Ok(reply) => return_code(&reply).map_err(|error| error.to_string()),
+            Ok(reply) => return_code(&reply).map_err(OrderError::Rpc),
             Err(text) => Err(text),
         };
         match shown {
@@ -346,7 +346,7 @@ pub(crate) async fn tell<E: Env>(
     attempt: AttemptId,
     news: AllocationNotice,
     failures: u32,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let found = current(controller, term, job, attempt, |tables, job| {
         let client = tables.cluster.steps_of(job.id)?.client.clone()?;
         let told = match job.het {
@@ -369,7 +369,7 @@ pub(crate) async fn tell<E: Env>(
         if let Err(error) = send(controller, host, port, *release, &message).await {
             // A port that refuses is asked once: the next try could meet somebody else's client.
             if failures < TELL_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {
-                return Err(error.to_string());
+                return Err(error.into());
             }
             flurm_base::sometimes!("the client of an allocation could not be told");
             tracing::info!(target: ALLOCATION, job = job.0, "its client does not listen any more: {error}");
@@ -457,7 +457,7 @@ async fn part_is_over<E: Env>(
     attempt: AttemptId,
     step: u32,
     node: &NodeName,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let place = {
         let replica = controller.replica();
         let found = replica.cluster().step(job, step);
@@ -478,15 +478,15 @@ pub(crate) async fn signal_step<E: Env>(
     job: JobId,
     attempt: AttemptId,
     wanted: StepSignal<'_>,
-) -> Result<(), String> {
+) -> Result<(), OrderError> {
     let StepSignal { step, nodes, signal, flags, sequence } = wanted;
     let step_id = StepId::numbered(job.0, step).with_sluid(attempt.0);
     for node in nodes {
         let tasks = Message::RequestSignalTasks(SignalTasks { step_id, flags, signal });
         let reply = ask(controller, node, &tasks).await?;
-        let errno = return_code(&reply).map_err(|error| error.to_string())?;
+        let errno = return_code(&reply)?;
         if errno == crate::net::rpc::TRY_AGAIN {
-            return Err("the step is being started".into());
+            return Err(OrderError::NotReady);
         }
         if errno == Errno::ESLURMD_STEP_NOTRUNNING && signal == SIGKILL {
             flurm_base::sometimes!("a step was killed that never came to its node");

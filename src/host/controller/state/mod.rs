@@ -110,15 +110,19 @@ impl<E: Env> Drop for ConfigLock<E> {
 }
 
 /// Why a command was not taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeFailure {
     /// This replica does not lead: nothing was proposed.
+    #[error("not the leader")]
     NotLeader,
     /// It may or may not be committed one day.
+    #[error("leadership was lost; the command may still commit")]
     Unknown,
     /// Too many commands are waiting: nothing was proposed.
+    #[error("too many proposals are pending")]
     Busy,
     /// The command is larger than the log takes: nothing was proposed.
+    #[error("the command exceeds the Raft entry size limit")]
     TooLarge,
 }
 

@@ -1,4 +1,4 @@
-//! What every daemon reads when it starts: configuration, identities, credentials, addresses.
+//! The configuration, identities, keys and addresses that every daemon loads at startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -25,10 +25,10 @@ use crate::conf_files::{
 use crate::net::addresses::{Places, resolve};
 use crate::net::rpc::{Controllers, Rpc};
 
-/// Files that configless clients and nodes get, beside slurm.conf and what it includes.
+/// Files served to configless clients and nodes, in addition to slurm.conf and its includes.
 const CONFIG_FILES: [&str; 5] =
     ["plugstack.conf", "topology.conf", "topology.yaml", "oci.conf", "cli_filter.lua"];
-/// Files that only nodes get.
+/// Files served to nodes only.
 const NODE_CONFIG_FILES: [&str; 6] = [
     "cgroup.conf",
     "gres.conf",
@@ -37,25 +37,25 @@ const NODE_CONFIG_FILES: [&str; 6] = [
     "mpi.conf",
     "helpers.conf",
 ];
-/// Who asks for configuration files: a node daemon (slurm_protocol_defs.h, `CONFIG_REQUEST_*`).
-const ASKER_SLURMD: u32 = 1;
-/// Between two looks at the keys that nobody has ordered.
-const KEYS_LOOK_PAUSE: Span = Span::secs(1);
-/// Largest file of the time zone database that is read.
+/// Marks a configuration request from a node daemon (slurm_protocol_defs.h).
+const CONFIG_REQUEST_SLURMD: u32 = 1;
+/// Minimum interval between reads of the key files by [`Setup::other_keys`].
+const KEY_CHECK_INTERVAL: Span = Span::secs(1);
+/// Size limit of `/etc/localtime`.
 const ZONE_BYTES_MAX: usize = 64 << 10;
 
-/// What a daemon has read, which it replaces whole when it reads again.
+/// The parsed configuration files. A reload replaces them atomically.
 pub(crate) struct Files {
     pub(crate) conf: Arc<Conf>,
     pub(crate) flurm: Arc<FlurmConf>,
     places: Places,
-    /// For whoever asks a controller for the configuration.
+    /// Read on controllers only, for `scontrol show config`.
     cgroup: Arc<CgroupConf>,
 }
 
 impl Files {
-    /// Reads slurm.conf, and what stands beside it. Controllers that `before` names alike stay where they
-    /// were found.
+    /// Reads slurm.conf and its companion files. Reuses the resolved addresses in `before` if the
+    /// controller list is unchanged.
     async fn read<E: Env>(
         env: &E,
         conf_path: &Path,
@@ -64,12 +64,12 @@ impl Files {
     ) -> Result<Self, String> {
         let conf = read_conf(env, conf_path).await?;
         let flurm = read_flurm_conf(env, conf_path, &conf).await?;
-        let alike = |before: &&Self| {
+        let unchanged = |before: &&Self| {
             before.conf.controllers == conf.controllers
                 && before.conf.slurmctld_ports == conf.slurmctld_ports
                 && before.flurm.peers == flurm.peers
         };
-        let places = match before.filter(alike) {
+        let places = match before.filter(unchanged) {
             Some(before) => before.places.clone(),
             None => Places::find(env, &conf, &flurm, role).await?,
         };
@@ -80,7 +80,7 @@ impl Files {
         Ok(Self { conf, flurm, places, cgroup })
     }
 
-    /// The controllers, as they replicate.
+    /// The controllers as Raft members.
     pub(crate) fn members(&self) -> &[Member] {
         &self.places.members
     }
@@ -93,8 +93,8 @@ pub struct Setup<E: Env> {
     conf_path: PathBuf,
     read: Arc<RwLock<Arc<Files>>>,
     auth: AuthCell<E>,
-    /// When [`Setup::other_keys`] may look again: monotonic time, microseconds.
-    keys_look_next: Arc<AtomicU64>,
+    /// Earliest next read by [`Setup::other_keys`], in monotonic microseconds.
+    next_key_check: Arc<AtomicU64>,
     own: Own,
     role: Role,
     slurm_uid: u32,
@@ -104,8 +104,8 @@ pub struct Setup<E: Env> {
 }
 
 impl<E: Env> Setup<E> {
-    /// Reads slurm.conf, flurm.conf beside it, and the keys they name. A controller does not start
-    /// with an associations.conf that it could not read as leader either.
+    /// Loads slurm.conf, flurm.conf and the keys. A controller also validates associations.conf,
+    /// which it needs if it becomes leader.
     pub async fn load(env: E, conf_path: &Path, own: &Own, role: Role) -> Result<Self, String> {
         let read = Files::read(&env, conf_path, role, None).await?;
         let conf = &read.conf;
@@ -125,7 +125,7 @@ impl<E: Env> Setup<E> {
             conf_path: conf_path.to_path_buf(),
             read: Arc::new(RwLock::new(Arc::new(read))),
             auth,
-            keys_look_next: Arc::default(),
+            next_key_check: Arc::default(),
             own: own.clone(),
             role,
             slurm_uid,
@@ -135,7 +135,7 @@ impl<E: Env> Setup<E> {
         })
     }
 
-    /// The world.
+    /// The runtime environment.
     pub fn env(&self) -> &E {
         &self.env
     }
@@ -154,32 +154,32 @@ impl<E: Env> Setup<E> {
         self.files().flurm.clone()
     }
 
-    /// Where slurm.conf is.
+    /// Path of slurm.conf.
     pub fn conf_path(&self) -> &Path {
         &self.conf_path
     }
 
-    /// Authentication as it is in force.
+    /// The current authenticator.
     pub fn auth(&self) -> Arc<Auth<E>> {
         self.auth.now()
     }
 
-    /// The authentication in force, now and later.
+    /// A handle to the authenticator that follows key reloads.
     pub(crate) fn auth_cell(&self) -> &AuthCell<E> {
         &self.auth
     }
 
-    /// Asks other daemons.
+    /// Returns an RPC client for other daemons.
     pub fn rpc(&self) -> Rpc<E> {
         Rpc::new(self.env.clone(), self.auth.clone())
     }
 
-    /// The controllers, as nodes ask them.
+    /// Returns the RPC client that nodes use to reach the controllers.
     pub fn controllers(&self) -> Controllers<E> {
         self.controllers.clone()
     }
 
-    /// Who this daemon runs as.
+    /// The uid that this daemon runs as.
     pub(crate) fn own_uid(&self) -> u32 {
         self.own.identity.uid
     }
@@ -189,12 +189,12 @@ impl<E: Env> Setup<E> {
         self.slurm_uid
     }
 
-    /// uid of SlurmdUser: who may open what is sent to nodes.
+    /// uid of SlurmdUser, the user allowed to decode credentials sent to nodes.
     pub fn slurmd_uid(&self) -> u32 {
         self.slurmd_uid
     }
 
-    /// The configuration as `scontrol show config` of a release reads it.
+    /// Builds the `scontrol show config` reply for a client of `release`.
     pub fn build_info(&self, job_id_next: u32, tuning: Tuning, release: Release) -> Message {
         let facts = BuildFacts {
             conf_path: self.conf_path.to_string_lossy().into_owned(),
@@ -210,7 +210,7 @@ impl<E: Env> Setup<E> {
         Message::ResponseBuildInfo(Box::new(flurm_ctld::build_info(&self.conf(), &facts)))
     }
 
-    /// When this daemon read its configuration first.
+    /// The time at which this daemon first loaded its configuration.
     pub fn started(&self) -> Time {
         self.started
     }
@@ -220,16 +220,12 @@ impl<E: Env> Setup<E> {
         self.conf().cluster_name.clone()
     }
 
-    /// A name for what a machine holds of this cluster: `ClusterName`, and a digest of the folders that
-    /// no other cluster has. Clusters of one name may share a machine.
+    /// Returns a namespace for this cluster's resources on a machine: `ClusterName` plus a hash of
+    /// the state and spool directories, since clusters with the same name may share a machine.
     pub(crate) fn cluster_realm(&self) -> String {
         let conf = self.conf();
-        let folders = [&conf.paths.state_save_location, &conf.paths.slurmd_spool_pattern];
-        format!(
-            "{}-{:08x}",
-            conf.cluster_name,
-            fnv1a(folders.into_iter().flat_map(|it| it.bytes()))
-        )
+        let dirs = [&conf.paths.state_save_location, &conf.paths.slurmd_spool_pattern];
+        format!("{}-{:08x}", conf.cluster_name, fnv1a(dirs.into_iter().flat_map(|it| it.bytes())))
     }
 
     /// Address and port of the first controller.
@@ -244,7 +240,7 @@ impl<E: Env> Setup<E> {
         self.conf().times.message_timeout
     }
 
-    /// Where tokens of auth/slurm are served, if flurm.conf says (`SackSocket`).
+    /// Path of the SACK socket, if flurm.conf sets `SackSocket`.
     pub fn sack_socket(&self) -> Option<PathBuf> {
         self.flurm().sack_socket.as_ref().map(PathBuf::from)
     }
@@ -254,17 +250,17 @@ impl<E: Env> Setup<E> {
         self.conf().text("AcctGatherEnergyType").eq_ignore_ascii_case("acct_gather_energy/rapl")
     }
 
-    /// Where the kernel counts the energy of processors (`EnergyCounters`).
+    /// Directory of the kernel's CPU energy counters (`EnergyCounters`).
     pub(crate) fn energy_counters(&self) -> PathBuf {
         PathBuf::from(&self.flurm().energy_counters)
     }
 
-    /// Where nodes keep what may go with the machine's power (`RunDir`).
+    /// Directory for node state that need not survive a reboot (`RunDir`).
     pub(crate) fn run_dir(&self) -> String {
         self.flurm().run_dir.clone()
     }
 
-    /// Whether squeue is told what exactly jobs wait for (`ExplainInQueue`).
+    /// Whether squeue shows detailed pending reasons (`ExplainInQueue`).
     pub(crate) fn explains_in_queue(&self) -> bool {
         self.flurm().explain_in_queue
     }
@@ -279,8 +275,8 @@ impl<E: Env> Setup<E> {
         self.conf().times.slurmd_timeout.unwrap_or(Span(0))
     }
 
-    /// Reads slurm.conf, flurm.conf and the keys again, for `scontrol reconfigure` and SIGHUP. What is
-    /// wrong leaves everything as it was.
+    /// Reloads slurm.conf, flurm.conf and the keys, for `scontrol reconfigure` and SIGHUP. On error
+    /// nothing changes.
     pub async fn reload(&self) -> Result<(), String> {
         let read = self.read_again().await?;
         if self.role == Role::Controller {
@@ -293,9 +289,7 @@ impl<E: Env> Setup<E> {
     pub(crate) async fn reload_or_log(&self) -> bool {
         let read = self.reload().await;
         if let Err(text) = &read {
-            tracing::error!(
-                "could not read the configuration again, the old stays in force: {text}"
-            );
+            tracing::error!("could not reload the configuration; keeping the previous one: {text}");
         }
         read.is_ok()
     }
@@ -305,7 +299,7 @@ impl<E: Env> Setup<E> {
         Files::read(&self.env, &self.conf_path, self.role, Some(&self.files())).await
     }
 
-    /// Goes by what was read from now on, and by the keys that it names.
+    /// Makes `read` the current configuration and loads its keys.
     pub(crate) async fn adopt(&self, read: Files) -> Result<(), String> {
         self.reload_keys(&read.conf).await?;
         self.controllers.move_to(read.places.clients.clone());
@@ -313,19 +307,18 @@ impl<E: Env> Setup<E> {
         Ok(())
     }
 
-    /// Learns where controllers are now, and nothing else.
+    /// Reloads only the controller addresses.
     pub(crate) async fn find_controllers(&self) -> Result<(), String> {
         self.controllers.move_to(self.read_again().await?.places.clients);
         Ok(())
     }
 
-    /// What of a configuration belongs into the replicated state. Its controllers are for the leader to
-    /// say.
+    /// Builds the replicated part of the configuration. The leader fills in the controller list.
     pub(crate) async fn cluster_config(&self, read: &Files) -> Result<flurm_model::Config, String> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
         config.settings.zone = self.zone().await;
         if let flurm_model::McsLabels::Group(groups) = &mut config.settings.mcs.labels {
-            self.number_groups(groups).await;
+            self.resolve_groups(groups).await;
         }
         config.settings.topology = read_topology(&self.env, &self.conf_path, &read.conf).await?;
         config.misplaced().iter().for_each(|wrong| tracing::error!("{wrong}"));
@@ -341,26 +334,26 @@ impl<E: Env> Setup<E> {
         Ok(config)
     }
 
-    /// Local time of this machine: UTC where it has no file about it.
+    /// Returns this machine's time zone, or UTC if `/etc/localtime` is unusable.
     pub(crate) async fn zone(&self) -> flurm_base::Zone {
         let file = self.env.fs().read(Path::new("/etc/localtime"), ZONE_BYTES_MAX).await;
         let zone = file.ok().and_then(|bytes| flurm_base::Zone::parse(&bytes));
         zone.unwrap_or_default()
     }
 
-    /// Looks groups up; whoever is in one without a number has no label of it.
-    async fn number_groups(&self, groups: &mut Vec<(String, u32)>) {
+    /// Resolves the gids of the MCS groups and drops unknown groups.
+    async fn resolve_groups(&self, groups: &mut Vec<(String, u32)>) {
         for (name, gid) in groups.iter_mut() {
             match self.env.ident().group_id(name).await {
                 Ok(Some(known)) => *gid = known,
-                Ok(None) => tracing::warn!("MCSParameters: there is no group {name}"),
+                Ok(None) => tracing::warn!("MCSParameters: unknown group {name}"),
                 Err(error) => tracing::warn!("could not look up group {name}: {error}"),
             }
         }
         groups.retain(|(_, gid)| *gid != u32::MAX);
     }
 
-    /// Numbers of the users that have associations; whoever is unknown here cannot submit here.
+    /// Resolves the uids of users with associations. Users unknown on this host cannot submit.
     async fn uids_of(&self, associations: &Associations) -> BTreeMap<String, u32> {
         let names = associations.list.iter().map(|one| &one.user).filter(|name| !name.is_empty());
         let names: BTreeSet<&String> = names.collect();
@@ -368,29 +361,30 @@ impl<E: Env> Setup<E> {
         for name in names {
             match self.env.ident().user_by_name(name).await {
                 Ok(Some(user)) => drop(uids.insert(name.clone(), user.uid)),
-                Ok(None) => tracing::warn!("associations.conf: there is no user {name}"),
+                Ok(None) => tracing::warn!("associations.conf: unknown user {name}"),
                 Err(error) => tracing::warn!("could not look up user {name}: {error}"),
             }
         }
         uids
     }
 
-    /// Reads the keys again, and nothing else.
+    /// Reloads only the keys.
     pub(crate) async fn reread_keys(&self) -> Result<(), String> {
         self.reload_keys(&self.conf()).await
     }
 
-    /// The keys of auth/slurm as their files are now, where those are not the ones in force. For a daemon
-    /// that cannot verify a controller: it may have missed the order to read them. Anybody can send what
-    /// cannot be verified, so the files are looked at only now and then, and nothing is taken over here.
+    /// Returns the auth/slurm keys on disk if they differ from the loaded ones.
+    ///
+    /// A daemon that cannot verify a controller may have missed a key rotation. Anyone can send an
+    /// unverifiable message, so this is rate-limited and does not install the keys.
     pub(crate) async fn other_keys(&self) -> Option<Auth<E>> {
         let in_force = self.auth();
         if in_force.settings().primary != Kind::Slurm {
             return None;
         }
         let now = self.env.clock().monotonic();
-        let due = |next: u64| (next <= now.0).then(|| (now + KEYS_LOOK_PAUSE).0);
-        self.keys_look_next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).ok()?;
+        let due = |next: u64| (next <= now.0).then(|| (now + KEY_CHECK_INTERVAL).0);
+        self.next_key_check.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).ok()?;
         let mut settings = self.auth_settings(&self.conf()).await.ok()?;
         settings.keep_kinds_of(in_force.settings());
         let found = Auth::load(self.env.clone(), settings).await.ok()?;
@@ -406,7 +400,7 @@ impl<E: Env> Setup<E> {
         self.auth.reload(&self.env, self.auth_settings(conf).await?).await
     }
 
-    /// Which of the controllers this is: by name, or by the machine's host name.
+    /// Returns the `SlurmctldHost` index of controller `name` (default: the hostname).
     pub(crate) fn controller_position(&self, name: Option<&str>) -> Result<usize, String> {
         let conf = self.conf();
         let hostname = self.env.hostname();
@@ -417,21 +411,21 @@ impl<E: Env> Setup<E> {
         });
         found.ok_or_else(|| {
             let names: Vec<&str> = conf.controllers.iter().map(|host| host.name.as_str()).collect();
-            format!("{wanted} is none of the SlurmctldHost: {}", names.join(", "))
+            format!("{wanted} is not listed in SlurmctldHost: {}", names.join(", "))
         })
     }
 
-    /// Where the controller of a name keeps what it must not forget.
-    pub(crate) fn controller_folder(&self, name: &str) -> PathBuf {
+    /// Returns the data directory of controller `name`.
+    pub(crate) fn controller_data_dir(&self, name: &str) -> PathBuf {
         PathBuf::from(self.flurm().data_dir(name))
     }
 
-    /// The controller at a position, as the others know it.
+    /// Returns the Raft member at a `SlurmctldHost` index.
     pub(crate) fn member(&self, position: usize) -> Member {
         self.files().places.members[position].clone()
     }
 
-    /// The position among the controllers of a Raft member.
+    /// Returns the `SlurmctldHost` index of a Raft member.
     pub fn position_of(&self, member: u64) -> Option<usize> {
         self.flurm().peers.iter().position(|peer| peer.id == member)
     }
@@ -442,19 +436,21 @@ impl<E: Env> Setup<E> {
     }
 
     /// The configuration files for a configless client or node.
-    pub async fn config_files(&self, asker: u32) -> Message {
+    pub async fn config_files(&self, flags: u32) -> Message {
         let conf = self.conf();
-        let folder = self.conf_path.parent().unwrap_or(Path::new("/"));
+        let dir = self.conf_path.parent().unwrap_or(Path::new("/"));
         let mut files = Vec::new();
         for (at, path) in conf.files.iter().enumerate() {
             let name = if at == 0 { "slurm.conf" } else { file_name(path) };
             files.push(self.config_file(Path::new(path), name).await);
         }
-        let for_node = if asker == ASKER_SLURMD { NODE_CONFIG_FILES.as_slice() } else { &[] };
+        let for_node =
+            if flags == CONFIG_REQUEST_SLURMD { NODE_CONFIG_FILES.as_slice() } else { &[] };
         for name in CONFIG_FILES.iter().chain(for_node) {
-            files.push(self.config_file(&folder.join(name), name).await);
+            files.push(self.config_file(&dir.join(name), name).await);
         }
-        let spool = (asker == ASKER_SLURMD).then(|| conf.paths.slurmd_spool_pattern.clone());
+        let spool =
+            (flags == CONFIG_REQUEST_SLURMD).then(|| conf.paths.slurmd_spool_pattern.clone());
         Message::ResponseConfig(ConfigResponse {
             config_files: Some(files),
             slurmd_spooldir: spool,
@@ -482,12 +478,12 @@ pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32
         return Ok(uid);
     }
     if name == "root" {
-        // Each step daemon asks, and his number is the same everywhere.
+        // root is always uid 0; this saves every step daemon a lookup.
         return Ok(0);
     }
     match env.ident().user_by_name(name).await {
         Ok(Some(user)) => Ok(user.uid),
-        Ok(None) => Err(format!("{key}={name}: there is no such user")),
-        Err(error) => Err(format!("{key}={name}: could not look it up: {error}")),
+        Ok(None) => Err(format!("{key}={name}: no such user")),
+        Err(error) => Err(format!("{key}={name}: user lookup failed: {error}")),
     }
 }

@@ -99,7 +99,7 @@ pub(crate) fn refuse_infeasible(command: &Command, cluster: &Cluster) -> Option<
     Some(Refused::from(refusal).message())
 }
 
-/// Why a job could never start, whatever ends.
+/// Returns the reason a job could not run even on an idle cluster, if there is one.
 pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<Refusal> {
     let partitions = match spec.partitions.is_empty() {
         false => spec.partitions.clone(),
@@ -108,7 +108,7 @@ pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<
     let known_partitions = partitions.iter().all(|name| cluster.partition(name).is_some());
     let known_nodes = spec.nodes_required.iter().all(|name| cluster.node(name).is_some());
     if partitions.is_empty() || !known_partitions || !known_nodes {
-        // The command itself refuses these, with the right words.
+        // Applying the command refuses these with the proper error.
         return None;
     }
     let refusal = flurm_sched::could_run(cluster, at, spec, &partitions).err()?;
@@ -116,8 +116,8 @@ pub(crate) fn infeasible(cluster: &Cluster, spec: &JobSpec, at: Time) -> Option<
     Some(exceeded.unwrap_or(refusal))
 }
 
-/// The job that a repeated submission became the first time. It is the answer also where the same request would
-/// be refused by now, since its node or partition is gone: whoever is refused takes it that there is no job.
+/// Returns the original result of a retried submission. It overrides a refusal, e.g. for a node or
+/// partition deleted since, because a refused client would assume that no job exists.
 pub(crate) fn accepted_before(
     request: &Request<'_>,
     cluster: &Cluster,

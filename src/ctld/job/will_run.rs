@@ -63,7 +63,7 @@ impl ViewContext<'_> {
     }
 }
 
-/// When a job would start.
+/// Builds the reply with the job's expected start time and nodes.
 pub(crate) fn forecast(tables: &ViewContext<'_>, query: &WillRunQuery) -> Message {
     let (cluster, now) = (tables.cluster, tables.now);
     let (job, asked) = match query {

@@ -1,9 +1,8 @@
-//! A controller's place among the others, and how it remembers it.
+//! This controller's Raft identity, and the file that persists it.
 //!
-//! Whoever takes a controller out of `SlurmctldHost` takes it out of the cluster only once
-//! `scontrol reconfigure` has been answered and the others have agreed. Until then they may need its vote,
-//! also when it restarts. So a controller keeps its number and address, and one that its files name no
-//! more goes on until it is told, or finds, that it has left.
+//! Removing a controller from `SlurmctldHost` takes effect only after `scontrol reconfigure` and a
+//! committed membership change. Until then the others may need its vote, even across a restart. It
+//! therefore stores its ID and address, and keeps running until it learns of its removal.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -16,28 +15,29 @@ use flurm_rt::{AsyncRuntime, Env, Fs};
 use crate::controller::state::Controller;
 use crate::setup::Setup;
 
-/// In the controller's folder: its number and the address of its Raft port.
-const SEAT_FILE: &str = "seat";
-const SEAT_BYTES_MAX: usize = 256;
-/// Pause between two looks at the files.
-static LOOK_PAUSE: Knob<Duration> = Knob::new(
+/// File in the data directory that holds the Raft ID and address.
+const IDENTITY_FILE: &str = "seat";
+const IDENTITY_BYTES_MAX: usize = 256;
+/// Interval between checks that this controller is still listed in `SlurmctldHost`.
+static POLL_INTERVAL: Knob<Duration> = Knob::new(
     "host.seat.look_pause",
     Duration::from_secs(10),
     Duration::from_secs(1),
     Duration::from_secs(30),
 );
 
-/// A controller's place.
+/// A controller's identity in the configuration and in Raft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RaftIdentity {
-    /// Its place in the list of `SlurmctldHost`, unless that names it no more.
+    /// Index in the `SlurmctldHost` list; `None` if it is no longer listed.
     pub(crate) position: Option<usize>,
-    /// How the others know it.
+    /// Raft ID, name and address.
     pub(crate) member: Member,
 }
 
 impl RaftIdentity {
-    /// The place of the controller with a name, or of that on this machine.
+    /// Finds the identity of controller `name` (default: the hostname) in the configuration, or
+    /// else in its identity file.
     pub(crate) async fn find<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<Self, String> {
         let unnamed = match setup.controller_position(name) {
             Ok(position) => {
@@ -49,21 +49,22 @@ impl RaftIdentity {
         let whole = name.unwrap_or(&hostname);
         let short = whole.split('.').next().unwrap_or(whole);
         for name in [whole, short] {
-            let path = setup.controller_folder(name).join(SEAT_FILE);
-            let Ok(bytes) = setup.env().fs().read(&path, SEAT_BYTES_MAX).await else { continue };
-            let member = parsed(name, &bytes)
-                .ok_or_else(|| format!("{unnamed}; {} is damaged", path.display()))?;
-            tracing::warn!(
-                "{unnamed}; this controller goes on until the others agree that it left"
-            );
+            let path = setup.controller_data_dir(name).join(IDENTITY_FILE);
+            let Ok(bytes) = setup.env().fs().read(&path, IDENTITY_BYTES_MAX).await else {
+                continue;
+            };
+            let member = decode(name, &bytes)
+                .ok_or_else(|| format!("{unnamed}; {} is corrupt", path.display()))?;
+            tracing::warn!("{unnamed}; running until removed from the Raft membership");
             flurm_base::sometimes!("a controller went on that its files name no more");
             return Ok(Self { position: None, member });
         }
         Err(unnamed)
     }
 
-    /// Where a controller listens for clients: where flurm.conf says (`ListenAddr`), else everywhere, or
-    /// with `CommunicationParameters=NoCtldInAddrAny` on its own address only.
+    /// Returns the addresses to serve clients on: flurm.conf's `ListenAddr` if set, the
+    /// controller's own address with `CommunicationParameters=NoCtldInAddrAny`, or else the
+    /// wildcard address.
     pub(crate) async fn listen_addrs<E: Env>(
         &self,
         setup: &Setup<E>,
@@ -87,7 +88,7 @@ impl RaftIdentity {
         Ok(addrs)
     }
 
-    /// How a controller takes part in Raft.
+    /// Builds this controller's Raft configuration.
     pub(crate) fn raft_config<E: Env>(&self, setup: &Setup<E>) -> RaftConfig {
         let read = setup.files();
         let flurm = &read.flurm;
@@ -95,7 +96,7 @@ impl RaftIdentity {
         if self.position.is_none() {
             members.push(self.member.clone());
         }
-        let folder = setup.controller_folder(&self.member.name);
+        let folder = setup.controller_data_dir(&self.member.name);
         let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, folder);
         config.heartbeat = flurm.heartbeat_interval;
         config.election_min = flurm.election_timeout_min;
@@ -104,10 +105,15 @@ impl RaftIdentity {
         config
     }
 
-    /// Remembers it.
-    pub(crate) async fn keep<E: Env>(&self, env: &E, folder: &Path) -> Result<(), String> {
-        let (path, text) = (folder.join(SEAT_FILE), written(&self.member));
-        if env.fs().read(&path, SEAT_BYTES_MAX).await.is_ok_and(|bytes| bytes == text.as_bytes()) {
+    /// Writes the identity file, unless it is up to date.
+    pub(crate) async fn save<E: Env>(&self, env: &E, folder: &Path) -> Result<(), String> {
+        let (path, text) = (folder.join(IDENTITY_FILE), encode(&self.member));
+        if env
+            .fs()
+            .read(&path, IDENTITY_BYTES_MAX)
+            .await
+            .is_ok_and(|bytes| bytes == text.as_bytes())
+        {
             return Ok(());
         }
         let kept = env.fs().replace(&path, text.as_bytes(), 0o600).await;
@@ -115,42 +121,44 @@ impl RaftIdentity {
     }
 }
 
-/// Looks, while this controller does not lead, whether its files still name it. When they do not, it was taken
-/// out, and nobody may have reached it to say so: then it has to ask.
+/// On a follower, polls whether the configuration still lists this controller. If not, starts
+/// removal detection: the controller may have been unreachable when it was removed.
 pub(crate) async fn watch<E: Env>(controller: Controller<E>) {
     let own_id = controller.raft().status().id;
     loop {
-        E::Rt::sleep(LOOK_PAUSE.get()).await;
+        E::Rt::sleep(POLL_INTERVAL.get()).await;
         if controller.raft().status().stopped.is_some() {
             return;
         }
         if controller.leading().is_some() {
             continue;
         }
-        // What is wrong with the files is told to whoever has them read.
+        // Configuration errors are reported on reconfigure.
         let Ok(read) = controller.setup().read_again().await else { continue };
         if read.members().iter().all(|member| member.id != own_id) {
             flurm_base::sometimes!("a running controller found that its files name it no more");
-            tracing::warn!("this controller is named no more; it goes on until it has left");
+            tracing::warn!(
+                "not listed in SlurmctldHost; running until removed from the Raft membership"
+            );
             controller.raft().doubt_membership();
             return;
         }
     }
 }
 
-/// Forgets the place of a controller that has left. Where that fails it is asked for once more after a
-/// restart, and finds again that it has left.
-pub(crate) async fn give_up<E: Env>(env: &E, folder: &Path) {
-    if let Err(error) = env.fs().remove(&folder.join(SEAT_FILE)).await {
-        tracing::warn!("could not remove {}: {error}", folder.join(SEAT_FILE).display());
+/// Deletes the identity file of a removed controller. If that fails, a restart detects the removal
+/// again.
+pub(crate) async fn remove_file<E: Env>(env: &E, folder: &Path) {
+    if let Err(error) = env.fs().remove(&folder.join(IDENTITY_FILE)).await {
+        tracing::warn!("could not remove {}: {error}", folder.join(IDENTITY_FILE).display());
     }
 }
 
-fn written(member: &Member) -> String {
+fn encode(member: &Member) -> String {
     format!("{} {}\n", member.id, member.addr)
 }
 
-fn parsed(name: &str, bytes: &[u8]) -> Option<Member> {
+fn decode(name: &str, bytes: &[u8]) -> Option<Member> {
     let (id, addr) = std::str::from_utf8(bytes).ok()?.trim_end().split_once(' ')?;
     Some(Member { id: id.parse().ok()?, name: name.to_owned(), addr: addr.parse().ok()? })
 }
@@ -160,11 +168,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again_and_damage_is_told() {
+    fn identity_file_round_trips_and_rejects_corruption() {
         let member = Member { id: 7, name: "c7".into(), addr: ([10, 0, 0, 7], 6830).into() };
-        assert_eq!(parsed("c7", written(&member).as_bytes()), Some(member));
+        assert_eq!(decode("c7", encode(&member).as_bytes()), Some(member));
         for bytes in [&b""[..], b"7", b"x 10.0.0.7:6830", b"7 10.0.0.7", b"\xff 10.0.0.7:6830"] {
-            assert_eq!(parsed("c7", bytes), None);
+            assert_eq!(decode("c7", bytes), None);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Controllers come and go while the cluster lives.
+//! Online changes of the Raft membership.
 //!
-//! `scontrol reconfigure` puts the controllers that the leader's files name into the replicated state;
-//! whoever leads then brings Raft's members there, step by step. A new leader goes on with what was
-//! asked for, and does not take its own files for an order: they may be older.
+//! `scontrol reconfigure` stores the controllers listed in the leader's files in the replicated
+//! state. The leader then moves the membership towards that list, one step at a time. A new leader
+//! continues with the stored list, because its own files may be out of date.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,51 +16,51 @@ use flurm_rt::{AsyncRuntime, Env};
 use crate::controller::state::Controller;
 use crate::task::detach;
 
-/// Pause before a step that could not be taken is tried again.
+/// Delay before a blocked membership step is retried.
 static STEP_PAUSE: Knob<Duration> = Knob::new(
     "host.members.step_pause",
     Duration::from_millis(250),
     Duration::from_millis(10),
     Duration::from_secs(2),
 );
-/// Controllers that left and whose numbers are remembered.
-const GONE_MAX: usize = 100;
+/// Number of removed controllers whose IDs stay reserved.
+const REMOVED_MAX: usize = 100;
 
-/// Why a leader reads its files.
+/// The reason a leader reads its configuration files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum ReloadCause {
     /// It was elected.
     Election,
-    /// Somebody asked for it.
+    /// `scontrol reconfigure` or SIGHUP.
     Order,
 }
 
-/// The controllers that the cluster is to have from now on.
+/// Returns the controller list to store in the replicated state.
 ///
 /// # Errors
-/// Why it cannot have those that the files name.
+/// `named` reuses an ID, or Raft cannot change to that membership.
 pub(crate) fn wanted<E: Env>(
     controller: &Controller<E>,
     named: &[Member],
-    occasion: Occasion,
+    occasion: ReloadCause,
 ) -> Result<Vec<ControllerConf>, String> {
     let (known, is_configured) = {
         let replica = controller.replica();
         let cluster = replica.cluster();
         (cluster.settings().controllers.clone(), cluster.is_configured())
     };
-    if occasion == Occasion::Election && is_configured {
+    if occasion == ReloadCause::Election && is_configured {
         return Ok(known);
     }
-    let next = after(&known, named)?;
-    if occasion == Occasion::Order {
+    let next = merge(&known, named)?;
+    if occasion == ReloadCause::Order {
         controller.raft().may_become(named)?;
     }
     Ok(next)
 }
 
-/// The known controllers with those that are named: who is not named any more has left.
-fn after(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerConf>, String> {
+/// Merges the configured controllers into the known ones, and marks the unlisted as removed.
+fn merge(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerConf>, String> {
     let is_named = |id: u64| named.iter().any(|member| member.id == id);
     for member in named {
         let Some(other) = known.iter().find(|one| one.id == member.id) else { continue };
@@ -73,8 +73,8 @@ fn after(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerCon
     }
     let left = known.iter().filter(|one| !is_named(one.id));
     let mut left: Vec<_> = left.map(|one| ControllerConf { left: true, ..one.clone() }).collect();
-    // Who was there last stands first.
-    left.truncate(GONE_MAX);
+    // The most recently removed come first.
+    left.truncate(REMOVED_MAX);
     let stays = named.iter().map(|member| ControllerConf {
         id: member.id,
         name: member.name.clone(),
@@ -84,17 +84,17 @@ fn after(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerCon
     Ok(stays.chain(left).collect())
 }
 
-/// Sees to it that the members become those that are wanted.
+/// Reconciles the Raft membership with the replicated controller list.
 #[derive(Default)]
-pub(crate) struct Steward {
-    /// The configuration that was looked at last.
+pub(crate) struct MembershipReconciler {
+    /// The last configuration version handled.
     seen: Option<u64>,
     busy: Arc<AtomicBool>,
 }
 
-impl Steward {
-    /// Begins to work when there is something new.
-    pub(crate) fn look<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
+impl MembershipReconciler {
+    /// Starts reconciling if the configuration has changed.
+    pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
         let configured = controller.replica().configured();
         if self.seen == Some(configured) || self.busy.load(Ordering::Acquire) {
             return;
@@ -109,22 +109,22 @@ impl Steward {
     }
 }
 
-/// Takes steps until the members are those that are wanted, or another replica leads.
+/// Changes the membership until it matches the list or `term` ends.
 async fn steer<E: Env>(controller: &Controller<E>, term: u64) {
-    let mut told = String::new();
+    let mut logged = String::new();
     while controller.leading() == Some(term) {
         let members = present(&controller.replica().cluster().settings().controllers);
-        // A log of an older release does not say.
+        // State written by an older release has no controller list.
         if members.is_empty() {
             return;
         }
         match controller.raft().steer(members).await {
             Steered::Settled => return,
-            Steered::Moved(step) => tracing::info!("controllers change: {step}"),
+            Steered::Moved(step) => tracing::info!("membership change: {step}"),
             Steered::Waits(reason) => {
-                if reason != told {
-                    tracing::warn!("controllers cannot change yet: {reason}");
-                    told = reason;
+                if reason != logged {
+                    tracing::warn!("membership change is blocked: {reason}");
+                    logged = reason;
                 }
                 E::Rt::sleep(STEP_PAUSE.get()).await;
             }
@@ -148,28 +148,28 @@ mod tests {
         Member { id, name: name.to_owned(), addr: ([127, 0, 0, 1], 6830).into() }
     }
 
-    fn told(controllers: &[ControllerConf]) -> Vec<(u64, &str, bool)> {
+    fn summary(controllers: &[ControllerConf]) -> Vec<(u64, &str, bool)> {
         controllers.iter().map(|one| (one.id, one.name.as_str(), one.left)).collect()
     }
 
     #[test]
-    fn who_left_keeps_its_number_and_may_return() {
-        let all = after(&[], &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap();
-        let two = after(&all, &[member(1, "a"), member(2, "b")]).unwrap();
-        assert_eq!(told(&two), [(1, "a", false), (2, "b", false), (3, "c", true)]);
+    fn removed_controller_keeps_its_id_and_may_rejoin() {
+        let all = merge(&[], &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap();
+        let two = merge(&all, &[member(1, "a"), member(2, "b")]).unwrap();
+        assert_eq!(summary(&two), [(1, "a", false), (2, "b", false), (3, "c", true)]);
         assert_eq!(present(&two).len(), 2);
-        let refused = after(&two, &[member(1, "a"), member(2, "b"), member(3, "d")]).unwrap_err();
+        let refused = merge(&two, &[member(1, "a"), member(2, "b"), member(3, "d")]).unwrap_err();
         assert_eq!(refused, "Id 3 belonged to c: give d its own Id in flurm.conf");
-        assert_eq!(after(&two, &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap(), all);
+        assert_eq!(merge(&two, &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap(), all);
     }
 
     #[test]
-    fn only_the_latest_that_left_are_remembered() {
+    fn list_of_removed_controllers_is_bounded() {
         let mut known = Vec::new();
         for id in 1..200 {
-            known = after(&known, &[member(id, &format!("c{id}"))]).unwrap();
+            known = merge(&known, &[member(id, &format!("c{id}"))]).unwrap();
         }
-        assert_eq!(known.len(), GONE_MAX + 1);
+        assert_eq!(known.len(), REMOVED_MAX + 1);
         assert_eq!((known[0].id, known[0].left), (199, false));
         let least = known.iter().map(|one| one.id).min();
         assert_eq!(least, Some(99));

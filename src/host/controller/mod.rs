@@ -1,4 +1,5 @@
-//! The controller: serves Slurm's clients and nodes from any replica, and leads from one.
+//! The controller daemon. Every replica accepts requests (`rpc`); the Raft leader decides them and
+//! runs the background work (`leader`).
 
 pub(crate) mod identity;
 pub(crate) mod leader;
@@ -31,24 +32,24 @@ use crate::task::detach;
 
 pub use state::{Controller, ProposeFailure};
 
-/// What a controller is started with.
+/// Startup options of a controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// slurm.conf.
+    /// Path of slurm.conf.
     pub conf: PathBuf,
-    /// Which `SlurmctldHost` this is; `None` goes by the machine's host name.
+    /// This controller's `SlurmctldHost` name; `None` uses the hostname.
     pub host: Option<String>,
-    /// Who this daemon runs as.
+    /// The identity that this daemon runs as.
     pub own: Own,
-    /// Rung when the daemon is to read its files again.
+    /// Triggers a configuration reload (SIGHUP).
     pub bell: Notify,
-    /// Says how much to log.
+    /// Controls the log levels.
     pub dial: LogControl,
-    /// The program that calls functions of the site's Lua files.
+    /// Path of `flurmlua`, which runs the site's Lua scripts.
     pub lua: PathBuf,
 }
 
-/// Runs a controller until `stop` is done.
+/// Runs a controller until `stop` completes.
 pub async fn run<E: Env>(
     env: E,
     options: Options,
@@ -57,7 +58,7 @@ pub async fn run<E: Env>(
     run_over(env, options, Replicated, stop).await
 }
 
-/// Runs a controller that agrees with the others by `consensus` until `stop` is done.
+/// Like [`run`], with the given consensus implementation.
 pub async fn run_over<E: Env>(
     env: E,
     options: Options,
@@ -65,12 +66,12 @@ pub async fn run_over<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
-    let seat = RaftIdentity::find(&setup, options.host.as_deref()).await?;
-    let config = seat.raft_config(&setup);
+    let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
+    let config = own_identity.raft_config(&setup);
     let folder = config.folder.clone();
     let created = env.fs().create_folder(&config.folder, 0o700).await;
     created.map_err(|error| format!("could not create {}: {error}", config.folder.display()))?;
-    seat.keep(&env, &folder).await?;
+    own_identity.save(&env, &folder).await?;
     let replica = Arc::new(RwLock::new(Replica::default()));
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
@@ -79,7 +80,7 @@ pub async fn run_over<E: Env>(
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
     session::serve_forwarded(&controller);
-    let listeners = session::listen(&controller, &seat).await?;
+    let listeners = session::listen(&controller, &own_identity).await?;
     for listener in listeners {
         detach::<E>(session::accept(controller.clone(), listener));
     }
@@ -92,7 +93,7 @@ pub async fn run_over<E: Env>(
             path,
         ));
     }
-    if seat.position.is_none() {
+    if own_identity.position.is_none() {
         controller.raft().doubt_membership();
     }
     detach::<E>(identity::watch(controller.clone()));
@@ -103,7 +104,7 @@ pub async fn run_over<E: Env>(
     outcome
 }
 
-/// Waits until a controller is to end, or cannot go on.
+/// Waits for a shutdown request, removal from the cluster, or a replication failure.
 async fn run_until<E: Env>(
     controller: &Controller<E>,
     stop: impl Future<Output = ()> + Send,
@@ -116,13 +117,13 @@ async fn run_until<E: Env>(
     match E::Rt::select2(Box::pin(stop), Box::pin(stopped)).await {
         Select2::First(()) => Ok(()),
         Select2::Second(Some(status)) if status.dismissed => {
-            tracing::warn!("this controller was taken out of the cluster: it stops");
-            identity::give_up(controller.env(), controller.folder()).await;
+            tracing::warn!("removed from the Raft membership; shutting down");
+            identity::remove_file(controller.env(), controller.data_dir()).await;
             Ok(())
         }
         Select2::Second(status) => {
             let reason = status.and_then(|status| status.stopped);
-            Err(format!("replication stopped: {}", reason.unwrap_or("the node is gone".into())))
+            Err(format!("replication stopped: {}", reason.unwrap_or("the Raft task exited".into())))
         }
     }
 }

@@ -40,15 +40,16 @@ pub(crate) enum OrderError {
     File { path: PathBuf, source: std::io::Error },
 }
 
-/// A node must answer within this time.
-static ANSWER_MAX: Knob<Duration> = Knob::new(
+/// Timeout for an RPC to a node.
+static RPC_TIMEOUT: Knob<Duration> = Knob::new(
     "host.launcher.answer_max",
     Duration::from_secs(10),
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
 
-/// The job, if the order still holds.
+/// Applies `read` to the job. Returns `None` if `attempt` is not current, and fails if this replica
+/// does not lead in `term`.
 pub(crate) fn current<T>(
     controller: &Controller<impl Env>,
     term: u64,
@@ -59,13 +60,13 @@ pub(crate) fn current<T>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
-    Ok(controller.with_tables(|tables| {
-        let job = tables.cluster.job(job).filter(|job| job.attempt == attempt)?;
-        Some(read(tables, job))
+    Ok(controller.with_tables(|view| {
+        let job = view.cluster.job(job).filter(|job| job.attempt == attempt)?;
+        Some(read(view, job))
     }))
 }
 
-/// Proposes what an order has brought about.
+/// Commits the result of an order.
 pub(crate) async fn commit<E: Env>(
     controller: &Controller<E>,
     command: &Command,
@@ -74,42 +75,42 @@ pub(crate) async fn commit<E: Env>(
     Ok(())
 }
 
-/// Asks a node daemon, and notes that it answered.
-pub(crate) async fn ask<E: Env>(
+/// Sends an RPC to a node daemon. A reply counts towards the node's liveness.
+pub(crate) async fn call_node<E: Env>(
     controller: &Controller<E>,
     node: &NodeName,
     message: &Message,
 ) -> Result<Message, OrderError> {
-    ask_by(&controller.setup().rpc(), controller, node, message).await
+    call_node_with(&controller.setup().rpc(), controller, node, message).await
 }
 
-/// The same signed as `rpc` signs.
-pub(crate) async fn ask_by<E: Env>(
+/// Like [`call_node`], but signs with the keys of `rpc`.
+pub(crate) async fn call_node_with<E: Env>(
     rpc: &Rpc<E>,
     controller: &Controller<E>,
     node: &NodeName,
     message: &Message,
 ) -> Result<Message, OrderError> {
-    let place = {
+    let endpoint = {
         let replica = controller.replica();
         let found = replica.cluster().node(node).map(|node| &node.conf);
         found.map(|conf| (conf.address.clone(), conf.port))
     };
-    let (host, port) = place.ok_or_else(|| OrderError::UnknownNode(node.clone()))?;
+    let (host, port) = endpoint.ok_or_else(|| OrderError::UnknownNode(node.clone()))?;
     let addr = controller.setup().resolve(&host, port).await.map_err(RpcError::NotSent)?;
     let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call(addr, message, reader, ANSWER_MAX.get()).await?;
-    heard(controller, node);
+    let reply = rpc.call(addr, message, reader, RPC_TIMEOUT.get()).await?;
+    record_response(controller, node);
     Ok(reply)
 }
 
-/// A node has answered.
-pub(crate) fn heard<E: Env>(controller: &Controller<E>, node: &NodeName) {
+/// Records that a node responded.
+pub(crate) fn record_response<E: Env>(controller: &Controller<E>, node: &NodeName) {
     let now = clock_now(controller);
     controller.health().lock().unwrap_or_else(PoisonError::into_inner).heard(now, node);
 }
 
-/// The leader's own time, which no clock adjustment moves.
+/// Returns the time for liveness tracking: monotonic, so clock adjustments cannot affect it.
 pub(crate) fn clock_now<E: Env>(controller: &Controller<E>) -> Span {
     let clock = controller.env().clock();
     if flurm_base::planted::is("host_judges_silence_by_the_wall_clock") {

@@ -1,4 +1,4 @@
-//! What controllers say to each other beside Raft: proofs of identity, and forwarded requests.
+//! Messages between controllers outside Raft: the authentication handshake and forwarded requests.
 
 use flurm_base::{RequestKey, codec};
 use flurm_ctld::Identity;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::setup::Setup;
 
-/// Proves a controller by a credential that only SlurmUser or root can make.
+/// Authenticates a controller with a credential that only SlurmUser or root can create.
 pub(crate) struct PeerProof<E: Env> {
     setup: Setup<E>,
 }
@@ -27,11 +27,13 @@ impl<E: Env> Handshake for PeerProof<E> {
     }
 
     async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
-        let proof = std::str::from_utf8(proof).map_err(|_| "the proof is not text".to_owned())?;
+        let proof = std::str::from_utf8(proof)
+            .map_err(|_| "the handshake proof is not valid UTF-8".to_owned())?;
         let Err(refusal) = self.setup.auth().check_proof(challenge, proof).await else {
             return Ok(());
         };
-        // The order to read other keys comes by the log, and the log only by a proven connection.
+        // Try the keys on disk: a key rotation is announced through the log, which this replica
+        // receives only over an authenticated connection.
         self.setup.other_keys().await.ok_or(refusal)?.check_proof(challenge, proof).await?;
         flurm_base::sometimes!("a controller learned of other keys from a peer's proof");
         self.setup.reread_keys().await
@@ -45,15 +47,15 @@ pub(crate) struct Forwarded {
     pub uid: u32,
     /// The client's primary group.
     pub gid: u32,
-    /// Ties repetitions together.
+    /// Idempotency key, shared by all retries.
     pub key: Option<[u8; 16]>,
-    /// The client's login name and groups.
+    /// Login name and gids of the user that [`flurm_ctld::Lookups::uid`] selects.
     pub user: Option<(String, Vec<u32>)>,
-    /// The address that the client connected from; empty where it has none.
+    /// The client's IP address; empty for a Unix socket.
     pub peer: String,
-    /// Protocol number of the client's release.
+    /// The client's protocol version.
     pub release: u16,
-    /// Kind of message.
+    /// Message type.
     pub msg_type: u16,
     /// The message's body.
     #[serde(with = "codec::bytes")]
@@ -61,22 +63,20 @@ pub(crate) struct Forwarded {
 }
 
 impl Forwarded {
-    /// The client.
+    /// The client's verified identity.
     pub(crate) fn identity(&self) -> Identity {
         Identity { uid: self.uid, gid: self.gid }
     }
 
-    /// The key that ties repetitions together.
+    /// The idempotency key.
     pub(crate) fn key(&self) -> Option<RequestKey> {
         self.key.map(RequestKey)
     }
 
-    /// As bytes.
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// From bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         codec::decode(bytes)
     }
@@ -87,23 +87,21 @@ impl Forwarded {
 pub(crate) enum ForwardedAnswer {
     /// The reply to pass on.
     Reply {
-        /// Kind of message.
+        /// Message type.
         msg_type: u16,
-        /// Its body in the client's release.
+        /// Message body, encoded for the client's release.
         #[serde(with = "codec::bytes")]
         body: Vec<u8>,
     },
-    /// Not the leader (any more): ask again elsewhere.
+    /// This replica is not the leader; retry with the current one.
     NotLeader,
 }
 
 impl ForwardedAnswer {
-    /// As bytes.
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// From bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         codec::decode(bytes)
     }

@@ -1,13 +1,12 @@
-//! Reading configuration and keys again while a daemon runs.
+//! Reloads the configuration and keys across the cluster.
 //!
-//! `scontrol reconfigure`, or SIGHUP to any controller, makes the leading controller read its files
-//! and put what they say into the log; the others read theirs when they apply that; then every node
-//! daemon is asked to, and tells its step daemons. Slurm's daemons since 23.11 start themselves anew
-//! instead, with the same effect (`reconfigure_slurm` in `slurmctld/controller.c`).
+//! On `scontrol reconfigure`, the leader reads its files and commits the result. Followers reload
+//! their own files when they apply that entry. The leader then sends a request to every node
+//! daemon, which notifies its step daemons. Slurm 23.11 and later restart their daemons instead,
+//! with the same effect (`reconfigure_slurm` in `slurmctld/controller.c`).
 //!
-//! The request to the nodes is signed with the keys that were in force before, because nodes do not
-//! know the new ones yet. A file that is wrong is told in the log and to whoever asked, and the old
-//! keys stay in force.
+//! Requests to nodes are signed with the previous keys, because nodes have not loaded the new ones.
+//! An invalid file is logged and reported to the caller, and the previous keys stay in effect.
 
 use std::time::Duration;
 
@@ -17,15 +16,15 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 
 use crate::auth::current::AuthCell;
-use crate::controller::members::{self, Occasion};
+use crate::controller::members::{self, ReloadCause};
 use crate::controller::orders;
 use crate::controller::state::{ConfigLock, Controller, ProposeFailure};
 use crate::net::rpc::Rpc;
 use crate::task::detach;
 
-/// Nodes told at the same time.
-static TOLD_MAX: Knob<usize> = Knob::new("host.reconfigure.told_max", 64, 1, 256);
-/// Tries for each node; one that cannot be reached reads its files when it starts.
+/// Maximum number of concurrent RPCs.
+static FANOUT_MAX: Knob<usize> = Knob::new("host.reconfigure.told_max", 64, 1, 256);
+/// Tries per node. A node that is down reads its files when it starts.
 static TRIES_MAX: Knob<u32> = Knob::new("host.reconfigure.tries_max", 3, 1, 10);
 /// Pause between two tries.
 static TRY_PAUSE: Knob<Duration> = Knob::new(
@@ -35,14 +34,13 @@ static TRY_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_secs(10),
 );
 
-/// Reads the leader's files, makes the log and the nodes follow.
+/// Commits the leader's configuration, then reconfigures the nodes in the background.
 ///
 /// # Errors
-/// What is wrong with which file, or why the log did not take it; then nothing has changed for
-/// others.
+/// A file is invalid or the proposal failed. No node is notified then.
 pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<(), String> {
     let before = controller.setup().auth_cell().frozen();
-    configure(controller, Occasion::Order).await?;
+    configure(controller, ReloadCause::Order).await?;
     let nodes: Vec<NodeName> = {
         let replica = controller.replica();
         let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
@@ -50,12 +48,14 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
     };
     let controller = controller.clone();
     detach::<E>(async move {
-        for group in nodes.chunks(TOLD_MAX.get()) {
-            let told: Vec<_> = group
+        for group in nodes.chunks(FANOUT_MAX.get()) {
+            let sent: Vec<_> = group
                 .iter()
-                .map(|node| E::Rt::spawn(tell(controller.clone(), before.clone(), node.clone())))
+                .map(|node| {
+                    E::Rt::spawn(reconfigure_node(controller.clone(), before.clone(), node.clone()))
+                })
                 .collect();
-            for task in told {
+            for task in sent {
                 let _ = task.await;
             }
         }
@@ -63,20 +63,21 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
     Ok(())
 }
 
-async fn tell<E: Env>(controller: Controller<E>, before: AuthCell<E>, node: NodeName) {
+async fn reconfigure_node<E: Env>(controller: Controller<E>, before: AuthCell<E>, node: NodeName) {
     let rpc = Rpc::new(controller.env().clone(), before);
     for _ in 0..TRIES_MAX.get() {
-        let told = orders::ask_by(&rpc, &controller, &node, &Message::RequestReconfigure).await;
-        match told {
+        let sent =
+            orders::call_node_with(&rpc, &controller, &node, &Message::RequestReconfigure).await;
+        match sent {
             Ok(_) => return,
-            Err(text) => tracing::debug!("{node} was not told to read its files again: {text}"),
+            Err(text) => tracing::debug!("reconfigure request to {node} failed: {text}"),
         }
         E::Rt::sleep(TRY_PAUSE.get()).await;
     }
-    tracing::warn!("{node} could not be told to read its files again");
+    tracing::warn!("could not reconfigure {node}: no response");
 }
 
-/// A controller that does not lead follows what a leader read: it reads its own files.
+/// Reloads a follower's files if it has applied a configuration since version `seen`.
 pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     let configured = controller.replica().configured();
     if *seen == configured {
@@ -86,18 +87,19 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     controller.setup().reload_or_log().await;
 }
 
-/// Reads the configuration and makes it the cluster's, unless it is already.
+/// Reads the configuration files, adopts them and proposes them to the cluster.
 pub(crate) async fn configure<E: Env>(
     controller: &Controller<E>,
-    occasion: Occasion,
+    occasion: ReloadCause,
 ) -> Result<(), String> {
-    // Otherwise a new leader's could take back who is a member by an order of the same moment.
-    let _turn = ConfigLock::take(controller).await;
+    // Without the lock, a new leader's proposal could undo the membership change of a concurrent
+    // `scontrol reconfigure`.
+    let _lock = ConfigLock::take(controller).await;
     let setup = controller.setup();
     let read = setup.read_again().await?;
     let mut config = Box::new(setup.cluster_config(&read).await?);
     config.settings.controllers = members::wanted(controller, read.members(), occasion)?;
-    config.by_order = occasion == Occasion::Order;
+    config.by_order = occasion == ReloadCause::Order;
     setup.adopt(read).await?;
     if let Some(rules) = &mut config.settings.burst {
         rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
@@ -109,9 +111,9 @@ pub(crate) async fn configure<E: Env>(
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {
             Err("leadership was lost".into())
         }
-        Err(ProposeFailure::Busy) => Err("too many commands are waiting".into()),
+        Err(ProposeFailure::Busy) => Err("too many proposals are pending".into()),
         Err(ProposeFailure::TooLarge) => {
-            Err("the configuration is larger than the log takes".into())
+            Err("the configuration exceeds the Raft entry size limit".into())
         }
     }
 }

@@ -11,21 +11,21 @@ use flurm_raft::StateMachine;
 #[derive(Default)]
 pub struct Replica {
     cluster: Cluster,
-    /// Counts the changes that can make a difference to the planner.
+    /// Number of changes that can affect scheduling.
     plan_version: u64,
-    /// Counts the changes of who waits and for what.
+    /// Number of those changes that affect more than the free resources.
     queue_version: u64,
-    /// Counts configurations that were taken over, also where they changed nothing here.
+    /// Number of configurations applied, including identical ones.
     configured: u64,
-    diagnostics: Tallies,
+    diagnostics: SharedDiagnostics,
 }
 
-/// What sdiag shows, counted by whoever does the work.
+/// Shared handle to the sdiag counters.
 #[derive(Clone, Default)]
-pub struct Tallies(Arc<Mutex<Diagnostics>>);
+pub struct SharedDiagnostics(Arc<Mutex<Diagnostics>>);
 
-impl Tallies {
-    /// The counts, to change or to read.
+impl SharedDiagnostics {
+    /// Locks the counters.
     pub fn lock(&self) -> MutexGuard<'_, Diagnostics> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -37,32 +37,32 @@ impl Replica {
         &self.cluster
     }
 
-    /// Grows whenever the planner should look again.
+    /// Increases whenever the scheduler should run again.
     pub fn plan_version(&self) -> u64 {
         self.plan_version
     }
 
-    /// What is counted for sdiag.
-    pub fn diagnostics(&self) -> &Tallies {
+    /// The sdiag counters.
+    pub fn diagnostics(&self) -> &SharedDiagnostics {
         &self.diagnostics
     }
 
-    /// Stays while nothing has changed for the planner but what is free.
+    /// Increases with scheduling changes that affect more than the free resources.
     pub fn queue_version(&self) -> u64 {
         self.queue_version
     }
 
-    /// Grows whenever nothing has changed for the planner but what is free.
+    /// Increases with scheduling changes that affect only the free resources.
     pub fn free_version(&self) -> u64 {
         self.plan_version - self.queue_version
     }
 
-    /// Grows whenever a leader has read its configuration and keys.
+    /// Increases whenever a leader has reloaded its configuration and keys.
     pub fn configured(&self) -> u64 {
         self.configured
     }
 
-    /// Reads what [`StateMachine::apply`] answered.
+    /// Decodes the result of [`StateMachine::apply`].
     pub fn reply(bytes: &[u8]) -> Result<Reply, String> {
         codec::decode(bytes)
     }
@@ -70,8 +70,8 @@ impl Replica {
 
 impl StateMachine for Replica {
     fn apply(&mut self, index: u64, _term: u64, command: &[u8]) -> Vec<u8> {
-        // A committed entry that cannot be read must stop this replica: to skip it would make the
-        // replicas differ. It was written by a newer release, or the log is damaged.
+        // An undecodable entry comes from a newer release or a corrupt log. Skipping it would make
+        // the replicas diverge, so this replica must stop.
         let command = match Command::decode(command) {
             Ok(command) => command,
             Err(error) => panic!("log entry {index} cannot be applied: {error}"),
@@ -80,7 +80,7 @@ impl StateMachine for Replica {
         if matches!(command, Command::Configure { .. }) {
             self.configured += 1;
         }
-        if applied.events.iter().any(matters_to_planner) {
+        if applied.events.iter().any(affects_scheduling) {
             self.plan_version += 1;
         }
         if applied.events.iter().any(changes_queue) {
@@ -108,7 +108,7 @@ impl StateMachine for Replica {
     }
 }
 
-/// Whether more may have changed than what is free.
+/// Returns whether an event affects scheduling beyond the free resources.
 fn changes_queue(event: &Event) -> bool {
     let frees = matches!(
         event,
@@ -117,10 +117,10 @@ fn changes_queue(event: &Event) -> bool {
             | Event::NodeChanged(_)
             | Event::JobSuspended(..)
     );
-    matters_to_planner(event) && !frees
+    affects_scheduling(event) && !frees
 }
 
-fn matters_to_planner(event: &Event) -> bool {
+fn affects_scheduling(event: &Event) -> bool {
     match event {
         Event::Configured
         | Event::JobSubmitted(_)

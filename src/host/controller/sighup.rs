@@ -10,14 +10,14 @@ use crate::controller::rpc::session;
 use crate::controller::state::Controller;
 use crate::notify::Notify;
 
-/// Serves a controller's bell for ever.
-pub(crate) async fn run<E: Env>(controller: Controller<E>, bell: Notify) {
+/// Reconfigures the cluster on every notification. Never returns.
+pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
     loop {
-        bell.heard().await;
+        sighup.heard().await;
         if let Err(text) = ask_leader(&controller).await {
             tracing::error!("could not reconfigure: {text}");
         }
-        // Whether or not there was a leader: a controller with old keys may be the reason.
+        // Reload even without a leader: stale keys here may be the reason there is none.
         controller.setup().reload_or_log().await;
     }
 }
@@ -39,7 +39,7 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), String> {
     let wait = controller.hold_max();
     let (msg_type, body) = match session::ask_leader(controller, &request, wait).await {
         Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
-        Some(ForwardedAnswer::NotLeader) | None => return Err("no controller leads".into()),
+        Some(ForwardedAnswer::NotLeader) | None => return Err("no leader is available".into()),
     };
     match Message::decode(msg_type, release, &body) {
         Ok(Message::ResponseSlurmRc(ReturnCode { return_code: 0 })) => Ok(()),

@@ -1,7 +1,7 @@
-//! Makes nodes do what the replicated state says: launches, terminations, signals.
+//! Executes outstanding orders, such as launches, terminations and signals.
 //!
-//! The state says what is outstanding; every order is sent until its node has confirmed it and the
-//! confirmation is committed. An order has at most one task at a time.
+//! Orders derive from the replicated state. Each is retried until the node confirms it and the
+//! confirmation is committed. At most one task works on an order at a time.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,81 +15,80 @@ use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
-use crate::controller::orders::{OrderError, ask, commit, current};
+use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::task::detach;
 
-/// Orders on their way at once.
+/// Maximum number of orders in flight.
 static ORDERS_MAX: Knob<usize> = Knob::new("host.launcher.orders_max", 256, 1, 1024);
-/// First pause before an order is repeated; doubled up to [`RETRY_MAX`].
+/// Initial retry delay; doubles up to [`RETRY_MAX`].
 static RETRY_MIN: Knob<Span> =
     Knob::new("host.launcher.retry_min", Span::millis(100), Span::millis(1), Span::secs(2));
-/// Longest pause before an order is repeated.
+/// Maximum retry delay.
 static RETRY_MAX: Knob<Span> =
     Knob::new("host.launcher.retry_max", Span::secs(5), Span::millis(200), Span::secs(20));
 
-/// Where each order stands.
+/// Delivery state of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    /// On its way.
+enum Delivery {
+    /// In flight.
     Sent,
-    /// To be repeated then (monotonic time), after so many failures.
-    Waits(Span, u32),
+    /// Backing off: the monotonic time of the next try, and the number of failures so far.
+    Backoff(Span, u32),
 }
 
-/// The orders of one leader's term.
+/// Delivery state of all orders during one term.
 pub(crate) struct Orders {
     term: u64,
-    standing: Arc<Mutex<BTreeMap<Order, Standing>>>,
+    deliveries: Arc<Mutex<BTreeMap<Order, Delivery>>>,
 }
 
 impl Orders {
-    /// No order is on its way.
     pub(crate) fn new(term: u64) -> Self {
-        Self { term, standing: Arc::new(Mutex::new(BTreeMap::new())) }
+        Self { term, deliveries: Arc::new(Mutex::new(BTreeMap::new())) }
     }
 
-    /// Sends every outstanding order that is not on its way.
-    pub(crate) fn carry_out<E: Env>(&mut self, controller: &Controller<E>) {
+    /// Starts the outstanding orders that are neither in flight nor backing off.
+    pub(crate) fn execute<E: Env>(&mut self, controller: &Controller<E>) {
         let now = controller.env().clock().monotonic();
         let outstanding: Vec<Order> = controller.replica().cluster().outstanding().collect();
-        let mut standing = lock(&self.standing);
-        standing.retain(|order, at| *at == Standing::Sent || outstanding.contains(order));
-        let mut sent = standing.values().filter(|at| **at == Standing::Sent).count();
+        let mut deliveries = lock(&self.deliveries);
+        deliveries.retain(|order, at| *at == Delivery::Sent || outstanding.contains(order));
+        let mut sent = deliveries.values().filter(|at| **at == Delivery::Sent).count();
         for order in outstanding {
-            let failures = match standing.get(&order) {
-                Some(Standing::Sent) => continue,
-                Some(Standing::Waits(at, _)) if *at > now => continue,
-                Some(Standing::Waits(_, failures)) => *failures,
+            let failures = match deliveries.get(&order) {
+                Some(Delivery::Sent) => continue,
+                Some(Delivery::Backoff(at, _)) if *at > now => continue,
+                Some(Delivery::Backoff(_, failures)) => *failures,
                 None => 0,
             };
             if sent >= ORDERS_MAX.get() {
                 break;
             }
             sent += 1;
-            standing.insert(order.clone(), Standing::Sent);
-            let task = carry_out(controller.clone(), self.term, order, failures);
-            let standing = self.standing.clone();
+            deliveries.insert(order.clone(), Delivery::Sent);
+            let task = execute(controller.clone(), self.term, order, failures);
+            let deliveries = self.deliveries.clone();
             detach::<E>(async move {
                 let (order, outcome) = task.await;
-                let mut standing = lock(&standing);
+                let mut deliveries = lock(&deliveries);
                 match outcome {
-                    Some(at) => standing.insert(order, at),
-                    None => standing.remove(&order),
+                    Some(at) => deliveries.insert(order, at),
+                    None => deliveries.remove(&order),
                 };
             });
         }
     }
 
-    /// How long until an order is to be repeated.
+    /// Returns the time until the next retry.
     pub(crate) fn next_retry(&self, now: Span) -> Option<Span> {
-        let standing = lock(&self.standing);
-        let retries = standing.values().filter_map(|at| match at {
-            Standing::Waits(at, _) => Some(*at - now),
-            Standing::Sent => None,
+        let deliveries = lock(&self.deliveries);
+        let retries = deliveries.values().filter_map(|at| match at {
+            Delivery::Backoff(at, _) => Some(*at - now),
+            Delivery::Sent => None,
         });
         retries.min()
     }
@@ -99,13 +98,13 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Carries out one order once. `None` when it is done or obsolete.
-async fn carry_out<E: Env>(
+/// Tries an order once and returns its new state: `None` if it is complete or obsolete.
+async fn execute<E: Env>(
     controller: Controller<E>,
     term: u64,
     order: Order,
     failures: u32,
-) -> (Order, Option<Standing>) {
+) -> (Order, Option<Delivery>) {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
     let outcome = match &order {
         Order::Launch { job, attempt, node } => {
@@ -126,10 +125,10 @@ async fn carry_out<E: Env>(
                 flags: *flags,
                 signal: *signal,
             };
-            deliver(&controller, *job, *attempt, nodes, wanted, *sequence).await
+            signal_job(&controller, *job, *attempt, nodes, wanted, *sequence).await
         }
         Order::Tell { job, attempt, news } => {
-            allocations::tell(&controller, term, *job, *attempt, *news, failures).await
+            allocations::send_notice(&controller, term, *job, *attempt, *news, failures).await
         }
         Order::SignalStep { job, attempt, step, nodes, signal, flags, sequence } => {
             let wanted = allocations::StepSignal {
@@ -174,11 +173,11 @@ async fn carry_out<E: Env>(
     };
     tracing::debug!(target: AGENT, failures, "{order:?}: {failed}");
     if flurm_base::planted::is("host_never_repeats_an_order") {
-        return (order, Some(Standing::Sent));
+        return (order, Some(Delivery::Sent));
     }
     let pause = Span(RETRY_MIN.get().0.saturating_mul(1 << failures.min(10))).min(RETRY_MAX.get());
     let at = controller.env().clock().monotonic() + pause;
-    (order, Some(Standing::Waits(at, failures.saturating_add(1))))
+    (order, Some(Delivery::Backoff(at, failures.saturating_add(1))))
 }
 
 async fn launch<E: Env>(
@@ -188,10 +187,10 @@ async fn launch<E: Env>(
     attempt: AttemptId,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let unsigned = current(controller, term, job, attempt, |tables, job| tables.launch(job, term))?;
+    let unsigned = current(controller, term, job, attempt, |view, job| view.launch(job, term))?;
     let Some(unsigned) = unsigned.flatten() else { return Ok(()) };
     let message = sign(controller, unsigned).await?;
-    let reply = ask(controller, node, &message).await?;
+    let reply = call_node(controller, node, &message).await?;
     let errno = return_code(&reply)?;
     let at = controller.env().clock().wall();
     let node = node.clone();
@@ -211,11 +210,11 @@ async fn sign<E: Env>(
     unsigned: UnsignedLaunch,
 ) -> Result<Message, OrderError> {
     let UnsignedLaunch { mut launch, credential } = unsigned;
-    launch.cred = sealed(controller, credential).await?.into();
+    launch.cred = sign_credential(controller, credential).await?.into();
     Ok(Message::RequestBatchJobLaunch(Box::new(launch)))
 }
 
-async fn sealed<E: Env>(
+async fn sign_credential<E: Env>(
     controller: &Controller<E>,
     body: CredentialBody,
 ) -> Result<Credential, OrderError> {
@@ -224,7 +223,7 @@ async fn sealed<E: Env>(
     Ok(signed?)
 }
 
-/// Has a node get ready for an attempt. An error until it said that it is.
+/// Sends `REQUEST_LAUNCH_PROLOG`. The order stays outstanding until the node reports completion.
 async fn prepare<E: Env>(
     controller: &Controller<E>,
     term: u64,
@@ -233,17 +232,18 @@ async fn prepare<E: Env>(
     node: &NodeName,
 ) -> Result<(), OrderError> {
     let unsigned =
-        current(controller, term, job, attempt, |tables, job| tables.prepare(job, node, term))?;
+        current(controller, term, job, attempt, |view, job| view.prepare(job, node, term))?;
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
         return Ok(());
     };
-    launch.cred = Box::new(sealed(controller, credential).await?);
-    let reply = ask(controller, node, &Message::RequestLaunchProlog(Box::new(launch))).await?;
+    launch.cred = Box::new(sign_credential(controller, credential).await?);
+    let reply =
+        call_node(controller, node, &Message::RequestLaunchProlog(Box::new(launch))).await?;
     match return_code(&reply)? {
         Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
         TRY_AGAIN => Err(OrderError::NotReady),
         errno => {
-            tracing::warn!(target: AGENT, job = job.0, "{node} refused to get ready: {errno}");
+            tracing::warn!(target: AGENT, job = job.0, "{node} refused the prolog launch: {errno}");
             let (at, node) = (controller.env().clock().wall(), node.clone());
             let failed = Command::NodePrepared { at, job, attempt, node, errno: errno.0 };
             commit(controller, &failed).await
@@ -260,11 +260,10 @@ async fn terminate<E: Env>(
     is_first: bool,
 ) -> Result<(), OrderError> {
     if is_first && cause != flurm_model::EndCause::Finished {
-        allocations::tell_steps(controller, term, job, attempt, node);
+        allocations::notify_steps(controller, term, job, attempt, node);
     }
-    let kill = current(controller, term, job, attempt, |tables, job| {
-        Box::new(tables.terminate(job, term))
-    })?;
+    let kill =
+        current(controller, term, job, attempt, |view, job| Box::new(view.terminate(job, term)))?;
     let Some(kill) = kill else { return Ok(()) };
     let message = match cause {
         flurm_model::EndCause::TimeLimit => Message::RequestKillTimelimit(kill),
@@ -276,7 +275,7 @@ async fn terminate<E: Env>(
     end(controller, job, attempt, node, &message).await
 }
 
-/// Has a node end an attempt. An error until it confirmed that nothing is left.
+/// Sends a termination RPC. Succeeds only once the node confirms that the attempt is gone.
 async fn end<E: Env>(
     controller: &Controller<E>,
     job: JobId,
@@ -284,7 +283,7 @@ async fn end<E: Env>(
     node: &NodeName,
     message: &Message,
 ) -> Result<(), OrderError> {
-    let reply = ask(controller, node, message).await?;
+    let reply = call_node(controller, node, message).await?;
     match return_code(&reply)? {
         Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE => {
             let at = controller.env().clock().wall();
@@ -292,13 +291,13 @@ async fn end<E: Env>(
             let done = Command::EpilogComplete { at, job, attempt, node, rc: 0 };
             commit(controller, &done).await
         }
-        // The node reports when nothing is left; until then the order stays and is repeated.
+        // The node reports when cleanup is complete; until then the order is retried.
         Errno::SLURM_SUCCESS => Err(OrderError::InProgress),
         errno => Err(OrderError::Refused(errno)),
     }
 }
 
-async fn deliver<E: Env>(
+async fn signal_job<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     attempt: AttemptId,
@@ -307,10 +306,10 @@ async fn deliver<E: Env>(
     sequence: u32,
 ) -> Result<(), OrderError> {
     for node in nodes {
-        let reply = ask(controller, node, &Message::RequestSignalTasks(wanted)).await?;
+        let reply = call_node(controller, node, &Message::RequestSignalTasks(wanted)).await?;
         let errno = return_code(&reply)?;
         if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(target: AGENT, job = job.0, "{node} did not signal: {errno}");
+            tracing::debug!(target: AGENT, job = job.0, "{node} could not signal the job: {errno}");
         }
     }
     commit(controller, &Command::SignalDelivered { job, attempt, sequence }).await
@@ -321,7 +320,7 @@ async fn suspend<E: Env>(
     order: SuspendOrder,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let reply = ask(controller, node, &Message::RequestSuspendInt(order.message())).await?;
+    let reply = call_node(controller, node, &Message::RequestSuspendInt(order.message())).await?;
     match return_code(&reply)? {
         Errno::SLURM_SUCCESS => {
             let SuspendOrder { job, attempt, sequence, .. } = order;
@@ -332,7 +331,7 @@ async fn suspend<E: Env>(
     }
 }
 
-/// Ends an attempt that a node may have and nobody wants.
+/// Terminates an orphaned attempt that may still run on a node.
 async fn end_orphan<E: Env>(
     controller: &Controller<E>,
     term: u64,

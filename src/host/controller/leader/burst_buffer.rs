@@ -1,7 +1,7 @@
-//! Runs the functions of `burst_buffer.lua` on the leading controller, each in a process of its own.
+//! Runs `burst_buffer.lua` functions on the leader, each in its own process.
 //!
-//! A stage is repeated from its beginning when the leader is lost while it works: the functions have to bear
-//! that, as they have to with Slurm when slurmctld is restarted.
+//! A stage restarts from the beginning after a failover. The functions must tolerate that, as they
+//! must a restart of slurmctld.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,12 +16,12 @@ use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::log_target::BURST_BUFFER;
 
-/// What a function may say, and what it may write about paths.
-const SAID_MAX: usize = 64 << 10;
-/// How long a submission waits for the site's word (`ValidateTimeout`).
-const JUDGED_MAX: Duration = Duration::from_secs(5);
+/// Size limit of a function's output and of the paths file, in bytes.
+const OUTPUT_MAX: usize = 64 << 10;
+/// Timeout for validation, pool and status calls (the default `ValidateTimeout`).
+const VALIDATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Calls a function: what it said, or what went wrong.
+/// Calls a Lua function and returns its output or its error message.
 async fn call<E: Env>(
     controller: &Controller<E>,
     function: &str,
@@ -43,37 +43,37 @@ async fn call<E: Env>(
     let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
     let pipe = child.take_pipe(Standard::Output);
     let ends = async {
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         if let Some(pipe) = pipe {
-            // What cannot be read was not said.
-            let _unread = pipe.take(SAID_MAX as u64).read_to_end(&mut said).await;
+            // After a read error, use the output received so far.
+            let _unread = pipe.take(OUTPUT_MAX as u64).read_to_end(&mut output).await;
         }
-        (child.wait().await, String::from_utf8_lossy(&said).into_owned())
+        (child.wait().await, String::from_utf8_lossy(&output).into_owned())
     };
     let ended = E::Rt::timeout(wait, Box::pin(ends)).await;
     for done in [container.kill().await.map(drop), container.remove().await] {
         if let Err(error) = done {
-            tracing::debug!(target: BURST_BUFFER, "could not tidy up after {function}: {error}");
+            tracing::debug!(target: BURST_BUFFER, "could not clean up after {function}: {error}");
         }
     }
     match ended {
-        Ok((Ok(status), said)) if status.0 == 0 => Ok(said),
-        Ok((Ok(_), said)) => Err(said),
+        Ok((Ok(status), output)) if status.0 == 0 => Ok(output),
+        Ok((Ok(_), output)) => Err(output),
         Ok((Err(error), _)) => Err(error.to_string()),
-        Err(_) => Err(format!("{function} ran longer than {} s", wait.as_secs())),
+        Err(_) => Err(format!("{function} timed out after {} s", wait.as_secs())),
     }
 }
 
-/// A folder for scripts and paths that functions look at.
-async fn folder<E: Env>(controller: &Controller<E>) -> Result<PathBuf, OrderError> {
+/// Creates the directory for the job scripts and paths files that the functions use.
+async fn work_dir<E: Env>(controller: &Controller<E>) -> Result<PathBuf, OrderError> {
     let state = controller.setup().conf().paths.state_save_location.clone();
-    let folder = Path::new(&state).join("burst_buffer");
-    let made = controller.env().fs().create_folder(&folder, 0o700).await;
-    made.map_err(|source| OrderError::File { path: folder.clone(), source })?;
-    Ok(folder)
+    let work_dir = Path::new(&state).join("burst_buffer");
+    let made = controller.env().fs().create_folder(&work_dir, 0o700).await;
+    made.map_err(|source| OrderError::File { path: work_dir.clone(), source })?;
+    Ok(work_dir)
 }
 
-/// Works on a stage and says how that ended.
+/// Runs the functions of a stage and commits the result.
 pub(crate) async fn work<E: Env>(
     controller: &Controller<E>,
     term: u64,
@@ -83,11 +83,11 @@ pub(crate) async fn work<E: Env>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
-    let folder = folder(controller).await?;
+    let work_dir = work_dir(controller).await?;
     let (script, paths) =
-        (folder.join(format!("{job}.script")), folder.join(format!("{job}.paths")));
+        (work_dir.join(format!("{job}.script")), work_dir.join(format!("{job}.paths")));
     let names = (script.display().to_string(), paths.display().to_string());
-    let work = controller.with_tables(|tables| tables.burst_work(job, turn, &names.0, &names.1));
+    let work = controller.with_tables(|view| view.burst_work(job, turn, &names.0, &names.1));
     let Some(work) = work else { return Ok(()) };
     let fs = controller.env().fs();
     for (path, text) in [(&script, work.script.as_str()), (&paths, "")] {
@@ -103,12 +103,12 @@ pub(crate) async fn work<E: Env>(
             break;
         }
     }
-    let written = fs.read(&paths, SAID_MAX).await.unwrap_or_default();
+    let written = fs.read(&paths, OUTPUT_MAX).await.unwrap_or_default();
     let written = String::from_utf8_lossy(&written).into_owned();
     let environment =
         written.lines().filter(|line| line.contains('=')).map(str::to_owned).collect();
     for path in [&script, &paths] {
-        // Whoever comes next writes it anew.
+        // A leftover file is overwritten by the next stage.
         let _kept = fs.remove(path).await;
     }
     let at = controller.env().clock().wall();
@@ -116,8 +116,8 @@ pub(crate) async fn work<E: Env>(
     commit(controller, &Command::OfBurst { at, job, act }).await
 }
 
-/// Asks the site about a submission with a burst buffer.
-pub(crate) async fn judge<E: Env>(
+/// Calls `slurm_bb_job_process` for a submission with a burst buffer. Returns the refusal, if any.
+pub(crate) async fn validate<E: Env>(
     controller: &Controller<E>,
     command: &Command,
 ) -> Option<Message> {
@@ -125,24 +125,25 @@ pub(crate) async fn judge<E: Env>(
     spec.requests.burst_buffer.as_ref()?;
     let mut random = [0; 8];
     controller.env().random(&mut random);
-    let judged = async {
-        let folder = folder(controller).await.map_err(|error| error.to_string())?;
-        let path = folder.join(flurm_base::hex::encode(&random));
+    let validation = async {
+        let work_dir = work_dir(controller).await.map_err(|error| error.to_string())?;
+        let path = work_dir.join(flurm_base::hex::encode(&random));
         let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
         let written = controller.env().fs().replace(&path, script.as_bytes(), 0o600).await;
         written.map_err(|error| error.to_string())?;
         let arguments = [path.display().to_string(), spec.uid.to_string(), spec.gid.to_string()];
-        let said = call(controller, "slurm_bb_job_process", &arguments, &[], JUDGED_MAX).await;
+        let output =
+            call(controller, "slurm_bb_job_process", &arguments, &[], VALIDATE_TIMEOUT).await;
         let _kept = controller.env().fs().remove(&path).await;
-        said
+        output
     };
-    judged.await.err().map(|text| flurm_ctld::burst_refused(&text))
+    validation.await.err().map(|text| flurm_ctld::burst_refused(&text))
 }
 
-/// What the site has for burst buffers.
+/// Returns the pools that `slurm_bb_pools` reports.
 pub(crate) async fn pools<E: Env>(controller: &Controller<E>) -> Vec<BurstPool> {
-    match call(controller, "slurm_bb_pools", &[], &[], JUDGED_MAX).await {
-        Ok(said) => flurm_ctld::burst_pools(&said),
+    match call(controller, "slurm_bb_pools", &[], &[], VALIDATE_TIMEOUT).await {
+        Ok(output) => flurm_ctld::burst_pools(&output),
         Err(text) => {
             tracing::error!(target: BURST_BUFFER, "slurm_bb_pools: {text}");
             Vec::new()
@@ -152,6 +153,6 @@ pub(crate) async fn pools<E: Env>(controller: &Controller<E>) -> Vec<BurstPool> 
 
 /// `scontrol show bbstat`.
 pub(crate) async fn status<E: Env>(controller: &Controller<E>, words: &[String]) -> String {
-    let said = call(controller, "slurm_bb_get_status", words, &[], JUDGED_MAX).await;
-    said.unwrap_or_else(|text| text)
+    let output = call(controller, "slurm_bb_get_status", words, &[], VALIDATE_TIMEOUT).await;
+    output.unwrap_or_else(|text| text)
 }

@@ -1,4 +1,4 @@
-//! The leader asks nodes what energy they use, as often as the site says (`AcctGatherNodeFreq`).
+//! Polls the nodes' energy use every `AcctGatherNodeFreq` seconds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,23 +8,23 @@ use flurm_model::{Command, NodeBase, NodeName, PowerUse};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 
-use crate::controller::orders::ask;
+use crate::controller::orders::call_node;
 use crate::controller::state::Controller;
 use crate::task::detach;
 
-/// Nodes asked at the same time.
-const ASKED_MAX: usize = 64;
+/// Maximum number of concurrent RPCs.
+const FANOUT_MAX: usize = 64;
 
-/// When nodes were asked last.
+/// Time of the last poll, and whether it is still running.
 #[derive(Default)]
-pub(crate) struct MeterReader {
+pub(crate) struct EnergyPoller {
     asked: Option<Span>,
     busy: Arc<AtomicBool>,
 }
 
-impl MeterReader {
-    /// Asks all nodes, when it is time to.
-    pub(crate) fn look<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
+impl EnergyPoller {
+    /// Starts a poll of all nodes if one is due.
+    pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
         let conf = controller.setup().conf();
         let every = conf.number("AcctGatherNodeFreq").filter(|seconds| *seconds > 0);
         let Some(every) = every.filter(|_| controller.setup().gathers_energy()) else { return };
@@ -36,23 +36,23 @@ impl MeterReader {
         self.asked = Some(now);
         let (controller, busy) = (controller.clone(), Arc::clone(&self.busy));
         detach::<E>(async move {
-            ask_all(&controller, term).await;
+            poll_all(&controller, term).await;
             busy.store(false, Ordering::Release);
         });
     }
 }
 
-async fn ask_all<E: Env>(controller: &Controller<E>, term: u64) {
+async fn poll_all<E: Env>(controller: &Controller<E>, term: u64) {
     let nodes: Vec<NodeName> = {
         let replica = controller.replica();
         let nodes = replica.cluster().nodes();
         let there = nodes.filter(|node| node.base != NodeBase::Future && node.is_responding());
         there.filter(|node| !node.is_away()).map(|node| node.conf.name.clone()).collect()
     };
-    for group in nodes.chunks(ASKED_MAX) {
+    for group in nodes.chunks(FANOUT_MAX) {
         let asked: Vec<_> = group
             .iter()
-            .map(|node| E::Rt::spawn(of_node(controller.clone(), node.clone())))
+            .map(|node| E::Rt::spawn(poll_node(controller.clone(), node.clone())))
             .collect();
         let mut readings = Vec::new();
         for task in asked {
@@ -63,16 +63,16 @@ async fn ask_all<E: Env>(controller: &Controller<E>, term: u64) {
         }
         let at = controller.env().clock().wall();
         if let Err(error) = controller.propose(&Command::EnergyUsed { at, readings }).await {
-            tracing::debug!("the energy of nodes was not committed: {error}");
+            tracing::debug!("could not commit node energy readings: {error}");
         }
     }
 }
 
-async fn of_node<E: Env>(
+async fn poll_node<E: Env>(
     controller: Controller<E>,
     node: NodeName,
 ) -> Option<(NodeName, PowerUse)> {
-    let reply = ask(&controller, &node, &Message::RequestAcctGatherUpdate).await.ok()?;
-    let Message::ResponseAcctGatherUpdate(told) = reply else { return None };
-    Some((node, flurm_ctld::power_use(&told.energy)?))
+    let reply = call_node(&controller, &node, &Message::RequestAcctGatherUpdate).await.ok()?;
+    let Message::ResponseAcctGatherUpdate(update) = reply else { return None };
+    Some((node, flurm_ctld::power_use(&update.energy)?))
 }

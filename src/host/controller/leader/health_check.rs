@@ -1,6 +1,7 @@
-//! Has nodes check themselves with `HealthCheckProgram`, every `HealthCheckInterval`.
+//! Requests a run of `HealthCheckProgram` on the nodes every `HealthCheckInterval`.
 //!
-//! What is wrong the program says itself, by `scontrol update node`: how it ends is only logged.
+//! The program reports problems itself, with `scontrol update node`. Its exit status is only
+//! logged.
 
 use std::time::Duration;
 
@@ -8,17 +9,17 @@ use flurm_ctld::{nodes_to_check, takes_turns};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::Message;
 
-use crate::controller::orders::ask;
+use crate::controller::orders::call_node;
 use crate::controller::state::Controller;
 use crate::log_target::HEALTH_CHECK;
 use crate::task::detach;
 
-/// Nodes asked at the same time.
-const ASKED_MAX: usize = 64;
-/// A configuration without a program is looked at again after this.
+/// Number of RPCs started per batch.
+const FANOUT_MAX: usize = 64;
+/// Interval between configuration checks while health checks are disabled.
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
 
-/// Looks after the nodes for one term.
+/// Runs health checks in the background until `term` ends.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let controller = controller.clone();
     detach::<E>(async move {
@@ -28,7 +29,7 @@ pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     });
 }
 
-/// Lets an interval pass, and asks every node once.
+/// Sends one request to each selected node. Takes one interval.
 async fn round<E: Env>(controller: &Controller<E>, term: u64) {
     let conf = controller.setup().conf();
     let interval = conf.times.health_check_interval;
@@ -40,15 +41,16 @@ async fn round<E: Env>(controller: &Controller<E>, term: u64) {
     let nodes = nodes_to_check(controller.replica().cluster(), states);
     let (at_once, pause) = match (takes_turns(states), u32::try_from(nodes.len())) {
         (true, Ok(count)) if count > 0 => (1, interval / count),
-        _ => (ASKED_MAX, Duration::ZERO),
+        _ => (FANOUT_MAX, Duration::ZERO),
     };
     let mut waited = Duration::ZERO;
     for group in nodes.chunks(at_once) {
         for node in group {
             let (controller, node) = (controller.clone(), node.clone());
             detach::<E>(async move {
-                if let Err(text) = ask(&controller, &node, &Message::RequestHealthCheck).await {
-                    tracing::debug!(target: HEALTH_CHECK, "{node} did not check itself: {text}");
+                if let Err(text) = call_node(&controller, &node, &Message::RequestHealthCheck).await
+                {
+                    tracing::debug!(target: HEALTH_CHECK, "health check request to {node} failed: {text}");
                 }
             });
         }

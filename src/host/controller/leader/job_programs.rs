@@ -1,7 +1,7 @@
-//! Runs `PrologSlurmctld` and `EpilogSlurmctld` on the leading controller.
+//! Runs `PrologSlurmctld` and `EpilogSlurmctld` on the leader.
 //!
-//! That one is due is committed; so is how it ended. A leader that is lost in between leaves it to the next
-//! one, which runs it from its beginning, as slurmctld does when it starts again.
+//! Both the need to run a program and its result are committed. After a failover in between, the
+//! new leader runs it again, as a restarted slurmctld does.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
 use crate::site_program::{self, SiteProgram};
 
-/// How long a program may run where `PrologEpilogTimeout` does not say: a year.
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Time limit if `PrologEpilogTimeout` is unset: one year.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Runs the programs of an occasion, one after another, until one fails.
+/// Runs the prolog or epilog programs in order until one fails, and commits the result.
 pub(crate) async fn run<E: Env>(
     controller: &Controller<E>,
     term: u64,
@@ -24,22 +24,22 @@ pub(crate) async fn run<E: Env>(
     attempt: AttemptId,
     program: JobProgram,
 ) -> Result<(), OrderError> {
-    let told = || {
+    let context = || {
         let leads = controller.leading() == Some(term);
-        let look = |tables: &flurm_ctld::ViewContext<'_>| {
-            let gid = tables.cluster.job(job).map_or(0, |job| job.spec.gid);
-            Some((tables.program_environment(job, attempt, program)?, gid))
+        let read = |view: &flurm_ctld::ViewContext<'_>| {
+            let gid = view.cluster.job(job).map_or(0, |job| job.spec.gid);
+            Some((view.program_environment(job, attempt, program)?, gid))
         };
-        leads.then(|| controller.with_tables(look)).flatten()
+        leads.then(|| controller.with_tables(read)).flatten()
     };
-    let Some((mut environment, gid)) = told() else {
+    let Some((mut environment, gid)) = context() else {
         return Err(OrderError::Obsolete);
     };
     if let Ok(Some(group)) = controller.env().ident().group_name(gid).await {
         environment.push(format!("SLURM_JOB_GROUP={group}"));
     }
     let conf = controller.setup().conf();
-    let (commands, limit, word) = match program {
+    let (commands, limit, key) = match program {
         JobProgram::Prolog => {
             (&conf.paths.prolog_slurmctld, conf.times.prolog_timeout, "PrologSlurmctld")
         }
@@ -50,20 +50,20 @@ pub(crate) async fn run<E: Env>(
     let mut failed = false;
     for command in commands {
         let site = SiteProgram {
-            container: controller.container_name(format_args!("{word}_{job}_{attempt}")),
+            container: controller.container_name(format_args!("{key}_{job}_{attempt}")),
             command: command.clone(),
             arguments: Vec::new(),
             environment: environment.clone(),
-            limit: limit.map_or(LONGEST, |limit| limit.duration()),
+            limit: limit.map_or(DEFAULT_TIMEOUT, |limit| limit.duration()),
         };
-        let wanted = || told().is_some();
+        let wanted = || context().is_some();
         if let Err(text) = site_program::run_while(controller.env(), site, wanted).await {
-            tracing::error!(job = job.0, "{word}: {text}");
+            tracing::error!(job = job.0, "{key}: {text}");
             failed = true;
             break;
         }
     }
-    if told().is_none() {
+    if context().is_none() {
         return Err(OrderError::Obsolete);
     }
     let at = controller.env().clock().wall();

@@ -1,7 +1,7 @@
-//! Hands mail about jobs to the site's `MailProg`.
+//! Sends job mail through `MailProg`.
 //!
-//! The leader runs it once a letter is committed, and commits that it did. A letter is sent twice only if
-//! the leader is lost, or its disk, between the two: to send none would be the other choice.
+//! Delivery is at least once: the leader runs the program after the mail event is committed, then
+//! commits that it did. Mail is duplicated only if the leader or its disk fails in between.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(crate) async fn send<E: Env>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
-    let envelope = controller.with_tables(|tables| tables.envelope(job, kind, written));
+    let envelope = controller.with_tables(|view| view.envelope(job, kind, written));
     if let Some(envelope) = envelope {
         let conf = controller.setup().conf();
         let program = SiteProgram {
@@ -36,7 +36,7 @@ pub(crate) async fn send<E: Env>(
             environment: envelope.environment,
             limit: MAIL_MAX,
         };
-        // As with Slurm a program that fails is told in the log, and not tried again.
+        // As in Slurm, a failure is logged and not retried.
         if let Err(text) = site_program::run(controller.env(), program).await {
             tracing::error!(job = job.0, "MailProg: {text}");
         }

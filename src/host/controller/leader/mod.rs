@@ -1,8 +1,7 @@
-//! The leader's duties: plan, enforce limits, forget the old, and see that nodes do what the
-//! replicated state says.
+//! The leader's loop: schedules jobs, enforces limits, purges old records and executes orders.
 //!
-//! Everything here follows from the state, so a new leader begins with what it finds and nothing is
-//! handed over. What a deposed leader still has on its way is stopped by its term.
+//! All work derives from the replicated state, so a new leader needs no handover. Messages still in
+//! flight from a deposed leader are fenced by their term.
 
 pub(crate) mod agent;
 pub(crate) mod burst_buffer;
@@ -25,20 +24,20 @@ use flurm_ctld::StartEstimates;
 use flurm_model::{Actor, BurstAct, Command, NodeChanges, NodeStateChange, TriggerAct};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 
-use crate::controller::leader::energy::MeterReader;
-use crate::controller::leader::peer_liveness::Silence;
-use crate::controller::leader::scheduler::Planning;
-use crate::controller::members::{Occasion, Steward};
+use crate::controller::leader::energy::EnergyPoller;
+use crate::controller::leader::peer_liveness::PeerLiveness;
+use crate::controller::leader::scheduler::Scheduler;
+use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::reconfigure;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
-/// The leader looks around at least this often, whatever happens.
+/// Maximum interval between iterations of the loop.
 static ROUND_MAX: Knob<Span> =
     Knob::new("host.leader.round_max", Span::secs(1), Span::millis(100), Span::secs(5));
 /// Pause after a command could not be committed.
-static TROUBLE_PAUSE: Knob<Duration> = Knob::new(
+static RETRY_DELAY: Knob<Duration> = Knob::new(
     "host.leader.trouble_pause",
     Duration::from_millis(100),
     Duration::from_millis(1),
@@ -47,13 +46,13 @@ static TROUBLE_PAUSE: Knob<Duration> = Knob::new(
 /// How long `SlurmctldPrimaryOnProg` and `SlurmctldPrimaryOffProg` may run.
 const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
 
-/// Leads whenever this replica is elected, for ever.
+/// Runs the leader's loop whenever this replica is elected. Returns when Raft stops.
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     let mut watch = controller.raft().watch();
     let mut configured = controller.replica().configured();
     loop {
         let status = watch.current();
-        controller.turn_dial();
+        controller.update_log_levels();
         let Some(term) = status.leading() else {
             reconfigure::follow(&controller, &mut configured).await;
             if !watch.changed().await {
@@ -61,23 +60,24 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
             }
             continue;
         };
+        // The test harness finds the leader by this message and its counterpart below.
         tracing::info!(term, "this controller leads");
-        tell_site(&controller, "SlurmctldPrimaryOnProg", term);
+        run_primary_program(&controller, "SlurmctldPrimaryOnProg", term);
         lead(&controller, term).await;
         configured = controller.replica().configured();
         tracing::info!(term, "this controller no longer leads");
-        tell_site(&controller, "SlurmctldPrimaryOffProg", term);
-        controller.expect(StartEstimates::default());
-        // A term ends because the status changed. Where nothing can change any more, because the log
-        // has stopped, there is nothing left to lead.
+        run_primary_program(&controller, "SlurmctldPrimaryOffProg", term);
+        controller.set_estimates(StartEstimates::default());
+        // The end of a term is a status change, so this does not block. It fails if Raft has
+        // stopped.
         if !watch.changed().await {
             return;
         }
     }
 }
 
-/// Runs the site's program for a controller that leads, or no longer does. Nobody waits for it.
-fn tell_site<E: Env>(controller: &Controller<E>, key: &'static str, term: u64) {
+/// Starts `SlurmctldPrimaryOnProg` or `SlurmctldPrimaryOffProg` in the background.
+fn run_primary_program<E: Env>(controller: &Controller<E>, key: &'static str, term: u64) {
     let program = SiteProgram {
         container: controller.container_name(format_args!("{key}_{term}")),
         command: controller.setup().conf().text(key).to_owned(),
@@ -97,37 +97,37 @@ fn tell_site<E: Env>(controller: &Controller<E>, key: &'static str, term: u64) {
 }
 
 async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
-    configure_anew(controller).await;
+    configure_after_election(controller).await;
     node_ping::begin(controller, term);
     health_check::begin(controller, term);
     srun_ping::begin(controller, term);
     let mut orders = agent::Orders::new(term);
-    let mut planning = Planning::default();
-    let mut steward = Steward::default();
-    let mut silence = Silence::default();
-    let mut meter_reader = MeterReader::default();
+    let mut scheduler = Scheduler::default();
+    let mut membership = MembershipReconciler::default();
+    let mut peers = PeerLiveness::default();
+    let mut energy = EnergyPoller::default();
     let began = controller.env().clock().wall();
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
         let _ = watch.current();
         if !controller.replica().cluster().is_configured() {
-            E::Rt::sleep(TROUBLE_PAUSE.get()).await;
-            configure_anew(controller).await;
+            E::Rt::sleep(RETRY_DELAY.get()).await;
+            configure_after_election(controller).await;
         }
         let duties = async {
             enforce(controller, began).await?;
-            judge_triggers(controller, &mut silence).await?;
-            power::look(controller).await?;
-            planning.look(controller).await
+            evaluate_triggers(controller, &mut peers).await?;
+            power::poll(controller).await?;
+            scheduler.poll(controller).await
         };
         if duties.await.is_err() {
-            E::Rt::sleep(TROUBLE_PAUSE.get()).await;
+            E::Rt::sleep(RETRY_DELAY.get()).await;
         }
-        orders.carry_out(controller);
-        controller.turn_dial();
-        steward.look(controller, term);
-        meter_reader.look(controller, term);
-        let pause = E::Rt::sleep(next_round(controller, &orders, &planning).duration());
+        orders.execute(controller);
+        controller.update_log_levels();
+        membership.poll(controller, term);
+        energy.poll(controller, term);
+        let pause = E::Rt::sleep(next_round(controller, &orders, &scheduler).duration());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
             Select2::First(false) => return,
             Select2::First(true) | Select2::Second(()) => {}
@@ -135,15 +135,16 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     }
 }
 
-/// What a new leader reads may be wrong or unreadable: an earlier leader's configuration stays then,
-/// and where there is none, the leader tries again.
-async fn configure_anew<E: Env>(controller: &Controller<E>) {
-    if let Err(text) = reconfigure::configure(controller, Occasion::Election).await {
-        tracing::error!("could not put the configuration into the log: {text}");
+/// Commits a new leader's configuration. If it is invalid or unreadable, the previous one stays in
+/// effect; if there is none, the loop retries.
+async fn configure_after_election<E: Env>(controller: &Controller<E>) {
+    if let Err(text) = reconfigure::configure(controller, ReloadCause::Election).await {
+        tracing::error!("could not commit the configuration: {text}");
     }
 }
 
-/// Time limits and what announces them, and ended jobs that nobody needs any more.
+/// Proposes the timed transitions that are due: time limits and their warnings, node resumes,
+/// reservation changes, burst buffer stage-in and job purging.
 async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), ProposeFailure> {
     let now = controller.env().clock().wall();
     let mut due: Vec<_> = controller.replica().cluster().time_limits_reached(now).collect();
@@ -195,26 +196,26 @@ async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), 
     Ok(())
 }
 
-/// Event triggers learn who leads, which controllers are silent, and that time has passed.
-async fn judge_triggers<E: Env>(
+/// Updates event triggers with leader changes, unreachable controllers and expired timers.
+async fn evaluate_triggers<E: Env>(
     controller: &Controller<E>,
-    silence: &mut Silence,
+    peers: &mut PeerLiveness,
 ) -> Result<(), ProposeFailure> {
     if !controller.replica().cluster().is_watched_by_triggers() {
         return Ok(());
     }
     let now = controller.env().clock().wall();
     let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
-    let silent = silence.look(controller);
-    let (news, silence, due) = {
+    let silent = peers.unreachable(controller);
+    let (new_leader, peers_changed, due) = {
         let replica = controller.replica();
         let cluster = replica.cluster();
-        let silence = cluster.triggers_miss_silence(&silent);
-        (cluster.triggers_miss_leader(leader), silence, cluster.trigger_next())
+        let peers_changed = cluster.triggers_miss_silence(&silent);
+        (cluster.triggers_miss_leader(leader), peers_changed, cluster.trigger_next())
     };
     let acts = [
-        news.then_some(TriggerAct::Leads(leader)),
-        silence.then_some(TriggerAct::Silent(silent)),
+        new_leader.then_some(TriggerAct::Leads(leader)),
+        peers_changed.then_some(TriggerAct::Silent(silent)),
         due.filter(|due| *due <= now).map(|_| TriggerAct::Judge),
     ];
     for act in acts.into_iter().flatten() {
@@ -223,13 +224,13 @@ async fn judge_triggers<E: Env>(
     Ok(())
 }
 
-/// When to look around again if nothing changes.
+/// Returns how long the loop may sleep if the state does not change.
 fn next_round<E: Env>(
     controller: &Controller<E>,
     orders: &agent::Orders,
-    planning: &Planning,
+    scheduler: &Scheduler,
 ) -> Span {
-    let rested = planning.rests_for(controller);
+    let rested = scheduler.cooldown_left(controller);
     let clock = controller.env().clock();
     let now = clock.wall();
     let replica = controller.replica();

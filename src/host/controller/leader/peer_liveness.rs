@@ -1,4 +1,4 @@
-//! Which other controllers do not answer the leader: event triggers wait for that.
+//! Tracks which controllers the leader cannot reach, for event triggers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,20 +8,20 @@ use flurm_rt::{Clock, Env};
 
 use crate::controller::state::Controller;
 
-/// How long a controller may be out of reach before it counts as failed: a new leader has to find the
-/// others first, and a restart is no failure.
-static SILENT_AFTER: Knob<Span> =
+/// Time after which an unreachable controller counts as failed. Allows for a new leader to connect,
+/// and for a restart.
+static FAILED_AFTER: Knob<Span> =
     Knob::new("host.silence.silent_after", Span::secs(5), Span::secs(1), Span::secs(60));
 
-/// Since when a leader has not reached other controllers, by monotonic time.
+/// The monotonic time since which each peer has been unreachable.
 #[derive(Default)]
-pub(crate) struct Silence {
+pub(crate) struct PeerLiveness {
     since: BTreeMap<u64, Span>,
 }
 
-impl Silence {
-    /// Looks around, and names those that have been out of reach for long.
-    pub(crate) fn look<E: Env>(&mut self, controller: &Controller<E>) -> BTreeSet<u64> {
+impl PeerLiveness {
+    /// Updates the record and returns the IDs of the peers that count as failed.
+    pub(crate) fn unreachable<E: Env>(&mut self, controller: &Controller<E>) -> BTreeSet<u64> {
         let (own, now) = (controller.raft().status().id, controller.env().clock().monotonic());
         let others: Vec<u64> = {
             let replica = controller.replica();
@@ -30,7 +30,7 @@ impl Silence {
         };
         let lost = others.into_iter().filter(|id| !controller.raft().reaches(*id));
         self.since = lost.map(|id| (id, self.since.get(&id).copied().unwrap_or(now))).collect();
-        let long = |since: &Span| *since + SILENT_AFTER.get() <= now;
+        let long = |since: &Span| *since + FAILED_AFTER.get() <= now;
         self.since.iter().filter(|(_, since)| long(since)).map(|(id, _)| *id).collect()
     }
 }

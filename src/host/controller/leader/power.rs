@@ -1,8 +1,8 @@
-//! Restarts nodes and powers them down and up, by the site's programs.
+//! Reboots nodes and runs the power saving programs.
 //!
-//! The leader commits what is due; the programs are orders that follow from that, and are run until
-//! the leader has committed that they were. As with Slurm a program that fails is told in the log and
-//! not run again: what counts is whether the node comes, or goes, in time.
+//! The leader commits due power transitions. Each creates an order, which stays outstanding until
+//! the program's run is committed. As in Slurm, a failure is logged and not retried: the outcome
+//! depends on whether the node comes up or goes down in time.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use flurm_model::{Command, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
-use crate::controller::orders::{OrderError, ask, commit};
+use crate::controller::orders::{OrderError, call_node, commit};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::POWER;
 use crate::net::rpc::return_code;
 use crate::site_program::{self, SiteProgram};
 
-/// Commits what is due of nodes' power.
-pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
+/// Commits the power transitions that are due.
+pub(crate) async fn poll<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
     let at = controller.env().clock().wall();
     let due = controller.replica().cluster().power_due(at);
     for (step, nodes) in due {
@@ -29,7 +29,7 @@ pub(crate) async fn look<E: Env>(controller: &Controller<E>) -> Result<(), Propo
     Ok(())
 }
 
-/// Runs a program for nodes, or has a node run it.
+/// Runs a power saving program for `nodes`, or sends them a reboot request.
 pub(crate) async fn run<E: Env>(
     controller: &Controller<E>,
     term: u64,
@@ -45,7 +45,7 @@ pub(crate) async fn run<E: Env>(
             for node in nodes {
                 reboot(controller, node).await?;
             }
-            return told(controller, program, since, nodes).await;
+            return commit_done(controller, program, since, nodes).await;
         }
         PowerProgram::Suspend => "SuspendProgram",
         PowerProgram::Resume => "ResumeProgram",
@@ -75,10 +75,10 @@ pub(crate) async fn run<E: Env>(
     {
         tracing::debug!(target: POWER, "{}: {error}", path.display());
     }
-    told(controller, program, since, nodes).await
+    commit_done(controller, program, since, nodes).await
 }
 
-async fn told<E: Env>(
+async fn commit_done<E: Env>(
     controller: &Controller<E>,
     program: PowerProgram,
     since: Time,
@@ -90,22 +90,22 @@ async fn told<E: Env>(
 }
 
 async fn reboot<E: Env>(controller: &Controller<E>, node: &NodeName) -> Result<(), OrderError> {
-    let order = controller.with_tables(|tables| tables.reboot_order(node));
+    let order = controller.with_tables(|view| view.reboot_order(node));
     let Some(order) = order else { return Ok(()) };
-    let reply = ask(controller, node, &Message::RequestRebootNodes(order)).await?;
+    let reply = call_node(controller, node, &Message::RequestRebootNodes(order)).await?;
     match return_code(&reply)? {
         Errno::SLURM_SUCCESS => Ok(()),
         errno => Err(OrderError::Refused(errno)),
     }
 }
 
-/// Writes what nodes are powered up for where `ResumeProgram` can read it.
+/// Writes the `SLURM_RESUME_FILE` for `ResumeProgram`: the jobs that the nodes are resumed for.
 async fn resume_file<E: Env>(
     controller: &Controller<E>,
     since: Time,
     nodes: &[NodeName],
 ) -> Option<PathBuf> {
-    let jobs = controller.with_tables(|tables| tables.resumed_for(nodes));
+    let jobs = controller.with_tables(|view| view.resumed_for(nodes));
     let job = |job: flurm_ctld::ResumedFor| {
         serde_json::json!({
             "extra": job.extra,
@@ -121,7 +121,7 @@ async fn resume_file<E: Env>(
     let all = hostlist::compress(nodes.iter().map(NodeName::as_str));
     let jobs: Vec<_> = jobs.into_iter().map(job).collect();
     let text = serde_json::json!({ "all_nodes_resume": all, "jobs": jobs }).to_string();
-    let path = controller.folder();
+    let path = controller.data_dir();
     let path = path.join(format!("resume_{}.json", since.0));
     match controller.env().fs().replace(&path, text.as_bytes(), 0o600).await {
         Ok(()) => Some(path),

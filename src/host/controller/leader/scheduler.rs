@@ -1,10 +1,9 @@
-//! The leader's planner: looks at the queue whenever something changed, beside everything else that the
-//! controller does.
+//! Runs the scheduler on the leader whenever the queue or the free resources change.
 //!
-//! A pass over a long queue takes longer than a client likes to wait. So it works on a copy, on a thread of
-//! its own, and rests afterwards for as long as it took, or for longer where nobody could start and nothing gets
-//! free. What jobs leave meanwhile is offered to the first in line at once. What it decides is a command like
-//! any other: the cluster looks again whether it still holds.
+//! A pass over a long queue must not delay clients, so it runs on a snapshot in a blocking thread.
+//! A cooldown as long as the pass follows, or a longer one if no job started and nothing is freed.
+//! Resources freed during the cooldown go at once to the head of the queue. Decisions are ordinary
+//! commands, which the state machine validates again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,73 +17,73 @@ use flurm_sched::{Plan, STARTS_MAX, Snapshot};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
 
-/// Planning passes in a row before the rest of the duties get their turn.
+/// Maximum number of consecutive passes before the leader does its other work.
 static PLANS_MAX: Knob<u32> = Knob::new("host.leader.plans_max", 8, 1, 64);
-/// The planner rests at least this long after a pass.
-static REST_MIN: Knob<Span> =
+/// Minimum cooldown after a pass.
+static COOLDOWN_MIN: Knob<Span> =
     Knob::new("host.leader.plan_rest_min", Span(0), Span(0), Span::millis(300));
-/// And never longer than this, however long the pass took.
-static REST_MAX: Knob<Span> =
+/// Maximum cooldown after a pass.
+static COOLDOWN_MAX: Knob<Span> =
     Knob::new("host.leader.plan_rest_max", Span::secs(2), Span::millis(300), Span::secs(2));
-/// A pass that took no longer than this needs no rest: it is in nobody's way.
+/// Passes up to this duration need no cooldown.
 const SHORT: Span = Span::millis(5);
-/// After a longer pass that started nobody it rests so many times as long as that took, until something gets
-/// free: while a full cluster gets more jobs, clients need the processor more.
-const FRUITLESS: u64 = 3;
+/// Cooldown multiplier after a pass that started no job, until resources are freed. While a full
+/// cluster receives submissions, the CPU is better spent on clients.
+const NO_START_FACTOR: u64 = 3;
 
-/// After a pass that took as long as this, the first in line are served by themselves.
+/// Pass duration from which the head of the queue is also scheduled separately.
 static LONG: Knob<Span> =
     Knob::new("host.leader.plan_long", Span::millis(5), Span(0), Span::millis(20));
-/// How many those are.
+/// Number of jobs that form the head of the queue.
 static FIRST_MAX: Knob<usize> = Knob::new("host.leader.plan_first_max", 50, 1, 200);
 
-/// The first in line, while the queue is as it was when they were found.
+/// The highest-priority pending jobs. Valid while `queue_version` is current.
 #[derive(Clone, Debug)]
-struct FirstInLine {
+struct QueueHead {
     jobs: Vec<JobId>,
-    /// Where that pass planned starts for them.
+    /// Nodes on which the last full pass planned their starts.
     nodes: BTreeSet<NodeName>,
     queue_version: u64,
-    /// What they were last served with.
+    /// [`crate::Replica::plan_version`] when they were last scheduled.
     version: u64,
 }
 
-/// What the planner last looked at.
+/// The state that the last pass saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Planned {
     version: u64,
-    /// The next begin time: planning again then can make a difference.
+    /// The next time at which a pass could decide differently without a state change.
     again_at: Option<Time>,
 }
 
-/// How long the planner rests, on the monotonic clock.
+/// End of the cooldown, in monotonic time.
 #[derive(Clone, Copy, Debug)]
-struct Rest {
+struct Cooldown {
     until: Span,
-    /// Where nothing gets free meanwhile.
+    /// Applies instead of `until` while no resources are freed.
     at_most_until: Span,
     /// [`crate::Replica::free_version`] before the pass.
     free_version: u64,
 }
 
-/// The version of a planner that stopped, which only a planted bug does.
+/// Version that stops the scheduler. Used only by a planted bug.
 const NEVER: u64 = u64::MAX;
 
-/// What a leader's planner remembers from pass to pass.
+/// Scheduler state kept between passes.
 #[derive(Debug, Default)]
-pub(crate) struct Planning {
+pub(crate) struct Scheduler {
     planned: Option<Planned>,
-    rest: Option<Rest>,
-    /// Where whole passes take long.
-    first: Option<FirstInLine>,
+    cooldown: Option<Cooldown>,
+    /// Set only while full passes are slow.
+    first: Option<QueueHead>,
 }
 
-impl Planning {
-    /// Plans until there is nothing new to look at, or it is time for a rest.
+impl Scheduler {
+    /// Runs passes until nothing has changed or a cooldown begins.
     ///
     /// # Errors
-    /// A decision was not taken: this replica leads no more, or is busy.
-    pub(crate) async fn look<E: Env>(
+    /// A proposal failed, because this replica lost leadership or is overloaded.
+    pub(crate) async fn poll<E: Env>(
         &mut self,
         controller: &Controller<E>,
     ) -> Result<(), ProposeFailure> {
@@ -94,8 +93,8 @@ impl Planning {
             if !self.is_due(version, clock.wall()) {
                 return Ok(());
             }
-            self.serve_first(controller, version).await?;
-            if self.rests_for(controller).is_some() {
+            self.schedule_head(controller, version).await?;
+            if self.cooldown_left(controller).is_some() {
                 return Ok(());
             }
             let begun = clock.monotonic();
@@ -103,10 +102,10 @@ impl Planning {
                 let replica = controller.replica();
                 (replica.free_version(), replica.queue_version())
             };
-            let Passed { commands, again_at, jobs, nodes, starts } = pass(controller).await;
+            let PassResult { commands, again_at, jobs, nodes, starts } = pass(controller).await;
             let ended = clock.monotonic();
-            self.rest = Some(Rest::after(ended - begun, ended, starts, free_version));
-            let first = FirstInLine { jobs, nodes, queue_version, version };
+            self.cooldown = Some(Cooldown::after(ended - begun, ended, starts, free_version));
+            let first = QueueHead { jobs, nodes, queue_version, version };
             self.first = Some(first).filter(|_| ended - begun >= LONG.get());
             self.planned = Some(Planned { version, again_at });
             if commands.is_empty() {
@@ -122,9 +121,9 @@ impl Planning {
         Ok(())
     }
 
-    /// Starts who can start of the first in line, where nothing has changed since the last whole pass but
-    /// what is free. The next one looks at everything.
-    async fn serve_first<E: Env>(
+    /// Starts jobs from the head of the queue if only the free resources have changed since the
+    /// last full pass. The next full pass still covers all jobs.
+    async fn schedule_head<E: Env>(
         &mut self,
         controller: &Controller<E>,
         version: u64,
@@ -136,7 +135,7 @@ impl Planning {
         }
         first.version = version;
         let now = controller.env().clock().wall();
-        let (snapshot, ledger) = {
+        let (snapshot, usage) = {
             let replica = controller.replica();
             let cluster = replica.cluster();
             (
@@ -144,7 +143,7 @@ impl Planning {
                 LimitUsage::apart(cluster, now),
             )
         };
-        let (plan, _) = planned::<E>(snapshot, ledger).await;
+        let (plan, _) = run_plan::<E>(snapshot, usage).await;
         if plan.starts.is_empty() {
             return Ok(());
         }
@@ -160,68 +159,68 @@ impl Planning {
         })
     }
 
-    /// How long it still rests; `None` where it does not.
-    pub(crate) fn rests_for<E: Env>(&self, controller: &Controller<E>) -> Option<Span> {
-        let rest = self.rest?;
+    /// Returns the remaining cooldown, if any.
+    pub(crate) fn cooldown_left<E: Env>(&self, controller: &Controller<E>) -> Option<Span> {
+        let cooldown = self.cooldown?;
         let now = controller.env().clock().monotonic();
-        let is_free = controller.replica().free_version() != rest.free_version;
-        let until = if is_free { rest.until } else { rest.at_most_until };
+        let is_free = controller.replica().free_version() != cooldown.free_version;
+        let until = if is_free { cooldown.until } else { cooldown.at_most_until };
         (until > now).then(|| until - now)
     }
 }
 
-impl Rest {
-    /// After a pass that took so long, and started somebody or nobody.
+impl Cooldown {
+    /// Computes the cooldown after a pass. `starts` is whether the pass started a job.
     fn after(took: Span, ended: Span, starts: bool, free_version: u64) -> Self {
         let until = |times: u64| {
-            let rest = if took > SHORT { Span(took.0.saturating_mul(times)) } else { Span(0) };
-            ended + rest.min(REST_MAX.get()).max(REST_MIN.get())
+            let cooldown = if took > SHORT { Span(took.0.saturating_mul(times)) } else { Span(0) };
+            ended + cooldown.min(COOLDOWN_MAX.get()).max(COOLDOWN_MIN.get())
         };
-        let times = if starts { 1 } else { FRUITLESS };
+        let times = if starts { 1 } else { NO_START_FACTOR };
         Self { until: until(1), at_most_until: until(times), free_version }
     }
 }
 
-/// Plans on a thread of its own. Names the first in line too.
-async fn planned<E: Env>(
+/// Runs the scheduler in a blocking thread. Also returns the head of the queue.
+async fn run_plan<E: Env>(
     snapshot: Snapshot,
-    ledger: Option<LimitUsage<'static>>,
+    usage: Option<LimitUsage<'static>>,
 ) -> (Plan, Vec<JobId>) {
     let work = move || {
         let first = flurm_sched::first_in_line(&snapshot, FIRST_MAX.get());
-        (flurm_sched::plan_within(&snapshot, ledger), first)
+        (flurm_sched::plan_within(&snapshot, usage), first)
     };
-    // Only a panic ends it early: whoever would go on without a planner would be worse than nobody.
+    // Propagate a panic: a leader that cannot schedule must fail over.
     let planned = E::Rt::spawn_blocking(work).await;
-    planned.unwrap_or_else(|error| panic!("the planner ended early: {error}"))
+    planned.unwrap_or_else(|error| panic!("scheduler thread failed: {error}"))
 }
 
-/// What came of a whole pass.
-struct Passed {
+/// Result of a full pass.
+struct PassResult {
     commands: Vec<Command>,
-    /// When to plan again at the latest.
+    /// Deadline for the next pass.
     again_at: Option<Time>,
-    /// Who is first in line, and where starts are planned for them.
+    /// The head of the queue; `nodes` are the nodes planned for it.
     jobs: Vec<JobId>,
     nodes: BTreeSet<NodeName>,
-    /// Whether somebody starts.
+    /// Whether any job starts.
     starts: bool,
 }
 
-async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
+async fn pass<E: Env>(controller: &Controller<E>) -> PassResult {
     let now = controller.env().clock().wall();
     let (queue, plans_ahead, seen) = {
         let replica = controller.replica();
         let cluster = replica.cluster();
         let queue = cluster.pending_count();
-        // Most changes come while nobody waits: then the nodes need no look.
+        // The queue is usually empty; skip the snapshot then.
         let seen =
             (queue > 0).then(|| (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now)));
         (queue, cluster.settings().jobs_planned_max > 0, seen)
     };
     let begun = controller.env().clock().monotonic();
     let (plan, first) = match seen {
-        Some((snapshot, ledger)) => planned::<E>(snapshot, ledger).await,
+        Some((snapshot, usage)) => run_plan::<E>(snapshot, usage).await,
         None => (Plan::default(), Vec::new()),
     };
     let places = first.iter().filter_map(|job| plan.planned.get(job));
@@ -235,34 +234,34 @@ async fn pass<E: Env>(controller: &Controller<E>) -> Passed {
         plans_ahead,
         is_cut: plan.starts.len() >= STARTS_MAX,
     };
-    tell(&plan, &counted);
+    log_pass(&plan, &counted);
     controller.replica().diagnostics().lock().pass(counted);
     let mut commands: Vec<Command> =
         plan.command(now).into_iter().chain(plan.preempt_command(now)).collect();
     let mut room_at = plan.again_at;
     if commands.is_empty() {
-        // Who stands aside goes on only where nobody starts in his place.
+        // Resume suspended jobs only if no other job starts on their resources.
         let turns = flurm_sched::turns(controller.replica().cluster(), now, &plan.awaited);
         commands.extend(turns.command(now));
         room_at = room_at.into_iter().chain(turns.again_at).min();
     }
-    controller.expect(outlook(now, plan, controller.setup().explains_in_queue()));
+    controller.set_estimates(estimates(now, plan, controller.setup().explains_in_queue()));
     let replica = controller.replica();
     let cluster = replica.cluster();
     let period = cluster.settings().priority.as_ref().map(|rules| now + rules.period);
-    // Waiting changes the order of those that wait.
+    // The age factor reorders the queue over time.
     let weighed = period.filter(|_| cluster.pending_count() > 0);
     let times = cluster.begin_next(now).into_iter().chain(weighed).chain(room_at);
-    Passed { commands, again_at: times.min(), jobs: first, nodes, starts }
+    PassResult { commands, again_at: times.min(), jobs: first, nodes, starts }
 }
 
-/// What a pass has decided, for `DebugFlags` and the scheduler's own log.
-fn tell(plan: &Plan, pass: &SchedulerPass) {
+/// Logs the decisions of a pass, for `DebugFlags` and `SlurmSchedLogFile`.
+fn log_pass(plan: &Plan, pass: &SchedulerPass) {
     tracing::debug!(
         target: SCHEDULER,
-        waiting = pass.queue,
+        pending = pass.queue,
         starts = plan.starts.len(),
-        "looked at the queue for {} us",
+        "scheduling pass took {} us",
         pass.took.0
     );
     for start in &plan.starts {
@@ -271,11 +270,11 @@ fn tell(plan: &Plan, pass: &SchedulerPass) {
         tracing::debug!(target: SCHEDULER, job = start.job.0, "starts in {} on {nodes}", start.partition);
     }
     for why in &plan.waiting {
-        tracing::trace!(target: SCHEDULER, job = why.job.0, "waits: {}", why.text);
+        tracing::trace!(target: SCHEDULER, job = why.job.0, "pending: {}", why.text);
     }
 }
 
-/// How many start although somebody before them waits for room.
+/// Counts the jobs that start ahead of a higher-priority job that is pending for resources.
 fn backfilled(plan: &Plan, first: &[JobId]) -> usize {
     if plan.starts.is_empty() {
         return 0;
@@ -287,8 +286,8 @@ fn backfilled(plan: &Plan, first: &[JobId]) -> usize {
     plan.starts.iter().filter(|start| places.get(&start.job).is_none_or(|own| own > at)).count()
 }
 
-/// What a plan says to those who look at waiting jobs.
-fn outlook(made: Time, plan: Plan, explains: bool) -> StartEstimates {
+/// Extracts start estimates and detailed pending reasons for job listings.
+fn estimates(made: Time, plan: Plan, explains: bool) -> StartEstimates {
     let expected = |(job, planned): (JobId, flurm_sched::Planned)| {
         (job, Expected { start: planned.start, nodes: planned.nodes })
     };
@@ -306,14 +305,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_that_helped_nobody_is_followed_by_a_longer_rest() {
+    fn pass_without_starts_has_a_longer_cooldown() {
         let rests = |took: u64, starts: bool| {
-            let rest = Rest::after(Span::millis(took), Span::secs(10), starts, 7);
-            [rest.until, rest.at_most_until].map(|until| (until - Span::secs(10)).0 / 1_000)
+            let cooldown = Cooldown::after(Span::millis(took), Span::secs(10), starts, 7);
+            [cooldown.until, cooldown.at_most_until].map(|until| (until - Span::secs(10)).0 / 1_000)
         };
-        assert_eq!(rests(5, false), [0, 0], "it was in nobody's way");
+        assert_eq!(rests(5, false), [0, 0], "a short pass needs no cooldown");
         assert_eq!(rests(40, true), [40, 40]);
         assert_eq!(rests(40, false), [40, 120]);
-        assert_eq!(rests(1_500, false), [1_500, 2_000], "never longer than a whole pass may wait");
+        assert_eq!(rests(1_500, false), [1_500, 2_000], "the cooldown is capped");
     }
 }

@@ -1,7 +1,7 @@
-//! Runs the programs of event triggers on the leading controller, as the users who set them.
+//! Runs trigger programs on the leader, as the users who set them.
 //!
-//! A program is started once its event is committed, and that it was started is committed at once: it
-//! is started twice only if the leader is lost between the two.
+//! A program starts after its event is committed, and the start is committed at once. It runs twice
+//! only if the leader fails in between.
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ pub(crate) async fn run<E: Env>(
     if controller.leading() != Some(term) {
         return Err(OrderError::NotLeader);
     }
-    let call = controller.with_tables(|tables| tables.trigger_call(run));
+    let call = controller.with_tables(|view| view.trigger_call(run));
     if let Some(call) = call
         && let Err(text) = start(controller, run, call).await
     {
-        // As with Slurm a program that fails is told in the log, and not tried again.
+        // As in Slurm, a failure is logged and not retried.
         tracing::error!(target: TRIGGER, "trigger: {text}");
     }
     let at = controller.env().clock().wall();
@@ -45,7 +45,7 @@ async fn start<E: Env>(
     let flurm_ctld::TriggerCall { program, argv, uid, gid } = call;
     let user = controller.env().ident().user_by_id(uid).await;
     let user = user.map_err(|error| format!("could not look up uid {uid}: {error}"))?;
-    let user = user.ok_or_else(|| format!("there is no user {uid}"))?;
+    let user = user.ok_or_else(|| format!("unknown uid {uid}"))?;
     let gid = if gid == flurm_model::OWN_GROUP { user.gid } else { gid };
     let user = User { gid, ..user };
     tracing::debug!(target: TRIGGER, uid, "trigger {run} runs {program}");
@@ -68,24 +68,25 @@ async fn start<E: Env>(
         match E::Rt::timeout(PROGRAM_MAX, Box::pin(child.wait())).await {
             Ok(Ok(status)) if status.0 == 0 => {}
             Ok(Ok(status)) => {
-                tracing::info!(target: TRIGGER, "trigger: {program} ended with {}", status.0)
+                tracing::info!(target: TRIGGER, "trigger: {program} exited with wait status {}", status.0)
             }
             Ok(Err(error)) => tracing::error!(target: TRIGGER, "trigger: {program}: {error}"),
             Err(_) => {
-                tracing::error!(target: TRIGGER, "trigger: {program} ran longer than {PROGRAM_MAX:?}")
+                tracing::error!(target: TRIGGER, "trigger: {program} timed out after {PROGRAM_MAX:?}")
             }
         }
-        // What it left running ends with it.
+        // Kill any processes that the program left behind.
         for done in [container.kill().await.map(drop), container.remove().await] {
             if let Err(error) = done {
-                tracing::warn!(target: TRIGGER, "trigger: could not tidy up after {program}: {error}");
+                tracing::warn!(target: TRIGGER, "trigger: could not clean up after {program}: {error}");
             }
         }
     });
     Ok(())
 }
 
-/// What lets the program use Slurm's commands, to set its trigger anew.
+/// Builds an environment in which the program can run Slurm commands, e.g. to set its trigger
+/// again.
 fn environment<E: Env>(controller: &Controller<E>, user: &User) -> Vec<String> {
     let conf = controller.setup().conf_path().display();
     vec![

@@ -1,5 +1,5 @@
-//! What a controller owes the clients of allocations and steps: answers that wait for the planner,
-//! credentials, and news on the ports where they listen.
+//! I/O for allocations and steps: replies that wait for the scheduler, credential signing, and
+//! messages to the listening ports of salloc and srun.
 
 use std::time::Duration;
 
@@ -15,45 +15,44 @@ use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::auth::munge::UID_ANY;
-use crate::controller::orders::{OrderError, ask, commit, current};
+use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::ALLOCATION;
 use crate::net::rpc::{RpcError, return_code};
 use crate::task::detach;
 
-/// How long a client's first answer waits for the planner: most allocations start at once.
-static PLANNER_MAX: Knob<Span> =
+/// Maximum time that an allocation reply waits for the scheduler. Most allocations start at once.
+static SCHEDULER_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.planner_max", Span::millis(800), Span::millis(100), Span::secs(2));
-/// How long a step waits here for the CPUs of another before its client is told to wait.
-static STEP_ROOM_MAX: Knob<Span> =
+/// Maximum time that a step request waits for busy CPUs before the client must retry.
+static STEP_WAIT_MAX: Knob<Span> =
     Knob::new("host.allocations.step_room_max", Span::millis(300), Span(0), Span::secs(1));
-/// Longest pause between two looks at what a client waits for.
-static LOOK_PAUSE: Knob<Duration> = Knob::new(
+/// Maximum interval between checks of an awaited condition.
+static POLL_INTERVAL: Knob<Duration> = Knob::new(
     "host.allocations.look_pause",
     Duration::from_millis(100),
     Duration::from_millis(10),
     Duration::from_secs(1),
 );
-/// Pause between two looks at whether a client was answered.
+/// Interval between checks whether an allocation reply is complete.
 static ANSWER_PAUSE: Knob<Duration> = Knob::new(
     "host.allocations.answer_pause",
     Duration::from_millis(10),
     Duration::from_millis(1),
     Duration::from_millis(100),
 );
-/// Ends a process at once.
 const SIGKILL: u16 = 9;
-/// A client must take its news within this time.
-static TELL_MAX: Knob<Duration> = Knob::new(
+/// Timeout for a message to a client.
+static CLIENT_TIMEOUT: Knob<Duration> = Knob::new(
     "host.allocations.tell_max",
     Duration::from_secs(10),
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
-/// Tries before a client counts as gone.
-static TELL_TRIES_MAX: Knob<u32> = Knob::new("host.allocations.tell_tries_max", 6, 1, 8);
+/// Retries before a client counts as unreachable.
+static CLIENT_TRIES_MAX: Knob<u32> = Knob::new("host.allocations.tell_tries_max", 6, 1, 8);
 
-/// Clients of 23.02 and later are told the name of their job's group, as their controller knows it.
+/// Adds the job's group name to allocation replies for clients of 23.02 and later.
 pub(crate) async fn with_groups<E: Env>(
     controller: &Controller<E>,
     client: u16,
@@ -62,32 +61,32 @@ pub(crate) async fn with_groups<E: Env>(
     if client < Release::V23_02.version() {
         return message;
     }
-    let told = match &mut message {
+    let granted = match &mut message {
         Message::ResponseResourceAllocation(one) | Message::ResponseJobAllocationInfo(one) => {
             std::slice::from_mut(&mut **one)
         }
         Message::ResponseHetJobAllocation(list) => &mut list.components[..],
         _ => return message,
     };
-    for allocation in told {
-        // A group without a name here is told by number alone.
+    for allocation in granted {
+        // An unknown group is sent as a gid only.
         let name = controller.env().ident().group_name(allocation.gid).await;
         allocation.group_name = name.ok().flatten();
     }
     message
 }
 
-/// The answer to a request for an allocation that was accepted.
+/// Builds the reply to an accepted allocation request. Ends an `immediate` job that did not start.
 pub(crate) async fn allocated<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     immediate: bool,
 ) -> Result<Message, ProposeFailure> {
     controller.answers().begin(job);
-    planner_has_looked(controller, job).await;
-    let found = controller.with_tables(|tables| {
-        let job = tables.cluster.job(job)?;
-        Some((job.base == JobBase::Pending, Box::new(tables.allocation(job))))
+    wait_for_scheduler(controller, job).await;
+    let found = controller.with_tables(|view| {
+        let job = view.cluster.job(job)?;
+        Some((job.base == JobBase::Pending, Box::new(view.allocation(job))))
     });
     controller.answers().end(job, found.as_ref().is_some_and(|(waits, _)| !waits));
     let Some((waits, allocation)) = found else { return Ok(flurm_ctld::not_now()) };
@@ -101,44 +100,43 @@ pub(crate) async fn allocated<E: Env>(
     Ok(Message::ResponseResourceAllocation(allocation))
 }
 
-/// The same for a job of several components: an entry for each. As in Slurm, who has not to have it at
-/// once waits in any case, and is told of its nodes like everybody who waits.
-pub(crate) async fn allocated_together<E: Env>(
+/// Like [`allocated`] for a hetjob, with one entry per component. As in Slurm, the reply is always
+/// "pending" unless `immediate` is set; the nodes follow in a separate message.
+pub(crate) async fn het_allocated<E: Env>(
     controller: &Controller<E>,
     leader: JobId,
     immediate: bool,
 ) -> Result<Message, ProposeFailure> {
     if !immediate {
-        let waits = |tables: &flurm_ctld::ViewContext<'_>| {
-            Some(tables.waiting_allocations(tables.cluster.job(leader)?))
+        let waits = |view: &flurm_ctld::ViewContext<'_>| {
+            Some(view.waiting_allocations(view.cluster.job(leader)?))
         };
         let all = controller.with_tables(waits);
         return Ok(all.map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation));
     }
     let answer = allocated(controller, leader, immediate).await?;
     let Message::ResponseResourceAllocation(_) = answer else { return Ok(answer) };
-    let all =
-        controller.with_tables(|tables| Some(tables.allocations(tables.cluster.job(leader)?)));
+    let all = controller.with_tables(|view| Some(view.allocations(view.cluster.job(leader)?)));
     Ok(all.map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation))
 }
 
-/// Waits until a job has started or has been told why not, but no longer than a client would like.
-async fn planner_has_looked<E: Env>(controller: &Controller<E>, job: JobId) {
-    let looked = |cluster: &Cluster| {
+/// Waits, with a timeout, until the job has started or has a pending reason.
+async fn wait_for_scheduler<E: Env>(controller: &Controller<E>, job: JobId) {
+    let evaluated = |cluster: &Cluster| {
         let job = cluster.job(job);
         job.is_none_or(|job| job.base != JobBase::Pending || job.reason != Reason::None)
     };
-    holds_within(controller, PLANNER_MAX.get(), looked).await;
+    holds_within(controller, SCHEDULER_WAIT_MAX.get(), evaluated).await;
 }
 
-/// Waits until something is true of the cluster; false when that takes too long.
+/// Waits until `holds` is true. Returns false on timeout.
 async fn holds_within<E: Env>(
     controller: &Controller<E>,
-    most: Span,
+    timeout: Span,
     holds: impl Fn(&Cluster) -> bool,
 ) -> bool {
     let clock = controller.env().clock();
-    let deadline = clock.monotonic() + most;
+    let deadline = clock.monotonic() + timeout;
     let mut watch = controller.raft().watch();
     loop {
         let _ = watch.current();
@@ -148,25 +146,24 @@ async fn holds_within<E: Env>(
         if clock.monotonic() >= deadline {
             return false;
         }
-        let pause = E::Rt::sleep(LOOK_PAUSE.get());
+        let pause = E::Rt::sleep(POLL_INTERVAL.get());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
-            // The log has stopped: nothing changes any more.
+            // Raft has stopped, so the state cannot change.
             Select2::First(false) => return false,
             Select2::First(true) | Select2::Second(()) => {}
         }
     }
 }
 
-/// Whether a step was refused what another has just now.
+/// Returns whether a step was refused because other steps hold its nodes or ports.
 fn is_busy(refusal: &flurm_model::Refusal) -> bool {
     use flurm_model::Errno::{NodesBusy, PortsBusy};
     [NodesBusy, PortsBusy].contains(&refusal.errno)
 }
 
-/// Asks once more for a step that was refused because another has its CPUs: mostly that one is just
-/// ending. An srun ends when its tasks do, and whoever starts the next one is faster than the node's word
-/// that nothing is left.
-pub(crate) async fn ask_again<E: Env>(
+/// Retries a step once if its resources become free shortly. srun exits when its tasks do, so the
+/// next srun often arrives before the node has reported the previous step complete.
+pub(crate) async fn retry_busy_step<E: Env>(
     controller: &Controller<E>,
     command: &Command,
     reply: flurm_model::Reply,
@@ -176,7 +173,7 @@ pub(crate) async fn ask_again<E: Env>(
         return Ok(reply);
     }
     let has_room = |cluster: &Cluster| cluster.has_room_for_step(*job, spec);
-    if !holds_within(controller, STEP_ROOM_MAX.get(), has_room).await {
+    if !holds_within(controller, STEP_WAIT_MAX.get(), has_room).await {
         return Ok(reply);
     }
     flurm_base::sometimes!("a step got the CPUs of one that was just ending");
@@ -184,7 +181,7 @@ pub(crate) async fn ask_again<E: Env>(
     controller.propose(&Command::CreateStep { at, job: *job, key: *key, spec: spec.clone() }).await
 }
 
-/// The answer to a request for a step that was made: with its credential.
+/// Builds the reply for a created step, with a signed credential.
 pub(crate) async fn step_created<E: Env>(
     controller: &Controller<E>,
     job: JobId,
@@ -192,9 +189,9 @@ pub(crate) async fn step_created<E: Env>(
     release: u16,
 ) -> Message {
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
-    let body = controller.with_tables(|tables| {
-        let made = tables.cluster.step(job, step)?;
-        Some(tables.step_credential(tables.cluster.job(job)?, made, release))
+    let body = controller.with_tables(|view| {
+        let made = view.cluster.step(job, step)?;
+        Some(view.step_credential(view.cluster.job(job)?, made, release))
     });
     let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
     let Some(body) = body else { return gone() };
@@ -207,14 +204,14 @@ pub(crate) async fn step_created<E: Env>(
             return Refused::plain(Errno::ESLURM_INVALID_JOB_CREDENTIAL.0).message();
         }
     };
-    let created = controller.with_tables(|tables| {
-        let made = tables.cluster.step(job, step)?;
-        Some(tables.step_created(tables.cluster.job(job)?, made, credential))
+    let created = controller.with_tables(|view| {
+        let made = view.cluster.step(job, step)?;
+        Some(view.step_created(view.cluster.job(job)?, made, credential))
     });
     created.map_or_else(gone, |created| Message::ResponseJobStepCreate(Box::new(created)))
 }
 
-/// What sbcast shows to the nodes of a job, to its owner alone.
+/// Signs an sbcast credential and returns the reply.
 pub(crate) async fn sign_sbcast<E: Env>(
     controller: &Controller<E>,
     body: SbcastBody,
@@ -238,10 +235,9 @@ pub(crate) async fn sign_sbcast<E: Env>(
     }
 }
 
-/// Shows a text to whoever holds an allocation (`scontrol notify`), for its owner and SlurmUser.
-///
-/// Sent once: like Slurm, nobody promises that a client which is being restarted shows it.
-pub(crate) fn show_text<E: Env>(
+/// Sends an `scontrol notify` message to the client of an allocation. As in Slurm, it is not
+/// retried.
+pub(crate) fn notify_client<E: Env>(
     controller: &Controller<E>,
     client: AllocClient,
     wanted: &JobNotify,
@@ -253,14 +249,14 @@ pub(crate) fn show_text<E: Env>(
     detach::<E>(async move {
         let message = Message::SrunUserMsg(text);
         if let Err(text) = send(&controller, &host, message_port, release, &message).await {
-            tracing::info!(target: ALLOCATION, job = id.0, "its client was shown no text: {text}");
+            tracing::info!(target: ALLOCATION, job = id.0, "could not deliver scontrol notify: {text}");
         }
     });
     Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
 }
 
-/// Shows a text in the output of a batch job.
-pub(crate) fn show_script<E: Env>(
+/// Sends an `scontrol notify` message to the batch host, for the job's output.
+pub(crate) fn notify_batch_host<E: Env>(
     controller: &Controller<E>,
     host: NodeName,
     wanted: &JobNotify,
@@ -268,24 +264,25 @@ pub(crate) fn show_script<E: Env>(
     let (controller, message) = (controller.clone(), Message::RequestJobNotify(wanted.clone()));
     let job = wanted.step_id.job_id;
     detach::<E>(async move {
-        let shown = match ask(&controller, &host, &message).await {
+        let shown = match call_node(&controller, &host, &message).await {
             Ok(reply) => return_code(&reply).map_err(OrderError::Rpc),
             Err(text) => Err(text),
         };
         match shown {
             Ok(Errno::SLURM_SUCCESS) => {}
             Ok(errno) => {
-                tracing::info!(target: ALLOCATION, job, "{host} has shown its script no text: {errno}")
+                tracing::info!(target: ALLOCATION, job, "{host} refused scontrol notify: {errno}")
             }
             Err(text) => {
-                tracing::info!(target: ALLOCATION, job, "{host} was not asked to show a text: {text}")
+                tracing::info!(target: ALLOCATION, job, "could not send scontrol notify to {host}: {text}")
             }
         }
     });
     Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_SUCCESS.0 })
 }
 
-/// Remembers a step that has to wait for others, and tells those that wait when one has ended.
+/// Updates sruns after a step command: registers a blocked one, wakes those that wait when a step
+/// ends, and notifies the srun of a killed step.
 pub(crate) fn on_answer<E: Env>(
     controller: &Controller<E>,
     command: &Command,
@@ -296,29 +293,29 @@ pub(crate) fn on_answer<E: Env>(
             if is_busy(refusal) =>
         {
             controller.waiters().add(*job, spec);
-            // Who had its CPUs may have ended since: nobody would tell it any more.
+            // The blocking step may have ended since the refusal; avoid a lost wakeup.
             if controller.replica().cluster().has_room_for_step(*job, spec) {
                 flurm_base::sometimes!("a step found room just after it was refused");
                 wake(controller, *job);
             }
         }
         (Command::StepPartEnded { job, .. }, flurm_model::Reply::Done) => wake(controller, *job),
-        // Its srun then knows why its tasks end (`job_step_signal`).
+        // Lets srun report why its tasks end (`job_step_signal`).
         (Command::SignalStep { job, step, signal: SIGKILL, .. }, flurm_model::Reply::Done) => {
-            let ended = controller.with_tables(|tables| {
-                let attempt = tables.cluster.job(*job)?.attempt;
-                let steps = tables.cluster.steps_of(*job)?;
+            let ended = controller.with_tables(|view| {
+                let attempt = view.cluster.job(*job)?.attempt;
+                let steps = view.cluster.steps_of(*job)?;
                 Some((attempt, steps.running.get(step)?.spec.clone()))
             });
             if let Some((attempt, spec)) = ended {
-                tell_srun(controller, (*job, attempt), *step, &spec);
+                notify_srun(controller, (*job, attempt), *step, &spec);
             }
         }
         _ => {}
     }
 }
 
-/// Tells the sruns that wait for CPUs of a job to ask again.
+/// Prompts the waiting sruns of a job to retry.
 fn wake<E: Env>(controller: &Controller<E>, job: JobId) {
     for waiter in controller.waiters().take(job) {
         let controller = controller.clone();
@@ -330,16 +327,17 @@ fn wake<E: Env>(controller: &Controller<E>, job: JobId) {
                 signal: 0,
                 flags: 0,
             });
-            let told = send(&controller, &waiter.host, waiter.port, waiter.release, &message).await;
-            if let Err(text) = told {
-                tracing::debug!(target: ALLOCATION, job = job.0, "a step that waits was not told: {text}");
+            let sent = send(&controller, &waiter.host, waiter.port, waiter.release, &message).await;
+            if let Err(text) = sent {
+                tracing::debug!(target: ALLOCATION, job = job.0, "could not wake a waiting srun: {text}");
             }
         });
     }
 }
 
-/// Tells the client of an allocation. One that cannot be reached counts as told after some tries.
-pub(crate) async fn tell<E: Env>(
+/// Notifies the client that its allocation was granted or has ended. Gives up on an unreachable
+/// client after a few tries.
+pub(crate) async fn send_notice<E: Env>(
     controller: &Controller<E>,
     term: u64,
     job: JobId,
@@ -347,19 +345,19 @@ pub(crate) async fn tell<E: Env>(
     news: AllocationNotice,
     failures: u32,
 ) -> Result<(), OrderError> {
-    let found = current(controller, term, job, attempt, |tables, job| {
-        let client = tables.cluster.steps_of(job.id)?.client.clone()?;
-        let told = match job.het {
-            Some(_) => Message::ResponseHetJobAllocation(tables.allocations(job)),
-            None => Message::ResponseResourceAllocation(Box::new(tables.allocation(job))),
+    let found = current(controller, term, job, attempt, |view, job| {
+        let client = view.cluster.steps_of(job.id)?.client.clone()?;
+        let granted = match job.het {
+            Some(_) => Message::ResponseHetJobAllocation(view.allocations(job)),
+            None => Message::ResponseResourceAllocation(Box::new(view.allocation(job))),
         };
-        Some((client, told))
+        Some((client, granted))
     })?;
-    let knows = news == AllocationNotice::Allocated && named_nodes(controller, job).await;
-    if let Some((client, told)) = found.flatten().filter(|_| !knows) {
+    let knows = news == AllocationNotice::Allocated && reply_had_nodes(controller, job).await;
+    if let Some((client, granted)) = found.flatten().filter(|_| !knows) {
         let AllocClient { host, allocation_port, message_port, release } = &client;
         let (port, message) = match news {
-            AllocationNotice::Allocated => (*allocation_port, told),
+            AllocationNotice::Allocated => (*allocation_port, granted),
             AllocationNotice::Over => {
                 let over = StepId::job(job.0).with_sluid(attempt.0);
                 (*message_port, Message::SrunJobComplete(over))
@@ -367,42 +365,42 @@ pub(crate) async fn tell<E: Env>(
         };
         let message = with_groups(controller, *release, message).await;
         if let Err(error) = send(controller, host, port, *release, &message).await {
-            // A port that refuses is asked once: the next try could meet somebody else's client.
-            if failures < TELL_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {
+            // Do not retry a refused connection: another user's client could take over the port.
+            if failures < CLIENT_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {
                 return Err(error.into());
             }
             flurm_base::sometimes!("the client of an allocation could not be told");
-            tracing::info!(target: ALLOCATION, job = job.0, "its client does not listen any more: {error}");
+            tracing::info!(target: ALLOCATION, job = job.0, "allocation client is unreachable: {error}");
         }
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::NewsTold { at, job, attempt, news }).await
 }
 
-/// Tells the sruns of a job that it is being ended, once for all of its nodes. They wait for their
-/// tasks in any case; one that is not reached says less.
-pub(crate) fn tell_steps<E: Env>(
+/// Notifies a job's sruns of its termination. Acts only for the batch host, hence once per job.
+/// Best effort: srun waits for its tasks anyway and only loses a diagnostic.
+pub(crate) fn notify_steps<E: Env>(
     controller: &Controller<E>,
     term: u64,
     job: JobId,
     attempt: AttemptId,
     node: &NodeName,
 ) {
-    let steps = current(controller, term, job, attempt, |tables, job| {
+    let steps = current(controller, term, job, attempt, |view, job| {
         let first = job.allocation.as_ref().is_some_and(|all| all.batch_host() == node);
-        let steps = tables.cluster.steps_of(job.id).filter(|_| first)?;
-        // The client of the job itself hears of it in any case.
+        let steps = view.cluster.steps_of(job.id).filter(|_| first)?;
+        // The allocation's own client is notified separately.
         let own = steps.client.as_ref().map_or(0, |client| client.message_port);
         let sruns = steps.running.values().filter(|step| step.spec.port != own);
         Some(sruns.map(|step| (step.number, step.spec.clone())).collect::<Vec<_>>())
     });
     for (number, spec) in steps.ok().flatten().flatten().into_iter().flatten() {
-        tell_srun(controller, (job, attempt), number, &spec);
+        notify_srun(controller, (job, attempt), number, &spec);
     }
 }
 
-/// Tells an srun that its step is being ended.
-fn tell_srun<E: Env>(
+/// Notifies an srun that its step is being terminated.
+fn notify_srun<E: Env>(
     controller: &Controller<E>,
     (job, attempt): (JobId, AttemptId),
     number: u32,
@@ -413,7 +411,7 @@ fn tell_srun<E: Env>(
     let over = Message::SrunJobComplete(StepId::numbered(job.0, number).with_sluid(attempt.0));
     detach::<E>(async move {
         if let Err(text) = send(&controller, &host, port, release, &over).await {
-            tracing::debug!(target: ALLOCATION, job = job.0, "the srun of step {number} was not told: {text}");
+            tracing::debug!(target: ALLOCATION, job = job.0, "could not notify the srun of step {number}: {text}");
         }
     });
 }
@@ -429,43 +427,43 @@ pub(crate) async fn send<E: Env>(
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     let addr = controller.setup().resolve(host, port).await.map_err(RpcError::NotSent)?;
     let rpc = controller.setup().rpc();
-    match rpc.call_in(release, addr, message, UID_ANY, TELL_MAX.get()).await {
-        // Some messages get no answer: what was sent was heard.
+    match rpc.call_in(release, addr, message, UID_ANY, CLIENT_TIMEOUT.get()).await {
+        // Some messages have no reply, so sending counts as success.
         Ok(_) | Err(RpcError::NoReply(_)) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// A signal for a step, as its nodes are to be told of it.
+/// A signal to deliver to the nodes of a step.
 pub(crate) struct StepSignal<'a> {
-    /// The step.
+    /// Step ID.
     pub step: u32,
-    /// Nodes that may have something of it.
+    /// Nodes that may still run tasks of the step.
     pub nodes: &'a [NodeName],
-    /// The signal.
+    /// Signal number.
     pub signal: u16,
-    /// Slurm's flags.
+    /// Slurm's `KILL_*` flags.
     pub flags: u16,
-    /// Which of the step's signals.
+    /// Sequence number among the step's signals.
     pub sequence: u32,
 }
 
-/// A node has nothing of a step, and will refuse it should it still come.
-async fn part_is_over<E: Env>(
+/// Completes a step on a node that does not run it and will refuse a late launch.
+async fn complete_on_node<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     attempt: AttemptId,
     step: u32,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let place = {
+    let index = {
         let replica = controller.replica();
         let found = replica.cluster().step(job, step);
         found.and_then(|found| found.parts.iter().position(|part| part.node == *node))
     };
-    let Some(place) = place.and_then(|place| u32::try_from(place).ok()) else { return Ok(()) };
+    let Some(index) = index.and_then(|index| u32::try_from(index).ok()) else { return Ok(()) };
     let at = controller.env().clock().wall();
-    let (range, status) = ((place, place), u32::from(SIGKILL));
+    let (range, status) = ((index, index), u32::from(SIGKILL));
     let ended = Command::StepPartEnded { at, job, attempt, step, range, status };
     commit(controller, &ended).await?;
     wake(controller, job);
@@ -483,26 +481,26 @@ pub(crate) async fn signal_step<E: Env>(
     let step_id = StepId::numbered(job.0, step).with_sluid(attempt.0);
     for node in nodes {
         let tasks = Message::RequestSignalTasks(SignalTasks { step_id, flags, signal });
-        let reply = ask(controller, node, &tasks).await?;
+        let reply = call_node(controller, node, &tasks).await?;
         let errno = return_code(&reply)?;
         if errno == crate::net::rpc::TRY_AGAIN {
             return Err(OrderError::NotReady);
         }
         if errno == Errno::ESLURMD_STEP_NOTRUNNING && signal == SIGKILL {
             flurm_base::sometimes!("a step was killed that never came to its node");
-            part_is_over(controller, job, attempt, step, node).await?;
+            complete_on_node(controller, job, attempt, step, node).await?;
         } else if errno != Errno::SLURM_SUCCESS {
-            tracing::debug!(target: ALLOCATION, job = job.0, "{node} did not signal step {step}: {errno}");
+            tracing::debug!(target: ALLOCATION, job = job.0, "{node} could not signal step {step}: {errno}");
         }
     }
     commit(controller, &Command::StepSignalDelivered { job, attempt, step, sequence }).await
 }
 
-/// True once, if the client was answered with its nodes. While it is being answered, waits, but no
-/// longer than an answer may take.
-async fn named_nodes<E: Env>(controller: &Controller<E>, job: JobId) -> bool {
+/// Returns whether the reply to the allocation request included the nodes, and removes the record.
+/// Waits a bounded time for a reply in progress.
+async fn reply_had_nodes<E: Env>(controller: &Controller<E>, job: JobId) -> bool {
     let clock = controller.env().clock();
-    let deadline = clock.monotonic() + PLANNER_MAX.get() + PLANNER_MAX.get();
+    let deadline = clock.monotonic() + SCHEDULER_WAIT_MAX.get() + SCHEDULER_WAIT_MAX.get();
     while controller.answers().lock().get(&job) == Some(&false) && clock.monotonic() < deadline {
         E::Rt::sleep(ANSWER_PAUSE.get()).await;
     }

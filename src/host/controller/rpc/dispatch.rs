@@ -1,4 +1,7 @@
-//! What becomes of a verified request: answered here, or by the leader from the replicated state.
+//! Handles an authenticated request, either locally or as the leader.
+//!
+//! The leader decodes it, performs the lookups, lets [`flurm_ctld::decide`] choose an action,
+//! commits any commands, and replies.
 
 use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request};
 use flurm_model::{Command, Reply};
@@ -10,7 +13,7 @@ use flurm_wire::{Errno, Message, Release};
 use crate::controller::leader::burst_buffer;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::reconfigure;
-use crate::controller::replica::Tallies;
+use crate::controller::replica::SharedDiagnostics;
 use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit;
 use crate::controller::rpc::lookup::{self, Resolved};
@@ -18,28 +21,29 @@ use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
 use crate::controller::state::{Controller, ProposeFailure};
 
-/// Requests that any replica answers by itself: about itself, and about the configuration files.
+/// Handles requests that need no leader, such as pings and configuration queries; `None` for
+/// others.
 pub(crate) async fn locally<E: Env>(
     controller: &Controller<E>,
     message: &Message,
     release: Release,
-    asker: Identity,
+    caller: Identity,
 ) -> Option<Message> {
     match message {
-        Message::RequestAuthToken(ask) => {
-            Some(token_request::answer(controller.setup(), asker, ask).await)
+        Message::RequestAuthToken(query) => {
+            Some(token_request::answer(controller.setup(), caller, query).await)
         }
         Message::RequestPing => Some(code(Errno::SLURM_SUCCESS)),
-        Message::RequestConfig(ask) => Some(controller.setup().config_files(ask.flags).await),
+        Message::RequestConfig(query) => Some(controller.setup().config_files(query.flags).await),
         Message::RequestBuildInfo(_) => Some(build_info(controller, release)),
         Message::RequestControlStatus => Some(control_status(controller)),
-        Message::RequestShutdown(order) => Some(shutdown::obey(controller, asker, *order).await),
+        Message::RequestShutdown(order) => Some(shutdown::handle(controller, caller, *order).await),
         Message::RequestTakeover => Some(code(Errno::ESLURM_NOT_SUPPORTED)),
         _ => None,
     }
 }
 
-/// The configuration, with the id of the next job as far as this replica knows.
+/// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
 fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
     let (job_id_next, tuning) = {
         let replica = controller.replica();
@@ -48,7 +52,7 @@ fn build_info<E: Env>(controller: &Controller<E>, release: Release) -> Message {
     controller.setup().build_info(job_id_next, tuning, release)
 }
 
-/// Who leads, by position in the list of controllers.
+/// Reports the leader's index in the `SlurmctldHost` list.
 fn control_status<E: Env>(controller: &Controller<E>) -> Message {
     let leader = controller.raft().leader();
     let position = leader.and_then(|leader| controller.setup().position_of(leader.id));
@@ -68,22 +72,22 @@ pub(crate) async fn as_leader<E: Env>(
         return ForwardedAnswer::NotLeader;
     };
     let begun = controller.env().clock().monotonic();
-    let tallies = controller.replica().diagnostics().clone();
-    let _served = Served::begin(&tallies);
+    let counters = controller.replica().diagnostics().clone();
+    let _in_progress = InProgress::begin(&counters);
     let reply = match Message::decode(request.msg_type, release, &request.body) {
         Ok(message) => {
             let reply = answer(controller, request, &message).await;
-            reply.inspect(|reply| audit_refusal(request.identity(), &message, reply))
+            reply.inspect(|reply| log_refusal(request.identity(), &message, reply))
         }
         Err(error) => {
-            tracing::warn!("could not read a forwarded message: {error}");
+            tracing::warn!("could not decode a forwarded message: {error}");
             Ok(code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET))
         }
     };
     let took = controller.env().clock().monotonic() - begun;
     match reply {
         Ok(message) => {
-            tallies.lock().message(request.msg_type, request.uid, took);
+            counters.lock().message(request.msg_type, request.uid, took);
             ForwardedAnswer::Reply { msg_type: message.msg_type(), body: message.to_bytes(release) }
         }
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => ForwardedAnswer::NotLeader,
@@ -92,17 +96,17 @@ pub(crate) async fn as_leader<E: Env>(
     }
 }
 
-/// One request among those being answered, until it is dropped.
-struct Served<'a>(&'a Tallies);
+/// Counts a request as in progress, for sdiag, until dropped.
+struct InProgress<'a>(&'a SharedDiagnostics);
 
-impl<'a> Served<'a> {
-    fn begin(tallies: &'a Tallies) -> Self {
-        tallies.lock().enter();
-        Self(tallies)
+impl<'a> InProgress<'a> {
+    fn begin(counters: &'a SharedDiagnostics) -> Self {
+        counters.lock().enter();
+        Self(counters)
     }
 }
 
-impl Drop for Served<'_> {
+impl Drop for InProgress<'_> {
     fn drop(&mut self) {
         self.0.lock().leave();
     }
@@ -135,7 +139,8 @@ async fn answer<E: Env>(
         Ok(resolved) => resolved,
         Err(failure) => return Ok(Refused::from(failure).message()),
     };
-    let filtered = job_submit::judge(controller, request, &resolved.group_names, message).await;
+    let filtered =
+        job_submit::run_plugins(controller, request, &resolved.group_names, message).await;
     let (message, user_message) = match filtered {
         Ok(filtered) => filtered,
         Err(refusal) => return Ok(refusal),
@@ -155,8 +160,8 @@ async fn confirm_leadership<E: Env>(
     controller: &Controller<E>,
     message: &Message,
 ) -> Result<(), ProposeFailure> {
-    // Nothing is answered from a state that may be behind what another leader acknowledged.
-    if !answers_anyway(message.msg_type()) {
+    // The read barrier ensures that the state includes everything any leader has acknowledged.
+    if !planted_stale_read(message.msg_type()) {
         let barrier = controller.raft().read_barrier().await;
         barrier.map_err(|_| ProposeFailure::NotLeader)?;
         if controller.leading().is_none() {
@@ -165,7 +170,7 @@ async fn confirm_leadership<E: Env>(
     }
     let sets_up = matches!(message, Message::RequestReconfigure);
     if !sets_up && !controller.replica().cluster().is_configured() {
-        // The first leader of all has yet to say which nodes and partitions there are.
+        // The cluster's first leader has not committed its configuration yet.
         flurm_base::sometimes!("a request came before the cluster was configured");
         return Err(ProposeFailure::NotLeader);
     }
@@ -180,7 +185,7 @@ async fn execute<E: Env>(
 ) -> Result<Message, ProposeFailure> {
     Ok(match action {
         Action::Reply(reply) => reply,
-        Action::Replay(kind, earlier) => answer_of(controller, &kind, &earlier).await?,
+        Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
         Action::Propose(command, kind) => commit(controller, &command, &kind).await?,
         Action::ProposeMany(commands, gather) => {
             let mut replies = Vec::with_capacity(commands.len());
@@ -196,9 +201,11 @@ async fn execute<E: Env>(
             let status_resp = Some(burst_buffer::status(controller, &arguments).await);
             Message::ResponseBurstBufferStatus(BurstBufferStatus { status_resp })
         }
-        Action::NotifyClient(client, notice) => allocations::show_text(controller, client, &notice),
+        Action::NotifyClient(client, notice) => {
+            allocations::notify_client(controller, client, &notice)
+        }
         Action::NotifyBatchHost(node, notice) => {
-            allocations::show_script(controller, node, &notice)
+            allocations::notify_batch_host(controller, node, &notice)
         }
     })
 }
@@ -209,46 +216,46 @@ async fn commit<E: Env>(
     command: &Command,
     kind: &ReplyKind,
 ) -> Result<Message, ProposeFailure> {
-    if let Some(refusal) = burst_buffer::judge(controller, command).await {
+    if let Some(refusal) = burst_buffer::validate(controller, command).await {
         return Ok(refusal);
     }
     if let Some(early) = planted_answer(controller, command) {
         return Ok(flurm_ctld::committed(kind, &early));
     }
     let reply = controller.propose(command).await?;
-    let reply = allocations::ask_again(controller, command, reply).await?;
+    let reply = allocations::retry_busy_step(controller, command, reply).await?;
     record_registration(controller, kind, &reply);
     allocations::on_answer(controller, command, &reply);
-    answer_of(controller, kind, &reply).await
+    reply_for(controller, kind, &reply).await
 }
 
-/// The message that a committed command is answered with.
-async fn answer_of<E: Env>(
+/// Builds the reply for a committed command.
+async fn reply_for<E: Env>(
     controller: &Controller<E>,
-    then: &ReplyKind,
+    kind: &ReplyKind,
     reply: &Reply,
 ) -> Result<Message, ProposeFailure> {
-    match (then, reply) {
+    match (kind, reply) {
         (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
             allocations::allocated(controller, *job, *immediate).await
         }
         (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
-            allocations::allocated_together(controller, *job, *immediate).await
+            allocations::het_allocated(controller, *job, *immediate).await
         }
         (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
             Ok(allocations::step_created(controller, *job, *step, *release).await)
         }
-        _ => Ok(flurm_ctld::committed(then, reply)),
+        _ => Ok(flurm_ctld::committed(kind, reply)),
     }
 }
 
-/// Whether a planted bug answers this kind of request from whatever state there is.
-pub(crate) fn answers_anyway(msg_type: u16) -> bool {
+/// Returns whether a planted bug serves this message type from possibly stale state.
+pub(crate) fn planted_stale_read(msg_type: u16) -> bool {
     msg_type == flurm_wire::names::REQUEST_JOB_INFO
         && flurm_base::planted::is("host_reads_without_a_leader")
 }
 
-/// The answer that a planted bug gives while the command is still on its way.
+/// Planted bugs: returns a result before the command has committed.
 fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Option<Reply> {
     let early = match command {
         Command::Submit { .. } if flurm_base::planted::is("host_accepts_before_commit") => {
@@ -263,7 +270,7 @@ fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Opti
     };
     let (controller, command) = (controller.clone(), command.clone());
     crate::task::detach::<E>(async move {
-        // Nobody is told what became of it, which is the bug.
+        // Ignoring the outcome is the bug.
         let _lost = controller.propose(&command).await;
     });
     Some(early)
@@ -277,7 +284,7 @@ fn decide<E: Env>(
 ) -> Action {
     let now = controller.env().clock().wall();
     let replica = controller.replica();
-    let outlook = controller.outlook();
+    let estimates = controller.estimates();
     let conf = controller.setup().conf();
     let request = Request {
         identity: request.identity(),
@@ -291,31 +298,28 @@ fn decide<E: Env>(
         private_data: conf.private_data,
         gather_s: flurm_conf::task_frequency_s(conf.text("JobAcctGatherFrequency")).unwrap_or(0),
         has_scheduler_log: !conf.text("SlurmSchedLogFile").is_empty(),
-        outlook: &outlook,
+        outlook: &estimates,
     };
     flurm_ctld::decide(&request, replica.cluster(), now)
 }
 
-fn audit_refusal(asker: Identity, message: &Message, reply: &Message) {
+fn log_refusal(caller: Identity, message: &Message, reply: &Message) {
     let errno = match reply {
         Message::ResponseSlurmRc(answer) => Errno(answer.return_code),
         Message::ResponseSlurmRcMsg(answer) => Errno(answer.return_code),
         _ => return,
     };
     if errno != Errno::SLURM_SUCCESS && errno != Errno::SLURM_NO_CHANGE_IN_DATA {
-        tracing::info!(uid = asker.uid, "refused {}: {errno}", message.name());
+        tracing::info!(uid = caller.uid, "refused {}: {errno}", message.name());
     }
 }
 
-/// What the leader does in the world because a command was committed right now.
-fn record_registration<E: Env>(controller: &Controller<E>, then: &ReplyKind, reply: &Reply) {
-    if let (ReplyKind::Registered { node, .. }, Reply::Registered { orphans }) = (then, reply) {
-        crate::controller::orders::heard(controller, node);
+/// After a committed node registration, records the node as responding and logs its orphans.
+fn record_registration<E: Env>(controller: &Controller<E>, kind: &ReplyKind, reply: &Reply) {
+    if let (ReplyKind::Registered { node, .. }, Reply::Registered { orphans }) = (kind, reply) {
+        crate::controller::orders::record_response(controller, node);
         for (job, attempt) in orphans {
-            tracing::warn!(
-                job = job.0,
-                "{node} has attempt {attempt}, which nobody wants: ending it"
-            );
+            tracing::warn!(job = job.0, "terminating orphaned attempt {attempt} on {node}");
         }
     }
 }

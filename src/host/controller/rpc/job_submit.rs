@@ -1,7 +1,7 @@
-//! Lets the site's own rules look at submissions and changes of jobs before the leader decides about them.
+//! Runs the `JobSubmitPlugins` on job submissions and updates before the leader decides them.
 //!
-//! The script of job_submit/lua stays loaded in a process of its own, which answers one question after the
-//! other. Nothing of the controller is locked meanwhile, and a script that takes too long is ended.
+//! job_submit/lua stays loaded in a separate process that serves one call at a time. The
+//! controller's state is not locked during a call, and a script that times out is killed.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,38 +21,38 @@ use crate::controller::state::Controller;
 use crate::controller::state::script::Running;
 use crate::site_program;
 
-/// How long a script may think about one job.
-const JUDGED_MAX: Duration = Duration::from_secs(5);
-/// The longest answer of a script, in bytes.
+/// Timeout for one call of the script.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Size limit of a message from the script, in bytes.
 const ANSWER_MAX: usize = 16 << 20;
 /// The container of the script's process.
 const CONTAINER: &str = "job_submit";
 
-/// A request as the site's rules leave it, and what they say to the user.
-pub(crate) type Judged<'a> = (Cow<'a, Message>, Option<String>);
+/// The request as modified by the plugins, and their message for the user.
+pub(crate) type Filtered<'a> = (Cow<'a, Message>, Option<String>);
 
-/// Applies the site's rules to a request.
+/// Applies the plugins to a request, unless it retries an accepted submission.
 ///
 /// # Errors
-/// The answer to a request that they refuse.
-pub(crate) async fn judge<'a, E: Env>(
+/// The reply to send if a plugin refuses the request.
+pub(crate) async fn run_plugins<'a, E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     groups: &[String],
     message: &'a Message,
-) -> Result<Judged<'a>, Message> {
+) -> Result<Filtered<'a>, Message> {
     let rules = SiteRule::of(&controller.setup().conf().job_submit_plugins);
     let is_retry = || flurm_ctld::is_accepted(request.key(), controller.replica().cluster());
     if rules.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {
         return Ok((Cow::Borrowed(message), None));
     }
-    let mut judged = message.clone();
-    let mut said = Vec::new();
-    let outcome = apply(controller, &rules, request, groups, &mut judged, &mut said).await;
-    let said = (!said.is_empty()).then(|| said.join("\n"));
+    let mut filtered = message.clone();
+    let mut messages = Vec::new();
+    let outcome = apply(controller, &rules, request, groups, &mut filtered, &mut messages).await;
+    let messages = (!messages.is_empty()).then(|| messages.join("\n"));
     match outcome {
-        Ok(()) => Ok((Cow::Owned(judged), said)),
-        Err(refused) => Err(flurm_ctld::say(refused.message(), said)),
+        Ok(()) => Ok((Cow::Owned(filtered), messages)),
+        Err(refused) => Err(flurm_ctld::say(refused.message(), messages)),
     }
 }
 
@@ -62,13 +62,13 @@ async fn apply<E: Env>(
     request: &Forwarded,
     groups: &[String],
     message: &mut Message,
-    said: &mut Vec<String>,
+    messages: &mut Vec<String>,
 ) -> Result<(), Refused> {
     let is_het = matches!(
         message,
         Message::RequestSubmitBatchHetJob(_) | Message::RequestHetJobAllocation(_)
     );
-    let asker = SubmitContext {
+    let context = SubmitContext {
         identity: request.identity(),
         user_name: request.user.as_ref().map(|(name, _)| name.as_str()),
         groups,
@@ -76,13 +76,13 @@ async fn apply<E: Env>(
     };
     for (offset, desc) in (0..).zip(flurm_ctld::judged_descs(message)) {
         for rule in rules {
-            controller.with_tables(|tables| rule.apply(desc, &asker, tables))?;
+            controller.with_tables(|view| rule.apply(desc, &context, view))?;
             match rule {
                 SiteRule::Lua => {
                     let offset = is_het.then_some(offset);
-                    ask_about(controller, desc, offset, &asker, said).await?;
+                    apply_script(controller, desc, offset, &context, messages).await?;
                 }
-                SiteRule::Logging => log(desc, &asker),
+                SiteRule::Logging => log(desc, &context),
                 _ => {}
             }
         }
@@ -90,89 +90,91 @@ async fn apply<E: Env>(
     Ok(())
 }
 
-fn log(desc: &JobDesc, asker: &SubmitContext<'_>) {
+fn log(desc: &JobDesc, context: &SubmitContext<'_>) {
     let text = |value: &Option<flurm_wire::Text>| value.as_deref().unwrap_or("(null)").to_owned();
     tracing::info!(
         "job {} request: account:{} begin_time:{} dependency:{} name:{} partition:{} qos:{} \
          submit_uid:{} time_limit:{}",
-        if asker.changes { "modify" } else { "submit" },
+        if context.changes { "modify" } else { "submit" },
         text(&desc.account),
         desc.begin_time.0,
         text(&desc.dependency),
         text(&desc.name),
         text(&desc.partition),
         text(&desc.qos),
-        asker.identity.uid,
+        context.identity.uid,
         desc.time_limit,
     );
 }
 
-/// Asks the script about one description and does to it what the script says.
-async fn ask_about<E: Env>(
+/// Calls the script for one job description and applies its changes.
+async fn apply_script<E: Env>(
     controller: &Controller<E>,
     desc: &mut JobDesc,
     offset: Option<u32>,
-    asker: &SubmitContext<'_>,
-    said: &mut Vec<String>,
+    context: &SubmitContext<'_>,
+    messages: &mut Vec<String>,
 ) -> Result<(), Refused> {
-    let call =
-        controller.with_tables(|tables| flurm_ctld::script_call(desc, offset, asker, tables));
+    let call = controller.with_tables(|view| flurm_ctld::script_call(desc, offset, context, view));
     let Some(call) = call else { return Ok(()) };
-    let word = ask(controller, call).await.map_err(|text| {
+    let result = call_script(controller, call).await.map_err(|text| {
         tracing::error!("job_submit/lua: {text}");
         Refused::because(Errno::SLURM_ERROR.0, format!("job_submit/lua: {text}"))
     })?;
-    said.extend(word.said.clone());
-    flurm_ctld::obey_script(desc, &word)
+    messages.extend(result.said.clone());
+    flurm_ctld::obey_script(desc, &result)
 }
 
-/// Asks the script, which is started if it does not run. One that went away meanwhile is started again.
-async fn ask<E: Env>(controller: &Controller<E>, call: ScriptCall) -> Result<ScriptResult, String> {
-    let question = codec::encode(&ToScript::Call(Box::new(call)));
+/// Calls the script, starting its process if needed. Restarts a process that has died, once.
+async fn call_script<E: Env>(
+    controller: &Controller<E>,
+    call: ScriptCall,
+) -> Result<ScriptResult, String> {
+    let request = codec::encode(&ToScript::Call(Box::new(call)));
     let mut slot = controller.script().running.lock().await;
     let mut again = slot.is_some();
     loop {
-        // Taken out of its place, it is dropped with this future, and never answers a later question
-        // with an earlier answer.
+        // Take the process out of the slot: if this future is cancelled it is dropped, so a later
+        // call cannot receive this call's result.
         let mut running = match slot.take() {
             Some(running) => running,
             None => start(controller).await?,
         };
-        let talk = talk(controller, &mut running, &question);
-        match E::Rt::timeout(JUDGED_MAX, Box::pin(talk)).await {
-            Ok(Ok(word)) => {
+        let exchange = exchange(controller, &mut running, &request);
+        match E::Rt::timeout(CALL_TIMEOUT, Box::pin(exchange)).await {
+            Ok(Ok(result)) => {
                 *slot = Some(running);
-                return Ok(word);
+                return Ok(result);
             }
             Ok(Err(error)) if again => {
-                tracing::warn!("job_submit/lua ended ({error}): starting it again");
+                tracing::warn!("job_submit/lua exited ({error}); restarting it");
                 again = false;
             }
             Ok(Err(error)) => return Err(format!("the script's process ended: {error}")),
             Err(_) => {
-                end(controller).await;
-                return Err(format!("the script took longer than {} s", JUDGED_MAX.as_secs()));
+                kill_script(controller).await;
+                return Err(format!("the script took longer than {} s", CALL_TIMEOUT.as_secs()));
             }
         }
-        end(controller).await;
+        kill_script(controller).await;
     }
 }
 
-/// One question, with the tables that the script wants to see on the way.
-async fn talk<E: Env>(
+/// Sends one call and serves the script's table requests until it returns.
+async fn exchange<E: Env>(
     controller: &Controller<E>,
     running: &mut Running<E>,
-    question: &[u8],
+    request: &[u8],
 ) -> Result<ScriptResult, String> {
     let failed = |error: std::io::Error| error.to_string();
-    write(&mut running.input, question).await.map_err(failed)?;
+    write(&mut running.input, request).await.map_err(failed)?;
     loop {
         let bytes = read(&mut running.output).await.map_err(failed)?;
         match codec::decode(&bytes)? {
-            FromScript::Done(word) => return Ok(word),
+            FromScript::Done(result) => return Ok(result),
             FromScript::Wants(table) => {
                 let table: BTreeMap<String, Fields> =
-                    controller.with_tables(|tables| flurm_ctld::script_table(table, tables));
+                    controller.with_tables(|view| flurm_ctld::script_table(table, view));
                 let table = codec::encode(&ToScript::Table(table));
                 write(&mut running.input, &table).await.map_err(failed)?;
             }
@@ -191,7 +193,7 @@ async fn read(pipe: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>
     pipe.read_exact(&mut length).await?;
     let length = usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX);
     if length > ANSWER_MAX {
-        return Err(std::io::Error::other(format!("its answer has {length} bytes")));
+        return Err(std::io::Error::other(format!("reply of {length} bytes is too large")));
     }
     let mut bytes = vec![0; length];
     pipe.read_exact(&mut bytes).await?;
@@ -209,21 +211,21 @@ async fn start<E: Env>(controller: &Controller<E>) -> Result<Running<E>, String>
     let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
     let (input, output) = (child.take_pipe(Standard::Input), child.take_pipe(Standard::Output));
     let (Some(input), Some(output)) = (input, output) else {
-        return Err("its process has no pipes".into());
+        return Err("could not open pipes to the script".into());
     };
     Ok(Running { _child: child, input, output })
 }
 
-/// Ends the script's process, whatever it does.
-async fn end<E: Env>(controller: &Controller<E>) {
+/// Kills the script's process and removes its container.
+async fn kill_script<E: Env>(controller: &Controller<E>) {
     let container =
         match controller.env().proc().container(&controller.container_name(CONTAINER)).await {
             Ok(container) => container,
-            Err(error) => return tracing::warn!("could not end job_submit/lua: {error}"),
+            Err(error) => return tracing::warn!("could not kill job_submit/lua: {error}"),
         };
     for done in [container.kill().await.map(drop), container.remove().await] {
         if let Err(error) = done {
-            tracing::debug!("could not tidy up after job_submit/lua: {error}");
+            tracing::debug!("could not clean up after job_submit/lua: {error}");
         }
     }
 }

@@ -17,8 +17,8 @@ pub(super) struct Resolved {
     pub(super) named_groups: Vec<(String, u32)>,
 }
 
-/// Name and groups of the user a submission is for, or of who asks where they decide what he sees:
-/// from the sender's own credential where it tells, else as this machine knows them.
+/// Resolves [`flurm_ctld::Lookups::uid`] to a name and gids: from the sender's credential if it has
+/// them, or else from the name service. Runs on the replica that received the request.
 pub(super) async fn user_of<E: Env>(
     controller: &Controller<E>,
     message: &Message,
@@ -79,7 +79,7 @@ async fn is_executable<E: Env>(env: &E, caller: Identity, program: &str) -> bool
     }
 }
 
-/// Names of the groups that the rules of partitions ask for. One without a name matches no rule.
+/// Resolves the group names needed for `AllowGroups`. A gid without a name matches no entry.
 async fn group_names<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,

@@ -1,8 +1,8 @@
-//! One connection of a client or a node: one request, one reply.
+//! Serves a connection from a client or node: one request, one reply.
 //!
-//! Any replica takes any request. The leader answers it; another replica verifies it and forwards it;
-//! while there is no leader it waits, and only when waiting longer would outlast the client is the
-//! client sent to another controller.
+//! Any replica accepts any request. A follower authenticates it and forwards it to the leader.
+//! Without a leader the request is held, and only shortly before the client would time out is it
+//! redirected to another controller.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,16 +27,16 @@ use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, read_frame, write_frame};
 use crate::task::detach;
 
-/// Connections served at once; more wait in the kernel's queue.
+/// Maximum number of concurrent connections; further ones wait in the listen backlog.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.session.sessions_max", 1_024, 4, 1_024);
-/// A request must have come whole within this time.
+/// Timeout for reading a request.
 static REQUEST_MAX: Knob<Duration> = Knob::new(
     "host.session.request_max",
     Duration::from_secs(10),
     Duration::from_secs(2),
     Duration::from_secs(30),
 );
-/// A reply must be taken within this time.
+/// Timeout for writing a reply.
 static REPLY_MAX: Knob<Duration> = Knob::new(
     "host.session.reply_max",
     Duration::from_secs(30),
@@ -50,33 +50,33 @@ static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(5),
     Duration::from_millis(500),
 );
-/// How often a client that waits for a leader is looked at: has it hung up?
+/// Interval between checks whether a client that waits for a leader has disconnected.
 static WAIT_PAUSE: Knob<Duration> = Knob::new(
     "host.session.wait_pause",
     Duration::from_millis(50),
     Duration::from_millis(1),
     Duration::from_millis(500),
 );
-/// A forwarded request is answered within this time, or asked again: the leader may be cut off.
-/// Asking again is harmless, since the request keeps its key.
+/// Timeout before a forwarded request is retried, since the leader may be partitioned. The retry
+/// keeps its idempotency key.
 static FORWARD_MAX: Knob<Span> =
     Knob::new("host.session.forward_max", Span::secs(3), Span::millis(500), Span::secs(8));
 
-/// Listens where clients look for this controller.
+/// Binds the controller's client ports.
 pub(crate) async fn listen<E: Env>(
     controller: &Controller<E>,
-    seat: &RaftIdentity,
+    own_identity: &RaftIdentity,
 ) -> Result<Vec<<E::Net as Net>::Listener>, String> {
     let mut listeners = Vec::new();
-    for addr in seat.listen_addrs(controller.setup()).await? {
+    for addr in own_identity.listen_addrs(controller.setup()).await? {
         let listener = controller.env().net().listen(&Addr::Ip(addr)).await;
         listeners.push(listener.map_err(|error| format!("could not listen on {addr}: {error}"))?);
-        tracing::info!(target: CONTROLLER_RPC, "serving Slurm's clients on {addr}");
+        tracing::info!(target: CONTROLLER_RPC, "listening for clients on {addr}");
     }
     Ok(listeners)
 }
 
-/// Accepts connections for ever.
+/// Accepts connections. Never returns.
 pub(crate) async fn accept<E: Env>(
     controller: Controller<E>,
     mut listener: <E::Net as Net>::Listener,
@@ -104,12 +104,12 @@ pub(crate) async fn accept<E: Env>(
     }
 }
 
-/// Who is to read a reply, and how that peer expects it to be signed.
+/// The recipient of a reply, which determines how it is signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reader {
-    /// Nobody that is known: the reply is signed as this daemon signs.
-    Anybody,
-    /// The user whose credential, of this kind, came with the request.
+enum Recipient {
+    /// An unauthenticated peer: sign with the daemon's own auth type.
+    Unknown,
+    /// The auth type and uid of the request's credential.
     User(Kind, u32),
 }
 
@@ -137,22 +137,22 @@ async fn session<E: Env>(
     let release = frame.header.release;
     let reply = match verify(controller, &frame).await {
         Ok(verified) => {
-            let reader = Reader::User(verified.kind, verified.identity.uid);
+            let recipient = Recipient::User(verified.kind, verified.identity.uid);
             let reply = respond(controller, &stream, &frame, verified, peer).await;
-            reply.map(|(msg_type, body)| (msg_type, body, reader))
+            reply.map(|(msg_type, body)| (msg_type, body, recipient))
         }
         Err(refused) => {
             let message = refused.message();
-            Some((message.msg_type(), message.to_bytes(release), Reader::Anybody))
+            Some((message.msg_type(), message.to_bytes(release), Recipient::Unknown))
         }
     };
-    if let Some((msg_type, body, reader)) = reply {
-        send(controller, &mut stream, release, msg_type, &body, reader).await;
+    if let Some((msg_type, body, recipient)) = reply {
+        send(controller, &mut stream, release, msg_type, &body, recipient).await;
     }
     controller.answered();
 }
 
-/// A peer whose frame cannot be read is told so in a release that it can read.
+/// Reports a malformed frame, in a protocol version that the peer is likely to understand.
 async fn answer_unreadable<E: Env>(
     controller: &Controller<E>,
     stream: &mut <E::Net as Net>::Stream,
@@ -164,7 +164,7 @@ async fn answer_unreadable<E: Env>(
     };
     let message = code(errno);
     let body = message.to_bytes(release);
-    send(controller, stream, release, message.msg_type(), &body, Reader::Anybody).await;
+    send(controller, stream, release, message.msg_type(), &body, Recipient::Unknown).await;
 }
 
 async fn verify<E: Env>(
@@ -180,7 +180,7 @@ async fn verify<E: Env>(
     })
 }
 
-/// The reply's kind and body; `None` when the client is gone.
+/// Returns the reply's message type and body; `None` if the client disconnected.
 async fn respond<E: Env>(
     controller: &Controller<E>,
     stream: &<E::Net as Net>::Stream,
@@ -197,7 +197,7 @@ async fn respond<E: Env>(
             return plain(code(unreadable_body(&error)));
         }
     };
-    if verified.replayed && !is_repetition(controller, &verified) {
+    if verified.replayed && !is_retry(controller, &verified) {
         flurm_base::sometimes!("a repeated credential was refused");
         tracing::warn!(target: CONTROLLER_RPC, uid = verified.identity.uid, "refused a replayed credential");
         return plain(code(Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR));
@@ -229,9 +229,9 @@ fn unreadable_body(error: &flurm_wire::DecodeError) -> Errno {
     }
 }
 
-/// A credential that munged has seen may be the client's own repetition of a submission that was
-/// accepted; everything else that comes twice is refused.
-fn is_repetition<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
+/// Returns whether a replayed credential is the retry of an accepted submission, the only replay
+/// that is allowed.
+fn is_retry<E: Env>(controller: &Controller<E>, verified: &Verified) -> bool {
     flurm_ctld::is_accepted(verified.key, controller.replica().cluster())
 }
 
@@ -241,8 +241,8 @@ fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
     RequestKey(key)
 }
 
-/// Asks whoever leads, again and again until there is an answer, the client hangs up, or the client
-/// would not wait any longer.
+/// Retries the request at the leader until it is answered, the client disconnects, or `HoldTime`
+/// expires.
 async fn through_leader<E: Env>(
     controller: &Controller<E>,
     stream: &<E::Net as Net>::Stream,
@@ -250,7 +250,7 @@ async fn through_leader<E: Env>(
 ) -> Option<(u16, Vec<u8>)> {
     let clock = controller.env().clock();
     let deadline = clock.monotonic() + controller.hold_max();
-    let mut asked = false;
+    let mut retried = false;
     loop {
         if <E::Net as Net>::hung_up(stream) {
             flurm_base::sometimes!("a client hung up before its request was taken");
@@ -265,26 +265,26 @@ async fn through_leader<E: Env>(
         }
         match ask_leader(controller, request, left).await {
             Some(ForwardedAnswer::Reply { msg_type, body }) => {
-                if asked {
+                if retried {
                     flurm_base::sometimes!("a request was answered after a change of leaders");
                 }
                 return Some((msg_type, body));
             }
             Some(ForwardedAnswer::NotLeader) | None => {
-                asked = true;
+                retried = true;
                 wait_for_leader(controller).await;
             }
         }
     }
 }
 
-/// Asks whoever leads once. `None` where nobody does, or the answer was lost.
+/// Sends the request to the leader once. Returns `None` if there is no leader or no reply.
 pub(crate) async fn ask_leader<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     wait: Span,
 ) -> Option<ForwardedAnswer> {
-    if controller.leading().is_some() || dispatch::answers_anyway(request.msg_type) {
+    if controller.leading().is_some() || dispatch::planted_stale_read(request.msg_type) {
         return Some(dispatch::as_leader(controller, request).await);
     }
     let raft = controller.raft();
@@ -304,27 +304,27 @@ pub(crate) async fn ask_leader<E: Env>(
     }
 }
 
-/// Waits for news of a leader, but no longer than a moment: the client may hang up meanwhile.
+/// Waits for a leader change, but only briefly, because the client may disconnect.
 async fn wait_for_leader<E: Env>(controller: &Controller<E>) {
     let mut watch = controller.raft().watch();
     let seen = watch.current().leader;
-    let news = async {
+    let leader_change = async {
         while watch.current().leader == seen {
             if !watch.changed().await {
-                // The log has stopped: there is no news any more, and only the pause ends the wait.
+                // Raft has stopped; only the timer ends the wait.
                 std::future::pending::<()>().await;
             }
         }
     };
     let pause = E::Rt::sleep(WAIT_PAUSE.get());
-    match E::Rt::select2(Box::pin(news), Box::pin(pause)).await {
+    match E::Rt::select2(Box::pin(leader_change), Box::pin(pause)).await {
         Select2::First(()) | Select2::Second(()) => {}
     }
 }
 
 /// Answers requests that other controllers forward here.
 pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
-    // The handler belongs to the Raft node, which the controller owns: it must not own it in turn.
+    // The controller owns the Raft node, which owns this handler: avoid a reference cycle.
     let answering = controller.downgrade();
     controller.raft().on_forward(Arc::new(move |_peer, bytes: Vec<u8>| -> ForwardFuture {
         let controller = answering.upgrade();
@@ -333,7 +333,7 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 (Some(controller), Ok(request)) => dispatch::as_leader(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,
                 (Some(_), Err(error)) => {
-                    tracing::error!(target: CONTROLLER_RPC, "could not read a forwarded request: {error}");
+                    tracing::error!(target: CONTROLLER_RPC, "could not decode a forwarded request: {error}");
                     ForwardedAnswer::NotLeader
                 }
             };
@@ -348,16 +348,17 @@ async fn send<E: Env>(
     release: Release,
     msg_type: u16,
     body: &[u8],
-    reader: Reader,
+    recipient: Recipient,
 ) {
-    // Stock clients of 22.05 want every reply signed; later ones take it as slurmctld sends it.
+    // Clients of 22.05 require signed replies; later ones accept them unsigned, as slurmctld sends
+    // them.
     let signed = release < Release::V23_02;
     let mut auth: Option<AuthBlock> = None;
     if signed {
         let signer = controller.setup().auth();
-        let block = match reader {
-            Reader::Anybody => signer.sign(release, msg_type, body, UID_ANY).await,
-            Reader::User(kind, uid) => signer.sign_as(kind, release, msg_type, body, uid).await,
+        let block = match recipient {
+            Recipient::Unknown => signer.sign(release, msg_type, body, UID_ANY).await,
+            Recipient::User(kind, uid) => signer.sign_as(kind, release, msg_type, body, uid).await,
         };
         match block {
             Ok(block) => auth = Some(block),

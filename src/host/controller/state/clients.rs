@@ -6,20 +6,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use flurm_base::JobId;
 use flurm_model::StepSpec;
 
-/// Steps that wait for others, over all jobs; beyond it clients find out by asking again.
+/// Maximum number of waiting sruns over all jobs. Further ones rely on their own retries.
 const WAITERS_MAX: usize = 4_096;
 
-/// Answers that named nodes and may still be remembered.
+/// Size at which completed replies are evicted from [`AllocationReplies`].
 const ANSWERS_MAX: usize = 4_096;
 
-/// Requests for allocations that are being answered (false), or were answered with nodes (true): their
-/// clients listen for no news of them any more, and another program may have their port.
+/// Allocation replies that are in progress (`false`) or already included the nodes (`true`). In the
+/// latter case the client has stopped listening, and another process may own its port.
 #[derive(Default)]
-pub(crate) struct Answers {
+pub(crate) struct AllocationReplies {
     jobs: Mutex<BTreeMap<JobId, bool>>,
 }
 
-impl Answers {
+impl AllocationReplies {
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, bool>> {
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -16,24 +16,24 @@ use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::replica::Replica;
-use crate::controller::state::clients::{Answers, Waiters};
+use crate::controller::state::clients::{AllocationReplies, Waiters};
 use crate::controller::state::script::Script;
 use crate::log_control::{LogControl, LogLevels};
 use crate::notify::Notify;
 use crate::setup::Setup;
 
-/// Pause between two looks whether somebody still puts a configuration into the log.
-static TURN_PAUSE: Knob<Duration> = Knob::new(
+/// Interval between tries to take the [`ConfigLock`].
+static LOCK_RETRY_DELAY: Knob<Duration> = Knob::new(
     "host.controller.turn_pause",
     Duration::from_millis(10),
     Duration::from_millis(5),
     Duration::from_millis(50),
 );
 
-/// Looks at it: two seconds.
-const TURN_LOOKS_MAX: u32 = 200;
+/// Maximum number of tries: two seconds at the default interval.
+const LOCK_TRIES_MAX: u32 = 200;
 
-/// A running controller. Clones are the same one.
+/// A shared handle to a running controller.
 pub struct Controller<E: Env> {
     inner: Arc<Inner<E>>,
 }
@@ -42,21 +42,21 @@ struct Inner<E: Env> {
     setup: Setup<E>,
     raft: Arc<dyn OrderedLog<E>>,
     replica: Arc<RwLock<Replica>>,
-    /// Where this controller keeps what it must not forget.
-    folder: PathBuf,
+    /// Data directory.
+    data_dir: PathBuf,
     health: Mutex<NodeLiveness>,
     waiters: Waiters,
-    answers: Answers,
+    answers: AllocationReplies,
     lua: PathBuf,
     script: Script<E>,
-    /// What this replica planned ahead while it leads.
-    outlook: Mutex<Arc<StartEstimates>>,
-    /// Somebody puts a configuration into the log.
+    /// Start estimates from the last scheduling pass.
+    estimates: Mutex<Arc<StartEstimates>>,
+    /// Set while the [`ConfigLock`] is held.
     configuring: AtomicBool,
     association_updates: futures_util::lock::Mutex<()>,
-    dial: LogControl,
-    /// This controller was told to end: `ending` rings once the answer is on its way.
-    to_end: AtomicBool,
+    log_control: LogControl,
+    /// Shutdown was requested; `ending` is notified once the reply is sent.
+    shutdown_requested: AtomicBool,
     ending: Notify,
 }
 
@@ -66,62 +66,63 @@ impl<E: Env> Clone for Controller<E> {
     }
 }
 
-/// A controller that may be gone.
+/// A handle that does not keep the controller alive.
 pub(crate) struct WeakController<E: Env> {
     inner: Weak<Inner<E>>,
 }
 
 impl<E: Env> WeakController<E> {
-    /// The controller, if it is still there.
+    /// Returns the controller unless it has been dropped.
     pub(crate) fn upgrade(&self) -> Option<Controller<E>> {
         self.inner.upgrade().map(|inner| Controller { inner })
     }
 }
 
-/// The right to put a configuration into the log: what is read of the cluster for one holds until it is there.
+/// Serialises configuration proposals, so the state that one is based on holds until it commits.
 pub(crate) struct ConfigLock<E: Env> {
     controller: Controller<E>,
-    /// It was free, and not taken from somebody who has it for too long.
-    is_own: bool,
+    /// False if acquiring the lock timed out.
+    acquired: bool,
 }
 
 impl<E: Env> ConfigLock<E> {
-    /// Waits until nobody else has it, but no longer than a leader may be without duties.
+    /// Acquires the lock. After a timeout, proceeds without it so that the leader's loop cannot
+    /// stall.
     pub(crate) async fn take(controller: &Controller<E>) -> Self {
         let is_free = || !controller.inner.configuring.swap(true, Ordering::AcqRel);
-        let mut is_own = is_free();
-        for _ in 0..TURN_LOOKS_MAX {
-            if is_own {
+        let mut acquired = is_free();
+        for _ in 0..LOCK_TRIES_MAX {
+            if acquired {
                 break;
             }
-            E::Rt::sleep(TURN_PAUSE.get()).await;
-            is_own = is_free();
+            E::Rt::sleep(LOCK_RETRY_DELAY.get()).await;
+            acquired = is_free();
         }
-        Self { controller: controller.clone(), is_own }
+        Self { controller: controller.clone(), acquired }
     }
 }
 
 impl<E: Env> Drop for ConfigLock<E> {
     fn drop(&mut self) {
-        if self.is_own {
+        if self.acquired {
             self.controller.inner.configuring.store(false, Ordering::Release);
         }
     }
 }
 
-/// Why a command was not taken.
+/// The reason a proposal returned no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeFailure {
     /// This replica does not lead: nothing was proposed.
     #[error("not the leader")]
     NotLeader,
-    /// It may or may not be committed one day.
+    /// The outcome is unknown: the command may still commit.
     #[error("leadership was lost; the command may still commit")]
     Unknown,
-    /// Too many commands are waiting: nothing was proposed.
+    /// Too many proposals are pending: nothing was proposed.
     #[error("too many proposals are pending")]
     Busy,
-    /// The command is larger than the log takes: nothing was proposed.
+    /// The command exceeds the entry size limit: nothing was proposed.
     #[error("the command exceeds the Raft entry size limit")]
     TooLarge,
 }
@@ -131,26 +132,26 @@ impl<E: Env> Controller<E> {
         setup: Setup<E>,
         raft: Arc<dyn OrderedLog<E>>,
         replica: Arc<RwLock<Replica>>,
-        folder: PathBuf,
+        data_dir: PathBuf,
         lua: PathBuf,
-        dial: LogControl,
+        log_control: LogControl,
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
                 setup,
                 raft,
                 replica,
-                folder,
+                data_dir,
                 health: Mutex::default(),
                 waiters: Waiters::default(),
-                answers: Answers::default(),
+                answers: AllocationReplies::default(),
                 lua,
                 script: Script::default(),
-                outlook: Mutex::default(),
+                estimates: Mutex::default(),
                 configuring: AtomicBool::new(false),
                 association_updates: futures_util::lock::Mutex::new(()),
-                dial,
-                to_end: AtomicBool::new(false),
+                log_control,
+                shutdown_requested: AtomicBool::new(false),
                 ending: Notify::default(),
             }),
         }
@@ -176,74 +177,74 @@ impl<E: Env> Controller<E> {
         &self.inner.setup
     }
 
-    /// The world.
+    /// The runtime environment.
     pub fn env(&self) -> &E {
         self.inner.setup.env()
     }
 
-    /// Clients of allocations that this replica answers.
-    pub(crate) fn answers(&self) -> &Answers {
+    /// Progress of this replica's replies to allocation requests.
+    pub(crate) fn answers(&self) -> &AllocationReplies {
         &self.inner.answers
     }
 
-    /// Sruns that wait for CPUs of their job, as far as this replica was asked.
+    /// The sruns whose steps this replica refused for lack of free resources.
     pub(crate) fn waiters(&self) -> &Waiters {
         &self.inner.waiters
     }
 
-    /// What this replica planned ahead; nothing unless it leads.
-    pub(crate) fn outlook(&self) -> Arc<StartEstimates> {
-        self.inner.outlook.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Start estimates of pending jobs; empty on a follower.
+    pub(crate) fn estimates(&self) -> Arc<StartEstimates> {
+        self.inner.estimates.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Keeps what was planned ahead, for views.
-    pub(crate) fn expect(&self, outlook: StartEstimates) {
-        let mut kept = self.inner.outlook.lock().unwrap_or_else(PoisonError::into_inner);
-        *kept = Arc::new(outlook);
+    /// Publishes the start estimates for job listings.
+    pub(crate) fn set_estimates(&self, estimates: StartEstimates) {
+        let mut kept = self.inner.estimates.lock().unwrap_or_else(PoisonError::into_inner);
+        *kept = Arc::new(estimates);
     }
 
-    /// Where this controller keeps what it must not forget.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.inner.folder
+    /// This controller's data directory.
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.inner.data_dir
     }
 
-    /// Replication.
+    /// The replicated log.
     pub fn raft(&self) -> &dyn OrderedLog<E> {
         &*self.inner.raft
     }
 
-    /// Position in the list of `SlurmctldHost`; the end of it when this controller is to leave.
+    /// Index in the `SlurmctldHost` list, or the list's length if this controller is not listed.
     pub fn position(&self) -> usize {
         let setup = self.setup();
         let own = setup.position_of(self.inner.raft.status().id);
         own.unwrap_or(setup.conf().controllers.len())
     }
 
-    /// The name of a container that no other controller of this machine has.
+    /// Returns a process container name that is unique among the controllers on this machine.
     pub(crate) fn container_name(&self, what: impl std::fmt::Display) -> String {
         format!("flurm_{}_c{}_{what}", self.setup().cluster_realm(), self.position() + 1)
     }
 
-    /// Has the log hold what the configuration and the administrators say now.
-    pub(crate) fn turn_dial(&self) {
+    /// Applies the log levels from slurm.conf and the overrides set with scontrol.
+    pub(crate) fn update_log_levels(&self) {
         let tuning = *self.replica().cluster().tuning();
         let conf = self.setup().conf();
-        self.inner.dial.turn(LogLevels::of(&conf, "SlurmctldDebug", &tuning));
+        self.inner.log_control.turn(LogLevels::of(&conf, "SlurmctldDebug", &tuning));
     }
 
-    /// Ends this controller as soon as the answer that is being made was sent.
-    pub(crate) fn end_after_answer(&self) {
-        self.inner.to_end.store(true, Ordering::Release);
+    /// Requests a shutdown once the current reply is sent.
+    pub(crate) fn shut_down_after_reply(&self) {
+        self.inner.shutdown_requested.store(true, Ordering::Release);
     }
 
-    /// An answer was sent.
+    /// Completes a requested shutdown. Called after each reply.
     pub(crate) fn answered(&self) {
-        if self.inner.to_end.load(Ordering::Acquire) {
+        if self.inner.shutdown_requested.load(Ordering::Acquire) {
             self.inner.ending.ring();
         }
     }
 
-    /// What this leader knows of the nodes' health.
+    /// The leader's record of node liveness.
     pub(crate) fn health(&self) -> &Mutex<NodeLiveness> {
         &self.inner.health
     }
@@ -254,11 +255,11 @@ impl<E: Env> Controller<E> {
         self.inner.replica.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at the state as tables for views.
-    pub fn with_tables<T>(&self, look: impl FnOnce(&ViewContext<'_>) -> T) -> T {
+    /// Calls `read` with a view of the current state.
+    pub fn with_tables<T>(&self, read: impl FnOnce(&ViewContext<'_>) -> T) -> T {
         let replica = self.replica();
-        let tables = ViewContext::new(replica.cluster(), self.env().clock().wall());
-        look(&tables)
+        let view = ViewContext::new(replica.cluster(), self.env().clock().wall());
+        read(&view)
     }
 
     /// The term this replica leads, once it has caught up with everything earlier leaders
@@ -267,17 +268,17 @@ impl<E: Env> Controller<E> {
         self.inner.raft.leading()
     }
 
-    /// Proposes a command and waits for what it did.
+    /// Proposes a command and returns the result of applying it.
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeFailure> {
         match self.inner.raft.propose(command.encode()).await {
             Ok(reply) => {
                 let reply = Replica::reply(&reply.bytes);
-                Ok(reply.expect("a reply was encoded by this same program"))
+                Ok(reply.expect("this process encoded the reply"))
             }
             Err(ProposeError::NotLeader { .. }) => Err(ProposeFailure::NotLeader),
             Err(ProposeError::Busy) => Err(ProposeFailure::Busy),
             Err(ProposeError::TooLarge { bytes, max }) => {
-                tracing::warn!("a command of {bytes} bytes is over the log's limit of {max}");
+                tracing::warn!("command of {bytes} bytes exceeds the Raft entry limit of {max}");
                 Err(ProposeFailure::TooLarge)
             }
             Err(ProposeError::Unknown | ProposeError::Stopped) => Err(ProposeFailure::Unknown),
@@ -289,12 +290,12 @@ impl<E: Env> Controller<E> {
         watch.until(|status| status.stopped.is_some()).await
     }
 
-    /// The program that calls functions of Lua files.
+    /// Path of `flurmlua`.
     pub(crate) fn lua(&self) -> &std::path::Path {
         &self.inner.lua
     }
 
-    /// The site's rules for submissions, where they are a script.
+    /// The job_submit/lua process.
     pub(crate) fn script(&self) -> &Script<E> {
         &self.inner.script
     }

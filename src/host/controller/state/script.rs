@@ -6,13 +6,13 @@ type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
 type PipeOf<E> = <ChildOf<E> as Child>::Pipe;
 
-/// The process that has the script; none before the first question, and after a failure.
+/// The script's process; absent before the first call and after a failure.
 pub(crate) struct Script<E: Env> {
     pub(crate) running: <E::Rt as AsyncRuntime>::Mutex<Option<Running<E>>>,
 }
 
 pub(crate) struct Running<E: Env> {
-    /// Keeps the process ours: it ends when its input does.
+    /// Owns the process, which exits when its stdin closes.
     pub(crate) _child: ChildOf<E>,
     pub(crate) input: PipeOf<E>,
     pub(crate) output: PipeOf<E>,

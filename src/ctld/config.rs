@@ -1,4 +1,4 @@
-//! The configuration files' view of a cluster becomes the replicated state's.
+//! Converts the parsed configuration files to the replicated [`Config`].
 
 use flurm_base::{BitSet, Span};
 use flurm_conf::value::exit_codes;
@@ -20,7 +20,7 @@ const CR_ONE_TASK_PER_CORE: u16 = 0x0100;
 const CR_CORE_DEFAULT_DIST_BLOCK: u16 = 0x1000;
 const CR_LLN: u16 = 0x4000;
 
-/// What the leader puts into the log when it has read the files. `slurm_uid` is SlurmUser's.
+/// Builds the configuration that the leader proposes. `slurm_uid` is the uid of SlurmUser.
 pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
     Config {
         settings: settings(conf, slurm_uid),
@@ -64,12 +64,12 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         mcs: labels(conf),
         burst: burst(conf),
         reservation_programs: ["ResvProlog", "ResvEpilog"].map(|key| conf.text(key).to_owned()),
-        // The host knows it.
+        // The host reads the time zone.
         zone: flurm_base::Zone::default(),
         programs: programs(conf),
         // The host reads topology.conf.
         topology: flurm_model::Topology::default(),
-        // Who replicates is for the leader to say.
+        // The leader fills in the Raft membership.
         controllers: Vec::new(),
         user_top: conf.scheduler_parameters.has("enable_user_top"),
         jobs_planned_max: jobs_planned_max(conf),
@@ -102,11 +102,11 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
 
 /// `BurstBufferType`.
 fn burst(conf: &Conf) -> Option<BurstRules> {
-    // The host reads burst_buffer.conf and asks the site's own functions.
+    // The host reads burst_buffer.conf and calls `slurm_bb_pools`.
     conf.text("BurstBufferType").ends_with("lua").then(BurstRules::default)
 }
 
-/// `MCSPlugin` and `MCSParameters`. The host knows the numbers of groups.
+/// `MCSPlugin` and `MCSParameters`. The host resolves the gids.
 fn labels(conf: &Conf) -> McsRules {
     let parameters = conf.text("MCSParameters");
     let (common, groups) = parameters.split_once(':').unwrap_or((parameters, ""));
@@ -175,25 +175,25 @@ fn over_run(conf: &Conf) -> Span {
     if minutes >= u64::from(u16::MAX) { YEAR } else { Span::secs(minutes * 60) }
 }
 
-/// Whether a list of parameters has a word.
+/// Whether a comma-separated list contains `word`, ignoring case.
 fn has_word(list: &str, word: &str) -> bool {
     list.split(',').any(|part| part.trim().eq_ignore_ascii_case(word))
 }
 
-/// For how many waiting jobs `sched/backfill` plans a start ahead: `bf_max_job_test`, which is 500
-/// unless told (slurm.conf(5)). `sched/builtin` plans none.
+/// Number of pending jobs that backfill plans for: `bf_max_job_test`, 500 by default
+/// (slurm.conf(5)), or 0 with `sched/builtin`.
 fn jobs_planned_max(conf: &Conf) -> u32 {
     const TESTED: u32 = 500;
     if conf.scheduler_type.ends_with("builtin") {
         return 0;
     }
-    let told = conf.scheduler_parameters.number("bf_max_job_test");
-    told.map_or(TESTED, |most| u32::try_from(most).unwrap_or(u32::MAX)).max(1)
+    let configured = conf.scheduler_parameters.number("bf_max_job_test");
+    configured.map_or(TESTED, |most| u32::try_from(most).unwrap_or(u32::MAX)).max(1)
 }
 
-/// Who makes room for whom. Jobs that would have to be suspended make none.
+/// Preemption and gang scheduling settings.
 fn preemption(conf: &Conf) -> Preemption {
-    // Among the bits of `PreemptMode` (slurm.h, `PREEMPT_MODE_*`).
+    // Flag bits of `PreemptMode` (slurm.h, `PREEMPT_MODE_*`).
     const GANG: u16 = 0x8000;
     const WITHIN: u16 = 0x4000;
     const PRIORITY: u16 = 0x2000;
@@ -222,14 +222,15 @@ fn preemption(conf: &Conf) -> Preemption {
     }
 }
 
-/// How jobs are weighed. Without `PriorityType` they are as soon as something has a weight: the default
-/// is `priority/multifactor` since 23.11 and `priority/basic` before, and without weights both serve
-/// jobs in their order.
+/// Multifactor priority settings; `None` for FIFO order.
+///
+/// Without `PriorityType`, any non-zero weight enables them. Slurm's default is
+/// `priority/multifactor` since 23.11 and `priority/basic` before; without weights both are FIFO.
 pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let number = |key: &str| conf.number(key).unwrap_or(0);
     let small = |key: &str| u32::try_from(number(key)).unwrap_or(u32::MAX);
     let seconds = |key: &str| Span::secs(number(key));
-    // PRIORITY_FLAGS_FAIR_TREE is a default that NO_FAIR_TREE takes away (slurm.conf(5)).
+    // Fair Tree is the default unless a flag disables it (slurm.conf(5)).
     let words = conf.text("PriorityFlags").to_ascii_uppercase();
     let levels = words.split(',').any(|word| word == "NO_FAIR_TREE" || word == "DEPTH_OBLIVIOUS");
     let tree = if levels { 0 } else { priority_flags::FAIR_TREE };
@@ -258,8 +259,8 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     wanted.then_some(rules)
 }
 
-/// `CPU=1000,Mem=0.25,GRES/gpu=3000`: names in lower case and weights in thousandths. What is not
-/// such a pair has no weight.
+/// Parses `CPU=1000,Mem=0.25,GRES/gpu=3000` into lower-case names and weights in thousandths. Skips
+/// malformed entries.
 fn weights(text: &str) -> Vec<(String, u64)> {
     let pair = |part: &str| {
         let (name, weight) = part.split_once('=')?;
@@ -285,7 +286,7 @@ fn select(conf: &Conf) -> Select {
     Select { unit, memory: bits & CR_MEMORY != 0 || bits == 0 }
 }
 
-/// What is handed out, as the bits that [`select`] reads.
+/// Encodes the consumable resources as `CR_*` bits; the inverse of [`select`].
 pub(crate) fn select_bits(select: Select) -> u16 {
     let unit = match select.unit {
         SelectUnit::Node => 0,
@@ -296,7 +297,7 @@ pub(crate) fn select_bits(select: Select) -> u16 {
     unit | if select.memory { CR_MEMORY } else { 0 }
 }
 
-/// The cores of the CPUs that a node keeps for the system (`CPUSpecList`).
+/// Returns the cores that `CPUSpecList` reserves for the system.
 fn spec_core_list(conf: &flurm_conf::NodeConf) -> BitSet {
     let most = usize::from(conf.cpus).saturating_sub(1);
     let cpus = BitSet::parse(conf.cpu_spec_list.as_deref().unwrap_or_default(), most);

@@ -1,4 +1,4 @@
-//! Every request that a controller answers from the replicated state.
+//! Routes each request to its handler, and builds the replies for committed commands.
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
@@ -14,7 +14,7 @@ use flurm_wire::records::{
 use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, NO_VAL, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::access::job::{own, own_target};
+use crate::access::job::{modifiable_target, owned_job};
 use crate::access::visibility::Visibility;
 use crate::admin::partition_update;
 use crate::job::admission::{check_access, submitter_of};
@@ -29,19 +29,18 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request, code};
 use crate::view::context::ViewContext;
 
-/// Job state bits in a requeue's flags: hold afterwards, hold as special, only unless it succeeded
-/// (scontrol sends the running state's number for that).
 const SIGKILL: u16 = 9;
+// Job state bits in a requeue request. For `Incomplete`, scontrol sends `JOB_RUNNING`.
 const JOB_REQUEUE_HOLD: u32 = 1 << 11;
 const JOB_SPECIAL_EXIT: u32 = 1 << 12;
 const JOB_INCOMPLETE: u32 = 1;
 
 /// EAGAIN.
 const AGAIN: u32 = 11;
-/// In a request for jobs: what they have of each node (slurm.h, `SHOW_DETAIL`).
+/// Request flag that adds per-node details (slurm.h).
 const SHOW_DETAIL: u16 = 2;
 
-/// Answers a request from the state, or says what to propose.
+/// Runs the handler for a request. A controller calls [`crate::decide`], which adds admission.
 pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
     match route(request, cluster, now) {
         Ok(answer) => answer,
@@ -50,8 +49,8 @@ pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
 }
 
 /// The reply once a command is committed and applied.
-pub fn committed(then: &ReplyKind, reply: &Reply) -> Message {
-    match (then, reply) {
+pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
+    match (kind, reply) {
         (ReplyKind::Crontab, reply) => crate::job::cron::committed(reply),
         (_, Reply::Refused(refusal)) => Refused::from(refusal.clone()).message(),
         (ReplyKind::Submitted, Reply::Submitted { job, attempt, .. }) => {
@@ -69,98 +68,100 @@ pub fn committed(then: &ReplyKind, reply: &Reply) -> Message {
         (ReplyKind::Again, _) => code(AGAIN),
         (ReplyKind::But(number), _) => code(*number),
         (ReplyKind::Reserved(name), _) => crate::admin::reservation::created(name),
-        (_, Reply::Tasks { .. }) => target::told(then, reply).expect("it tells of tasks"),
+        (_, Reply::Tasks { .. }) => {
+            target::tasks_reply(kind, reply).expect("the reply is Reply::Tasks")
+        }
         (_, _) => code(WireErrno::SLURM_SUCCESS.0),
     }
 }
 
 fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let outlook = request.outlook;
-    let tables = || ViewContext::new(cluster, now).read_by(request.release).expecting(outlook);
-    let asker = request.identity;
-    let sight = Visibility::of(request, cluster);
+    let view = || ViewContext::new(cluster, now).read_by(request.release).with_estimates(outlook);
+    let caller = request.identity;
+    let visibility = Visibility::of(request, cluster);
     match request.message {
         Message::RequestSubmitBatchJob(desc) => submit(request, desc, cluster, now),
         Message::RequestUpdateJob(desc) => update_job(request, desc, cluster, now),
-        Message::RequestKillJob(kill) => kill::kill_job(asker, kill, cluster, now),
-        Message::RequestCancelJobStep(kill) => kill::cancel_step(asker, kill, cluster, now),
-        Message::RequestKillJobs(kill) => kill::kill_jobs(asker, kill, cluster, now),
-        Message::RequestJobRequeue(requeue) => requeue_job(asker, requeue, cluster, now),
-        Message::RequestUpdateNode(change) => node_update::answer(asker, change, cluster, now),
+        Message::RequestKillJob(kill) => kill::kill_job(caller, kill, cluster, now),
+        Message::RequestCancelJobStep(kill) => kill::cancel_step(caller, kill, cluster, now),
+        Message::RequestKillJobs(kill) => kill::kill_jobs(caller, kill, cluster, now),
+        Message::RequestJobRequeue(requeue) => requeue_job(caller, requeue, cluster, now),
+        Message::RequestUpdateNode(change) => node_update::answer(caller, change, cluster, now),
         Message::RequestUpdatePartition(change) => {
-            partition_update::answer(asker, change, false, cluster, now)
+            partition_update::answer(caller, change, false, cluster, now)
         }
         Message::RequestCreatePartition(change) => {
-            partition_update::answer(asker, change, true, cluster, now)
+            partition_update::answer(caller, change, true, cluster, now)
         }
         Message::RequestDeletePartition(delete) => {
-            partition_update::delete(asker, delete, cluster, now)
+            partition_update::delete(caller, delete, cluster, now)
         }
-        Message::RequestJobInfo(ask) => {
-            unless_unchanged(ask.last_update, cluster.updated().jobs)?;
-            let wanted = ask.job_ids.as_deref().filter(|ids| !ids.is_empty());
-            Ok(jobs(&tables(), ask.show_flags, |job| {
-                let named = wanted.is_none_or(|ids| ids.iter().any(|id| is_of(job, *id)));
-                named && sight.lists_job(job, ask.show_flags)
+        Message::RequestJobInfo(msg) => {
+            unless_unchanged(msg.last_update, cluster.updated().jobs)?;
+            let wanted = msg.job_ids.as_deref().filter(|ids| !ids.is_empty());
+            Ok(jobs(&view(), msg.show_flags, |job| {
+                let named = wanted.is_none_or(|ids| ids.iter().any(|id| matches_id(job, *id)));
+                named && visibility.lists_job(job, msg.show_flags)
             }))
         }
-        Message::RequestJobUserInfo(ask) => {
-            Ok(jobs(&tables(), ask.show_flags, |job| job.spec.uid == ask.user_id && sight.job(job)))
+        Message::RequestJobUserInfo(msg) => Ok(jobs(&view(), msg.show_flags, |job| {
+            job.spec.uid == msg.user_id && visibility.job(job)
+        })),
+        Message::RequestJobInfoSingle(msg) => single(&view(), msg, visibility),
+        Message::RequestJobState(msg) => Ok(job_states(cluster, &msg.job_ids, visibility)),
+        Message::RequestBatchScript(msg) => script(caller, msg.job.0.job_id, cluster),
+        Message::RequestNodeInfo(msg) => {
+            visibility.nodes()?;
+            unless_unchanged(msg.last_update, cluster.updated().nodes)?;
+            Ok(nodes(&view(), cluster.nodes(), msg.show_flags))
         }
-        Message::RequestJobInfoSingle(ask) => single(&tables(), ask, sight),
-        Message::RequestJobState(ask) => Ok(job_states(cluster, &ask.job_ids, sight)),
-        Message::RequestBatchScript(ask) => script(asker, ask.job.0.job_id, cluster),
-        Message::RequestNodeInfo(ask) => {
-            sight.nodes()?;
-            unless_unchanged(ask.last_update, cluster.updated().nodes)?;
-            Ok(nodes(&tables(), cluster.nodes(), ask.show_flags))
+        Message::RequestNodeInfoSingle(msg) => {
+            visibility.nodes()?;
+            let named = msg.node_name.as_deref().and_then(|name| cluster.node(name));
+            Ok(nodes(&view(), named.into_iter(), msg.show_flags))
         }
-        Message::RequestNodeInfoSingle(ask) => {
-            sight.nodes()?;
-            let named = ask.node_name.as_deref().and_then(|name| cluster.node(name));
-            Ok(nodes(&tables(), named.into_iter(), ask.show_flags))
-        }
-        Message::RequestPartitionInfo(ask) => {
-            sight.partitions()?;
-            unless_unchanged(ask.last_update, cluster.updated().partitions)?;
-            Ok(partitions(&tables(), sight, ask.show_flags))
+        Message::RequestPartitionInfo(msg) => {
+            visibility.partitions()?;
+            unless_unchanged(msg.last_update, cluster.updated().partitions)?;
+            Ok(partitions(&view(), visibility, msg.show_flags))
         }
         Message::MessageNodeRegistrationStatus(registration) => {
-            register(asker, registration, &request.peer, cluster, now)
+            register(caller, registration, &request.peer, cluster, now)
         }
-        Message::RequestCompleteBatchScript(end) => batch_complete(asker, end, cluster, now),
-        Message::MessageEpilogComplete(end) => epilog_complete(asker, end, cluster, now),
+        Message::RequestCompleteBatchScript(end) => batch_complete(caller, end, cluster, now),
+        Message::MessageEpilogComplete(end) => epilog_complete(caller, end, cluster, now),
         Message::RequestCompleteProlog(end) => {
-            crate::launch::prepare::complete(asker, end, cluster, now)
+            crate::launch::prepare::complete(caller, end, cluster, now)
         }
         other => {
-            if let Some(answer) = decide_of_operators(request, cluster, now)? {
+            if let Some(answer) = route_other(request, cluster, now)? {
                 return Ok(answer);
             }
             if let Some(answer) = crate::admin::tuning::decide(request, cluster, now)? {
                 return Ok(answer);
             }
             let about_steps = crate::job::steps::decide(request, cluster, now)?;
-            Ok(about_steps.unwrap_or_else(|| nothing_of(other)))
+            Ok(about_steps.unwrap_or_else(|| empty_listing(other)))
         }
     }
 }
 
-/// Whether a number is that of a job, of its array, or of its heterogeneous job.
-fn is_of(job: &Job, id: u32) -> bool {
+/// Whether `id` is the job's own ID, its array job ID or its hetjob ID.
+fn matches_id(job: &Job, id: u32) -> bool {
     let of_array = job.array.as_ref().is_some_and(|array| array.job.0 == id);
     let of_het = job.het.as_ref().is_some_and(|het| het.leader.0 == id);
     job.id.0 == id || of_array || of_het
 }
 
-/// Requests about the queue, suspended jobs, reservations and licences; `None` for others.
-fn decide_of_operators(
+/// Continues [`route`] with the less common requests; `None` if none matches.
+fn route_other(
     request: &Request<'_>,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Option<Decision>, Refused> {
-    let tables = || ViewContext::new(cluster, now).read_by(request.release);
-    let asker = request.identity;
+    let view = || ViewContext::new(cluster, now).read_by(request.release);
+    let caller = request.identity;
     let answer = match request.message {
         Message::RequestSubmitBatchHetJob(list) => {
             crate::job::het::submit(request, list, false, cluster, now)?
@@ -171,56 +172,56 @@ fn decide_of_operators(
         Message::RequestJobWillRun(desc) => {
             crate::job::will_run::decide(request, desc, cluster, now)?
         }
-        Message::RequestPriorityFactors(ask) => {
-            let sight = Visibility::of(request, cluster);
-            Decision::Reply(tables().priorities(ask, sight))
+        Message::RequestPriorityFactors(msg) => {
+            let visibility = Visibility::of(request, cluster);
+            Decision::Reply(view().priorities(msg, visibility))
         }
-        Message::RequestShareInfo(ask) => {
-            let sight = Visibility::of(request, cluster);
-            Decision::Reply(tables().shares(ask, sight))
+        Message::RequestShareInfo(msg) => {
+            let visibility = Visibility::of(request, cluster);
+            Decision::Reply(view().shares(msg, visibility))
         }
-        Message::RequestAssocMgrInfo(ask) => {
-            let sight = Visibility::of(request, cluster);
-            Decision::Reply(tables().associations(ask, sight))
+        Message::RequestAssocMgrInfo(msg) => {
+            let visibility = Visibility::of(request, cluster);
+            Decision::Reply(view().associations(msg, visibility))
         }
-        Message::RequestBurstBufferInfo => Decision::Reply(tables().burst_buffers(asker)),
-        Message::RequestCrontab(ask) => crate::job::cron::shown(asker, ask, cluster)?,
-        Message::RequestUpdateCrontab(ask) => crate::job::cron::set(request, ask, cluster, now)?,
-        Message::RequestTriggerSet(ask) => crate::admin::trigger::set(asker, ask, cluster, now)?,
-        Message::RequestTriggerClear(ask) => {
-            crate::admin::trigger::clear(asker, ask, cluster, now)?
+        Message::RequestBurstBufferInfo => Decision::Reply(view().burst_buffers(caller)),
+        Message::RequestCrontab(msg) => crate::job::cron::shown(caller, msg, cluster)?,
+        Message::RequestUpdateCrontab(msg) => crate::job::cron::set(request, msg, cluster, now)?,
+        Message::RequestTriggerSet(msg) => crate::admin::trigger::set(caller, msg, cluster, now)?,
+        Message::RequestTriggerClear(msg) => {
+            crate::admin::trigger::clear(caller, msg, cluster, now)?
         }
-        Message::RequestTriggerGet(_) => Decision::Reply(crate::admin::trigger::shown(&tables())),
-        Message::RequestCreateNode(ask) => crate::node::dynamic::create(asker, ask, cluster, now)?,
-        Message::RequestDeleteNode(ask) => crate::node::dynamic::delete(asker, ask, cluster, now)?,
-        Message::RequestRebootNodes(ask) => {
-            crate::node::power::reboot(asker, ask, request.release, cluster, now)?
+        Message::RequestTriggerGet(_) => Decision::Reply(crate::admin::trigger::shown(&view())),
+        Message::RequestCreateNode(msg) => crate::node::dynamic::create(caller, msg, cluster, now)?,
+        Message::RequestDeleteNode(msg) => crate::node::dynamic::delete(caller, msg, cluster, now)?,
+        Message::RequestRebootNodes(msg) => {
+            crate::node::power::reboot(caller, msg, request.release, cluster, now)?
         }
-        Message::RequestTopJob(ask) => crate::job::top::answer(asker, ask, cluster, now)?,
-        Message::RequestSuspend(ask) => crate::job::suspend::answer(asker, ask, cluster, now)?,
-        Message::RequestReservationInfo(_) => Decision::Reply(tables().reservations()),
+        Message::RequestTopJob(msg) => crate::job::top::answer(caller, msg, cluster, now)?,
+        Message::RequestSuspend(msg) => crate::job::suspend::answer(caller, msg, cluster, now)?,
+        Message::RequestReservationInfo(_) => Decision::Reply(view().reservations()),
         Message::RequestCreateReservation(change) => {
             crate::admin::reservation::answer(request, change, true, cluster, now)?
         }
         Message::RequestUpdateReservation(change) => {
             crate::admin::reservation::answer(request, change, false, cluster, now)?
         }
-        Message::RequestDeleteReservation(ask) => {
-            crate::admin::reservation::delete(request, ask, cluster, now)?
+        Message::RequestDeleteReservation(msg) => {
+            crate::admin::reservation::delete(request, msg, cluster, now)?
         }
-        Message::RequestTopoInfo(_) => Decision::Reply(tables().switches()),
-        Message::RequestLicenseInfo(ask) => {
+        Message::RequestTopoInfo(_) => Decision::Reply(view().switches()),
+        Message::RequestLicenseInfo(msg) => {
             let updated = cluster.updated();
-            unless_unchanged(ask.last_update, updated.jobs.max(updated.config))?;
-            Decision::Reply(tables().licenses())
+            unless_unchanged(msg.last_update, updated.jobs.max(updated.config))?;
+            Decision::Reply(view().licenses())
         }
         _ => return Ok(None),
     };
     Ok(Some(answer))
 }
 
-/// Listings of what no cluster here has any of, so far.
-fn nothing_of(message: &Message) -> Decision {
+/// Answers federation and front end queries with empty listings.
+fn empty_listing(message: &Message) -> Decision {
     match message {
         Message::RequestFedInfo => Decision::Reply(Message::ResponseFedInfo(Box::default())),
         Message::RequestFrontEndInfo(_) => {
@@ -230,8 +231,8 @@ fn nothing_of(message: &Message) -> Decision {
     }
 }
 
-/// A client that has seen everything is told so. Times are whole seconds on the wire, so only a
-/// change in an earlier second counts as seen.
+/// Fails with `SLURM_NO_CHANGE_IN_DATA` if the client's copy is current. Wire times are whole
+/// seconds, so only a change in an earlier second counts as seen.
 fn unless_unchanged(seen: UnixTime, updated: Time) -> Result<(), Refused> {
     if seen.0 != 0 && updated.secs() < seen.0 {
         return Err(Refused::plain(WireErrno::SLURM_NO_CHANGE_IN_DATA.0));
@@ -245,12 +246,12 @@ fn submit(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let asker = request.identity;
+    let caller = request.identity;
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
-    crate::plugins::burst_buffer::asked(desc, &mut spec, settings)?;
+    crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;
     check_access(request, &spec, cluster)?;
-    let by = asker.actor(settings);
+    let by = caller.actor(settings);
     let command = Command::Submit { at: now, key: request.key, by, spec };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
 }
@@ -261,19 +262,19 @@ fn update_job(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let asker = request.identity;
-    let (found, job) = own_target(asker, cluster, &update::target_of(desc, cluster)?)?;
+    let caller = request.identity;
+    let (found, job) = modifiable_target(caller, cluster, &update::target_of(desc, cluster)?)?;
     let settings = cluster.settings();
     let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
-    if clears && job.base.is_terminal() && asker.is_operator(settings) {
-        // Data that could not be brought out are given up, as by `scancel --hurry`.
-        let (by, flags) = (asker.actor(settings), kill_flags::HURRY);
+    if clears && job.base.is_terminal() && caller.is_operator(settings) {
+        // Abandon data that could not be staged out, like `scancel --hurry`.
+        let (by, flags) = (caller.actor(settings), kill_flags::HURRY);
         let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
     }
-    let mut changes = Box::new(update::changes(desc, asker.level(settings))?);
-    let account = changes.account.as_deref().filter(|_| !asker.owns(job, settings));
-    if account.is_some_and(|account| !settings.accounting.coordinates(asker.uid, account)) {
+    let mut changes = Box::new(update::changes(desc, caller.level(settings))?);
+    let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
+    if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
         return Err(Errno::UserIdMissing.into());
     }
     let features = changes.features.as_deref().filter(|text| !text.is_empty());
@@ -281,20 +282,20 @@ fn update_job(
     if association_update::moves_job(desc) {
         association_update::validate(request, &found, &mut changes, cluster)?;
     }
-    // Only an administrator's word on a priority stays (`ESLURM_PRIO_RESET_FAIL`).
-    let fades = matches!(changes.priority, Some(PriorityChange::Set(_)));
-    let fades = fades && !asker.is_operator(settings);
+    // A priority set by an unprivileged user is only temporary (`ESLURM_PRIO_RESET_FAIL`).
+    let temporary = matches!(changes.priority, Some(PriorityChange::Set(_)));
+    let temporary = temporary && !caller.is_operator(settings);
     let act = TaskAct::Update(changes);
-    let (command, then) = found.command(now, asker.actor(settings), act);
-    let then = match then {
-        ReplyKind::Code if fades => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
-        then => then,
+    let (command, kind) = found.command(now, caller.actor(settings), act);
+    let kind = match kind {
+        ReplyKind::Code if temporary => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
+        kind => kind,
     };
-    Ok(Decision::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
 fn requeue_job(
-    asker: Identity,
+    caller: Identity,
     requeue: &Requeue,
     cluster: &Cluster,
     now: Time,
@@ -304,88 +305,88 @@ fn requeue_job(
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
         None => Target::number(requeue.job.0.job_id),
     };
-    let (found, _) = own_target(asker, cluster, &target)?;
+    let (found, _) = modifiable_target(caller, cluster, &target)?;
     let flags = RequeueFlags {
         hold: requeue.flags & JOB_REQUEUE_HOLD != 0,
         special_exit: requeue.flags & JOB_SPECIAL_EXIT != 0,
         incomplete_only: requeue.flags & JOB_INCOMPLETE != 0,
     };
     let act = TaskAct::Requeue(flags);
-    let (command, then) = found.command(now, asker.actor(cluster.settings()), act);
-    Ok(Decision::Propose(Box::new(command), then))
+    let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
-fn jobs(tables: &ViewContext<'_>, show_flags: u16, wanted: impl Fn(&Job) -> bool) -> Decision {
-    let jobs = tables.cluster.jobs().filter(|job| wanted(job));
-    let jobs = jobs.map(|job| shown(tables, job, show_flags));
-    listed(tables, jobs.collect())
+fn jobs(view: &ViewContext<'_>, show_flags: u16, wanted: impl Fn(&Job) -> bool) -> Decision {
+    let jobs = view.cluster.jobs().filter(|job| wanted(job));
+    let jobs = jobs.map(|job| shown(view, job, show_flags));
+    listed(view, jobs.collect())
 }
 
-/// What is asked for by one number.
+/// Answers a query for one job ID.
 fn single(
-    tables: &ViewContext<'_>,
-    ask: &JobQuery,
-    sight: Visibility<'_>,
+    view: &ViewContext<'_>,
+    msg: &JobQuery,
+    visibility: Visibility<'_>,
 ) -> Result<Decision, Refused> {
-    let id = ask.job.0.job_id;
-    let (_, job) = Target::number(id).find(tables.cluster)?;
-    if !sight.job(job) {
+    let id = msg.job.0.job_id;
+    let (_, job) = Target::number(id).find(view.cluster)?;
+    if !visibility.job(job) {
         return Err(Errno::InvalidJobId.into());
     }
-    match ask.show_flags & crate::view::explain::SHOW_FINDINGS {
-        0 => Ok(records(tables, JobId(id), ask.show_flags)),
-        _ => Ok(listed(tables, vec![tables.explained(job)])),
+    match msg.show_flags & crate::view::explain::SHOW_FINDINGS {
+        0 => Ok(records(view, JobId(id), msg.show_flags)),
+        _ => Ok(listed(view, vec![view.explained(job)])),
     }
 }
 
-/// A job, in detail where that is asked for.
-fn shown(tables: &ViewContext<'_>, job: &Job, show_flags: u16) -> JobInfo {
-    let mut info = tables.job(job);
+/// Builds a job record, with details if requested.
+fn shown(view: &ViewContext<'_>, job: &Job, show_flags: u16) -> JobInfo {
+    let mut info = view.job(job);
     info.show_flags = show_flags;
     if show_flags & SHOW_DETAIL != 0 {
-        tables.put_details(job, &mut info);
+        view.put_details(job, &mut info);
     }
     info
 }
 
-/// A job, or everything of an array.
-fn records(tables: &ViewContext<'_>, id: JobId, show_flags: u16) -> Decision {
-    let array = tables.cluster.array(id);
-    let ids = match (array, tables.cluster.job(id)) {
+/// Lists a job, or all records of an array or hetjob.
+fn records(view: &ViewContext<'_>, id: JobId, show_flags: u16) -> Decision {
+    let array = view.cluster.array(id);
+    let ids = match (array, view.cluster.job(id)) {
         (Some(array), _) => array.records.iter().copied().collect(),
-        (None, Some(job)) if !job.is_led() => tables.cluster.components(job),
+        (None, Some(job)) if !job.is_led() => view.cluster.components(job),
         (None, _) => vec![id],
     };
-    let jobs = ids.iter().filter_map(|id| tables.cluster.job(*id));
-    let jobs = jobs.map(|job| shown(tables, job, show_flags));
-    listed(tables, jobs.collect())
+    let jobs = ids.iter().filter_map(|id| view.cluster.job(*id));
+    let jobs = jobs.map(|job| shown(view, job, show_flags));
+    listed(view, jobs.collect())
 }
 
-fn listed(tables: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
-    let last_update = UnixTime(tables.now.secs());
-    let last_backfill = tables.last_backfill();
+fn listed(view: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
+    let last_update = UnixTime(view.now.secs());
+    let last_backfill = view.last_backfill();
     Decision::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
 }
 
 fn job_states(
     cluster: &Cluster,
     wanted: &[flurm_wire::messages::SelectedJob],
-    sight: Visibility<'_>,
+    visibility: Visibility<'_>,
 ) -> Decision {
-    let asked = |ask: &flurm_wire::messages::SelectedJob, job: &Job| {
-        let Some(array) = &job.array else { return ask.job_id == job.id.0 };
-        let task = ask.array_task_id;
+    let asked = |msg: &flurm_wire::messages::SelectedJob, job: &Job| {
+        let Some(array) = &job.array else { return msg.job_id == job.id.0 };
+        let task = msg.array_task_id;
         let whole = task == NO_VAL || array.task == Some(task) || array.undivided.contains(task);
-        ask.job_id == job.id.0 || (ask.job_id == array.job.0 && whole)
+        msg.job_id == job.id.0 || (msg.job_id == array.job.0 && whole)
     };
-    let named = |job: &Job| wanted.is_empty() || wanted.iter().any(|ask| asked(ask, job));
-    let listed = |job: &&Job| named(job) && sight.job(job);
+    let named = |job: &Job| wanted.is_empty() || wanted.iter().any(|msg| asked(msg, job));
+    let listed = |job: &&Job| named(job) && visibility.job(job);
     let jobs = cluster.jobs().filter(listed).map(crate::view::array::state).collect();
     Decision::Reply(Message::ResponseJobState(JobStateResponse { jobs }))
 }
 
-fn script(asker: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
-    let job = own(asker, cluster, JobId(id))?;
+fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
+    let job = owned_job(caller, cluster, JobId(id))?;
     let batch = job.spec.batch.as_ref().ok_or_else(|| {
         let text = format!("job {id} has no batch script");
         Refused::because(WireErrno::ESLURM_JOB_SCRIPT_MISSING.0, text)
@@ -394,18 +395,18 @@ fn script(asker: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refus
     Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
 }
 
-/// Nodes; what is used of their generic resources only in detail (`pack_node`).
+/// Lists nodes. GRES usage is included only with `SHOW_DETAIL` (`pack_node`).
 fn nodes<'a>(
-    tables: &ViewContext<'_>,
+    view: &ViewContext<'_>,
     listed: impl Iterator<Item = &'a Node>,
     show_flags: u16,
 ) -> Decision {
-    let view = |node: &Node| match show_flags & SHOW_DETAIL {
-        0 => NodeInfo { gres_drain: None, gres_used: None, ..tables.node(node) },
-        _ => tables.node(node),
+    let record = |node: &Node| match show_flags & SHOW_DETAIL {
+        0 => NodeInfo { gres_drain: None, gres_used: None, ..view.node(node) },
+        _ => view.node(node),
     };
-    let nodes = listed.map(view).collect();
-    let last_update = UnixTime(tables.now.secs());
+    let nodes = listed.map(record).collect();
+    let last_update = UnixTime(view.now.secs());
     Decision::Reply(Message::ResponseNodeInfo(NodeInfoMsg {
         last_update,
         hidden_nodes: None,
@@ -414,10 +415,10 @@ fn nodes<'a>(
 }
 
 /// Partitions; hidden ones only on demand (`-a`) or for operators.
-fn partitions(tables: &ViewContext<'_>, sight: Visibility<'_>, show_flags: u16) -> Decision {
-    let listed = tables.cluster.partitions();
-    let listed = listed.filter(|partition| sight.lists_partition(partition, show_flags));
-    let partitions = listed.map(|partition| tables.partition(partition)).collect();
-    let last_update = UnixTime(tables.now.secs());
+fn partitions(view: &ViewContext<'_>, visibility: Visibility<'_>, show_flags: u16) -> Decision {
+    let listed = view.cluster.partitions();
+    let listed = listed.filter(|partition| visibility.lists_partition(partition, show_flags));
+    let partitions = listed.map(|partition| view.partition(partition)).collect();
+    let last_update = UnixTime(view.now.secs());
     Decision::Reply(Message::ResponsePartitionInfo(PartitionInfoMsg { last_update, partitions }))
 }

@@ -1,9 +1,9 @@
-//! What a request means to a controller: Slurm's messages to commands, and the replicated state to
-//! Slurm's messages.
+//! The controller's request logic, without I/O: converts Slurm's requests to commands, and the
+//! replicated state to Slurm's replies.
 //!
-//! Input: a verified identity, a message, the state and the time as arguments. Output: a reply, or a
-//! command to propose and how to answer once it is committed. Knows nothing of connections, of
-//! replication, or of which replica it runs on.
+//! [`lookups()`] lists the users, groups and files that the host must look up for a request.
+//! [`decide`] takes the results, the state and the time, and returns an [`Action`], usually a reply
+//! or a command to propose. [`committed`] builds the reply once the command is applied.
 
 mod access;
 mod action;

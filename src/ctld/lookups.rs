@@ -40,11 +40,9 @@ impl From<LookupFailure<'_>> for Refused {
     fn from(failure: LookupFailure<'_>) -> Self {
         let (user, group) = (Errno::ESLURM_USER_ID_MISSING.0, Errno::ESLURM_GROUP_ID_MISSING.0);
         match failure {
-            LookupFailure::UnknownUser(name) => {
-                Self::because(user, format!("there is no user {name}"))
-            }
+            LookupFailure::UnknownUser(name) => Self::because(user, format!("unknown user {name}")),
             LookupFailure::UnknownGroup(name) => {
-                Self::because(group, format!("there is no group {name}"))
+                Self::because(group, format!("unknown group {name}"))
             }
             LookupFailure::GroupUnavailable(name, error) => {
                 Self::because(group, format!("could not look up group {name}: {error}"))
@@ -90,14 +88,14 @@ fn uid_to_resolve(message: &Message, caller_uid: u32, cluster: &Cluster) -> Opti
     }
 }
 
-/// The groups whose names decide about a request: those of a job's owner, where a partition asks for
-/// them.
+/// Returns the gids whose names are needed to check `AllowGroups`: the job owner's, or the caller's
+/// for a listing. `user` is the result of looking up [`Lookups::uid`].
 pub fn groups_to_name(
     message: &Message,
     user: Option<&(String, Vec<u32>)>,
     cluster: &Cluster,
 ) -> Vec<u32> {
-    if !access::asks_for_groups(cluster) {
+    if !access::uses_allow_groups(cluster) {
         return Vec::new();
     }
     match message {
@@ -117,9 +115,9 @@ pub fn groups_to_name(
     .unwrap_or_default()
 }
 
-/// Whether partitions that are not open to its sender's groups are left out of the answer.
+/// Returns whether the reply is filtered by the caller's groups (`AllowGroups`).
 pub fn is_for_groups(message: &Message, cluster: &Cluster) -> bool {
-    lists_partitions(message) && access::asks_for_groups(cluster)
+    lists_partitions(message) && access::uses_allow_groups(cluster)
 }
 
 fn lists_partitions(message: &Message) -> bool {

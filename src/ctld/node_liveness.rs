@@ -1,14 +1,14 @@
-//! Whether nodes are silent. Judged by a leader's own time alone: what a node did while there was no
-//! leader, or while another one led, is nobody's evidence.
+//! Detects unresponsive nodes from their reply times. The host sends the pings.
 //!
-//! Input: who answered, and the passing of time. Output: commands. It never asks a node itself.
+//! Only the time since the current leader's election counts, because it cannot know whether a node
+//! responded before that.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName};
 
-/// When each node was last heard of, in one leader's monotonic time.
+/// The time of each node's last response, on one leader's monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeLiveness {
     term: u64,
@@ -17,46 +17,47 @@ pub struct NodeLiveness {
 }
 
 impl NodeLiveness {
-    /// A leader of `term` begins to listen.
+    /// Starts tracking for the leader of `term`.
     pub fn new(term: u64, now: Span) -> Self {
         let others = flurm_base::planted::is("ctld_counts_the_time_of_others");
         let began = if others { Span(0) } else { now };
         Self { term, began, heard: BTreeMap::new() }
     }
 
-    /// Whose evidence this is.
+    /// The term that this record belongs to.
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// A node has answered.
+    /// Records a response from `node`.
     pub fn heard(&mut self, now: Span, node: &NodeName) {
         self.heard.insert(node.clone(), now);
     }
 
-    /// For how long a node has been silent under this leader.
+    /// Returns the time since the node's last response, or since the election.
     pub fn of(&self, node: &NodeName, now: Span) -> Span {
         now - self.heard.get(node).copied().unwrap_or(self.began)
     }
 
-    /// Nodes that were silent for half of `silence_max` (`SlurmdTimeout`) are marked, for all of it
-    /// are taken out of service. Nobody is judged when it is 0. `at` is the wall clock's time.
-    pub fn judge(&self, cluster: &Cluster, now: Span, silence_max: Span, at: Time) -> Vec<Command> {
-        if silence_max == Span(0) {
+    /// Returns commands that mark nodes `NOT_RESPONDING` after half of `timeout` (`SlurmdTimeout`)
+    /// and `DOWN` after all of it. Zero disables both. `now` is monotonic time and `at` is wall
+    /// time.
+    pub fn judge(&self, cluster: &Cluster, now: Span, timeout: Span, at: Time) -> Vec<Command> {
+        if timeout == Span(0) {
             return Vec::new();
         }
-        let judged = |node: &Node| {
+        let check = |node: &Node| {
             if node.is_away() {
                 return None;
             }
-            let silence = self.of(&node.conf.name, now);
+            let elapsed = self.of(&node.conf.name, now);
             let name = node.conf.name.clone();
-            if node.base == NodeBase::Up && silence >= silence_max {
+            if node.base == NodeBase::Up && elapsed >= timeout {
                 return Some(Command::NodeDown { at, node: name, cause: DownCause::Silence });
             }
-            let marked = node.is_responding() && silence.0 >= silence_max.0 / 2;
+            let marked = node.is_responding() && elapsed.0 >= timeout.0 / 2;
             marked.then_some(Command::NodeNotResponding { at, node: name })
         };
-        cluster.nodes().filter_map(judged).collect()
+        cluster.nodes().filter_map(check).collect()
     }
 }

@@ -1,30 +1,30 @@
-//! A request that is not granted: Slurm's error number, and where it helps one more sentence.
+//! A refusal: Slurm's error number with an optional explanation.
 
 use flurm_model::{Errno, Refusal};
 use flurm_wire::Message;
 use flurm_wire::messages::{RcMsg, ReturnCode};
 
-/// Why a request is not granted.
+/// The reason a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     /// Slurm's error number.
     pub errno: u32,
-    /// What the client prints beside Slurm's own text; empty where that says it all.
+    /// Explanation that the client prints with Slurm's error text; may be empty.
     pub text: String,
 }
 
 impl Refused {
-    /// Slurm's own text says it all.
+    /// Creates a refusal without an explanation.
     pub fn plain(errno: u32) -> Self {
         Self { errno, text: String::new() }
     }
 
-    /// With a sentence of its own.
+    /// Creates a refusal with an explanation.
     pub fn because(errno: u32, text: impl Into<String>) -> Self {
         Self { errno, text: text.into() }
     }
 
-    /// The message that tells the client.
+    /// Builds the reply.
     pub fn message(&self) -> Message {
         if self.text.is_empty() {
             return Message::ResponseSlurmRc(ReturnCode { return_code: self.errno });

@@ -8,118 +8,118 @@ use flurm_wire::messages::ReturnCode;
 use crate::access::identity::Identity;
 use crate::view::estimates::StartEstimates;
 
-/// One request, with what the host knows about it.
+/// An authenticated request, with the lookup results and settings needed to decide it.
 pub struct Request<'a> {
-    /// Who asks.
+    /// The caller.
     pub identity: Identity,
-    /// What.
+    /// The decoded message.
     pub message: &'a Message,
-    /// Ties retries together.
+    /// Idempotency key, shared by all retries.
     pub key: Option<RequestKey>,
-    /// Protocol number of the asker's release.
+    /// The caller's protocol version.
     pub release: u16,
-    /// The asker's login name and groups, where known.
+    /// Login name and gids of the user that [`crate::Lookups::uid`] selects, if found.
     pub user: Option<(String, Vec<u32>)>,
-    /// Names of the groups that [`groups_to_name`] asks for.
+    /// Names of the groups that [`crate::groups_to_name`] selects.
     pub group_names: Vec<String>,
-    /// Groups that a reservation names, with their numbers.
+    /// Names and gids of the groups in a reservation request.
     pub named_groups: Vec<(String, u32)>,
-    /// The address that the asker connected from; empty where it is not known.
+    /// The caller's IP address; empty if unknown.
     pub peer: String,
     /// `PrivateData` as bits.
     pub private_data: u16,
-    /// How often tasks are looked at (`JobAcctGatherFrequency`), seconds; 0 for never.
+    /// Task sampling interval (`JobAcctGatherFrequency`) in seconds; 0 if disabled.
     pub gather_s: u64,
-    /// The scheduler has a log of its own (`SlurmSchedLogFile`).
+    /// Whether `SlurmSchedLogFile` is set.
     pub has_scheduler_log: bool,
-    /// What the planner expects of waiting jobs.
+    /// The scheduler's start estimates for pending jobs.
     pub outlook: &'a StartEstimates,
 }
 
-/// How to answer.
+/// A handler's result. [`crate::decide`] turns it into an [`crate::Action`].
 #[derive(Debug)]
 pub enum Decision {
-    /// Nothing changes: this is the reply.
+    /// Send this reply; the state does not change.
     Reply(Message),
-    /// Propose the command, then answer with [`committed`].
+    /// Propose the command, then reply with [`crate::committed`].
     Propose(Box<Command>, ReplyKind),
-    /// Propose the commands one after the other; the reply is made by [`crate::committed_many`].
+    /// Propose the commands in order, then reply with [`crate::committed_many`].
     ProposeMany(Vec<Box<Command>>, Gather),
-    /// Ask the planner when this job would start.
+    /// Estimate when the job would start.
     WillRun(WillRunQuery),
-    /// Not a request that the replicated state answers.
+    /// The request cannot be answered from the replicated state alone.
     Elsewhere,
 }
 
-/// How the replies of several commands become one message.
+/// Method of combining the results of several commands into one reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gather {
-    /// A return code: the first refusal's, if there is one.
+    /// The return code of the first refusal, or success.
     FirstRefusal,
-    /// One outcome a job.
+    /// One result per job.
     Killed(Vec<JobId>),
-    /// Success, with the nodes that were left out where the client shows that.
+    /// Success, with a list of the skipped nodes for clients that can print it.
     Rebooted {
-        /// The nodes.
+        /// The nodes, in command order.
         names: Vec<NodeName>,
-        /// Whether it does.
+        /// Whether the client can print the list (24.11 and later).
         tells: bool,
     },
 }
 
-/// How a committed command's reply becomes a message.
+/// The kind of reply to build from a committed command's result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplyKind {
-    /// A submission's answer.
+    /// The ID of the submitted job.
     Submitted,
     /// A return code.
     Code,
-    /// What became of the tasks of an array, by error.
+    /// The results for array tasks, grouped by error.
     Tasks,
-    /// A return code of an array that is signalled as a whole: what is over already is left out.
+    /// The return code for signalling a whole array; finished tasks are ignored.
     ArrayKilled,
-    /// A return code of tasks that are signalled: the worst.
+    /// The highest return code among the signalled tasks.
     TasksKilled,
-    /// An allocation's answer: the host makes it once the planner has looked at the job.
+    /// An allocation, which the host builds once the scheduler has evaluated the job.
     Allocated {
-        /// Refuse it when it could not start at once.
+        /// Refuse the job if it does not start at once.
         immediate: bool,
     },
-    /// The same for a job of several components.
+    /// The allocations of a hetjob.
     HetAllocated {
-        /// Refuse it when it could not start at once.
+        /// Refuse the job if it does not start at once.
         immediate: bool,
     },
-    /// A step's answer: the host makes it, since it needs a signature.
+    /// A created step, which the host builds because it signs the credential.
     StepCreated {
-        /// Protocol number of the asker's release.
+        /// The caller's protocol version.
         release: u16,
     },
-    /// What became of a crontab.
+    /// The result of a crontab update.
     Crontab,
-    /// The name of the reservation that was made.
+    /// The name of the created reservation.
     Reserved(String),
-    /// A return code that asks for the same request once more.
+    /// `EAGAIN`: the caller must send the request again.
     Again,
-    /// The same code although it is done: what the client is to know of it.
+    /// This return code as a warning, although the command succeeded.
     But(u32),
-    /// A return code; a late report is success, since there is no reason to repeat it.
+    /// A return code. A stale report counts as success, so that it is not retried.
     Report,
-    /// A node's registration: its answer, if it asked for one.
+    /// The reply to a node registration.
     Registered {
         /// The node.
         node: NodeName,
-        /// It wants the list of trackable resources.
+        /// Whether the node requested the TRES list.
         wants_tres: bool,
     },
 }
 
-/// The job whose start is asked for.
+/// The job whose start time is to be estimated.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WillRunQuery {
-    /// One that waits.
+    /// A pending job.
     Waiting(JobId),
-    /// One that is not submitted, settled as it would be.
+    /// A hypothetical job, with defaults applied as on submission.
     New(Box<JobSpec>),
 }
 

@@ -1,4 +1,4 @@
-//! Who asks, and what they may do.
+//! The caller's identity and privilege level.
 
 use flurm_conf::associations::AdminLevel;
 use flurm_model::{Actor, Job, Settings};
@@ -12,21 +12,22 @@ pub struct Identity {
     pub gid: u32,
 }
 
-/// What somebody may do beyond his own jobs. Each may do what the one before may.
+/// Privilege level. Each level includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing.
+    /// No privileges beyond the user's own jobs.
     User,
-    /// Sees and changes all jobs, and makes reservations (`AdminLevel=Operator`).
+    /// May view and modify all jobs, and manage reservations (`AdminLevel=Operator`).
     Operator,
-    /// Changes nodes and partitions, restarts nodes (`AdminLevel=Administrator`).
+    /// May modify nodes and partitions, and reboot nodes (`AdminLevel=Administrator`).
     Administrator,
-    /// Root and SlurmUser: submit for others, and are obeyed by nodes.
+    /// Root or SlurmUser: may submit as other users and send privileged RPCs to nodes.
     SlurmUser,
 }
 
 impl Identity {
-    /// What this user may do (`validate_slurm_user`, `validate_super_user`, `validate_operator`).
+    /// Returns the user's level (`validate_slurm_user`, `validate_super_user`,
+    /// `validate_operator`).
     pub fn level(self, settings: &Settings) -> Level {
         if self.uid == 0 || self.uid == settings.slurm_uid {
             return Level::SlurmUser;
@@ -64,7 +65,8 @@ impl Identity {
         account.is_some_and(|account| settings.accounting.coordinates(self.uid, account))
     }
 
-    /// May change, cancel or requeue a job: who owns it, and coordinators of its account.
+    /// Whether the user may update, cancel or requeue the job: its owner, operators, and
+    /// coordinators of its account may.
     pub fn may_change(self, job: &Job, settings: &Settings) -> bool {
         self.owns(job, settings) || self.coordinates(job, settings)
     }
@@ -82,7 +84,7 @@ impl Identity {
         mode & execute != 0
     }
 
-    /// As commands carry it.
+    /// Converts to the [`Actor`] that commands record.
     pub fn actor(self, settings: &Settings) -> Actor {
         Actor { uid: self.uid, privileged: self.is_operator(settings) }
     }

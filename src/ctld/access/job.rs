@@ -14,23 +14,23 @@ fn known(cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
     cluster.job(JobId(id)).ok_or_else(|| Errno::InvalidJobId.into())
 }
 
-/// The job, provided it is the asker's own, or he is an operator.
-pub(crate) fn own(asker: Identity, cluster: &Cluster, id: JobId) -> Result<&Job, Refused> {
+/// Returns the job if the caller is its owner or an operator.
+pub(crate) fn owned_job(caller: Identity, cluster: &Cluster, id: JobId) -> Result<&Job, Refused> {
     let job = known(cluster, id.0)?;
-    if !asker.owns(job, cluster.settings()) {
+    if !caller.owns(job, cluster.settings()) {
         return Err(Errno::AccessDenied.into());
     }
     Ok(job)
 }
 
-/// What a request is about, provided the asker may change it.
-pub(crate) fn own_target<'a>(
-    asker: Identity,
+/// Resolves `target` if the caller may modify it.
+pub(crate) fn modifiable_target<'a>(
+    caller: Identity,
     cluster: &'a Cluster,
     target: &Target,
 ) -> Result<(Found, &'a Job), Refused> {
     let (found, job) = target.find(cluster)?;
-    if !asker.may_change(job, cluster.settings()) {
+    if !caller.may_change(job, cluster.settings()) {
         return Err(Errno::AccessDenied.into());
     }
     Ok((found, job))

@@ -1,7 +1,7 @@
-//! Who may use a partition: checked when a job is submitted and when it is moved.
+//! Access control. This file has the partition rules, checked when a job is submitted or moved.
 //!
-//! Stricter than Slurm in one point: of a list of partitions every one must admit the job, because a
-//! job is not kept waiting in a partition that will never run it.
+//! Unlike in Slurm, every partition in a job's list must admit it, so that a job never stays
+//! pending in a partition that cannot run it.
 
 pub(crate) mod identity;
 pub(crate) mod job;
@@ -14,22 +14,22 @@ use flurm_wire::Errno as WireErrno;
 use crate::access::identity::Identity;
 use crate::refused::Refused;
 
-/// What the rules of partitions look at.
+/// The job attributes that partition access rules check.
 pub(crate) struct Applicant<'a> {
-    /// Who asks.
-    pub asker: Identity,
-    /// Whose job it is.
+    /// The sender of the request.
+    pub caller: Identity,
+    /// The job's owner.
     pub owner_uid: u32,
     /// Names of the owner's groups.
     pub groups: &'a [String],
-    /// The account the job names.
+    /// The requested account.
     pub account: Option<&'a str>,
-    /// The quality of service the job names.
+    /// The requested QOS.
     pub qos: Option<&'a str>,
 }
 
-/// Refuses unless every one of the partitions admits the job; none named is the default one. A
-/// partition that does not exist is left to the command itself, which refuses it in Slurm's words.
+/// Refuses the job unless all of `names` (or the default partition, if empty) admit it. Unknown
+/// partitions are skipped; applying the command refuses them with Slurm's error.
 pub(crate) fn check(
     cluster: &Cluster,
     names: &[PartitionName],
@@ -43,8 +43,8 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// Whether a partition has rules that need the names of groups.
-pub(crate) fn asks_for_groups(cluster: &Cluster) -> bool {
+/// Returns whether any partition sets `AllowGroups`.
+pub(crate) fn uses_allow_groups(cluster: &Cluster) -> bool {
     cluster.partitions().any(|partition| !partition.conf.allow_groups.is_empty())
 }
 
@@ -58,34 +58,34 @@ fn admits(
         let text = format!("partition {name} is for reservations only");
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
-    lets_in(cluster, conf, applicant.asker, applicant.owner_uid, applicant.groups)?;
+    check_user(cluster, conf, applicant.caller, applicant.owner_uid, applicant.groups)?;
     if !passes(applicant.account, &conf.allow_accounts, &conf.deny_accounts) {
-        let text = format!("partition {name} is not open to this account");
+        let text = format!("partition {name} does not allow this account");
         return Err(Refused::because(WireErrno::ESLURM_INVALID_ACCOUNT.0, text));
     }
     if !passes(applicant.qos, &conf.allow_qos, &conf.deny_qos) {
-        let text = format!("partition {name} is not open to this quality of service");
+        let text = format!("partition {name} does not allow this QOS");
         return Err(Refused::because(WireErrno::ESLURM_INVALID_QOS.0, text));
     }
     Ok(())
 }
 
-/// Whether a partition is for the users concerned, whatever the job is.
-pub(crate) fn lets_in(
+/// Checks the user-based rules: `RootOnly`, `DisableRootJobs` and `AllowGroups`.
+pub(crate) fn check_user(
     cluster: &Cluster,
     conf: &PartitionConf,
-    asker: Identity,
+    caller: Identity,
     owner_uid: u32,
     groups: &[String],
 ) -> Result<(), Refused> {
     let settings = cluster.settings();
     let name = &conf.name;
-    if conf.root_only && !asker.is_slurm_user(settings) {
+    if conf.root_only && !caller.is_slurm_user(settings) {
         let text = format!("partition {name} is for root and SlurmUser only");
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
     if conf.no_root && owner_uid == 0 {
-        let text = format!("partition {name} runs no jobs of root");
+        let text = format!("partition {name} does not allow root jobs (DisableRootJobs)");
         return Err(Refused::because(WireErrno::ESLURM_USER_ID_MISSING.0, text));
     }
     let owner = Identity { uid: owner_uid, gid: 0 };
@@ -101,7 +101,7 @@ pub(crate) fn lets_in(
     Ok(())
 }
 
-/// A list of what is allowed decides alone; without one, what is not denied passes.
+/// A non-empty allow list takes precedence; otherwise anything not denied passes.
 fn passes(given: Option<&str>, allowed: &[String], denied: &[String]) -> bool {
     let among = |list: &[String]| {
         given.is_some_and(|given| list.iter().any(|entry| entry.eq_ignore_ascii_case(given)))
@@ -136,11 +136,11 @@ mod tests {
     }
 
     fn applicant(uid: u32) -> Applicant<'static> {
-        let asker = Identity { uid, gid: uid };
-        Applicant { asker, owner_uid: uid, groups: &[], account: None, qos: None }
+        let caller = Identity { uid, gid: uid };
+        Applicant { caller, owner_uid: uid, groups: &[], account: None, qos: None }
     }
 
-    /// The error number with which the ruled partition turns an applicant away; 0 lets it in.
+    /// Returns the errno with which a partition with `rules` refuses the applicant, or 0.
     fn verdict(rules: PartitionConf, applicant: &Applicant<'_>) -> u32 {
         let cluster = cluster(rules);
         let ruled = [PartitionName::from("ruled")];
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_of_root_stay_out_where_they_are_disabled_whoever_submits() {
+    fn disable_root_jobs_applies_to_the_owner() {
         let rules = || PartitionConf { no_root: true, ..PartitionConf::default() };
         assert_eq!(verdict(rules(), &applicant(0)), 2010);
         let for_root = Applicant { owner_uid: 0, ..applicant(SLURM_UID) };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_decide_by_the_owner_of_the_job() {
+    fn allow_groups_applies_to_the_owner() {
         let rules = || PartitionConf {
             allow_groups: vec!["staff".into(), "hpc".into()],
             ..PartitionConf::default()
@@ -182,12 +182,12 @@ mod tests {
         assert_eq!(verdict(rules(), &applicant(0)), 0);
         let root_for_alice = Applicant { owner_uid: ALICE, ..applicant(0) };
         assert_eq!(verdict(rules(), &root_for_alice), 2003);
-        assert!(asks_for_groups(&cluster(rules())));
-        assert!(!asks_for_groups(&cluster(PartitionConf::default())));
+        assert!(uses_allow_groups(&cluster(rules())));
+        assert!(!uses_allow_groups(&cluster(PartitionConf::default())));
     }
 
     #[test]
-    fn accounts_and_qualities_of_service_pass_lists_of_either_kind() {
+    fn accounts_and_qos_follow_allow_and_deny_lists() {
         let allow = || PartitionConf {
             allow_accounts: vec!["Physics".into()],
             deny_accounts: vec!["physics".into()],

@@ -1,5 +1,4 @@
-//! What an asker gets to see: `PrivateData` keeps others' jobs and the machine from users, and hidden
-//! partitions appear with their jobs on demand.
+//! Filters listings by `PrivateData` and by hidden or group-restricted partitions.
 
 use flurm_model::{Cluster, Errno, Job, Partition};
 
@@ -13,46 +12,47 @@ const NODES: u16 = 1 << 1;
 const PARTITIONS: u16 = 1 << 2;
 const USAGE: u16 = 1 << 3;
 const USERS: u16 = 1 << 4;
-/// In a request: hidden ones too (slurm.h, `SHOW_ALL`).
+/// Request flag that includes hidden partitions and their jobs (slurm.h).
 const SHOW_ALL: u16 = 1;
 
-/// What one asker may see of a cluster.
+/// The parts of the cluster that one caller may see.
 #[derive(Clone, Copy)]
 pub(crate) struct Visibility<'a> {
     cluster: &'a Cluster,
-    asker: Identity,
-    /// The asker's name and groups, where they matter and are known.
+    caller: Identity,
+    /// The caller's name and gids, if they were looked up.
     user: Option<&'a (String, Vec<u32>)>,
-    /// Names of the asker's groups, where partitions ask for them.
+    /// The caller's group names, if any partition sets `AllowGroups`.
     groups: &'a [String],
     private_data: u16,
 }
 
 impl<'a> Visibility<'a> {
-    /// What the sender of a request may see.
+    /// Returns the visibility for the sender of `request`.
     pub(crate) fn of(request: &'a Request<'_>, cluster: &'a Cluster) -> Self {
-        let asker = request.identity;
-        let all = asker.is_operator(cluster.settings());
+        let caller = request.identity;
+        let all = caller.is_operator(cluster.settings());
         let private_data = if all { 0 } else { request.private_data };
         let (user, groups) = (request.user.as_ref(), &request.group_names[..]);
-        Self { cluster, asker, user, groups, private_data }
+        Self { cluster, caller, user, groups, private_data }
     }
 
-    /// Whether a job may be seen at all: private ones by their user, and by coordinators of the account
-    /// or, with `MCSParameters=privatedata`, by who may have the job's label (`_hide_job_user_rec`).
+    /// Whether the job is visible. With `PrivateData=jobs` that takes its owner, or else an account
+    /// coordinator or, with `MCSParameters=privatedata`, a user of its label
+    /// (`_hide_job_user_rec`).
     pub(crate) fn job(self, job: &Job) -> bool {
         let settings = self.cluster.settings();
-        if self.private_data & JOBS == 0 || job.spec.uid == self.asker.uid {
+        if self.private_data & JOBS == 0 || job.spec.uid == self.caller.uid {
             return true;
         }
         if !settings.mcs.shown {
-            return self.asker.coordinates(job, settings);
+            return self.caller.coordinates(job, settings);
         }
         let label = job.spec.requests.mcs_label.as_deref();
-        self.cluster.may_have_label(self.asker.uid, self.user, label)
+        self.cluster.may_have_label(self.caller.uid, self.user, label)
     }
 
-    /// Whether a job is listed where none is named: not in hidden partitions only.
+    /// Whether the job appears in a general listing: one of its partitions must be listed too.
     pub(crate) fn lists_job(self, job: &Job, show_flags: u16) -> bool {
         let mut partitions = job.partitions.iter().filter_map(|name| self.cluster.partition(name));
         let open = job.partitions.is_empty()
@@ -62,33 +62,33 @@ impl<'a> Visibility<'a> {
 
     /// Whether a partition is listed: not hidden ones, nor those of other groups (`_part_is_visible`).
     pub(crate) fn lists_partition(self, partition: &Partition, show_flags: u16) -> bool {
-        let all = show_flags & SHOW_ALL != 0 || self.asker.is_operator(self.cluster.settings());
+        let all = show_flags & SHOW_ALL != 0 || self.caller.is_operator(self.cluster.settings());
         let allowed = &partition.conf.allow_groups;
         let in_group = allowed.is_empty() || self.groups.iter().any(|name| allowed.contains(name));
         all || !partition.conf.hidden && in_group
     }
 
-    /// Refuses whom the nodes do not concern.
+    /// Enforces `PrivateData=nodes`.
     pub(crate) fn nodes(self) -> Result<(), Refused> {
         self.open(NODES)
     }
 
-    /// Refuses whom the partitions do not concern.
+    /// Enforces `PrivateData=partitions`.
     pub(crate) fn partitions(self) -> Result<(), Refused> {
         self.open(PARTITIONS)
     }
 
-    /// Whether the use of an association may be seen: of accounts, whose name is empty here, and one's
-    /// own always.
+    /// Whether the usage of `user`'s associations is visible. `user` is empty for an account. With
+    /// `PrivateData=usage`, only the caller's own is.
     pub(crate) fn usage(self, user: &str) -> bool {
         let known = &self.cluster.settings().accounting.uids;
-        self.private_data & USAGE == 0 || known.get(user) == Some(&self.asker.uid)
+        self.private_data & USAGE == 0 || known.get(user) == Some(&self.caller.uid)
     }
 
     /// Whether a user's record may be seen.
     pub(crate) fn user(self, name: &str) -> bool {
         let known = &self.cluster.settings().accounting.uids;
-        self.private_data & USERS == 0 || known.get(name) == Some(&self.asker.uid)
+        self.private_data & USERS == 0 || known.get(name) == Some(&self.caller.uid)
     }
 
     fn open(self, what: u16) -> Result<(), Refused> {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_machine_is_for_operators() {
+    fn private_nodes_and_partitions_need_an_operator() {
         let cluster = cluster();
         let nodes = Message::RequestNodeInfo(Default::default());
         let partitions = Message::RequestPartitionInfo(Default::default());

@@ -82,18 +82,9 @@ fn infeasible_job_is_refused_on_submit_and_test_only() {
         send(ALICE, &Message::RequestResourceAllocation(desc(2))),
         Action::Propose(..)
     ));
-    let replies =
-        [Message::RequestResourceAllocation, Message::RequestJobWillRun].map(|request| match send(
-            ALICE,
-            &request(desc(3)),
-        ) {
-            Action::Reply(
-                reply @ (Message::ResponseSlurmRc(_) | Message::ResponseSlurmRcMsg(_)),
-            ) => reply,
-            other => panic!("not refused: {other:?}"),
-        });
-    assert_ne!(replies[0], code(0));
-    assert_eq!(replies[0], replies[1]);
+    for request in [Message::RequestResourceAllocation, Message::RequestJobWillRun] {
+        assert_refused(send(ALICE, &request(desc(3))), Errno::RequestedNodeConfigUnavailable);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::job::submit::{limit, memory, nodes, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
-/// Bits of an update's flags: one to set, the next to clear (slurm.h, `PART_FLAG_*`).
+/// Pairs of (set, clear) bits in an update's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: (u32, u32) = (1, 1 << 8);
 const FLAG_HIDDEN: (u32, u32) = (1 << 1, 1 << 9);
 const FLAG_NO_ROOT: (u32, u32) = (1 << 2, 1 << 10);
@@ -23,22 +23,22 @@ const FLAG_LLN: (u32, u32) = (1 << 5, 1 << 13);
 const FLAG_EXCLUSIVE_USER: (u32, u32) = (1 << 6, 1 << 14);
 const SHARED_FORCE: u16 = 0x8000;
 
-/// Translates a creation or an update.
+/// Handles `scontrol create partition` and `scontrol update partition`.
 pub(crate) fn answer(
-    asker: Identity,
+    caller: Identity,
     change: &UpdatePartition,
     create: bool,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !asker.is_administrator(cluster.settings()) {
+    if !caller.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
     let name = change.name.clone().filter(|name| !name.is_empty());
     let name = PartitionName::from(name.ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?);
     let mut conf = match (cluster.partition(&name), create) {
         (Some(_), true) => {
-            let text = format!("{name}: there is such a partition already");
+            let text = format!("{name}: partition already exists");
             return Err(Refused::because(Errno::InvalidPartitionName.number(), text));
         }
         (None, false) => return Err(Errno::InvalidPartitionName.into()),
@@ -46,31 +46,31 @@ pub(crate) fn answer(
         (None, true) => PartitionConf { name, ..PartitionConf::default() },
     };
     apply(change, &mut conf, cluster)?;
-    let by = asker.actor(cluster.settings());
+    let by = caller.actor(cluster.settings());
     let partition = Box::new(conf);
     let command = Command::UpdatePartition { at: now, by, create, partition };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-/// Translates a deletion.
+/// Handles `scontrol delete partition`.
 pub(crate) fn delete(
-    asker: Identity,
+    caller: Identity,
     delete: &DeletePartition,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !asker.is_administrator(cluster.settings()) {
+    if !caller.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
     let name = delete.name.as_deref().unwrap_or("");
     let partition = PartitionName::from(name);
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;
-    let by = asker.actor(cluster.settings());
+    let by = caller.actor(cluster.settings());
     let command = Command::DeletePartition { at: now, by, partition };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-/// The highest way of preemption that a partition may have of its own (slurm.h).
+/// The highest `PreemptMode` value that a partition can set (slurm.h).
 const PREEMPT_MODE_CANCEL: u16 = 8;
 
 fn apply(
@@ -78,7 +78,7 @@ fn apply(
     conf: &mut PartitionConf,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
-    refuse_what_is_not_done(change)?;
+    refuse_unsupported(change)?;
     if change.nodes.is_some() {
         put_nodes(change, conf, cluster)?;
     }
@@ -116,7 +116,7 @@ fn apply(
     if change.priority_job_factor != NO_VAL16 {
         conf.priority_job_factor = change.priority_job_factor;
     }
-    // GANG is a matter of the whole cluster (`update_part`).
+    // GANG can only be set cluster-wide (`update_part`).
     if change.preempt_mode != NO_VAL16 && change.preempt_mode <= PREEMPT_MODE_CANCEL {
         conf.preempt_mode = Some(change.preempt_mode);
     }
@@ -134,7 +134,7 @@ fn apply(
     put_lists(change, conf)
 }
 
-fn refuse_what_is_not_done(change: &UpdatePartition) -> Result<(), Refused> {
+fn refuse_unsupported(change: &UpdatePartition) -> Result<(), Refused> {
     let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [(asked(&change.topology_name), "Topology")];
     for (asked, key) in unsupported {
@@ -206,8 +206,8 @@ fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), R
     put(&change.deny_qos, &mut conf.deny_qos);
     if let Some(list) = &change.allow_alloc_nodes {
         if !list.is_empty() && !list.eq_ignore_ascii_case("ALL") {
-            // As slurm.conf's key: the host of a submission is the client's own word.
-            let text = "AllocNodes: from which host a job comes is not verified";
+            // Refused as in slurm.conf: the submit host is reported by the client and not verified.
+            let text = "AllocNodes is not supported: the submit host is not verified";
             return Err(Refused::because(Errno::NotSupported.number(), text));
         }
         conf.alloc_nodes = Vec::new();

@@ -1,4 +1,4 @@
-//! Reservations: what `scontrol create`, `update`, `delete` and `show reservation` mean.
+//! `scontrol create`, `update`, `delete` and `show reservation`.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
 
-/// Slurm takes times that lie so little in the past.
+/// Start and end times may be this far in the past, as in Slurm.
 const LATE_MAX: Span = Span::secs(600);
-/// A reservation without an end.
+/// Duration of an unlimited reservation.
 const YEAR: Span = Span::secs(365 * 24 * 3_600);
-/// Flags that have their effect here.
-const HONOURED: u64 = flags::MAINT
+/// The supported flags.
+const SUPPORTED: u64 = flags::MAINT
     | flags::DAILY
     | flags::WEEKLY
     | flags::IGNORE_JOBS
@@ -49,17 +49,17 @@ const HONOURED: u64 = flags::MAINT
     | flags::TRES_PER_NODE
     | flags::USER_DELETE
     | flags::FORCE_START;
-/// Takes `PURGE_COMP` away (slurm.h, `RESERVE_FLAG_NO_PURGE_COMP`).
+/// Clears `PURGE_COMP` (slurm.h, `RESERVE_FLAG_NO_PURGE_COMP`).
 const NO_PURGE_COMP: u64 = 1 << 31;
-/// How long a reservation may be idle that does not say.
+/// Default idle time before a `PURGE_COMP` reservation is deleted.
 const PURGE_AFTER: Span = Span::secs(300);
 /// `Duration+=` and `Duration-=` (slurm.h, `RESERVE_FLAG_DUR_PLUS`, `RESERVE_FLAG_DUR_MINUS`).
 const LONGER: u64 = 1 << 27;
 const SHORTER: u64 = 1 << 28;
-/// Bits that are no property of a reservation.
-const OTHERS: u64 = LONGER | SHORTER | NO_PURGE_COMP;
-/// Of these the next higher bit takes one away.
-const TAKEN_AWAY: [u64; 13] = [
+/// Request bits that are not stored in the reservation.
+const REQUEST_ONLY: u64 = LONGER | SHORTER | NO_PURGE_COMP;
+/// Flags that a request clears by setting the next higher bit.
+const CLEARABLE: [u64; 13] = [
     flags::MAINT,
     flags::DAILY,
     flags::WEEKLY,
@@ -75,7 +75,7 @@ const TAKEN_AWAY: [u64; 13] = [
     flags::USER_DELETE,
 ];
 
-/// Translates a creation or an update.
+/// Handles `scontrol create reservation` and `scontrol update reservation`.
 pub(crate) fn answer(
     request: &Request<'_>,
     change: &UpdateReservation,
@@ -83,8 +83,8 @@ pub(crate) fn answer(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let (asker, settings) = (request.identity, cluster.settings());
-    if !asker.is_operator(settings) {
+    let (caller, settings) = (request.identity, cluster.settings());
+    if !caller.is_operator(settings) {
         return Err(Errno::UserIdMissing.into());
     }
     let name = change.name.as_deref().filter(|name| !name.is_empty());
@@ -100,43 +100,43 @@ pub(crate) fn answer(
     put_flags(change, create, now, &mut wanted)?;
     put_lists(change, create, request, &mut wanted);
     put_amounts(change, &mut wanted)?;
-    put_places(change, cluster, &mut wanted)?;
+    put_nodes(change, cluster, &mut wanted)?;
     check_whole_partition(change, &wanted)?;
     check_cores(request.release, change, &wanted)?;
     check_replacing(change, &wanted)?;
     if wanted.name.is_empty() {
         wanted.name = fresh_name(&wanted, cluster);
     }
-    let (by, then) = (asker.actor(settings), ReplyKind::Reserved(wanted.name.clone()));
-    let then = if create { then } else { ReplyKind::Code };
+    let (by, kind) = (caller.actor(settings), ReplyKind::Reserved(wanted.name.clone()));
+    let kind = if create { kind } else { ReplyKind::Code };
     let reservation = Box::new(wanted);
     let command = Command::PutReservation { at: now, by, create, reservation };
-    Ok(Decision::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
-/// Translates a deletion.
+/// Handles `scontrol delete reservation`: for operators and, with `USER_DELETE`, its users.
 pub(crate) fn delete(
     request: &Request<'_>,
-    ask: &ReservationName,
+    msg: &ReservationName,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let (asker, settings) = (request.identity, cluster.settings());
-    let known = ask.name.as_deref().and_then(|name| cluster.reservation(name));
+    let (caller, settings) = (request.identity, cluster.settings());
+    let known = msg.name.as_deref().and_then(|name| cluster.reservation(name));
     let own = known.filter(|one| one.has(flags::USER_DELETE)).is_some_and(|one| {
         let (name, groups) = request.user.clone().unwrap_or_default();
         let spec = JobSpec { user_name: Some(name), groups, ..JobSpec::default() };
         one.lets_in(&spec)
     });
-    if !asker.is_operator(settings) && !own {
+    if !caller.is_operator(settings) && !own {
         return Err(Errno::UserIdMissing.into());
     }
-    let name = ask.name.as_deref().unwrap_or("").to_owned();
-    let command = Command::DeleteReservation { at: now, by: asker.actor(settings), name };
+    let name = msg.name.as_deref().unwrap_or("").to_owned();
+    let command = Command::DeleteReservation { at: now, by: caller.actor(settings), name };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-/// The answer to a creation that was done.
+/// Builds the reply for a created reservation.
 pub(crate) fn created(name: &str) -> Message {
     Message::ResponseCreateReservation(ReservationName { name: Some(name.into()) })
 }
@@ -198,11 +198,11 @@ fn put_flags(
     if change.flags == NO_VAL64 {
         return Ok(());
     }
-    let takes = TAKEN_AWAY.into_iter().filter(|flag| change.flags & (flag << 1) != 0);
+    let takes = CLEARABLE.into_iter().filter(|flag| change.flags & (flag << 1) != 0);
     let taken: u64 = takes.fold(0, |all, flag| all | flag);
-    let given = change.flags & !TAKEN_AWAY.iter().fold(OTHERS, |all, flag| all | flag << 1);
-    if given & !HONOURED != 0 {
-        let text = format!("reservation flags {:#x} are not supported", given & !HONOURED);
+    let given = change.flags & !CLEARABLE.iter().fold(REQUEST_ONLY, |all, flag| all | flag << 1);
+    if given & !SUPPORTED != 0 {
+        let text = format!("reservation flags {:#x} are not supported", given & !SUPPORTED);
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     let taken = if change.flags & NO_PURGE_COMP != 0 { taken | flags::PURGE_COMP } else { taken };
@@ -227,24 +227,24 @@ fn put_flags(
     Ok(())
 }
 
-/// `PART_NODES` means all nodes of a partition, and has to be asked for so (`Nodes=ALL`).
+/// `PART_NODES` requires a partition and `Nodes=ALL`.
 fn check_whole_partition(change: &UpdateReservation, wanted: &Reservation) -> Result<(), Refused> {
     if change.flags == NO_VAL64 || change.flags & flags::PART_NODES == 0 {
         return Ok(());
     }
     if wanted.partition.is_none() {
-        let text = "PART_NODES goes with PartitionName";
+        let text = "PART_NODES requires PartitionName";
         return Err(Refused::because(Errno::InvalidPartitionName.number(), text));
     }
     let all = change.node_list.as_deref().is_some_and(|list| list.eq_ignore_ascii_case("ALL"));
     if !all {
-        let text = "PART_NODES goes with Nodes=ALL";
+        let text = "PART_NODES requires Nodes=ALL";
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
     Ok(())
 }
 
-/// Clients before 23.11 say how many cores of each node that they name.
+/// Clients before 23.11 must send one core count per listed node.
 fn check_cores(
     release: u16,
     change: &UpdateReservation,
@@ -259,18 +259,18 @@ fn check_cores(
     Ok(())
 }
 
-/// Nodes are replaced only where they were chosen by their number.
+/// `REPLACE` and `REPLACE_DOWN` require nodes selected by count.
 fn check_replacing(change: &UpdateReservation, wanted: &Reservation) -> Result<(), Refused> {
     if !wanted.has(flags::REPLACE | flags::REPLACE_DOWN) {
         return Ok(());
     }
     let named = change.node_list.as_deref().is_some_and(|list| !list.is_empty());
     if named || wanted.nodes_wanted == 0 {
-        let text = "REPLACE and REPLACE_DOWN go with NodeCnt, not with Nodes";
+        let text = "REPLACE and REPLACE_DOWN require NodeCnt instead of Nodes";
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
     if wanted.has(flags::STATIC | flags::MAINT) {
-        let text = "REPLACE and REPLACE_DOWN do not go with STATIC_ALLOC or MAINT";
+        let text = "REPLACE and REPLACE_DOWN cannot be combined with STATIC_ALLOC or MAINT";
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     Ok(())
@@ -341,15 +341,14 @@ fn put_tres(part: &str, wanted: &mut Reservation) -> Result<(), Refused> {
     Ok(())
 }
 
-/// A list of names as an update leaves it: `Users+=` and `Users-=` add and take away, also of those who are kept
-/// out (`_update_uid_list`).
-fn changed(before: &[String], said: Vec<String>, create: bool) -> Vec<String> {
-    if create || !said.iter().any(|name| name.starts_with(['+', '-'])) {
-        return said;
+/// Applies an update to a name list. `+=` and `-=` also work on a deny list (`_update_uid_list`).
+fn changed(before: &[String], update: Vec<String>, create: bool) -> Vec<String> {
+    if create || !update.iter().any(|name| name.starts_with(['+', '-'])) {
+        return update;
     }
     let mut names = before.to_vec();
     let denies = before.first().map(|first| first.starts_with('-'));
-    for one in said {
+    for one in update {
         let name = one.trim_start_matches(['+', '-']);
         names.retain(|known| known.trim_start_matches('-') != name);
         match (one.starts_with('+'), denies) {
@@ -397,7 +396,7 @@ fn put_lists(
     }
 }
 
-fn put_places(
+fn put_nodes(
     change: &UpdateReservation,
     cluster: &Cluster,
     wanted: &mut Reservation,
@@ -442,7 +441,7 @@ fn put_places(
     Ok(())
 }
 
-/// `<first user or account>_<number>`, as Slurm makes it.
+/// Generates a name in Slurm's format, `<first user or account>_<number>`.
 fn fresh_name(wanted: &Reservation, cluster: &Cluster) -> String {
     let first = wanted.users.first().or(wanted.accounts.first());
     let first = first.map_or("resv", |name| name.trim_start_matches('-'));
@@ -529,7 +528,7 @@ fn reserved_cores((node, part): &(NodeName, Chosen)) -> ReservedCores {
     }
 }
 
-/// What a reservation has, in the order in which Slurm says it.
+/// Formats a reservation's TRES in Slurm's order.
 fn reserved_tres(one: &Reservation, cpus: u32) -> String {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for held in one.parts.iter().flat_map(|(_, part)| &part.gres) {
@@ -547,12 +546,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_added_and_taken_away() {
+    fn names_are_added_and_removed() {
         let names = |text: &str| -> Vec<String> {
             text.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
         };
         let after =
-            |before: &str, said: &str| changed(&names(before), names(said), false).join(",");
+            |before: &str, update: &str| changed(&names(before), names(update), false).join(",");
         assert_eq!(after("a,b", "c"), "c");
         assert_eq!(after("a,b", "+c,-a"), "b,c");
         assert_eq!(after("-a,-b", "+a,-c"), "-b,-c");

@@ -15,17 +15,17 @@ use crate::view::context::ViewContext;
 
 /// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).
 const PERMANENT: u16 = 1;
-// What is watched (slurm.h, `TRIGGER_RES_TYPE_*`).
+// Resource types (slurm.h, `TRIGGER_RES_TYPE_*`).
 const OF_JOB: u16 = 1;
 const OF_NODE: u16 = 2;
 const OF_CONTROLLER: u16 = 3;
 const OF_SLURMDBD: u16 = 4;
 const OF_DATABASE: u16 = 5;
 const OF_OTHERS: u16 = 7;
-/// Offsets travel with this added.
+/// Bias added to offsets on the wire.
 const OFFSET_ZERO: i32 = 0x8000;
 
-/// Events that exist here, by what is watched.
+/// Supported events, by resource type.
 const OF_NODES: u32 = on::UP | on::DOWN | on::FAIL | on::DRAINED | on::DRAINING | on::RESUME;
 const OF_JOBS: u32 = OF_NODES | on::TIME | on::FINI;
 const OF_CONTROLLERS: u32 = on::PRIMARY_FAILED
@@ -36,52 +36,53 @@ const OF_CONTROLLERS: u32 = on::PRIMARY_FAILED
     | on::BACKUP_WORKS
     | on::BACKUP_LEADS;
 
-/// What a trigger runs, and as whom.
+/// An invocation of a trigger program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TriggerCall {
-    /// The program.
+    /// Path of the program.
     pub program: String,
-    /// Its arguments, its own name first.
+    /// Arguments, including `argv[0]`.
     pub argv: Vec<String>,
-    /// The user.
+    /// The user to run as.
     pub uid: u32,
-    /// Their group.
+    /// The group to run as.
     pub gid: u32,
 }
 
-/// Path of the program that a request would have run, if it would.
+/// Returns the program path of a `strigger --set` request; `None` for other messages.
 pub fn program_of(message: &Message) -> Option<&str> {
-    let Message::RequestTriggerSet(ask) = message else { return None };
-    let program = ask.triggers.first()?.program.as_deref().unwrap_or("");
+    let Message::RequestTriggerSet(msg) = message else { return None };
+    let program = msg.triggers.first()?.program.as_deref().unwrap_or("");
     Some(program.split_whitespace().next().unwrap_or(""))
 }
 
-/// Sets a trigger: by SlurmUser, and by everybody where the site says so. Where SlurmUser is not root,
-/// controllers can run programs as SlurmUser only.
+/// Handles `strigger --set`. Other users than SlurmUser need `allow_user_triggers`, and SlurmUser
+/// must be root so that the controller can switch to them.
 pub(crate) fn set(
-    asker: Identity,
-    ask: &Triggers,
+    caller: Identity,
+    msg: &Triggers,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
-    if !settings.user_triggers && !asker.is_slurm_user(settings) {
-        let text = "triggers are for SlurmUser without SlurmctldParameters=allow_user_triggers";
+    if !settings.user_triggers && !caller.is_slurm_user(settings) {
+        let text =
+            "only SlurmUser may set triggers without SlurmctldParameters=allow_user_triggers";
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
-    if slurm_uid != 0 && asker.uid != slurm_uid {
-        let text = "only SlurmUser may set triggers where SlurmUser is not root";
+    if slurm_uid != 0 && caller.uid != slurm_uid {
+        let text = "only SlurmUser may set triggers when SlurmUser is not root";
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
-    let [sent] = &ask.triggers[..] else { return Err(Errno::NotSupported.into()) };
+    let [sent] = &msg.triggers[..] else { return Err(Errno::NotSupported.into()) };
     let trigger = Trigger {
         of: watched(sent, cluster)?,
         events: sent.trig_type,
         offset_s: i32::from(sent.offset) - OFFSET_ZERO,
         permanent: sent.flags & PERMANENT != 0,
-        uid: asker.uid,
-        gid: asker.gid,
+        uid: caller.uid,
+        gid: caller.gid,
         program: sent.program.clone().unwrap_or_default(),
     };
     let act = Box::new(TriggerAct::Set(trigger));
@@ -106,7 +107,7 @@ fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
         _ => (0, Watched::Controllers),
     };
     if sent.trig_type == 0 || sent.trig_type & !known != 0 {
-        let text = "this controller never sees such an event";
+        let text = "this trigger event is not supported";
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     Ok(of)
@@ -119,30 +120,30 @@ fn job_of(sent: &Sent) -> Result<JobId, Refused> {
 
 /// Clears the triggers that a request describes.
 pub(crate) fn clear(
-    asker: Identity,
-    ask: &Triggers,
+    caller: Identity,
+    msg: &Triggers,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let [sent] = &ask.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
+    let [sent] = &msg.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
     let job = if sent.res_type == OF_JOB { Some(job_of(sent)?) } else { None };
     let id = Some(sent.trig_id).filter(|id| *id != 0);
     let uid = Some(sent.user_id).filter(|uid| *uid != NO_VAL);
     if job.is_none() && id.is_none() && uid.is_none() {
         return Err(Errno::NoSuchTrigger.into());
     }
-    let by = asker.actor(cluster.settings());
+    let by = caller.actor(cluster.settings());
     let act = Box::new(TriggerAct::Clear { by, id, job, uid });
     Ok(Decision::Propose(Box::new(Command::OfTriggers { at: now, act }), ReplyKind::Code))
 }
 
-/// All triggers: strigger itself leaves out what was not asked for.
-pub(crate) fn shown(tables: &ViewContext<'_>) -> Message {
+/// Lists all triggers; strigger does the filtering.
+pub(crate) fn shown(view: &ViewContext<'_>) -> Message {
     let show = |(id, trigger): (u32, &Trigger)| {
         let (res_type, res_id) = match &trigger.of {
             Watched::Job(job) => (OF_JOB, job.to_string()),
             Watched::Nodes(names) if names.is_empty() => (OF_NODE, String::from("*")),
-            Watched::Nodes(names) => (OF_NODE, tables.host_list(names)),
+            Watched::Nodes(names) => (OF_NODE, view.host_list(names)),
             Watched::Controllers => (OF_CONTROLLER, String::from("*")),
             Watched::Slurmdbd => (OF_SLURMDBD, String::from("*")),
             Watched::Database => (OF_DATABASE, String::from("*")),
@@ -160,12 +161,12 @@ pub(crate) fn shown(tables: &ViewContext<'_>) -> Message {
             program: Some(trigger.program.clone()),
         }
     };
-    let triggers = tables.cluster.triggers().map(show).collect();
+    let triggers = view.cluster.triggers().map(show).collect();
     Message::ResponseTriggerGet(Triggers { triggers })
 }
 
 impl ViewContext<'_> {
-    /// What a trigger that has fired runs.
+    /// Returns the invocation for a trigger that has fired.
     pub fn trigger_call(&self, run: u32) -> Option<TriggerCall> {
         let due = self.cluster.trigger_run(run)?;
         let mut words = due.trigger.program.split_whitespace().map(str::to_owned);

@@ -1,7 +1,7 @@
-//! What administrators set of running daemons with scontrol: how much is logged, and how fair shares are
-//! dampened.
+//! Runtime settings changed with scontrol: log levels, debug flags and the fair-share dampening
+//! factor.
 //!
-//! Source of the rules: `_slurm_rpc_set_debug_level` and its neighbours in slurmctld's `proc_req.c`.
+//! Source: `_slurm_rpc_set_debug_level` and related functions in slurmctld's `proc_req.c`.
 
 use flurm_base::Time;
 use flurm_conf::words;
@@ -11,16 +11,16 @@ use flurm_wire::{Errno, Message, Release};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
-/// What Slurm answers to whoever may not.
+/// Slurm's error for an unprivileged caller.
 const EACCES: u32 = 13;
-/// The loudest level, debug5.
+/// The most verbose level, debug5.
 const LEVEL_MAX: u32 = 9;
-/// `Thread`, which had a bit of its own before 24.11.
+/// Bit of the `Thread` debug flag.
 const THREAD: u64 = 1 << 43;
-/// That bit.
+/// Its bit before 24.11.
 const THREAD_BEFORE: u64 = 1 << 9;
 
-/// Words of `DebugFlags` that only later releases know.
+/// Debug flags with the release that introduced them.
 const LATER: [(&str, Release); 9] = [
     ("Sack", Release::V23_11),
     ("GLOB_SILENCE", Release::V23_11),
@@ -33,32 +33,32 @@ const LATER: [(&str, Release); 9] = [
     ("Thread", Release::V26_05),
 ];
 
-/// `DebugFlags` as a release numbers them; bits have been given to other words over time.
+/// Converts `DebugFlags` to the bits of `release`. Slurm has reassigned some bits over time.
 pub(crate) fn debug_flags_for(release: Release, flags: u64) -> u64 {
     let known = known(release, flags);
     let threads = flags & THREAD != 0 && release < Release::V24_11;
     if threads { known | THREAD_BEFORE } else { known }
 }
 
-/// Those flags that a release has a word for.
+/// Drops the flags that `release` does not know.
 fn known(release: Release, flags: u64) -> u64 {
     let later = LATER.map(|(word, since)| (words::DEBUG_FLAGS, word, since));
     crate::view::build_info::known(release, flags, &later)
 }
 
-/// The same the other way round: what a client of a release means.
+/// Inverse of [`debug_flags_for`].
 fn debug_flags_from(release: Release, flags: u64) -> u64 {
     let threads = flags & THREAD_BEFORE != 0 && release < Release::V24_11;
     let known = known(release, flags);
     if threads { known | THREAD } else { known }
 }
 
-/// What a request sets, of a controller or of a node daemon; `None` where it is about something else.
+/// Returns the setting that `message` changes on a controller or node daemon, if any.
 pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
     Some(match message {
         Message::RequestSetDebugLevel(asked) => {
             let level = asked.debug_level.min(LEVEL_MAX);
-            Tune::LogLevel(u8::try_from(level).expect("the loudest level is a small number"))
+            Tune::LogLevel(u8::try_from(level).expect("LEVEL_MAX fits in u8"))
         }
         Message::RequestSetDebugFlags(asked) => Tune::DebugFlags {
             on: debug_flags_from(release, asked.debug_flags_plus),
@@ -70,7 +70,7 @@ pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
     })
 }
 
-/// Decides such a request; `None` for others.
+/// Handles a request that changes a runtime setting; `None` for other requests.
 pub(crate) fn decide(
     request: &Request<'_>,
     cluster: &Cluster,
@@ -95,9 +95,9 @@ mod tests {
     fn flags_mean_the_same_to_clients_of_all_releases() {
         let flags = flurm_conf::words::DEBUG_FLAGS.iter().fold(0, |all, (_, bits)| all | bits);
         for release in Release::ALL {
-            let told = debug_flags_for(release, flags);
-            let heard = debug_flags_from(release, told);
-            assert_eq!(debug_flags_for(release, heard), told, "{release:?}");
+            let sent = debug_flags_for(release, flags);
+            let received = debug_flags_from(release, sent);
+            assert_eq!(debug_flags_for(release, received), sent, "{release:?}");
         }
         assert_eq!(debug_flags_from(Release::V22_05, 1 << 9), THREAD);
         assert_eq!(debug_flags_from(Release::V26_05, 1 << 9), 1 << 9, "ConMgr");

@@ -11,19 +11,20 @@ use crate::job::submit::{Submitter, owner_uid};
 use crate::refused::Refused;
 use crate::request::{ReplyKind, Request};
 
-/// Who submits. Names and groups are told of those only for whom the asker may speak.
+/// Describes the submitter. The owner's name and groups are included only if the caller may submit
+/// as that user.
 pub(crate) fn submitter_of<'a>(
     request: &'a Request<'_>,
     desc: &JobDesc,
     cluster: &'a Cluster,
 ) -> Submitter<'a> {
-    let asker = &request.identity;
+    let caller = &request.identity;
     let settings = cluster.settings();
-    let level = asker.level(settings);
-    let for_self = owner_uid(desc, asker.uid) == asker.uid;
+    let level = caller.level(settings);
+    let for_self = owner_uid(desc, caller.uid) == caller.uid;
     let user = request.user.as_ref().filter(|_| for_self || level == Level::SlurmUser);
     Submitter {
-        identity: asker,
+        identity: caller,
         user_name: user.map(|(name, _)| name.clone()),
         groups: user.map(|(_, groups)| groups.clone()).unwrap_or_default(),
         level,
@@ -33,15 +34,15 @@ pub(crate) fn submitter_of<'a>(
     }
 }
 
-/// Whether the partitions let the job's owner in, and what it names exists. Of several reasons to refuse a job
-/// its user is told the same one as by Slurm.
+/// Checks partition access, and that the nodes, licenses and features exist. The order of the
+/// checks matches Slurm's, so a job with several faults gets the same error.
 pub(crate) fn check_access(
     request: &Request<'_>,
     spec: &JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     let applicant = Applicant {
-        asker: request.identity,
+        caller: request.identity,
         owner_uid: spec.uid,
         groups: &request.group_names,
         account: spec.account.as_deref(),
@@ -53,14 +54,14 @@ pub(crate) fn check_access(
     }
     access::check(cluster, &spec.partitions, &applicant)?;
     cluster.check_licenses(spec)?;
-    crate::launch::prepare::check_display(spec, cluster.settings())?;
+    crate::launch::prepare::check_x11(spec, cluster.settings())?;
     check_frequency(spec, cluster, request.gather_s)?;
     crate::job::constraint::check(cluster, spec.features.as_deref(), Errno::InvalidFeature)?;
     crate::job::constraint::check_batch(spec)?;
     crate::job::constraint::check(cluster, spec.requests.prefer.as_deref(), Errno::InvalidPrefer)
 }
 
-/// Whoever has a limit of memory is looked at as often as the site wants, or more often
+/// A job with a memory limit may not be sampled less often than `JobAcctGatherFrequency`
 /// (`acct_gather_check_acct_freq_task`).
 fn check_frequency(spec: &JobSpec, cluster: &Cluster, gather_s: u64) -> Result<(), Refused> {
     let asked = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
@@ -122,7 +123,7 @@ pub(crate) fn accepted_before(
     request: &Request<'_>,
     cluster: &Cluster,
 ) -> Option<(ReplyKind, Reply)> {
-    let then = match request.message {
+    let kind = match request.message {
         Message::RequestSubmitBatchJob(_) | Message::RequestSubmitBatchHetJob(_) => {
             ReplyKind::Submitted
         }
@@ -137,5 +138,5 @@ pub(crate) fn accepted_before(
     let job = cluster.submitted(&request.key?)?;
     let attempt = cluster.job(job).map_or(AttemptId(0), |job| job.attempt);
     flurm_base::sometimes!("a submission was repeated that would be refused by now");
-    Some((then, Reply::Submitted { job, attempt, repeated: true }))
+    Some((kind, Reply::Submitted { job, attempt, repeated: true }))
 }

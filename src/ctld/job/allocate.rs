@@ -1,4 +1,4 @@
-//! Allocations: what salloc and srun ask for, are told, and give back.
+//! Allocation requests from salloc and srun: create, query and release.
 
 use flurm_base::Time;
 use flurm_model::{
@@ -9,42 +9,42 @@ use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
 use crate::access::identity::Identity;
-use crate::access::job::own;
+use crate::access::job::owned_job;
 use crate::job::admission::{check_access, submitter_of};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, memory, unix};
 
-/// Bits of the answer whether a job is ready (slurm.h, `READY_*`): nodes, job, prolog.
+/// All readiness bits: nodes, job and prolog (slurm.h, `READY_*`).
 const READY: u32 = 1 | 2 | 4;
-/// The same of a job whose nodes boot (`READY_JOB_STATE`).
+/// The job runs, but its nodes are not ready (`READY_JOB_STATE`).
 const READY_JOB: u32 = 2;
 /// "Any" on the wire where Slurm prints `*`.
 const ANY: u16 = u16::MAX;
 
-/// Judges a request for an allocation.
+/// Validates an allocation request and proposes the job.
 pub(crate) fn allocate(
     request: &Request<'_>,
     desc: &JobDesc,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let asker = request.identity;
+    let caller = request.identity;
     let settings = cluster.settings();
     let spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
     check_access(request, &spec, cluster)?;
-    let by = asker.actor(settings);
+    let by = caller.actor(settings);
     let immediate = spec.immediate;
     let client = Box::new(client_of(request, desc));
     let command = Command::Allocate { at: now, key: request.key, by, spec, client };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Allocated { immediate }))
 }
 
-/// Where the client of an allocation listens.
+/// Returns the host and ports on which the client listens.
 pub(crate) fn client_of(request: &Request<'_>, desc: &JobDesc) -> AllocClient {
     AllocClient {
-        // Where a client says no host it is reached where it runs.
+        // Default to the address that the client connected from.
         host: text(&desc.resp_host).unwrap_or_else(|| request.peer.clone()),
         allocation_port: desc.alloc_resp_port,
         message_port: desc.other_port,
@@ -52,19 +52,19 @@ pub(crate) fn client_of(request: &Request<'_>, desc: &JobDesc) -> AllocClient {
     }
 }
 
-/// The job whose allocation is asked about; only its owner and operators are told.
+/// Returns a job's allocation to its owner or an operator.
 pub(crate) fn info(
-    asker: Identity,
+    caller: Identity,
     step: StepId,
-    tables: &ViewContext<'_>,
+    view: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
-    let job = own(asker, tables.cluster, flurm_base::JobId(step.job_id))?;
+    let job = owned_job(caller, view.cluster, flurm_base::JobId(step.job_id))?;
     match job.base {
         JobBase::Running | JobBase::Suspended => {}
         JobBase::Pending => return Err(Errno::JobPending.into()),
         _ => return Err(Errno::AlreadyDone.into()),
     }
-    Ok(Message::ResponseJobAllocationInfo(Box::new(tables.allocation(job))))
+    Ok(Message::ResponseJobAllocationInfo(Box::new(view.allocation(job))))
 }
 
 /// Whether a job's nodes are ready for its steps.
@@ -84,7 +84,7 @@ pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> 
     Ok(Message::ResponseJobReady(ReturnCode { return_code }))
 }
 
-/// When a job's time is over.
+/// Returns the job's actual or scheduled end time.
 pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> {
     let job = cluster.job(flurm_base::JobId(job_id)).ok_or(Errno::InvalidJobId);
     let job = job.map_err(Refused::from)?;
@@ -92,23 +92,23 @@ pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refuse
     Ok(Message::SrunTimeout(SrunTimeout { step_id: StepId::job(job_id), timeout: unix(end) }))
 }
 
-/// The client gives its allocation back.
+/// Releases an allocation.
 pub(crate) fn complete(
-    asker: Identity,
+    caller: Identity,
     end: &CompleteJobAllocation,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = own(asker, cluster, flurm_base::JobId(end.job.0.job_id))?.id;
-    let by = asker.actor(cluster.settings());
-    // Older clients say NO_VAL for a job whose steps they do not know.
+    let job = owned_job(caller, cluster, flurm_base::JobId(end.job.0.job_id))?.id;
+    let by = caller.actor(cluster.settings());
+    // Older clients send NO_VAL if they do not know the steps' exit status.
     let status = if end.job_rc == NO_VAL { 0 } else { end.job_rc };
     let command = Command::AllocationOver { at: now, job, by, status };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
 impl ViewContext<'_> {
-    /// What the client of an allocation is told: its nodes, or that it has none yet.
+    /// Builds a job's allocation record. A pending job has no nodes.
     pub fn allocation(&self, job: &Job) -> Allocation {
         let spec = &job.spec;
         let size = &spec.size;
@@ -118,13 +118,13 @@ impl ViewContext<'_> {
         };
         let nodes =
             (!shares.is_empty()).then(|| self.host_list(shares.iter().map(|share| &share.node)));
-        // Clients before 26.05 work it out.
+        // Clients before 26.05 compute this themselves.
         let tasks = (spec.client_release >= Release::V26_05.version() && !shares.is_empty())
             .then(|| crate::job::het::compressed(shares.iter().map(|share| share.tasks)));
         Allocation {
             account: spec.account.clone(),
             environment: tasks.map(|n| format!("SLURM_TASKS_PER_NODE={n}")).into_iter().collect(),
-            error_code: if job.base == JobBase::Pending { waits_for(job.reason).0 } else { 0 },
+            error_code: if job.base == JobBase::Pending { pending_errno(job.reason).0 } else { 0 },
             batch_host: shares.first().map(|share| share.node.to_string()),
             gid: spec.gid,
             job_id: job.id.0,
@@ -137,7 +137,7 @@ impl ViewContext<'_> {
             ntasks_per_socket: size.tasks_per_socket.unwrap_or(ANY),
             cpus_per_node: self.cpu_runs(job, shares),
             partition: Some(job.partition.to_string()),
-            // Of what the site gives by default each step may have all (`build_alloc_msg`).
+            // Omit default memory, so that each step may use all of it (`build_alloc_msg`).
             pn_min_memory: match spec.requests.bitflags & MEMORY_SET {
                 0 => 0,
                 _ => memory(size.memory),
@@ -152,8 +152,8 @@ impl ViewContext<'_> {
     }
 }
 
-/// What clients say of a job that waits for something else than room (source: `job_allocate`).
-fn waits_for(reason: Reason) -> WireErrno {
+/// Maps a pending reason to the error that clients print while they wait (`job_allocate`).
+fn pending_errno(reason: Reason) -> WireErrno {
     match reason {
         Reason::HeldUser | Reason::HeldAdmin => WireErrno::ESLURM_JOB_HELD,
         Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
@@ -165,7 +165,7 @@ fn waits_for(reason: Reason) -> WireErrno {
     }
 }
 
-/// The answer of a request for an allocation that has to be immediate and cannot be.
+/// The reply to an `--immediate` allocation that cannot start.
 pub fn not_now() -> Message {
     Refused::plain(WireErrno::ESLURM_NODES_BUSY.0).message()
 }

@@ -36,7 +36,7 @@ pub(crate) fn validate(
     let specs = cluster.validate_association_update(by, &selected(found, cluster), changes)?;
     for spec in specs.iter().filter(|_| !by.privileged) {
         let applicant = Applicant {
-            asker: request.identity,
+            caller: request.identity,
             owner_uid: spec.uid,
             groups: &request.group_names,
             account: spec.account.as_deref(),

@@ -1,10 +1,10 @@
-//! `--constraint` and `--prefer`: what is refused before a job is made.
+//! Validation of `--constraint`, `--prefer` and `--batch`.
 
 use flurm_model::{Cluster, Constraint, Errno, JobSpec};
 
 use crate::refused::Refused;
 
-/// `--batch` names features that `--constraint` asks for (`_valid_batch_features`).
+/// Requires every `--batch` feature to appear in `--constraint` (`_valid_batch_features`).
 pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
     let Some(text) = spec.requests.batch_features.as_deref() else { return Ok(()) };
     let constraint = spec.features.as_deref().and_then(Constraint::parse).unwrap_or_default();
@@ -18,11 +18,14 @@ pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
     }
 }
 
-/// Refuses nonsense, and features that no node could ever have.
+/// Refuses a malformed expression, or a feature that no node has.
 pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Result<(), Refused> {
     let Some(text) = text else { return Ok(()) };
     let Some(constraint) = Constraint::parse(text) else {
-        return Err(Refused::because(errno.number(), format!("{text}: not well formed")));
+        return Err(Refused::because(
+            errno.number(),
+            format!("{text}: invalid feature expression"),
+        ));
     };
     let available = |name: &&str| {
         cluster.nodes().any(|node| node.conf.features.iter().any(|feature| feature == name))

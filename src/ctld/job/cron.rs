@@ -12,7 +12,7 @@ use crate::job::submit::batch_job;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
-// Which parts of an entry are a `*` (cron.h, `CRON_WILD_*`).
+// Flags for the fields that are `*` (cron.h, `CRON_WILD_*`).
 const WILD_MINUTE: u32 = 1 << 1;
 const WILD_HOUR: u32 = 1 << 2;
 const WILD_DAY: u32 = 1 << 3;
@@ -26,15 +26,15 @@ fn check_enabled(cluster: &Cluster) -> Result<(), Refused> {
 
 /// Answers `scrontab -l`.
 pub(crate) fn shown(
-    asker: Identity,
-    ask: &CrontabRequest,
+    caller: Identity,
+    msg: &CrontabRequest,
     cluster: &Cluster,
 ) -> Result<Decision, Refused> {
     check_enabled(cluster)?;
-    if asker.uid != ask.uid && !asker.is_operator(cluster.settings()) {
+    if caller.uid != msg.uid && !caller.is_operator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
-    let crontab = cluster.crontab(ask.uid).ok_or_else(|| Refused::from(Errno::JobScriptMissing))?;
+    let crontab = cluster.crontab(msg.uid).ok_or_else(|| Refused::from(Errno::JobScriptMissing))?;
     let disabled = crontab.disabled.iter().map(|lines| numbers(*lines)).collect::<Vec<_>>();
     Ok(Decision::Reply(Message::ResponseCrontab(CrontabResponse {
         crontab: Some(crontab.text.clone()),
@@ -42,23 +42,23 @@ pub(crate) fn shown(
     })))
 }
 
-/// Takes a new crontab, or takes the old one away.
+/// Replaces or removes a crontab.
 pub(crate) fn set(
     request: &Request<'_>,
-    ask: &CrontabUpdate,
+    msg: &CrontabUpdate,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     check_enabled(cluster)?;
-    let asker = request.identity;
+    let caller = request.identity;
     let settings = cluster.settings();
-    let own = asker.uid == ask.uid && asker.gid == ask.gid;
-    if !own && !asker.is_slurm_user(settings) {
+    let own = caller.uid == msg.uid && caller.gid == msg.gid;
+    if !own && !caller.is_slurm_user(settings) {
         return Ok(Decision::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
     }
-    let mut specs = Vec::with_capacity(ask.jobs.len());
-    for desc in &ask.jobs {
-        match job(request, ask, desc, cluster) {
+    let mut specs = Vec::with_capacity(msg.jobs.len());
+    for desc in &msg.jobs {
+        match job(request, msg, desc, cluster) {
             Ok(spec) => specs.push(spec),
             Err(why) => {
                 let lines = desc.crontab_entry.as_ref().map(|at| (at.line_start, at.line_end));
@@ -66,20 +66,20 @@ pub(crate) fn set(
             }
         }
     }
-    let (by, uid, text) = (asker.actor(settings), ask.uid, ask.crontab.clone());
+    let (by, uid, text) = (caller.actor(settings), msg.uid, msg.crontab.clone());
     let command = Command::SetCrontab { at: now, by, uid, text, specs };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Crontab))
 }
 
-/// The job of one line.
+/// Builds and validates the job of one crontab entry.
 fn job(
     request: &Request<'_>,
-    ask: &CrontabUpdate,
+    msg: &CrontabUpdate,
     desc: &JobDesc,
     cluster: &Cluster,
 ) -> Result<JobSpec, Refused> {
     let mut desc = desc.clone();
-    (desc.user_id, desc.group_id) = (ask.uid, ask.gid);
+    (desc.user_id, desc.group_id) = (msg.uid, msg.gid);
     let entry = desc.crontab_entry.take();
     let entry = entry.ok_or_else(|| Refused::plain(WireErrno::SLURM_ERROR.0))?;
     let mut spec = batch_job(&desc, &submitter_of(request, &desc, cluster))?;
@@ -133,7 +133,7 @@ fn numbers((first, last): (u32, u32)) -> String {
     format!("{first}-{last}")
 }
 
-/// A crontab is not taken because of some of its lines.
+/// Builds the refusal of a crontab, with the range of the offending lines.
 pub fn refused(lines: (u32, u32), why: &Refused) -> Message {
     Message::ResponseUpdateCrontab(CrontabUpdateResponse {
         err_msg: (!why.text.is_empty()).then(|| why.text.clone()),
@@ -144,7 +144,7 @@ pub fn refused(lines: (u32, u32), why: &Refused) -> Message {
     })
 }
 
-/// What became of a crontab that was proposed.
+/// Builds the reply for a committed crontab update.
 pub(crate) fn committed(reply: &Reply) -> Message {
     let jobids = match reply {
         Reply::CrontabRefused { lines, refusal } => {

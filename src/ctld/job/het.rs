@@ -1,5 +1,4 @@
-//! Heterogeneous jobs: several descriptions become one submission; how components are shown, and
-//! what they are told of each other.
+//! Heterogeneous jobs: submission, listing, and the per-component environment.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +8,7 @@ use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
-use crate::access::job::own;
+use crate::access::job::owned_job;
 use crate::job::admission::{check_access, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
@@ -17,14 +16,14 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
 
-/// SLURM_ERROR, which Slurm gives for a list of no components.
+/// `SLURM_ERROR`, which Slurm returns for an empty component list.
 const NO_COMPONENTS: u32 = u32::MAX;
 
-/// Judges a submission, or a request of a client that waits (`waits`).
+/// Validates a hetjob submission, or an allocation request if `interactive`.
 pub(crate) fn submit(
     request: &Request<'_>,
     list: &JobDescList,
-    waits: bool,
+    interactive: bool,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
@@ -32,7 +31,7 @@ pub(crate) fn submit(
     let mut specs = Vec::with_capacity(list.components.len());
     for (offset, desc) in list.components.iter().enumerate() {
         let submitter = submitter_of(request, desc, cluster);
-        let spec = match waits || offset > 0 {
+        let spec = match interactive || offset > 0 {
             true => allocation_job(desc, &submitter),
             false => batch_job(desc, &submitter),
         };
@@ -40,12 +39,12 @@ pub(crate) fn submit(
         check_access(request, &spec, cluster).map_err(|refused| of_component(offset, refused))?;
         check(offset, &spec)?;
         if owner_uid(desc, request.identity.uid) != owner_uid(first, request.identity.uid) {
-            let text = format!("component {offset} is for another user than the first");
+            let text = format!("component {offset} has a different owner than the first");
             return Err(Refused::because(Errno::UserIdMissing.number(), text));
         }
         specs.push(spec);
     }
-    keep_apart(&mut specs);
+    exclude_required_nodes(&mut specs);
     for (offset, spec) in specs.iter_mut().enumerate() {
         let both = spec.nodes_required.iter().find(|name| spec.nodes_excluded.contains(name));
         if let Some(name) = both {
@@ -53,12 +52,12 @@ pub(crate) fn submit(
             return Err(Refused::because(Errno::InvalidNodeName.number(), text));
         }
         if offset > 0 {
-            // Only the leader tells by mail, and only it decides about another run.
+            // Only the hetjob leader sends mail.
             spec.mail = Mail::default().into();
         }
     }
     let immediate = specs.iter().any(|spec| spec.immediate);
-    let (client, then) = match waits {
+    let (client, kind) = match interactive {
         true => {
             let client = Box::new(client_of(request, first));
             (Some(client), ReplyKind::HetAllocated { immediate })
@@ -67,12 +66,12 @@ pub(crate) fn submit(
     };
     let by = request.identity.actor(cluster.settings());
     let command = Command::SubmitHet { at: now, key: request.key, by, specs, client };
-    Ok(Decision::Propose(Box::new(command), then))
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
 fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
     if spec.array.is_some() {
-        let text = format!("component {offset}: an array has no components");
+        let text = format!("component {offset}: a hetjob cannot be a job array");
         return Err(Refused::because(Errno::InvalidArray.number(), text));
     }
     if offset > 0 && spec.requests.licenses.is_some() {
@@ -82,16 +81,16 @@ fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Nodes that one component requires are not for the others (`_exclude_het_job_nodes`).
-fn keep_apart(specs: &mut [JobSpec]) {
+/// Excludes each component's required nodes from all others (`_exclude_het_job_nodes`).
+fn exclude_required_nodes(specs: &mut [JobSpec]) {
     let required: Vec<BTreeSet<NodeName>> =
         specs.iter().map(|spec| spec.nodes_required.iter().cloned().collect()).collect();
     for (offset, spec) in specs.iter_mut().enumerate() {
         let others = required.iter().enumerate().filter(|(other, _)| *other != offset);
         let excluded: BTreeSet<NodeName> = others.flat_map(|(_, names)| names.clone()).collect();
-        let news = excluded.into_iter().filter(|name| !spec.nodes_excluded.contains(name));
-        let news: Vec<NodeName> = news.collect();
-        spec.nodes_excluded.extend(news);
+        let added = excluded.into_iter().filter(|name| !spec.nodes_excluded.contains(name));
+        let added: Vec<NodeName> = added.collect();
+        spec.nodes_excluded.extend(added);
     }
 }
 
@@ -102,7 +101,7 @@ fn of_component(offset: usize, refused: Refused) -> Refused {
     Refused { text: format!("component {offset}: {}", refused.text), ..refused }
 }
 
-/// Fills in the fields about components.
+/// Fills in the hetjob fields.
 pub(crate) fn put(job: &Job, info: &mut JobInfo) {
     let Some(het) = &job.het else { return };
     info.het_job_id = het.leader.0;
@@ -112,22 +111,22 @@ pub(crate) fn put(job: &Job, info: &mut JobInfo) {
     info.het_job_id_set = Some(set.to_string().into());
 }
 
-/// The allocations of all components, for whoever asks about the leader.
+/// Returns the allocations of all components. `step` must name the hetjob leader.
 pub(crate) fn components(
-    asker: Identity,
+    caller: Identity,
     step: StepId,
-    tables: &ViewContext<'_>,
+    view: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
-    let job = own(asker, tables.cluster, JobId(step.job_id))?;
+    let job = owned_job(caller, view.cluster, JobId(step.job_id))?;
     if job.is_led() {
         return Err(Refused::plain(WireErrno::ESLURM_NOT_HET_JOB_LEADER.0));
     }
-    crate::job::allocate::info(asker, step, tables)?;
-    Ok(Message::ResponseHetJobAllocation(tables.allocations(job)))
+    crate::job::allocate::info(caller, step, view)?;
+    Ok(Message::ResponseHetJobAllocation(view.allocations(job)))
 }
 
 impl ViewContext<'_> {
-    /// What the client of a job with components is told: one entry for each.
+    /// Builds one allocation record per component.
     pub fn allocations(&self, leader: &Job) -> AllocationList {
         let ids = self.cluster.components(leader);
         let jobs = ids.iter().filter_map(|id| self.cluster.job(*id));
@@ -135,7 +134,7 @@ impl ViewContext<'_> {
         AllocationList { components }
     }
 
-    /// The same for a client that is to hear later of their nodes.
+    /// Like [`Self::allocations`], but reports all components as pending.
     pub fn waiting_allocations(&self, leader: &Job) -> AllocationList {
         let ids = self.cluster.components(leader);
         let jobs = ids.iter().filter_map(|id| self.cluster.job(*id)).map(|job| Job {
@@ -146,12 +145,12 @@ impl ViewContext<'_> {
         AllocationList { components: jobs.map(|job| self.allocation(&job)).collect() }
     }
 
-    /// What the leader's batch script is told of all components (`_set_het_job_env`).
+    /// Builds the per-component variables for the leader's batch script (`_set_het_job_env`).
     pub(crate) fn het_environment(&self, leader: &Job) -> Vec<String> {
         let Some(het) = &leader.het else { return Vec::new() };
         let mut environment = Vec::new();
         for (offset, job) in het.members.iter().filter_map(|id| self.cluster.job(*id)).enumerate() {
-            for (name, value) in self.told_of(job) {
+            for (name, value) in self.component_variables(job) {
                 environment.push(format!("{name}_PACK_GROUP_{offset}={value}"));
                 environment.push(format!("{name}_HET_GROUP_{offset}={value}"));
             }
@@ -162,7 +161,7 @@ impl ViewContext<'_> {
         environment
     }
 
-    fn told_of(&self, job: &Job) -> Vec<(&'static str, String)> {
+    fn component_variables(&self, job: &Job) -> Vec<(&'static str, String)> {
         let spec = &job.spec;
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let cpus = compressed(shares.iter().map(|share| share.cpus));
@@ -173,7 +172,7 @@ impl ViewContext<'_> {
             Some(Memory::PerNode(mb)) => (None, Some(mb).filter(|mb| *mb > 0)),
             None => (None, None),
         };
-        let told = [
+        let variables = [
             ("SLURM_JOB_ACCOUNT", spec.account.clone()),
             ("SLURM_JOB_CPUS_PER_NODE", Some(cpus)),
             ("SLURM_JOB_ID", Some(job.id.to_string())),
@@ -187,7 +186,7 @@ impl ViewContext<'_> {
             ("SLURM_MEM_PER_NODE", per_node.map(|mb| mb.to_string())),
             ("SLURM_TASKS_PER_NODE", Some(tasks)),
         ];
-        told.into_iter().filter_map(|(name, value)| Some(name).zip(value)).collect()
+        variables.into_iter().filter_map(|(name, value)| Some(name).zip(value)).collect()
     }
 }
 

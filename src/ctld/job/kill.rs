@@ -1,4 +1,4 @@
-//! `scancel`: jobs, tasks of arrays and steps are signalled.
+//! `scancel`: signals jobs, array tasks and steps.
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, Reply, TaskAct};
@@ -6,7 +6,7 @@ use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, S
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::access::job::{own, own_target};
+use crate::access::job::{modifiable_target, owned_job};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, code};
@@ -15,7 +15,7 @@ use crate::request::{Decision, Gather, ReplyKind, code};
 const SIGNAL_MAX: u16 = 64;
 
 pub(crate) fn kill_job(
-    asker: Identity,
+    caller: Identity,
     kill: &JobStepKill,
     cluster: &Cluster,
     now: Time,
@@ -25,24 +25,24 @@ pub(crate) fn kill_job(
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
         None => Target::number(kill.step_id.job_id),
     };
-    let (found, _) = own_target(asker, cluster, &target)?;
+    let (found, _) = modifiable_target(caller, cluster, &target)?;
     check_signal(kill.signal)?;
     let act = TaskAct::Kill { signal: kill.signal, flags: kill.flags };
-    let (command, then) = found.command(now, asker.actor(cluster.settings()), act);
-    Ok(Decision::Propose(Box::new(command), then))
+    let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
 /// Cancels or signals a step.
 pub(crate) fn cancel_step(
-    asker: Identity,
+    caller: Identity,
     kill: &JobStepKill,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = own(asker, cluster, JobId(kill.step_id.job_id))?;
+    let job = owned_job(caller, cluster, JobId(kill.step_id.job_id))?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
         Some(commands) => commands,
-        None => vec![kill_command(asker, job.id, kill, cluster, now)?],
+        None => vec![kill_command(caller, job.id, kill, cluster, now)?],
     };
     if commands.len() > 1 {
         let commands = commands.into_iter().map(Box::new).collect();
@@ -53,14 +53,14 @@ pub(crate) fn cancel_step(
 }
 
 fn kill_command(
-    asker: Identity,
+    caller: Identity,
     job: JobId,
     kill: &JobStepKill,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Command, Refused> {
     check_signal(kill.signal)?;
-    let by = asker.actor(cluster.settings());
+    let by = caller.actor(cluster.settings());
     Ok(Command::Kill { at: now, job, by, signal: kill.signal, flags: kill.flags })
 }
 
@@ -72,29 +72,29 @@ fn check_signal(signal: u16) -> Result<(), Refused> {
     Ok(())
 }
 
-/// `scancel --ctld`: every job that fits and that the asker may change.
+/// `scancel --ctld`: signals every job that matches the filters and that the caller may modify.
 pub(crate) fn kill_jobs(
-    asker: Identity,
+    caller: Identity,
     kill: &KillJobs,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     check_signal(kill.signal)?;
     let settings = cluster.settings();
-    let by = asker.actor(settings);
+    let by = caller.actor(settings);
     let act = || TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let mut commands = Vec::new();
     let mut ids = Vec::new();
     let mut records = Vec::new();
     for text in &kill.jobs {
         let (found, job) =
-            own_target(asker, cluster, &Target::parse(text, settings.array_size_max())?)?;
+            modifiable_target(caller, cluster, &Target::parse(text, settings.array_size_max())?)?;
         match found {
             Found::Job(id) | Found::Het(id) | Found::First(id) => records.push(id),
             Found::Tasks(array, None) => {
                 records.extend(cluster.array(array).iter().flat_map(|known| &known.records));
             }
-            Found::Tasks(array, tasks) if fits(kill, job) => {
+            Found::Tasks(array, tasks) if matches_filters(kill, job) => {
                 ids.push(array);
                 commands.push(Box::new(Found::Tasks(array, tasks).command(now, by, act()).0));
             }
@@ -102,12 +102,12 @@ pub(crate) fn kill_jobs(
         }
     }
     let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
-    let mine = cluster.jobs().filter(listed).filter(|job| fits(kill, job));
-    let mine: Vec<&Job> = mine.filter(|job| asker.may_change(job, settings)).collect();
+    let mine = cluster.jobs().filter(listed).filter(|job| matches_filters(kill, job));
+    let mine: Vec<&Job> = mine.filter(|job| caller.may_change(job, settings)).collect();
     let chosen: Vec<JobId> = mine.iter().map(|job| job.id).collect();
     for job in mine {
         let found = match &job.het {
-            // What is done to the leader is done to all.
+            // Signalling the hetjob leader covers all components.
             Some(het) if job.is_led() && chosen.contains(&het.leader) => continue,
             Some(_) if !job.is_led() => Found::Het(job.id),
             _ => Found::Job(job.id),
@@ -119,7 +119,7 @@ pub(crate) fn kill_jobs(
 }
 
 /// Whether a job passes the filters of `scancel --ctld`.
-fn fits(kill: &KillJobs, job: &Job) -> bool {
+fn matches_filters(kill: &KillJobs, job: &Job) -> bool {
     let same = |wanted: &Option<String>, have: &str| match wanted {
         Some(text) if !text.is_empty() => text == have,
         Some(_) | None => true,
@@ -138,7 +138,7 @@ fn fits(kill: &KillJobs, job: &Job) -> bool {
         && same(&kill.qos, spec.qos.as_deref().unwrap_or(""))
 }
 
-/// The reply once several commands are committed; `replies` stand in the commands' order.
+/// Builds the reply for several committed commands. `replies` are in command order.
 pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
     let errno = |reply: &Reply| match reply {
         Reply::Refused(refusal) => refusal.errno.number(),

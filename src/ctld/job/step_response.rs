@@ -1,4 +1,4 @@
-//! What srun gets for a step: where its tasks run, and what to launch them with.
+//! Task layouts and credentials for srun and sbcast.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +12,15 @@ use flurm_wire::{NO_VAL, Release, StepId, UnixTime};
 
 use crate::view::context::ViewContext;
 
-/// How long files may be copied for a job without time limit.
+/// Lifetime of an sbcast credential for a job without a time limit.
 const SBCAST_MAX: Span = Span::secs(365 * 24 * 3600);
-/// SLURM_DIST_BLOCK: what an unknown distribution becomes where no memory was asked for.
+/// `SLURM_DIST_BLOCK`: replaces an unknown distribution if the step requests no memory.
 const DIST_BLOCK: u32 = 2;
 const DIST_UNKNOWN: u32 = 0x2000;
 const DIST_BASE: u32 = 0xffff;
 
 impl ViewContext<'_> {
-    /// Where a step's tasks run.
+    /// Returns the mapping of a step's tasks to nodes.
     pub(crate) fn layout(&self, step: &Step) -> StepLayout {
         let nodes = step.parts.iter().map(|part| &part.node);
         let mut task_dist = step.spec.distribution;
@@ -40,7 +40,7 @@ impl ViewContext<'_> {
         }
     }
 
-    /// What a step's credential is to say, packed in `release`.
+    /// Builds the unsigned step credential for `release`.
     pub fn step_credential(&self, job: &Job, step: &Step, release: Release) -> CredentialBody {
         let shares = job.allocation.as_deref().map_or(&[][..], |all: &Allocation| &all.shares);
         let nodes = self.host_list(shares.iter().map(|share| &share.node));
@@ -67,7 +67,8 @@ impl ViewContext<'_> {
         }
     }
 
-    /// What sbcast may write for a job or one of its steps: its files, on its nodes, until it ends.
+    /// Builds the unsigned sbcast credential for the nodes of a job or step. It expires at the time
+    /// limit.
     pub fn sbcast(&self, job: &Job, step: u32) -> Option<SbcastBody> {
         let allocation = job.allocation.as_ref()?;
         let parts = self.cluster.step(job.id, step).map(|step| &step.parts);
@@ -100,20 +101,20 @@ impl ViewContext<'_> {
         })
     }
 
-    /// How srun is to bind the tasks of a job's steps if it was not told: as all of the job's nodes that say
-    /// something, or else as its partition (`_set_def_cpu_bind`). What the cluster says of it nodes know.
+    /// Returns the default CPU binding: the nodes' `CpuBind` if all that set one agree, or else the
+    /// partition's (`_set_def_cpu_bind`). Nodes apply the cluster-wide default themselves.
     fn binding(&self, job: &Job) -> u32 {
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         let of_nodes = shares.filter_map(|share| self.cluster.node(&share.node));
-        let said: BTreeSet<u32> =
+        let bindings: BTreeSet<u32> =
             of_nodes.map(|node| node.conf.cpu_bind).filter(|bits| *bits != 0).collect();
-        match (said.first(), said.len()) {
+        match (bindings.first(), bindings.len()) {
             (Some(bits), 1) => *bits,
             _ => self.cluster.partition(&job.partition).map_or(0, |one| one.conf.cpu_bind),
         }
     }
 
-    /// The answer to the request for a step, with its credential signed.
+    /// Builds the step creation reply around a signed credential.
     pub fn step_created(&self, job: &Job, step: &Step, credential: Credential) -> StepCreated {
         StepCreated {
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
@@ -129,7 +130,7 @@ impl ViewContext<'_> {
     }
 }
 
-/// The ports that a step has to itself, as Slurm writes them.
+/// Formats a step's reserved ports as ranges.
 pub(crate) fn ports(step: &Step) -> Option<String> {
     let ports = step.ports.iter().map(|port| u32::from(*port));
     (!step.ports.is_empty()).then(|| crate::node::gres::ranges(ports))

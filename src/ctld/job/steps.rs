@@ -1,4 +1,4 @@
-//! Steps: what srun asks for, what nodes report, what people do to steps, and how they are listed.
+//! Step requests: create, complete, update, signal and list.
 
 use flurm_base::hostlist::Hostlist;
 use flurm_base::{AttemptId, JobId, Time};
@@ -11,7 +11,7 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno as WireErrno};
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::access::job::{own, own_target};
+use crate::access::job::{modifiable_target, owned_job};
 use crate::access::visibility::Visibility;
 use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
@@ -22,53 +22,55 @@ use crate::view::context::{ViewContext, given, seconds, tres, unix};
 
 /// SLURM_DIST_ARBITRARY.
 const DIST_ARBITRARY: u32 = 3;
-/// Part of a distribution beside its flags.
+/// Mask that removes the flags from a task distribution.
 const DIST_BASE: u32 = 0xffff;
 /// The largest signal number.
 const SIGNAL_MAX: u16 = 64;
-/// Slurm's own signals for steps (slurm_protocol_defs.h, `SIG_*`): all of them end a step gently.
+/// Slurm's pseudo-signals (slurm_protocol_defs.h, `SIG_*`). All terminate a step gracefully.
 const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
-/// Slurm's own "all of them" in a count of nodes.
+/// Node count that means all of the job's nodes.
 const ALL_NODES: u32 = INFINITE;
-/// Every flag of a request that is understood (`flurm_model::step_flags`); `--no-kill` and later
-/// ones say how srun itself behaves.
+/// The accepted step flags (`flurm_model::step_flags`). `--no-kill` and the later ones only affect
+/// srun itself.
 const FLAGS_KNOWN: u32 = 0x7f | NO_SIGNAL_FAIL | WAIT_FOR_CHILDREN | KILL_ON_BAD_EXIT;
 const NO_SIGNAL_FAIL: u32 = 1 << 7;
 const WAIT_FOR_CHILDREN: u32 = 1 << 10;
 const KILL_ON_BAD_EXIT: u32 = 1 << 11;
 
-/// Answers what is about allocations and steps; `None` for anything else.
+/// Handles allocation and step requests; `None` for other requests.
 pub(crate) fn decide(
     request: &Request<'_>,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Option<Decision>, Refused> {
-    let asker = request.identity;
-    let tables = || ViewContext::new(cluster, now).read_by(request.release);
+    let caller = request.identity;
+    let view = || ViewContext::new(cluster, now).read_by(request.release);
     let answer = match request.message {
         Message::RequestResourceAllocation(desc) => {
             allocate::allocate(request, desc, cluster, now)?
         }
-        Message::RequestJobAllocationInfo(ask) => {
-            Decision::Reply(allocate::info(asker, ask.job.0, &tables())?)
+        Message::RequestJobAllocationInfo(msg) => {
+            Decision::Reply(allocate::info(caller, msg.job.0, &view())?)
         }
-        Message::RequestHetJobAllocInfo(ask) => {
-            Decision::Reply(crate::job::het::components(asker, ask.job.0, &tables())?)
+        Message::RequestHetJobAllocInfo(msg) => {
+            Decision::Reply(crate::job::het::components(caller, msg.job.0, &view())?)
         }
-        Message::RequestJobReady(ask) => {
-            Decision::Reply(allocate::ready(cluster, ask.job.0.job_id)?)
+        Message::RequestJobReady(msg) => {
+            Decision::Reply(allocate::ready(cluster, msg.job.0.job_id)?)
         }
-        Message::RequestJobEndTime(ask) => {
-            Decision::Reply(allocate::end_time(cluster, ask.job.0.job_id)?)
+        Message::RequestJobEndTime(msg) => {
+            Decision::Reply(allocate::end_time(cluster, msg.job.0.job_id)?)
         }
-        Message::RequestCompleteJobAllocation(end) => allocate::complete(asker, end, cluster, now)?,
-        Message::RequestJobStepCreate(ask) => create(request, ask, cluster, now)?,
-        Message::RequestStepComplete(end) => complete(asker, end, cluster, now)?,
-        Message::RequestUpdateJobStep(change) => update(asker, change, cluster, now)?,
-        Message::RequestStepLayout(step) => layout(asker, *step, &tables())?,
-        Message::RequestJobStepInfo(ask) => {
-            let sight = Visibility::of(request, cluster);
-            listing(ask.step_id, &tables(), sight)?
+        Message::RequestCompleteJobAllocation(end) => {
+            allocate::complete(caller, end, cluster, now)?
+        }
+        Message::RequestJobStepCreate(msg) => create(request, msg, cluster, now)?,
+        Message::RequestStepComplete(end) => complete(caller, end, cluster, now)?,
+        Message::RequestUpdateJobStep(change) => update(caller, change, cluster, now)?,
+        Message::RequestStepLayout(step) => layout(caller, *step, &view())?,
+        Message::RequestJobStepInfo(msg) => {
+            let visibility = Visibility::of(request, cluster);
+            listing(msg.step_id, &view(), visibility)?
         }
         _ => return Ok(None),
     };
@@ -77,33 +79,33 @@ pub(crate) fn decide(
 
 fn create(
     request: &Request<'_>,
-    ask: &StepCreate,
+    msg: &StepCreate,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = own(request.identity, cluster, JobId(ask.step_id.job_id))?;
-    // Even an operator may not start anything in a job of somebody else.
+    let job = owned_job(request.identity, cluster, JobId(msg.step_id.job_id))?;
+    // Not even an operator may start a step in another user's job.
     if request.identity.uid != job.spec.uid {
         return Err(Errno::AccessDenied.into());
     }
-    refuse_what_is_not_done(ask)?;
+    refuse_unsupported(msg)?;
     let most = job.spec.size.threads_used();
-    if ask.threads_per_core != NO_VAL16
-        && most.is_some_and(|most| most < u32::from(ask.threads_per_core))
+    if msg.threads_per_core != NO_VAL16
+        && most.is_some_and(|most| most < u32::from(msg.threads_per_core))
     {
         return Err(Refused::plain(WireErrno::ESLURM_BAD_THREAD_PER_CORE.0));
     }
-    let spec = Box::new(spec(ask, request.release)?);
+    let spec = Box::new(spec(msg, request.release)?);
     let command = Command::CreateStep { at: now, job: job.id, key: request.key, spec };
     Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release: request.release }))
 }
 
-fn refuse_what_is_not_done(ask: &StepCreate) -> Result<(), Refused> {
+fn refuse_unsupported(msg: &StepCreate) -> Result<(), Refused> {
     let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [
-        (asked(&ask.features), "--constraint for a step"),
-        (ask.launch_params.is_some(), "--async"),
-        (ask.flags & !FLAGS_KNOWN != 0, "an option of this step"),
+        (asked(&msg.features), "--constraint for a step"),
+        (msg.launch_params.is_some(), "--async"),
+        (msg.flags & !FLAGS_KNOWN != 0, "an option of this step"),
     ];
     for (asked, option) in unsupported {
         if asked {
@@ -122,13 +124,13 @@ fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
     Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
 }
 
-/// Tasks and CPUs. Clients of 23.11 and later leave the number of tasks to the controller where only
-/// `--cpus-per-task` was given, which stands in the TRES of each task then.
-fn size(ask: &StepCreate) -> Result<(u32, u32), Refused> {
-    let cpus = number(ask.cpu_count).unwrap_or(0);
-    let per_task = ask.tres_per_task.as_deref().unwrap_or("");
+/// Returns the task and CPU counts. With only `--cpus-per-task`, clients of 23.11 and later send it
+/// in `tres_per_task` and leave the task count to the controller.
+fn size(msg: &StepCreate) -> Result<(u32, u32), Refused> {
+    let cpus = number(msg.cpu_count).unwrap_or(0);
+    let per_task = msg.tres_per_task.as_deref().unwrap_or("");
     let mut each = per_task.split(',').filter_map(|tres| tres.strip_prefix("cpu:"));
-    match (ask.num_tasks, each.next().and_then(|count| count.parse().ok())) {
+    match (msg.num_tasks, each.next().and_then(|count| count.parse().ok())) {
         (0, _) => Err(Errno::BadTaskCount.into()),
         (NO_VAL, Some(each)) if !per_task.contains("gres/") => Ok((0, each)),
         (NO_VAL, _) => Ok((1, cpus)),
@@ -136,62 +138,63 @@ fn size(ask: &StepCreate) -> Result<(u32, u32), Refused> {
     }
 }
 
-fn spec(ask: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
-    let (tasks, cpus) = size(ask)?;
-    let nodes = names(&ask.node_list)?;
-    let arbitrary = ask.task_dist & DIST_BASE == DIST_ARBITRARY;
+fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
+    let (tasks, cpus) = size(msg)?;
+    let nodes = names(&msg.node_list)?;
+    let arbitrary = msg.task_dist & DIST_BASE == DIST_ARBITRARY;
     let mut spec = StepSpec {
-        number: number(ask.step_id.step_id),
-        component: number(ask.step_id.step_het_comp),
-        nodes_min: (ask.min_nodes != ALL_NODES).then_some(ask.min_nodes),
-        nodes_max: if ask.max_nodes == NO_VAL { 0 } else { ask.max_nodes },
+        number: number(msg.step_id.step_id),
+        component: number(msg.step_id.step_het_comp),
+        nodes_min: (msg.min_nodes != ALL_NODES).then_some(msg.min_nodes),
+        nodes_max: if msg.max_nodes == NO_VAL { 0 } else { msg.max_nodes },
         nodes_of_tasks: if arbitrary { nodes.clone() } else { Vec::new() },
         nodes_required: nodes,
-        nodes_excluded: names(&ask.exc_nodes)?,
-        relative: (ask.relative != NO_VAL16).then_some(ask.relative),
+        nodes_excluded: names(&msg.exc_nodes)?,
+        relative: (msg.relative != NO_VAL16).then_some(msg.relative),
         cpus,
         tasks,
-        memory: memory(ask.pn_min_memory).filter(|_| ask.pn_min_memory != 0),
-        flags: ask.flags,
-        distribution: ask.task_dist,
-        plane_size: if ask.plane_size == NO_VAL16 { 1 } else { ask.plane_size },
-        time_limit: limit(ask.time_limit).filter(|limit| *limit != Limit::Max(0)),
-        name: ask.name.clone().unwrap_or_default(),
-        host: text(&ask.host),
-        port: ask.port,
-        srun_pid: ask.srun_pid,
-        submit_line: text(&ask.submit_line),
-        work_dir: text(&ask.cwd),
-        std_streams: [&ask.std_in, &ask.std_out, &ask.std_err].map(text),
+        memory: memory(msg.pn_min_memory).filter(|_| msg.pn_min_memory != 0),
+        flags: msg.flags,
+        distribution: msg.task_dist,
+        plane_size: if msg.plane_size == NO_VAL16 { 1 } else { msg.plane_size },
+        time_limit: limit(msg.time_limit).filter(|limit| *limit != Limit::Max(0)),
+        name: msg.name.clone().unwrap_or_default(),
+        host: text(&msg.host),
+        port: msg.port,
+        srun_pid: msg.srun_pid,
+        submit_line: text(&msg.submit_line),
+        work_dir: text(&msg.cwd),
+        std_streams: [&msg.std_in, &msg.std_out, &msg.std_err].map(text),
         client_release: release,
-        gres: crate::node::gres::of_step(ask)?,
-        network: text(&ask.network),
-        container: text(&ask.container),
-        ports: (ask.resv_port_cnt != NO_VAL16).then_some(ask.resv_port_cnt),
+        gres: crate::node::gres::of_step(msg)?,
+        network: text(&msg.network),
+        container: text(&msg.container),
+        ports: (msg.resv_port_cnt != NO_VAL16).then_some(msg.resv_port_cnt),
         asked: AskedTres {
-            cpus_each: text(&ask.cpus_per_tres),
-            memory_each: text(&ask.mem_per_tres),
-            bind: text(&ask.tres_bind),
-            freq: text(&ask.tres_freq),
-            per_step: text(&ask.tres_per_step),
-            per_node: text(&ask.tres_per_node),
-            per_socket: text(&ask.tres_per_socket),
-            per_task: text(&ask.tres_per_task),
+            cpus_each: text(&msg.cpus_per_tres),
+            memory_each: text(&msg.mem_per_tres),
+            bind: text(&msg.tres_bind),
+            freq: text(&msg.tres_freq),
+            per_step: text(&msg.tres_per_step),
+            per_node: text(&msg.tres_per_node),
+            per_socket: text(&msg.tres_per_socket),
+            per_task: text(&msg.tres_per_task),
         },
     };
-    crate::node::gres::by_tasks(ask, &mut spec)?;
+    crate::node::gres::by_tasks(msg, &mut spec)?;
     Ok(spec)
 }
 
-/// A node, or the srun that could not start a part, says that the part is over.
+/// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
+/// failed.
 fn complete(
-    asker: Identity,
+    caller: Identity,
     end: &StepComplete,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let step = end.step_id;
-    let job = own(asker, cluster, JobId(step.job_id))?;
+    let job = owned_job(caller, cluster, JobId(step.job_id))?;
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let command = Command::StepPartEnded {
         at: now,
@@ -206,13 +209,13 @@ fn complete(
 
 /// `scontrol update StepId=`.
 fn update(
-    asker: Identity,
+    caller: Identity,
     change: &UpdateStep,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let target = Target::number(change.step_id.job_id);
-    let job = own_target(asker, cluster, &target)?.1.id;
+    let job = modifiable_target(caller, cluster, &target)?.1.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
     let Some(time_limit) = time_limit else {
         return Err(Refused::because(
@@ -225,17 +228,17 @@ fn update(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-fn layout(asker: Identity, step: StepId, tables: &ViewContext<'_>) -> Result<Decision, Refused> {
-    let job = own(asker, tables.cluster, JobId(step.job_id))?;
-    let mut steps =
-        tables.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
+fn layout(caller: Identity, step: StepId, view: &ViewContext<'_>) -> Result<Decision, Refused> {
+    let job = owned_job(caller, view.cluster, JobId(step.job_id))?;
+    let mut steps = view.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
     let found = steps.find(|found| step.means(found.number));
     let found = found.ok_or_else(|| Refused::from(Errno::InvalidJobId))?;
-    let layout = Some(tables.layout(found));
+    let layout = Some(view.layout(found));
     Ok(Decision::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
 }
 
-/// Signals a step, all its components; `None` where the whole job or its script is meant.
+/// Builds the commands that signal each component of a step; `None` if the target is the whole job
+/// or its batch script.
 pub(crate) fn signal(
     job: &Job,
     kill: &JobStepKill,
@@ -265,43 +268,43 @@ pub(crate) fn signal(
 
 fn listing(
     wanted: StepId,
-    tables: &ViewContext<'_>,
-    sight: Visibility<'_>,
+    view: &ViewContext<'_>,
+    visibility: Visibility<'_>,
 ) -> Result<Decision, Refused> {
-    let mut jobs = tables.cluster.jobs().peekable();
+    let mut jobs = view.cluster.jobs().peekable();
     let any = jobs.peek().is_some();
-    // scontrol asks for all with a zero.
+    // scontrol requests all jobs with ID 0.
     let all = matches!(wanted.job_id, 0 | NO_VAL);
     let asked = |job: &&Job| all || wanted.job_id == job.id.0;
     let mut steps = Vec::new();
     let mut is_known = all || !any;
-    for job in jobs.filter(asked).filter(|job| sight.job(job)) {
+    for job in jobs.filter(asked).filter(|job| visibility.job(job)) {
         is_known = true;
-        let running = tables.cluster.steps_of(job.id).into_iter();
+        let running = view.cluster.steps_of(job.id).into_iter();
         let running = running.flat_map(|steps| steps.running.values());
         let asked = |step: &&Step| wanted.step_id == NO_VAL || wanted.means(step.number);
-        steps.extend(running.filter(asked).map(|step| tables.step(job, step)));
+        steps.extend(running.filter(asked).map(|step| view.step(job, step)));
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         let batch = runs && job.is_batch();
         if wanted.step_id == NO_VAL || wanted.step_id == EXTERN_STEP {
-            steps.extend(tables.extern_step(job));
+            steps.extend(view.extern_step(job));
         }
         if batch && (wanted.step_id == NO_VAL || wanted.step_id == BATCH_STEP) {
-            steps.extend(tables.batch_step(job));
+            steps.extend(view.batch_step(job));
         }
     }
     if !is_known {
         return Err(Errno::InvalidJobId.into());
     }
-    let last_update = UnixTime(tables.now.secs());
+    let last_update = UnixTime(view.now.secs());
     let listed = StepInfoMsg { last_update, steps, ..Default::default() };
     Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
 }
 
-/// Slurm's number of a running step.
+/// Slurm's state value for a running step.
 pub(crate) const RUNNING: u32 = 1;
 
-/// What is shown as the user wrote it.
+/// Fills in the TRES options, which are shown verbatim.
 fn asked(asked: &AskedTres) -> StepInfo {
     StepInfo {
         cpus_per_tres: asked.cpus_each.clone(),

@@ -1,6 +1,6 @@
-//! A job description as sent by sbatch becomes a job specification, or a refusal.
+//! Converts a submitted [`JobDesc`] to a [`JobSpec`].
 //!
-//! Whatever is asked for is kept and honoured, or refused with Slurm's own error: nothing is dropped.
+//! Every option is either kept or refused with Slurm's error; none is silently dropped.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::access::identity::{Identity, Level};
-use crate::options::refuse_what_is_not_done;
+use crate::options::refuse_unsupported;
 use crate::refused::Refused;
 
 /// Marks an amount of memory as per CPU (slurm.h, `MEM_PER_CPU`).
@@ -34,17 +34,17 @@ const AUTH_NOBODY: u32 = 99;
 /// ESLURM_ENVIRONMENT_MISSING.
 const ENVIRONMENT_MISSING: u32 = 2127;
 
-/// What a submission becomes, with what the controller knows about the submitter.
+/// The caller and the site settings that a submission is validated against.
 pub struct Submitter<'a> {
     /// From the credential.
     pub identity: &'a Identity,
-    /// Login name of the user the job is for, where known here.
+    /// Login name of the job's owner, if known.
     pub user_name: Option<String>,
-    /// All groups of that user, where known here.
+    /// All gids of the job's owner, if known.
     pub groups: Vec<u32>,
-    /// What the submitter may do beyond submitting.
+    /// The caller's privilege level.
     pub level: Level,
-    /// Protocol number of the client's release.
+    /// The client's protocol version.
     pub client_release: u16,
     /// `MaxArraySize`.
     pub array_size_max: u32,
@@ -57,13 +57,13 @@ pub(crate) fn allocation_job(
     desc: &JobDesc,
     submitter: &Submitter<'_>,
 ) -> Result<JobSpec, Refused> {
-    refuse_what_is_not_done(desc)?;
+    refuse_unsupported(desc)?;
     job(desc, submitter, None)
 }
 
 /// Translates a batch submission.
 pub fn batch_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refused> {
-    refuse_what_is_not_done(desc)?;
+    refuse_unsupported(desc)?;
     owner(desc, submitter)?;
     let script = text(&desc.script);
     if desc.bitflags & EXTERNAL_JOB != 0 {
@@ -101,14 +101,14 @@ fn job(
     let mut requests = requests(desc);
     requests.reserve(desc.reservation.as_deref());
     let size = size(desc)?;
-    let wishes = crate::node::gres::wishes(&requests, &size, submitter.gres_types)?;
+    let gres = crate::node::gres::of_job(&requests, &size, submitter.gres_types)?;
     Ok(JobSpec {
         name: desc.name.as_deref().unwrap_or_default().to_owned(),
         uid,
         gid,
         user_name: submitter.user_name.clone(),
         groups: submitter.groups.clone(),
-        // Accounts have small letters only.
+        // Account names are lower case.
         account: text(&desc.account).map(|name| name.to_lowercase()),
         partitions: partitions(desc),
         qos: text(&desc.qos),
@@ -118,7 +118,7 @@ fn job(
         work_dir: work_dir.unwrap_or_else(|| "/".into()),
         streams: streams(desc).into(),
         batch,
-        size: crate::node::gres::sized(size, &wishes),
+        size: crate::node::gres::sized(size, &gres),
         time_limit: limit(desc.time_limit),
         time_min: number(desc.time_min),
         priority: priority(desc, submitter)?,
@@ -128,7 +128,7 @@ fn job(
         nodes_required,
         nodes_excluded,
         features: text(&desc.features),
-        // Nobody else may be on a node that restarts.
+        // Rebooting requires exclusive nodes.
         sharing: if desc.reboot == 1 { Some(Sharing::Exclusive) } else { sharing(desc.shared)? },
         contiguous: desc.contiguous == 1,
         requeue: flag(desc.requeue),
@@ -139,7 +139,7 @@ fn job(
         warning: warning(desc),
         reboot: reboots(desc, submitter)?,
         wait_all_nodes: flag(desc.wait_all_nodes),
-        // As in Slurm, an array may always wait.
+        // As in Slurm, arrays ignore `--immediate`.
         immediate: desc.immediate == 1 && text(&desc.array_inx).is_none(),
         requests: requests.into(),
         submit_host: text(&desc.alloc_node).or_else(|| submit_host(desc)),
@@ -169,7 +169,7 @@ fn kills_on_invalid_dependency(desc: &JobDesc) -> Option<bool> {
     }
 }
 
-/// `--array`: tasks, and how many may run at once behind a percent sign.
+/// Parses `--array`: the task IDs and an optional `%` throttle.
 fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused> {
     let Some(text) = text(&desc.array_inx) else { return Ok(None) };
     let refuse = |why: String| Refused::because(Errno::InvalidArray.number(), why);
@@ -180,7 +180,10 @@ fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused>
         None => (text.as_str(), None),
         Some((list, most)) => {
             let number = most.parse::<u32>();
-            (list, Some(number.map_err(|_| refuse(format!("{most:?} is no number of tasks")))?))
+            (
+                list,
+                Some(number.map_err(|_| refuse(format!("invalid array task throttle {most:?}")))?),
+            )
         }
     };
     let tasks = TaskSet::parse(list, size_max).map_err(refuse)?;
@@ -189,19 +192,19 @@ fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused>
     Ok(Some(ArrayRequest { tasks, running_max: most.filter(|most| *most > 0), step }))
 }
 
-/// sbatch does not say on which host it runs, but tells the job.
+/// sbatch sends its hostname only in the job's environment.
 fn submit_host(desc: &JobDesc) -> Option<String> {
     let entries = desc.environment.iter().filter_map(|entry| entry.split_once('='));
     let mut hosts = entries.filter(|(key, _)| *key == "SLURM_SUBMIT_HOST");
     hosts.next().map(|(_, host)| host.to_owned())
 }
 
-/// A user or group id a client named.
+/// Returns the uid or gid if the client set one.
 fn named_id(id: u32) -> Option<u32> {
     (id != NO_VAL && id != AUTH_NOBODY).then_some(id)
 }
 
-/// The user a submission is for: the one it names, else whoever sends it.
+/// Returns the owner of a submitted job: the uid in `desc`, or else the sender.
 pub fn owner_uid(desc: &JobDesc, sender: u32) -> u32 {
     named_id(desc.user_id).unwrap_or(sender)
 }
@@ -260,7 +263,7 @@ fn size(desc: &JobDesc) -> Result<Size, Refused> {
     })
 }
 
-/// Memory in Slurm's encoding; `None` when none was asked for.
+/// Decodes Slurm's memory encoding; `None` if unset.
 pub(crate) fn memory(value: u64) -> Option<Memory> {
     if value == NO_VAL64 {
         return None;
@@ -290,7 +293,7 @@ fn partitions(desc: &JobDesc) -> Vec<PartitionName> {
     list.split(',').filter(|name| !name.is_empty()).map(PartitionName::from).collect()
 }
 
-/// Priority on submission: users may ask for 0 (hold); a number is for operators.
+/// Any user may submit with priority 0 (hold); other values need an operator.
 fn priority(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<Option<u32>, Refused> {
     match number(desc.priority) {
         None => Ok(None),
@@ -334,7 +337,7 @@ pub(crate) fn sharing(value: u16) -> Result<Option<Sharing>, Refused> {
         3 => Ok(Some(Sharing::Mcs)),
         4 => Ok(Some(Sharing::Topology)),
         other => {
-            let text = format!("there is no way {other} to share nodes");
+            let text = format!("unknown node sharing mode {other}");
             Err(Refused::because(Errno::NotSupported.number(), text))
         }
     }
@@ -398,32 +401,32 @@ fn requests(desc: &JobDesc) -> Requests {
     }
 }
 
-/// Texts that no longer share memory with their message.
+/// Copies strings, so that they do not keep the message buffer alive.
 fn strings(texts: &[Text]) -> Vec<String> {
     texts.iter().map(|text| text.to_string()).collect()
 }
 
-/// A text that says something.
+/// Returns the string unless it is unset or empty.
 pub(crate) fn text(value: &Option<impl Deref<Target = str>>) -> Option<String> {
     value.as_deref().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
-/// A number that was given.
+/// Returns the value unless it is `NO_VAL`.
 pub(crate) fn number(value: u32) -> Option<u32> {
     (value != NO_VAL).then_some(value)
 }
 
-/// A count that was given and is not zero.
+/// Returns the count unless it is unset, zero or infinite.
 pub(crate) fn count(value: u16) -> Option<u16> {
     (value != NO_VAL16 && value != 0 && value != u16::MAX).then_some(value)
 }
 
-/// A yes or no that was given.
+/// Returns the boolean unless it is unset.
 pub(crate) fn flag(value: u16) -> Option<bool> {
     (value != NO_VAL16).then_some(value != 0)
 }
 
-/// Minutes, unlimited, or not given.
+/// Decodes a limit; `None` if unset.
 pub(crate) fn limit(value: u32) -> Option<Limit> {
     match value {
         NO_VAL => None,
@@ -432,7 +435,7 @@ pub(crate) fn limit(value: u32) -> Option<Limit> {
     }
 }
 
-/// A point in time that was given.
+/// Decodes a timestamp; `None` if unset.
 pub(crate) fn time(value: UnixTime) -> Option<Time> {
     (value.0 != 0 && value.0 != i64::from(NO_VAL)).then(|| Time::from_secs(value.0))
 }

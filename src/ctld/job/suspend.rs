@@ -1,7 +1,7 @@
-//! `scontrol suspend` and `scontrol resume`, and what nodes are told of them.
+//! `scontrol suspend` and `scontrol resume`, and the resulting orders to nodes.
 //!
-//! A node must not obey an order that a later one has overtaken. The message has no field for that:
-//! the order's number travels as the component of the job's step id, which no batch job has.
+//! A node must ignore an order that a later one has overtaken. The message has no sequence number,
+//! so it travels in the step ID's het component field, which batch jobs do not use.
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{Cluster, Errno, TaskAct};
@@ -13,52 +13,52 @@ use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::Decision;
 
-/// Stops (slurm.h, `suspend_opts`).
+/// Operation code to suspend (slurm.h, `suspend_opts`).
 const SUSPEND_JOB: u16 = 0;
-/// Lets go on.
+/// Operation code to resume.
 const RESUME_JOB: u16 = 1;
 
-/// Answers a request to suspend jobs, or to let them go on: only operators may ask (`job_suspend2`).
+/// Handles a suspend or resume request. Operators only (`job_suspend2`).
 pub(crate) fn answer(
-    asker: Identity,
-    ask: &Suspend,
+    caller: Identity,
+    msg: &Suspend,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    let named = ask.job_id_str.as_deref().filter(|text| !text.is_empty());
+    let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, settings.array_size_max())?,
-        None => Target::number(ask.job.0.job_id),
+        None => Target::number(msg.job.0.job_id),
     };
     let (found, _) = target.find(cluster)?;
-    if !asker.is_operator(settings) {
+    if !caller.is_operator(settings) {
         return Err(Errno::AccessDenied.into());
     }
-    let resume = match ask.op {
+    let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,
         _ => return Err(Errno::NotSupported.into()),
     };
-    let (command, then) = found.command(now, asker.actor(settings), TaskAct::Suspend { resume });
-    Ok(Decision::Propose(Box::new(command), then))
+    let (command, kind) = found.command(now, caller.actor(settings), TaskAct::Suspend { resume });
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
-/// What a node is told: stop everything of an attempt, or let it go on.
+/// An order to a node to suspend or resume all processes of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SuspendOrder {
     /// The job.
     pub job: JobId,
     /// The attempt.
     pub attempt: AttemptId,
-    /// Grows with every order about the attempt.
+    /// Increases with every suspend or resume of the attempt.
     pub sequence: u32,
-    /// Let it go on.
+    /// Resume instead of suspend.
     pub resume: bool,
 }
 
 impl SuspendOrder {
-    /// As Slurm's message.
+    /// Encodes the order as Slurm's message.
     pub fn message(self) -> SuspendProcesses {
         let step = StepId::job(self.job.0).with_sluid(self.attempt.0);
         SuspendProcesses {
@@ -69,7 +69,7 @@ impl SuspendOrder {
         }
     }
 
-    /// From the message; `None` for an operation that does not exist.
+    /// Decodes the message; `None` for an unknown operation.
     pub fn of(message: &SuspendProcesses) -> Option<Self> {
         let step = message.job.0;
         let resume = match message.op {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_survives_its_message() {
+    fn order_round_trips() {
         for resume in [false, true] {
             let (job, attempt) = (JobId(7), AttemptId(300));
             let order = SuspendOrder { job, attempt, sequence: 5, resume };

@@ -1,6 +1,6 @@
-//! Which jobs a request is about: a job, an array, or some of an array's tasks.
+//! Job ID expressions: a job, an array, array tasks or a hetjob component.
 //!
-//! Users write `7`, `7_3`, `7_[1-3,5]` or `7_*` (scontrol(1), scancel(1)).
+//! The forms are `7`, `7_3`, `7_[1-3,5]`, `7_*` and `7+1` (scontrol(1), scancel(1)).
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutcome, TaskSet};
@@ -10,7 +10,7 @@ use flurm_wire::{Errno as WireErrno, Message};
 use crate::refused::Refused;
 use crate::request::ReplyKind;
 
-/// The jobs that a text names.
+/// A parsed job ID expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     job: JobId,
@@ -19,26 +19,26 @@ pub(crate) struct Target {
     component: Option<u32>,
 }
 
-/// The same, looked up.
+/// A [`Target`] resolved against the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// A job, or one task by its own number.
+    /// A job, or one array task named by its own job ID.
     Job(JobId),
     /// An array, or some of its tasks.
     Tasks(JobId, Option<TaskSet>),
     /// All components of a heterogeneous job, by its leader.
     Het(JobId),
-    /// The first component by its place (`7+0`): changed alone, while its end is that of all.
+    /// The hetjob leader named as `7+0`. Updates affect only it; a kill or requeue affects all.
     First(JobId),
 }
 
 impl Target {
-    /// A job by its number.
+    /// Targets a plain job ID.
     pub(crate) fn number(job: u32) -> Self {
         Self { job: JobId(job), tasks: None, component: None }
     }
 
-    /// Reads a text; tasks are numbered below `size_max`.
+    /// Parses an expression. Task IDs must be below `size_max`.
     pub(crate) fn parse(text: &str, size_max: u32) -> Result<Self, Refused> {
         let text = text.trim();
         let invalid = || Refused::from(Errno::InvalidJobId);
@@ -61,7 +61,8 @@ impl Target {
         Ok(Self { job: JobId(job), tasks, component: None })
     }
 
-    /// Looks it up. Returns one of the jobs too: all of an array belong to the same user.
+    /// Resolves the target. Also returns one of its jobs, for permission checks: all tasks of an
+    /// array have the same owner.
     pub(crate) fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refused> {
         let invalid = || Refused::from(Errno::InvalidJobId);
         if let Some(offset) = self.component {
@@ -80,18 +81,18 @@ impl Target {
 }
 
 impl Found {
-    /// The command that does it, and how its reply is told.
+    /// Returns the command that applies `act`, and the kind of its reply.
     pub(crate) fn command(self, at: Time, by: Actor, act: TaskAct) -> (Command, ReplyKind) {
         match (self, act) {
             (Self::Tasks(array, tasks), act) => {
-                let then = match act {
+                let kind = match act {
                     TaskAct::Kill { .. } if tasks.is_none() => ReplyKind::ArrayKilled,
                     TaskAct::Kill { .. } => ReplyKind::TasksKilled,
                     TaskAct::Update(_) | TaskAct::Requeue(_) | TaskAct::Suspend { .. } => {
                         ReplyKind::Tasks
                     }
                 };
-                (Command::OfTasks { at, by, array, tasks, act }, then)
+                (Command::OfTasks { at, by, array, tasks, act }, kind)
             }
             (Self::Het(leader), act)
             | (Self::First(leader), act @ (TaskAct::Kill { .. } | TaskAct::Requeue(_))) => {
@@ -113,8 +114,8 @@ impl Found {
     }
 }
 
-/// The answer about tasks of an array, as `then` asks; `None` for another kind of reply.
-pub(crate) fn told(then: &ReplyKind, reply: &Reply) -> Option<Message> {
+/// Builds the reply for an operation on array tasks; `None` unless `reply` is [`Reply::Tasks`].
+pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
     let Reply::Tasks { array, outcomes } = reply else { return None };
     let number = |outcome: &TaskOutcome| {
         outcome
@@ -124,20 +125,20 @@ pub(crate) fn told(then: &ReplyKind, reply: &Reply) -> Option<Message> {
     };
     let done = WireErrno::ESLURM_ALREADY_DONE.0;
     let numbers = outcomes.iter().map(number);
-    let return_code = match then {
+    let return_code = match kind {
         ReplyKind::ArrayKilled if numbers.clone().all(|number| number == done) => done,
         ReplyKind::ArrayKilled => numbers.filter(|number| *number != done).max().unwrap_or(0),
         ReplyKind::TasksKilled => numbers.max().unwrap_or(0),
         _ => {
-            let outcomes = gathered(*array, outcomes);
+            let outcomes = group_by_result(*array, outcomes);
             return Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes }));
         }
     };
     Some(Message::ResponseSlurmRc(ReturnCode { return_code }))
 }
 
-/// One entry for each result, with the tasks that had it.
-fn gathered(array: JobId, outcomes: &[TaskOutcome]) -> Vec<JobArrayError> {
+/// Groups the tasks by result.
+fn group_by_result(array: JobId, outcomes: &[TaskOutcome]) -> Vec<JobArrayError> {
     let mut kinds: Vec<(u32, String, Vec<u32>)> = Vec::new();
     for outcome in outcomes {
         let (errno, text) = match &outcome.refusal {
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_arrays_and_tasks_are_told_apart() {
+    fn parses_jobs_arrays_and_tasks() {
         let all = |job| Some((job, "all".to_owned()));
         assert_eq!(named("7"), all(7));
         assert_eq!(named(" 7_* "), all(7));
@@ -192,9 +193,9 @@ mod tests {
         };
         let gone = Some(Errno::InvalidJobId);
         let outcomes = [outcome("4-5", None), outcome("9", gone), outcome("1", None)];
-        let told = gathered(JobId(7), &outcomes);
+        let groups = group_by_result(JobId(7), &outcomes);
         let text: Vec<_> =
-            told.iter().map(|one| (one.error_code, one.job_array_id.clone())).collect();
+            groups.iter().map(|one| (one.error_code, one.job_array_id.clone())).collect();
         assert_eq!(text, [(0, Some("7_1,4-5".to_owned())), (2017, Some("7_9".to_owned()))]);
     }
 }

@@ -1,4 +1,4 @@
-//! `scontrol top`: jobs go before the others of their user.
+//! `scontrol top`: moves jobs ahead of their owner's other jobs.
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, JobBase};
@@ -9,25 +9,25 @@ use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
-/// Jobs that one request may name.
+/// Maximum number of jobs per request.
 const JOBS_MAX: usize = 1_000;
 
-/// Answers the request: of operators, and of users where the site lets them (`job_set_top`).
+/// Handles the request: for operators, or for all users with `enable_user_top` (`job_set_top`).
 pub(crate) fn answer(
-    asker: Identity,
-    ask: &TopJob,
+    caller: Identity,
+    msg: &TopJob,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    if !asker.is_operator(settings) && !settings.user_top {
+    if !caller.is_operator(settings) && !settings.user_top {
         return Err(Errno::AccessDenied.into());
     }
-    let named = ask.job_id_str.as_deref().unwrap_or("");
+    let named = msg.job_id_str.as_deref().unwrap_or("");
     let mut jobs = Vec::new();
     for text in named.split(',').filter(|text| !text.is_empty()) {
         if jobs.len() >= JOBS_MAX {
-            let text = format!("{JOBS_MAX} jobs at most");
+            let text = format!("too many jobs: the limit is {JOBS_MAX}");
             return Err(Refused::because(Errno::InvalidJobId.number(), text));
         }
         let target = Target::parse(text, settings.array_size_max())?;
@@ -37,11 +37,11 @@ pub(crate) fn answer(
     if jobs.is_empty() {
         return Err(Errno::InvalidJobId.into());
     }
-    let command = Command::Top { at: now, by: asker.actor(settings), jobs };
+    let command = Command::Top { at: now, by: caller.actor(settings), jobs };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-/// The record that is moved: of an array, the one of the task that is named, or of those that wait.
+/// Returns the record to move. For an array, that of the named task, or else of the pending tasks.
 fn record_of(found: Found, cluster: &Cluster) -> Result<JobId, Refused> {
     let invalid = || Refused::from(Errno::InvalidJobId);
     let (array, tasks) = match found {

@@ -1,4 +1,4 @@
-//! `scontrol update job`, hold and release: a sparse job description becomes changes.
+//! `scontrol update job`, `hold` and `release`: converts a sparse [`JobDesc`] to [`JobChanges`].
 
 use flurm_model::{Cluster, Errno, JobChanges, PartitionName, PriorityChange, TresChanges};
 use flurm_wire::records::JobDesc;
@@ -12,7 +12,7 @@ use crate::refused::Refused;
 /// `alloc_sid` that makes a hold the user's (slurm.h, `ALLOC_SID_USER_HOLD`).
 const ALLOC_SID_USER_HOLD: u32 = 2;
 
-/// The jobs that an update is about.
+/// Returns the jobs that an update targets.
 pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Refused> {
     let size_max = cluster.settings().array_size_max();
     match (&desc.job_id_str, desc.job_number()) {
@@ -22,9 +22,9 @@ pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Ref
     }
 }
 
-/// Translates an update.
+/// Extracts the changes, and refuses those that need more than `level`.
 pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refused> {
-    refuse_what_is_not_done(desc)?;
+    refuse_unsupported(desc)?;
     let given = |value: &Option<Text>| value.as_deref().map(str::to_owned);
     Ok(JobChanges {
         priority: priority(desc),
@@ -89,7 +89,7 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
     })
 }
 
-fn refuse_what_is_not_done(desc: &JobDesc) -> Result<(), Refused> {
+fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
     let asked = |value: &Option<Text>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported =
         [(desc.burst_buffer.is_some(), "BurstBuffer"), (asked(&desc.clusters), "Clusters")];

@@ -1,4 +1,4 @@
-//! `--test-only`: when a job would start, were it submitted.
+//! `--test-only`: estimates when a job would start.
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Errno, JobBase, PartitionName, Placement};
@@ -6,14 +6,14 @@ use flurm_sched::{Asked, Forecast};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
-use crate::access::job::own;
+use crate::access::job::owned_job;
 use crate::job::admission::{check_access, infeasible, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
 use crate::request::{Decision, Request, WillRunQuery};
 use crate::view::context::ViewContext;
 
-/// Judges the request; the host asks the planner.
+/// Validates the request and returns the query for [`forecast`].
 pub(crate) fn decide(
     request: &Request<'_>,
     desc: &JobDesc,
@@ -21,7 +21,7 @@ pub(crate) fn decide(
     now: Time,
 ) -> Result<Decision, Refused> {
     if let Some(number) = desc.job_number() {
-        let job = own(request.identity, cluster, JobId(number))?;
+        let job = owned_job(request.identity, cluster, JobId(number))?;
         if job.base != JobBase::Pending {
             return Err(Errno::Disabled.into());
         }
@@ -39,8 +39,7 @@ pub(crate) fn decide(
 }
 
 impl ViewContext<'_> {
-    /// When and where the job would start. One that does not exist goes by the number that the next
-    /// one gets.
+    /// Builds the will-run reply. A hypothetical job is reported with the next job ID.
     pub fn will_run(
         &self,
         job: Option<JobId>,
@@ -64,8 +63,8 @@ impl ViewContext<'_> {
 }
 
 /// Builds the reply with the job's expected start time and nodes.
-pub(crate) fn forecast(tables: &ViewContext<'_>, query: &WillRunQuery) -> Message {
-    let (cluster, now) = (tables.cluster, tables.now);
+pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message {
+    let (cluster, now) = (view.cluster, view.now);
     let (job, asked) = match query {
         WillRunQuery::Waiting(job) => (Some(*job), Asked::Waiting(*job)),
         WillRunQuery::New(spec) => {
@@ -77,7 +76,7 @@ pub(crate) fn forecast(tables: &ViewContext<'_>, query: &WillRunQuery) -> Messag
     };
     match flurm_sched::forecast(cluster, now, asked) {
         Some(Forecast { start, partition, placements }) => {
-            tables.will_run(job, start, &partition, &placements)
+            view.will_run(job, start, &partition, &placements)
         }
         None => Refused::from(Errno::NodeNotAvail).message(),
     }

@@ -1,4 +1,4 @@
-//! What programs that a controller runs about a job are told of it (`job_common_env_vars`).
+//! The environment of the programs that a controller runs for a job (`job_common_env_vars`).
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{Job, JobProgram};
@@ -24,18 +24,18 @@ impl ViewContext<'_> {
         Some(environment)
     }
 
-    /// What all programs are told of a job, and of its status once it has ended.
+    /// Builds the variables common to all programs. `ended` is the wait status of a finished job.
     pub(crate) fn job_environment(&self, job: &Job, ended: Option<u32>) -> Vec<String> {
         let spec = &job.spec;
         let shares = job.allocation.as_ref().map(|all| &all.shares[..]);
         let over = |text: fn(u32) -> String| ended.map(text);
         let array = job.array.as_ref().filter(|array| array.task.is_some());
         let het = job.het.as_ref();
-        let place = het.map(|het| het.members.iter().take_while(|id| **id != job.id).count());
+        let offset = het.map(|het| het.members.iter().take_while(|id| **id != job.id).count());
         let licenses = job.licenses.iter().map(|(name, count)| format!("{name}:{count}"));
         let licenses: Vec<String> = licenses.collect();
         let streams = &spec.streams;
-        let told = [
+        let variables = [
             ("SLURM_JOB_ACCOUNT", spec.account.clone()),
             ("SLURM_JOB_DERIVED_EC", ended.map(|_| job.derived_exit_status.to_string())),
             ("SLURM_JOB_EXIT_CODE2", over(|s| format!("{}:{}", (s >> 8) & 0xff, s & 0x7f))),
@@ -45,9 +45,9 @@ impl ViewContext<'_> {
             ("SLURM_CLUSTER_NAME", Some(self.cluster.settings().cluster_name.clone())),
             ("SLURM_JOB_COMMENT", spec.comment.clone()),
             ("SLURM_PACK_JOB_ID", het.map(|het| het.leader.to_string())),
-            ("SLURM_PACK_JOB_OFFSET", place.map(|place| place.to_string())),
+            ("SLURM_PACK_JOB_OFFSET", offset.map(|offset| offset.to_string())),
             ("SLURM_HET_JOB_ID", het.map(|het| het.leader.to_string())),
-            ("SLURM_HET_JOB_OFFSET", place.map(|place| place.to_string())),
+            ("SLURM_HET_JOB_OFFSET", offset.map(|offset| offset.to_string())),
             ("SLURM_JOB_GID", Some(spec.gid.to_string())),
             ("SLURM_JOBID", Some(job.id.to_string())),
             ("SLURM_JOB_ID", Some(job.id.to_string())),
@@ -73,13 +73,14 @@ impl ViewContext<'_> {
             ("SLURM_JOB_STDOUT", streams.std_out.clone()),
             ("SLURM_JOB_WORK_DIR", Some(spec.work_dir.clone())),
         ];
-        let told = told.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+        let variables =
+            variables.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
         let nodes = self.nodes_of_components(job);
         let nodes = nodes.iter().flat_map(|nodes| {
             ["PACK", "HET"].map(|word| format!("SLURM_{word}_JOB_NODELIST={nodes}"))
         });
         let tasks = spec.array.as_deref().into_iter().flat_map(crate::view::array::environment);
-        told.chain(nodes).chain(tasks).collect()
+        variables.chain(nodes).chain(tasks).collect()
     }
 
     /// All nodes of a heterogeneous job, for its first component.

@@ -1,8 +1,7 @@
-//! What the controller tells nodes: start this attempt, end this attempt.
+//! Builds the messages that launch and terminate an attempt on a node.
 //!
-//! Messages are Slurm's. The attempt travels as the step id's SLUID; the term of the leader that
-//! orders, and the run of the node's daemon that the order is for, travel in the job's SPANK
-//! environment, where stock daemons ignore them.
+//! The messages are Slurm's. The attempt ID travels as the SLUID. The leader's term and the start
+//! time of the target daemon travel in the SPANK environment ([`flurm_wire::launch_fields`]).
 
 pub(crate) mod job_environment;
 pub(crate) mod option_env;
@@ -18,12 +17,12 @@ use flurm_wire::{BATCH_STEP, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::view::context::{ViewContext, unix};
 
-/// An order to start a batch step, but for the signature of its credential.
+/// A batch launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnsignedLaunch {
     /// The message, without credential.
     pub launch: BatchJobLaunch,
-    /// What the signature is to be made over.
+    /// The credential to sign.
     pub credential: CredentialBody,
 }
 
@@ -96,14 +95,14 @@ impl ViewContext<'_> {
         Some(UnsignedLaunch { launch, credential })
     }
 
-    /// The submitter's environment and what a controller adds.
+    /// Returns the submitted environment plus the controller's variables.
     fn batch_environment(&self, job: &Job, own: &[String]) -> Vec<String> {
         let mut environment = own.to_vec();
         let array = job.spec.array.as_deref().into_iter();
         environment.extend(array.flat_map(crate::view::array::environment));
         environment.extend(self.het_environment(job));
         environment.extend(job.burst.iter().flat_map(|burst| burst.environment.clone()));
-        self.tell_options(job, &mut environment);
+        self.add_option_variables(job, &mut environment);
         environment
     }
 
@@ -158,7 +157,8 @@ impl ViewContext<'_> {
         }
     }
 
-    /// The order to end an attempt on a node. The message's name tells the other causes.
+    /// Builds the termination message for an attempt. The message type conveys a timeout or
+    /// preemption.
     pub fn terminate(&self, job: &Job, term: u64) -> KillJob {
         let base = match job.failed_node.is_some() && job.base == JobBase::Pending {
             true => JobBase::NodeFail,
@@ -185,7 +185,7 @@ impl ViewContext<'_> {
     }
 }
 
-/// Ends an attempt that the cluster does not know (any more).
+/// Builds the termination message for an attempt that the cluster has no record of.
 pub fn terminate_orphan(job: u32, attempt: u64, node: &NodeName, term: u64, now: Time) -> KillJob {
     KillJob {
         step_id: StepId { step_id: NO_VAL, ..StepId::job(job).with_sluid(attempt) },
@@ -197,7 +197,7 @@ pub fn terminate_orphan(job: u32, attempt: u64, node: &NodeName, term: u64, now:
     }
 }
 
-/// When the time limit ends the job.
+/// Returns the start time plus the time limit, if the job has both.
 pub(crate) fn end_time(job: &Job) -> Option<Time> {
     match (job.start, job.time_limit) {
         (Some(start), Limit::Max(minutes)) => Some(start + Span::secs(u64::from(minutes) * 60)),

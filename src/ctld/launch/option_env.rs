@@ -1,5 +1,5 @@
-//! Options that a batch job finds in its environment: sbatch itself puts them there before 24.11 only,
-//! since then the controller does (`_set_job_env`).
+//! Environment variables that reflect a batch job's options. sbatch sets them before 24.11; since
+//! then the controller does (`_set_job_env`).
 
 use flurm_model::{Job, OpenMode};
 use flurm_wire::{NO_VAL, Release};
@@ -19,17 +19,17 @@ const FREQUENCIES: [(u32, &str); 10] = [
     (0x8080_0000, "UserSpace"),
     (0x8040_0000, "SchedUtil"),
 ];
-/// Set in numbers that stand for a name.
+/// Flag for values that are a named frequency or governor instead of kHz.
 const NAMED: u32 = 0x8000_0000;
 
-/// What can be profiled (slurm.h, `ACCT_GATHER_PROFILE_*`).
+/// Profile types (slurm.h, `ACCT_GATHER_PROFILE_*`).
 const PROFILES: [(u32, &str); 4] = [(2, "Energy"), (8, "Lustre"), (16, "Network"), (4, "Task")];
 /// `--profile=None`.
 const NO_PROFILE: u32 = 1;
 
 impl ViewContext<'_> {
-    /// Tells a job of the options it was submitted with.
-    pub(crate) fn tell_options(&self, job: &Job, environment: &mut Vec<String>) {
+    /// Adds the submit options to the job's environment.
+    pub(crate) fn add_option_variables(&self, job: &Job, environment: &mut Vec<String>) {
         let (spec, requests) = (&job.spec, &job.spec.requests);
         let mode = spec.streams.open_mode.map(|mode| match mode {
             OpenMode::Append => "a",
@@ -53,7 +53,7 @@ impl ViewContext<'_> {
         ];
         for (name, value) in options {
             let Some(value) = value else { continue };
-            // It may have that of a job that it was submitted from.
+            // Replace a value inherited from the job that submitted this one.
             environment.retain(|entry| entry.split('=').next() != Some(name));
             environment.push(format!("{name}={value}"));
         }
@@ -69,7 +69,7 @@ fn profile(bits: u32) -> Option<String> {
     }
 }
 
-/// `--cpu-freq` as srun takes it (`cpu_freq_to_cmdline`). A lowest frequency alone is not told.
+/// Formats `--cpu-freq` for srun (`cpu_freq_to_cmdline`). A minimum without a maximum is omitted.
 fn frequency(asked: [Option<u32>; 3]) -> Option<String> {
     let text = |value: u32| match FREQUENCIES.iter().find(|(bits, _)| *bits == value) {
         Some((_, name)) => (*name).to_owned(),
@@ -90,14 +90,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frequencies_and_profiles_are_told_as_slurm_does() {
+    fn frequencies_and_profiles_use_slurms_format() {
         let (low, high, saves) = (Some(0x8000_0001), Some(0x8000_0003), Some(0x8100_0000));
-        let told = |asked| frequency(asked).unwrap_or_default();
-        assert_eq!(told([low, high, saves]), "Low-High:PowerSave");
-        assert_eq!(told([Some(1_200_000), Some(2_400_000), None]), "1200000-2400000");
-        assert_eq!(told([None, high, None]), "High");
-        assert_eq!(told([None, None, saves]), "PowerSave");
-        assert_eq!([told([low, None, None]), told([Some(0), None, Some(NO_VAL)])], ["", ""]);
+        let text = |asked| frequency(asked).unwrap_or_default();
+        assert_eq!(text([low, high, saves]), "Low-High:PowerSave");
+        assert_eq!(text([Some(1_200_000), Some(2_400_000), None]), "1200000-2400000");
+        assert_eq!(text([None, high, None]), "High");
+        assert_eq!(text([None, None, saves]), "PowerSave");
+        assert_eq!([text([low, None, None]), text([Some(0), None, Some(NO_VAL)])], ["", ""]);
         let words = [0, 1, 2, 6, u32::MAX].map(|bits| profile(bits).unwrap_or_default());
         assert_eq!(words, ["", "None", "Energy", "Energy,Task", "Energy,Lustre,Network,Task"]);
     }

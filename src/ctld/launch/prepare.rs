@@ -1,4 +1,4 @@
-//! A node is made ready for a job that starts: what it is told, and what it says.
+//! The prolog launch that prepares a node for a job, and its completion report.
 //!
 //! Source: `launch_prolog`, `prolog_complete`.
 
@@ -13,17 +13,17 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 use crate::view::context::{ViewContext, unix};
 
-/// An order to make a node ready, but for the signature of its credential.
+/// A prolog launch message whose credential is not signed yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnsignedPrepare {
     /// The message, without credential.
     pub launch: PrologLaunch,
-    /// What the signature is to be made over.
+    /// The credential to sign.
     pub credential: CredentialBody,
 }
 
 impl ViewContext<'_> {
-    /// The order to make a node ready; `None` when the job has no nodes any more.
+    /// Builds the prolog launch for `node`; `None` if the job has no allocation.
     pub fn prepare(&self, job: &Job, node: &NodeName, term: u64) -> Option<UnsignedPrepare> {
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
@@ -57,7 +57,7 @@ impl ViewContext<'_> {
         Some(UnsignedPrepare { launch, credential })
     }
 
-    /// The step that holds what is started on a job's nodes outside of steps, where there is one.
+    /// Builds the record of a running job's extern step, which exists with `PrologFlags=Contain`.
     pub(crate) fn extern_step(&self, job: &Job) -> Option<StepInfo> {
         let rules = self.cluster.settings().programs;
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
@@ -85,14 +85,14 @@ impl ViewContext<'_> {
     }
 }
 
-/// A node says that it is ready, or why not.
+/// Handles a node's prolog completion report.
 pub(crate) fn complete(
-    asker: Identity,
+    caller: Identity,
     end: &PrologComplete,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !asker.is_slurm_user(cluster.settings()) {
+    if !caller.is_slurm_user(cluster.settings()) {
         return Err(flurm_model::Errno::UserIdMissing.into());
     }
     let step = end.job.0;
@@ -105,8 +105,8 @@ pub(crate) fn complete(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
-/// Refuses `--x11` where there is nobody to show windows to, or the site does not want it.
-pub(crate) fn check_display(spec: &JobSpec, settings: &Settings) -> Result<(), Refused> {
+/// Refuses `--x11` for batch jobs, or without `PrologFlags=X11`.
+pub(crate) fn check_x11(spec: &JobSpec, settings: &Settings) -> Result<(), Refused> {
     let asked = spec.requests.x11 != 0;
     if asked && (spec.batch.is_some() || !settings.programs.has(prolog_flags::X11)) {
         return Err(Refused::plain(Errno::ESLURM_X11_NOT_AVAIL.0));

@@ -1,5 +1,4 @@
-//! Nodes that are made while the cluster runs: `scontrol create nodename=…`, `scontrol delete nodename=…`,
-//! and node daemons that bring their own line (`slurmd -Z`).
+//! Dynamic nodes: `scontrol create nodename=…`, `scontrol delete nodename=…` and `slurmd -Z`.
 
 use flurm_base::Time;
 use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
@@ -10,10 +9,10 @@ use crate::job::submit::nodes;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind};
 
-/// A daemon whose node is to be made (slurm_protocol_defs.h, `DYN_NODE_NORM`).
+/// Registration type of `slurmd -Z` (slurm_protocol_defs.h, `DYN_NODE_NORM`).
 const DYNAMIC_NORM: u8 = 2;
 
-/// Reads a node's line as slurm.conf has it.
+/// Parses a `NodeName=` line in slurm.conf syntax.
 fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
     let failed = |text: String| Refused::because(Errno::InvalidNodeName.number(), text);
     if text.contains('\n') || !text.to_ascii_lowercase().starts_with("nodename=") {
@@ -23,7 +22,7 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
     let file = format!("ClusterName=c\nSlurmctldHost=c\nSlurmdPort={port}\n{text}\n");
     let load = |path: &str| match path {
         "slurm.conf" => Ok(file.clone()),
-        _ => Err(String::from("a node's line includes nothing")),
+        _ => Err(String::from("Include is not allowed in a node definition")),
     };
     match flurm_conf::parse(&load, "slurm.conf") {
         Ok(conf) => Ok(conf.nodes.iter().map(crate::config::node).collect()),
@@ -36,15 +35,15 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
 }
 
 pub(crate) fn create(
-    asker: Identity,
-    ask: &UpdateNode,
+    caller: Identity,
+    msg: &UpdateNode,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !asker.is_administrator(cluster.settings()) {
+    if !caller.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
-    let nodes = line(ask.extra.as_deref().unwrap_or(""), cluster)?;
+    let nodes = line(msg.extra.as_deref().unwrap_or(""), cluster)?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
     if !nodes.iter().all(comes_later) {
@@ -55,15 +54,15 @@ pub(crate) fn create(
 }
 
 pub(crate) fn delete(
-    asker: Identity,
-    ask: &UpdateNode,
+    caller: Identity,
+    msg: &UpdateNode,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !asker.is_administrator(cluster.settings()) {
+    if !caller.is_administrator(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
-    let names = nodes(&ask.node_names, "NodeName")?;
+    let names = nodes(&msg.node_names, "NodeName")?;
     if names.is_empty() || names.iter().any(|name| cluster.node(name).is_none()) {
         return Err(Errno::InvalidNodeName.into());
     }
@@ -71,7 +70,7 @@ pub(crate) fn delete(
     Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
 }
 
-/// The node of a daemon that brings its own line, if nobody knows it yet.
+/// Returns the command that creates the node of a `slurmd -Z` registration, unless it exists.
 pub(crate) fn of_daemon(
     registration: &NodeRegistration,
     peer: &str,
@@ -89,7 +88,7 @@ pub(crate) fn of_daemon(
         if let Some(hostname) = &registration.hostname {
             node.hostname.clone_from(hostname);
         }
-        // Reached where it came from.
+        // Default to the address that the daemon connected from.
         if node.address == node.name.as_str() && !peer.is_empty() {
             node.address = peer.to_owned();
         }

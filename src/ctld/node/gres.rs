@@ -1,5 +1,4 @@
-//! Generic resources on the wire: what nodes register, what jobs are shown to have, and what
-//! credentials say of them.
+//! GRES in node registrations, job requests, listings and credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use flurm_wire::{Bits, Errno, Mem, NO_VAL16, Release, Text, Wire};
 
 use crate::refused::Refused;
 
-/// What a node registered, for its record; `None` where it registered nothing that can be read.
+/// Decodes the GRES of a registration into its stored form; `None` if absent or undecodable.
 pub(crate) fn found(info: &Mem) -> Option<String> {
     let version = info.0.first_chunk::<2>().map(|bytes| u16::from_be_bytes(*bytes))?;
     let release = Release::from_version(version)?;
@@ -26,7 +25,7 @@ pub(crate) fn found(info: &Mem) -> Option<String> {
     flurm_model::list_found(&found)
 }
 
-/// What a line of a registration says.
+/// Converts one GRES record of a registration; `None` if its name is invalid.
 pub fn found_in(record: &GresNodeRecord) -> Option<GresFound> {
     Some(GresFound {
         name: record.name.clone().filter(|name| is_word(name))?,
@@ -39,22 +38,22 @@ pub fn found_in(record: &GresNodeRecord) -> Option<GresFound> {
     })
 }
 
-/// A name that does not break the lists it stands in.
+/// Whether a name is non-empty and free of GRES list delimiters.
 fn is_word(text: &str) -> bool {
     !text.is_empty() && !text.contains([',', ':', '(', ')', '='])
 }
 
-/// What a job asks for, if it makes sense here.
-pub(crate) fn wishes(
+/// Parses a job's GRES requests and checks them against `GresTypes`.
+pub(crate) fn of_job(
     requests: &flurm_model::Requests,
     size: &Size,
     types: &[String],
 ) -> Result<Vec<GresRequest>, Refused> {
-    let wishes = GresRequest::of(requests, size).map_err(refused)?;
-    match wishes.iter().find(|wish| !types.contains(&wish.name)) {
-        None => Ok(wishes),
-        Some(wish) => {
-            let text = format!("{} is not among GresTypes", wish.name);
+    let gres = GresRequest::of(requests, size).map_err(refused)?;
+    match gres.iter().find(|request| !types.contains(&request.name)) {
+        None => Ok(gres),
+        Some(request) => {
+            let text = format!("{} is not among GresTypes", request.name);
             Err(Refused::because(Errno::ESLURM_INVALID_GRES.0, text))
         }
     }
@@ -64,35 +63,36 @@ fn refused(fault: flurm_model::GresFault) -> Refused {
     Refused::because(Errno::ESLURM_INVALID_GRES.0, fault.0)
 }
 
-/// What a step asks for. A number for each socket was one of its job: a step has all that this has on a
-/// node (`_step_get_gres_needed`).
-pub(crate) fn of_step(ask: &StepCreate) -> Result<Vec<GresRequest>, Refused> {
+/// Parses a step's GRES requests. A per-socket count is inherited from the job and dropped: the
+/// step gets all of the job's GRES on the node (`_step_get_gres_needed`).
+pub(crate) fn of_step(msg: &StepCreate) -> Result<Vec<GresRequest>, Refused> {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let read = GresRequest::read(
-        &text(&ask.tres_per_step),
-        &text(&ask.tres_per_node),
-        &text(&ask.tres_per_socket),
-        &text(&ask.tres_per_task),
-        &text(&ask.cpus_per_tres),
-        &text(&ask.mem_per_tres),
+        &text(&msg.tres_per_step),
+        &text(&msg.tres_per_node),
+        &text(&msg.tres_per_socket),
+        &text(&msg.tres_per_task),
+        &text(&msg.cpus_per_tres),
+        &text(&msg.mem_per_tres),
     );
-    let mut wishes = read.map_err(refused)?;
-    wishes.iter_mut().for_each(|wish| wish.per_socket = 0);
-    Ok(wishes)
+    let mut gres = read.map_err(refused)?;
+    gres.iter_mut().for_each(|request| request.per_socket = 0);
+    Ok(gres)
 }
 
-/// `--ntasks-per-gpu` of a step: more tasks for the GPUs that it names, or GPUs for its tasks
-/// (`_handle_ntasks_per_tres_step`).
-pub(crate) fn by_tasks(ask: &StepCreate, spec: &mut StepSpec) -> Result<(), Refused> {
-    let each = u32::from(ask.ntasks_per_tres);
-    if ask.ntasks_per_tres == NO_VAL16 || each == 0 || spec.tasks == 0 {
+/// Applies a step's `--ntasks-per-gpu`: raises the task count to match its GPUs, or derives the GPU
+/// count from its tasks (`_handle_ntasks_per_tres_step`).
+pub(crate) fn by_tasks(msg: &StepCreate, spec: &mut StepSpec) -> Result<(), Refused> {
+    let each = u32::from(msg.ntasks_per_tres);
+    if msg.ntasks_per_tres == NO_VAL16 || each == 0 || spec.tasks == 0 {
         return Ok(());
     }
-    let asked = spec.gres.iter().filter(|wish| wish.name == "gpu");
-    let gpus = asked.map(|wish| wish.per_job.max(wish.on_node(spec.tasks))).max();
+    let asked = spec.gres.iter().filter(|request| request.name == "gpu");
+    let gpus = asked.map(|request| request.per_job.max(request.on_node(spec.tasks))).max();
     let Some(gpus) = gpus else {
         if !spec.tasks.is_multiple_of(each) {
-            let text = format!("{} tasks are no multiple of {each} for each GPU", spec.tasks);
+            let text =
+                format!("task count {} is not a multiple of --ntasks-per-gpu={each}", spec.tasks);
             return Err(Refused::because(Errno::ESLURM_INVALID_GRES.0, text));
         }
         let (name, per_job) = ("gpu".to_owned(), u64::from(spec.tasks / each));
@@ -107,14 +107,14 @@ pub(crate) fn by_tasks(ask: &StepCreate, spec: &mut StepSpec) -> Result<(), Refu
     Ok(())
 }
 
-/// As many tasks as the numbers of devices mean: `--gpus` and `--gpus-per-task` together where none were
-/// asked for, or so many for each (`--ntasks-per-gpu`).
-pub(crate) fn sized(mut size: Size, wishes: &[GresRequest]) -> Size {
-    let both = wishes.iter().filter(|wish| wish.per_task > 0 && wish.per_job > 0);
-    let both = both.map(|wish| wish.per_job.div_ceil(wish.per_task)).max();
-    let each = wishes.iter().filter(|wish| wish.tasks_each > 0).map(|wish| {
-        let on_nodes = wish.per_node.saturating_mul(u64::from(size.nodes_min.max(1)));
-        wish.per_job.max(on_nodes).saturating_mul(u64::from(wish.tasks_each))
+/// Derives the task count from `--ntasks-per-gpu` or, if no count was given, from `--gpus` and
+/// `--gpus-per-task`.
+pub(crate) fn sized(mut size: Size, gres: &[GresRequest]) -> Size {
+    let both = gres.iter().filter(|request| request.per_task > 0 && request.per_job > 0);
+    let both = both.map(|request| request.per_job.div_ceil(request.per_task)).max();
+    let each = gres.iter().filter(|request| request.tasks_each > 0).map(|request| {
+        let on_nodes = request.per_node.saturating_mul(u64::from(size.nodes_min.max(1)));
+        request.per_job.max(on_nodes).saturating_mul(u64::from(request.tasks_each))
     });
     let each = each.reduce(u64::saturating_add).filter(|tasks| *tasks > 0);
     if let Some(tasks) = each.or(both.filter(|_| size.tasks.is_none())) {
@@ -136,7 +136,7 @@ pub(crate) fn ranges(devices: impl IntoIterator<Item = u32>) -> String {
     text.trim_matches(['[', ']']).to_owned()
 }
 
-/// The fields of a node that are about generic resources.
+/// Builds the GRES fields of a node record.
 pub(crate) fn of_node(cluster: &Cluster, conf: &NodeConf) -> NodeInfo {
     NodeInfo {
         gres: conf.gres.as_deref().map(|text| Text::from(described(cluster, conf, text))),
@@ -146,7 +146,7 @@ pub(crate) fn of_node(cluster: &Cluster, conf: &NodeConf) -> NodeInfo {
     }
 }
 
-/// `Gres=` of a node: what is configured, with the sockets that devices are near to (`gpu:2(S:0)`).
+/// Formats a node's `Gres=` with socket affinity, e.g. `gpu:2(S:0)`.
 fn described(cluster: &Cluster, conf: &NodeConf, text: &str) -> String {
     let parts = cluster.gres_of(&conf.name);
     let per_socket = usize::from(CoreMap::of(conf).per_socket);
@@ -179,7 +179,7 @@ fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
         if part.devices.is_empty() {
             return format!("{}:{count}", label(&part.name, part.kind.as_deref()));
         }
-        // So Slurm says that there are no types.
+        // Slurm prints `(null)` for an untyped GRES.
         let label = label(&part.name, Some(part.kind.as_deref().unwrap_or("(null)")));
         if is_shared_gres(&part.name) {
             let of = |device: &GresDevice| {
@@ -198,15 +198,15 @@ fn used(cluster: &Cluster, node: &NodeName) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join(","))
 }
 
-/// What of each node's parts a job could have had: those that it asked for, and what it has.
+/// Returns the GRES of a node that the job requested or holds.
 fn parts_shown<'c>(
     cluster: &'c Cluster,
     job: &Job,
     share: &'c NodeAllocation,
 ) -> Vec<&'c GresPart> {
-    let wishes = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
+    let gres = GresRequest::of(&job.spec.requests, &job.spec.size).unwrap_or_default();
     let shown = |part: &&GresPart| {
-        let asked = wishes.iter().any(|wish| wish.is_met_by(&part.name, part.kind.as_deref()));
+        let asked = gres.iter().any(|request| request.is_met_by(&part.name, part.kind.as_deref()));
         asked || held(share, part).is_some()
     };
     cluster.gres_of(&share.node).iter().filter(shown).collect()
@@ -216,14 +216,14 @@ fn held<'s>(share: &'s NodeAllocation, part: &GresPart) -> Option<&'s GresHeld> 
     share.gres.iter().find(|held| held.name == part.name && held.kind == part.kind)
 }
 
-/// Fills in what a job has in all.
+/// Fills in the job's GRES totals.
 pub(crate) fn put_total(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
     let mut whole = JobInfo::default();
     put_details(cluster, job, &mut whole);
     info.gres_total = whole.gres_total;
 }
 
-/// Fills in what a job has, in all and node by node (`scontrol -d show job`).
+/// Fills in the job's GRES totals and per-node details (`scontrol -d show job`).
 pub(crate) fn put_details(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
     let Some(allocation) = &job.allocation else { return };
     if allocation.shares.iter().all(|share| share.gres.is_empty()) {
@@ -261,7 +261,7 @@ fn keys<'h>(held: impl Iterator<Item = &'h GresHeld>) -> BTreeSet<Key> {
     held.map(|held| (held.name.clone(), held.kind.clone())).collect()
 }
 
-/// How many of one part are held on each of some nodes, and which, as credentials say it.
+/// Returns the per-node counts and device bitmaps of one GRES, for a credential.
 fn by_node(
     cluster: &Cluster,
     key: &Key,
@@ -282,10 +282,10 @@ fn by_node(
     (counts, bits)
 }
 
-/// Devices of one name that a credential can tell apart.
+/// Maximum size of a device bitmap in a credential.
 const DEVICES_MAX: u32 = 1 << 16;
 
-/// What a job has, for its credential: one entry for each name and type.
+/// Builds the job's GRES list for a credential: one entry per name and type.
 pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<GresJobState> {
     let nodes: Vec<(&NodeName, &[GresHeld])> =
         shares.iter().map(|share| (&share.node, &share.gres[..])).collect();
@@ -316,7 +316,7 @@ pub(crate) fn job_states(cluster: &Cluster, shares: &[NodeAllocation]) -> Vec<Gr
     keys(shares.iter().flat_map(|share| &share.gres)).into_iter().map(state).collect()
 }
 
-/// What a step has, for its credential; nodes are the job's.
+/// Builds the step's GRES list for a credential, indexed by the job's nodes.
 pub(crate) fn step_states(
     cluster: &Cluster,
     shares: &[NodeAllocation],
@@ -362,8 +362,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_slurms_numbers() {
-        // As the shift by bytes of four gives them.
+    fn plugin_ids_match_slurm() {
+        // The sum of the name's little-endian 32-bit words.
         assert_eq!(gres_plugin_id("gpu"), 0x0075_7067);
         assert_eq!(gres_plugin_id("gpuab"), 0x6175_7067 + 0x62);
         assert_eq!(gres_plugin_id(""), 0);
@@ -377,18 +377,18 @@ mod tests {
     }
 
     #[test]
-    fn a_registration_that_cannot_be_read_says_nothing() {
+    fn undecodable_registration_has_no_gres() {
         assert_eq!(found(&Mem(Vec::new())), None);
         assert_eq!(found(&Mem(vec![0x26, 0, 0, 9])), None);
     }
 
     #[test]
     fn totals_and_tasks_give_the_number_of_tasks() {
-        let wish = GresRequest { per_job: 5, per_task: 2, ..GresRequest::default() };
-        let size = sized(Size::default(), std::slice::from_ref(&wish));
+        let request = GresRequest { per_job: 5, per_task: 2, ..GresRequest::default() };
+        let size = sized(Size::default(), std::slice::from_ref(&request));
         assert_eq!((size.tasks, size.cpus_min), (Some(3), 3));
         let own = Size { tasks: Some(9), ..Size::default() };
-        assert_eq!(sized(own, std::slice::from_ref(&wish)).tasks, Some(9));
+        assert_eq!(sized(own, std::slice::from_ref(&request)).tasks, Some(9));
         let each = GresRequest { per_node: 2, tasks_each: 3, ..GresRequest::default() };
         let two = Size { nodes_min: 2, tasks: Some(1), ..Size::default() };
         assert_eq!(sized(two, &[each]).tasks, Some(12));

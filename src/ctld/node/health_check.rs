@@ -1,30 +1,31 @@
-//! Which nodes run `HealthCheckProgram`, by their state (`run_health_check` in `ping_nodes.c`).
+//! Selects nodes for `HealthCheckProgram` by `HealthCheckNodeState` (`run_health_check` in
+//! `ping_nodes.c`).
 
 use flurm_model::{Cluster, Node, NodeBase, NodeFlags, NodeName};
 
-/// Every node, whatever it does.
+/// Nodes in any state.
 const ANY: u64 = 0xff;
-/// Nodes with nothing to do.
+/// Nodes without jobs.
 const IDLE: u64 = 1;
 /// Nodes without a free CPU.
 const ALLOC: u64 = 2;
-/// Nodes with some.
+/// Partly allocated nodes.
 const MIXED: u64 = 4;
-/// Idle nodes that take new jobs.
+/// Idle nodes that are not drained.
 const NONDRAINED_IDLE: u64 = 8;
-/// One after the other, over the whole interval.
+/// Spread the checks over the interval.
 const CYCLE: u64 = 1 << 8;
-/// When the daemon starts, and not by and by.
+/// Check only when the daemon starts.
 const START_ONLY: u64 = 1 << 9;
-/// The same, only after a reboot.
+/// Check only when the daemon starts after a reboot.
 const REBOOT_ONLY: u64 = 1 << 10;
 
-/// Whether the nodes take turns.
+/// Returns whether `CYCLE` is set.
 pub fn takes_turns(states: u64) -> bool {
     states & CYCLE != 0
 }
 
-/// Whether a node daemon that starts checks its node: always, or only where its machine has just booted.
+/// Returns whether a starting node daemon runs the health check.
 pub fn checks_at_start(states: u64, rebooted: bool) -> bool {
     states & REBOOT_ONLY == 0 || rebooted
 }

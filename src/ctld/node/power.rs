@@ -1,4 +1,4 @@
-//! `scontrol reboot`, and what slurm.conf says of nodes that are powered down.
+//! `scontrol reboot` and the power saving settings.
 
 use flurm_base::{Hostlist, Time};
 use flurm_conf::{Conf, Parameters};
@@ -15,40 +15,40 @@ use crate::refused::Refused;
 use crate::request::{Decision, Gather, code};
 use crate::view::context::ViewContext;
 
-/// Do not wait for an idle moment: take no new jobs (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
+/// Drain the node until it reboots (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
 const FLAG_ASAP: u16 = 1;
-/// End what runs there (`REBOOT_FLAGS_FORCE`).
+/// Kill the running jobs (`REBOOT_FLAGS_FORCE`).
 const FLAG_FORCE: u16 = 2;
-/// What Slurm answers to whoever may not.
+/// Slurm's error for an unprivileged caller.
 const EACCES: u32 = 13;
 
-/// `scontrol reboot`: one command a node. Only administrators may.
+/// Handles `scontrol reboot` with one command per node. Administrators only.
 pub(crate) fn reboot(
-    asker: Identity,
-    ask: &RebootNodes,
+    caller: Identity,
+    msg: &RebootNodes,
     release: u16,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    if !asker.is_administrator(settings) {
+    if !caller.is_administrator(settings) {
         return Err(Refused::plain(EACCES));
     }
-    if !settings.power.reboots || ask.power_action_name.is_some() {
-        let text = "there is no such program to reboot nodes with";
+    if !settings.power.reboots || msg.power_action_name.is_some() {
+        let text = "RebootProgram is not set, or the power action is unknown";
         return Err(Refused::because(WireErrno::ESLURM_INVALID_POWER_ACTION.0, text));
     }
-    if ask.flags & FLAG_FORCE != 0 {
+    if msg.flags & FLAG_FORCE != 0 {
         let text = "nodes are only rebooted once their jobs have ended: cancel or requeue them";
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
-    let list = ask.node_list.as_ref().filter(|list| !list.eq_ignore_ascii_case("ALL"));
+    let list = msg.node_list.as_ref().filter(|list| !list.eq_ignore_ascii_case("ALL"));
     let names = match list {
         None => {
             let there = cluster.nodes().filter(|node| node.base != NodeBase::Future);
             there.map(|node| node.conf.name.clone()).collect()
         }
-        Some(_) => nodes(&ask.node_list, "nodes")?,
+        Some(_) => nodes(&msg.node_list, "nodes")?,
     };
     if names.iter().any(|name| cluster.node(name).is_none()) {
         return Err(Errno::InvalidNodeName.into());
@@ -57,10 +57,10 @@ pub(crate) fn reboot(
         Box::new(Command::Reboot {
             at: now,
             node: node.clone(),
-            by: asker.actor(settings),
-            asap: ask.flags & FLAG_ASAP != 0,
-            next_state: (ask.next_state != NO_VAL).then_some(ask.next_state),
-            reason: ask.reason.clone(),
+            by: caller.actor(settings),
+            asap: msg.flags & FLAG_ASAP != 0,
+            next_state: (msg.next_state != NO_VAL).then_some(msg.next_state),
+            reason: msg.reason.clone(),
         })
     };
     let commands = names.iter().map(command).collect();
@@ -68,7 +68,7 @@ pub(crate) fn reboot(
     Ok(Decision::ProposeMany(commands, Gather::Rebooted { names, tells }))
 }
 
-/// Nodes that cannot reboot now are left out, and told to newer clients.
+/// Builds the reboot reply, which lists the skipped nodes for clients that can print them.
 pub(crate) fn rebooted(names: &[NodeName], tells: bool, replies: &[Reply]) -> Message {
     let skipped = names.iter().zip(replies);
     let skipped: Vec<&str> = skipped
@@ -83,12 +83,12 @@ pub(crate) fn rebooted(names: &[NodeName], tells: bool, replies: &[Reply]) -> Me
     Message::ResponseSlurmRcMsg(RcMsg { return_code: 0, err_msg: Some(text) })
 }
 
-/// What slurm.conf says of nodes that are powered down.
+/// Reads the power saving settings from slurm.conf.
 pub(crate) fn rules(conf: &Conf) -> PowerRules {
     let seconds = |limit: flurm_conf::Limit| limit.at().map_or(Limit::Unlimited, Limit::Max);
     let rate = |key: &str| u32::try_from(conf.number(key).unwrap_or(0)).unwrap_or(u32::MAX);
     let is_there = |key: &str| !conf.text(key).is_empty();
-    let (spared_flags, spares_down) = spared_states(conf.text("SuspendExcStates"));
+    let (spared_flags, spares_down) = excluded_states(conf.text("SuspendExcStates"));
     let parts = conf.text("SuspendExcParts").split(',').filter(|name| !name.is_empty());
     PowerRules {
         reboots: is_there("RebootProgram"),
@@ -99,7 +99,7 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
         resume_timeout: conf.times.resume_timeout,
         suspend_rate: rate("SuspendRate"),
         resume_rate: rate("ResumeRate"),
-        spared: spared_nodes(conf.text("SuspendExcNodes")),
+        spared: excluded_nodes(conf.text("SuspendExcNodes")),
         spared_partitions: parts.map(|name| name.trim().into()).collect(),
         spared_flags,
         spares_down,
@@ -107,8 +107,9 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
     }
 }
 
-/// `n[1-4]:2,m1`: groups of nodes, and how many of each stay up; all of them where it is not said.
-fn spared_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
+/// Parses `SuspendExcNodes`, e.g. `n[1-4]:2,m1`: node sets, each with the number to keep up
+/// (default: all).
+fn excluded_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
     let mut depth = 0;
     let parts = text.split(|letter: char| {
         depth += i32::from(letter == '[') - i32::from(letter == ']');
@@ -125,8 +126,8 @@ fn spared_nodes(text: &str) -> Vec<(Vec<NodeName>, u32)> {
     parts.filter_map(group).collect()
 }
 
-/// `SuspendExcStates`: flags, and whether DOWN is among the words (`_parse_exc_states`).
-fn spared_states(text: &str) -> (u32, bool) {
+/// Parses `SuspendExcStates` into node flags and whether it lists DOWN (`_parse_exc_states`).
+fn excluded_states(text: &str) -> (u32, bool) {
     let known = [
         ("CLOUD", NodeFlags::CLOUD),
         ("DRAIN", NodeFlags::DRAIN),
@@ -143,15 +144,15 @@ fn spared_states(text: &str) -> (u32, bool) {
     (flags, named("DOWN"))
 }
 
-/// Seconds of a limit that travels in 32 bits; `unset` where a partition says nothing.
+/// Encodes a limit in seconds for the wire, or `unset` if there is none.
 pub(crate) fn time_of(limit: Option<Limit>, unset: u32) -> u32 {
     limit.map_or(unset, |limit| limit.or(flurm_wire::INFINITE))
 }
 
-/// A job that waits for nodes to be powered up, as `ResumeProgram` is told of it.
+/// A job that waits for nodes to power up: one entry of `SLURM_RESUME_FILE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResumedFor {
-    /// Its number.
+    /// Job ID.
     pub job: u32,
     /// `--extra`.
     pub extra: Option<String>,
@@ -159,9 +160,9 @@ pub struct ResumedFor {
     pub features: Option<String>,
     /// All of its nodes.
     pub nodes: String,
-    /// Those that are powered up.
+    /// The nodes being resumed.
     pub resumed: String,
-    /// `OverSubscribe`, in scontrol's word.
+    /// `OverSubscribe`, as scontrol prints it.
     pub oversubscribe: &'static str,
     /// Its partition.
     pub partition: String,
@@ -170,7 +171,7 @@ pub struct ResumedFor {
 }
 
 impl ViewContext<'_> {
-    /// What a node is sent that restarts: with the start of the run that is meant.
+    /// Builds a reboot request, tagged with the start time of the node's current daemon.
     pub fn reboot_order(&self, node: &NodeName) -> Option<RebootNodes> {
         let node = self.cluster.node(node)?;
         Some(RebootNodes {
@@ -186,7 +187,7 @@ impl ViewContext<'_> {
     /// The jobs for which nodes are powered up.
     pub fn resumed_for(&self, nodes: &[NodeName]) -> Vec<ResumedFor> {
         let waits = |job: &&Job| job.flags.has(JobFlags::CONFIGURING);
-        let told = |job: &Job| {
+        let entry = |job: &Job| {
             let shares = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
             let resumed = shares.clone().filter(|node| nodes.contains(node));
             let resumed = self.host_list(resumed);
@@ -208,14 +209,15 @@ impl ViewContext<'_> {
                 reservation: job.spec.requests.reservation_text(),
             })
         };
-        self.cluster.holding().filter(waits).filter_map(told).collect()
+        self.cluster.holding().filter(waits).filter_map(entry).collect()
     }
 }
 
-/// Before the start of a node daemon's run, in an order to restart.
+/// Prefix of the daemon's start time in the reason of a reboot request.
 const RUN: &str = "run ";
 
-/// Whether an order to restart is for the daemon that started then: a later one has restarted already.
+/// Returns whether a reboot request targets the daemon started at `started`. This keeps a retried
+/// request from rebooting the node twice.
 pub fn is_for_run(order: &RebootNodes, started: Time) -> bool {
     let run = order.reason.as_deref().and_then(|text| text.strip_prefix(RUN)?.parse().ok());
     run.is_none_or(|run: i64| run == started.secs())
@@ -227,9 +229,9 @@ mod tests {
 
     #[test]
     fn nodes_that_stay_up_are_listed_with_counts() {
-        let found = spared_nodes("n[1-2,5]:2,m1");
+        let found = excluded_nodes("n[1-2,5]:2,m1");
         let names = |list: &[&str]| list.iter().map(|name| NodeName::from(*name)).collect();
         assert_eq!(found, [(names(&["n1", "n2", "n5"]), 2), (names(&["m1"]), 1)]);
-        assert_eq!(spared_states("DOWN,drain"), (NodeFlags::DRAIN, true));
+        assert_eq!(excluded_states("DOWN,drain"), (NodeFlags::DRAIN, true));
     }
 }

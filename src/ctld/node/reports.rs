@@ -1,5 +1,4 @@
-//! What node daemons report: themselves, the end of a batch script, and that nothing is left of an
-//! attempt.
+//! Reports from node daemons: registration, batch script completion and epilog completion.
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName};
@@ -14,23 +13,23 @@ use crate::request::{Decision, ReplyKind};
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
 
-/// Only SlurmUser and root speak for nodes.
-fn from_node(asker: Identity, cluster: &Cluster) -> Result<(), Refused> {
-    if asker.is_slurm_user(cluster.settings()) {
+/// Accepts node reports only from SlurmUser and root.
+fn from_node(caller: Identity, cluster: &Cluster) -> Result<(), Refused> {
+    if caller.is_slurm_user(cluster.settings()) {
         return Ok(());
     }
     Err(Refused::plain(WireErrno::ESLURM_USER_ID_MISSING.0))
 }
 
 pub(crate) fn register(
-    asker: Identity,
+    caller: Identity,
     registration: &NodeRegistration,
     peer: &str,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    from_node(asker, cluster)?;
-    // Its daemon registers again once the node is there.
+    from_node(caller, cluster)?;
+    // The daemon registers again after its node is created.
     if let Some(command) = crate::node::dynamic::of_daemon(registration, peer, cluster, now)? {
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
     }
@@ -38,7 +37,7 @@ pub(crate) fn register(
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
     let mut facts = facts(registration);
     if node.is_away() {
-        // Whether it booted since an order is a question of this clock; its own may be behind or ahead.
+        // Boot time is compared with order times on this clock; allow for skew of the node's clock.
         let here = Some(Time::from_secs(now.secs() - i64::from(registration.up_time)));
         let goes = node.flags.has(NodeFlags::POWERING_DOWN);
         facts.boot = if goes { facts.boot.min(here) } else { facts.boot.max(here) };
@@ -56,8 +55,8 @@ pub(crate) fn register(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
 }
 
-/// Whether a node has only been made ready for an attempt whose script belongs there. To list that
-/// attempt would confirm the launch, or hide that it was lost with the power.
+/// Whether `step` is the extern step on a job's batch host. Counting it as the running attempt
+/// would confirm the script's launch, or hide that the script was lost in a power failure.
 fn lacks_script(step: &StepId, node: &NodeName, cluster: &Cluster) -> bool {
     let job = cluster.job(JobId(step.job_id)).filter(|job| job.attempt.0 == step.sluid);
     let with_script = job.filter(|job| job.launch != Launch::None);
@@ -89,12 +88,12 @@ fn facts(registration: &NodeRegistration) -> NodeFacts {
 }
 
 pub(crate) fn batch_complete(
-    asker: Identity,
+    caller: Identity,
     end: &CompleteBatchScript,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    from_node(asker, cluster)?;
+    from_node(caller, cluster)?;
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
     let end = BatchEnd {
@@ -110,12 +109,12 @@ pub(crate) fn batch_complete(
 }
 
 pub(crate) fn epilog_complete(
-    asker: Identity,
+    caller: Identity,
     end: &EpilogComplete,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    from_node(asker, cluster)?;
+    from_node(caller, cluster)?;
     let step = end.job.0;
     let command = Command::EpilogComplete {
         at: now,
@@ -127,7 +126,7 @@ pub(crate) fn epilog_complete(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
-/// The kinds of trackable resources, numbered as Slurm numbers them.
+/// The built-in TRES with Slurm's IDs.
 pub(crate) fn tres_records() -> Vec<TresRecord> {
     let kinds = [
         (1, "cpu", None),

@@ -1,5 +1,4 @@
-//! How nodes are connected: from topology.conf into the replicated state, and out of it for
-//! `scontrol show topology`.
+//! Converts topology.conf to the replicated state, and that to `scontrol show topology`.
 
 use flurm_conf::{Conf, TopologyConf};
 use flurm_model::{NodeName, Switch, Topology};
@@ -8,10 +7,10 @@ use flurm_wire::messages::{self, TOPOLOGY_BLOCK, TOPOLOGY_FLAT, TOPOLOGY_TREE, T
 
 use crate::view::context::ViewContext;
 
-/// How long a job waits for fewer switches at most, unless `max_switch_wait` says.
+/// Default `max_switch_wait`, in seconds.
 const WAIT_MAX_S: u64 = 300;
 
-/// Whether topology.conf counts.
+/// Returns whether `TopologyPlugin` uses topology.conf.
 pub fn has_switches(conf: &Conf) -> bool {
     ["tree", "block"].iter().any(|plugin| conf.text("TopologyPlugin").ends_with(plugin))
 }
@@ -79,8 +78,8 @@ impl ViewContext<'_> {
     }
 }
 
-/// Where a node is: its switches from the top down, itself last, and what each part is
-/// (`SLURM_TOPOLOGY_ADDR`, `SLURM_TOPOLOGY_ADDR_PATTERN`; source: `topo_get_node_addr`).
+/// Returns a node's `SLURM_TOPOLOGY_ADDR` and `SLURM_TOPOLOGY_ADDR_PATTERN`: its switches from the
+/// root down, then the node (`topo_get_node_addr`).
 pub fn address_of(topology: &Topology, node: &str) -> (String, String) {
     if topology.block_size > 0 {
         return (node.to_owned(), String::from("node"));

@@ -1,4 +1,4 @@
-//! `scontrol update node`: what operators do to nodes.
+//! `scontrol update node`.
 
 use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeStateChange};
@@ -26,19 +26,19 @@ const FLAG_FAIL: u32 = 1 << 13;
 const FLAG_REBOOT_CANCEL: u32 = 1 << 17;
 const FLAG_POWER_DOWN: u32 = 1 << 23;
 const FLAG_POWER_UP: u32 = 1 << 24;
-// With POWER_DOWN: at once, and as soon as possible.
+// Combined with POWER_DOWN, these mean FORCE and ASAP.
 const FLAG_POWERED_DOWN: u32 = 1 << 12;
 const FLAG_POWER_DRAIN: u32 = 1 << 25;
 
-/// Translates an update of nodes: one command a node.
+/// Handles a node update with one command per node. Administrators only.
 pub(crate) fn answer(
-    asker: Identity,
+    caller: Identity,
     change: &UpdateNode,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    if !asker.is_administrator(settings) {
+    if !caller.is_administrator(settings) {
         return Err(Errno::UserIdMissing.into());
     }
     let names = nodes(&change.node_names, "NodeName")?;
@@ -50,7 +50,7 @@ pub(crate) fn answer(
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
     let changes = changes(change)?;
-    let by = asker.actor(settings);
+    let by = caller.actor(settings);
     let command = |node| {
         Box::new(Command::UpdateNode { at: now, node, by, changes: Box::new(changes.clone()) })
     };
@@ -94,7 +94,7 @@ fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
     })
 }
 
-/// `CpuBind` of a change: 0 changes nothing, and `off` takes it away (slurm.h, `CPU_BIND_OFF`).
+/// Decodes a `CpuBind` update: 0 changes nothing, and `off` clears it (slurm.h, `CPU_BIND_OFF`).
 pub(crate) fn binding(bits: u32) -> Option<u32> {
     const OFF: u32 = 0x8_0000;
     (bits != 0).then_some(if bits & OFF == 0 { bits } else { 0 })

@@ -1,7 +1,7 @@
-//! Every option of sbatch, salloc and srun: what it does here, declared once.
+//! The support status of every sbatch, salloc and srun option.
 //!
-//! Submissions are refused by this table, `docs/reference/options.md` is written from it, and tests judge that
-//! it leaves out no option of a client's and no field of a submission.
+//! The table drives the refusal of unsupported options and generates `docs/reference/options.md`.
+//! Tests check that it covers every client option and every field of a submission.
 
 pub(crate) mod table;
 #[cfg(test)]
@@ -14,69 +14,69 @@ use flurm_wire::{Errno, NO_VAL16, Text};
 
 use crate::refused::Refused;
 
-/// What an option does.
+/// Support status of an option.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Effect {
-    /// It has its effect.
+    /// Implemented.
     Honoured,
-    /// The client acts on it, or turns it into other requests; no controller hears of it.
+    /// Handled by the client; the controller never sees it.
     Client,
-    /// It is kept, shown and handed on; nothing has to follow from it.
+    /// Stored, displayed and passed on, with no further effect.
     Recorded,
-    /// It is about steps; the table of steps says what becomes of it.
+    /// A step option, documented with steps.
     Step,
-    /// Who asks for it is refused.
-    Refused(Ask),
+    /// Unsupported: a submission that uses it is refused.
+    Refused(Unsupported),
 }
 
-/// A request that is refused.
+/// Detection and error code of an unsupported option.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ask {
-    /// Slurm's error where Slurm has one for a cluster that is not set up for the thing.
+pub(crate) struct Unsupported {
+    /// The error that Slurm returns when the feature is not configured, if it has one.
     pub(crate) errno: Errno,
-    /// Whether a submission asks for it.
+    /// Returns whether a submission uses the option.
     pub(crate) asked: fn(&JobDesc) -> bool,
-    /// A way to ask that clients of every release have; empty where there is none.
-    #[cfg_attr(not(test), expect(dead_code, reason = "the document is made of it"))]
+    /// Example arguments that work with all client releases; empty if there are none.
+    #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) example: &'static str,
 }
 
-/// One option, or several of one kind. Tests read all of it.
+/// One option, or a group of related ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     /// Names without dashes.
     pub(crate) names: &'static [&'static str],
     /// Fields of a submission that carry it.
-    #[cfg_attr(not(test), expect(dead_code, reason = "the document is made of it"))]
+    #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) fields: &'static [&'static str],
-    /// What it does.
+    /// Support status.
     pub(crate) effect: Effect,
-    /// What is to be known beside that.
-    #[cfg_attr(not(test), expect(dead_code, reason = "the document is made of it"))]
+    /// Note for the documentation.
+    #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) note: &'static str,
-    /// Tests that show it.
-    #[cfg_attr(not(test), expect(dead_code, reason = "the document is made of it"))]
+    /// Tests that cover it.
+    #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) tests: &'static [&'static str],
 }
 
-/// What must not be dropped and is not served, in the table's order.
-pub(crate) fn refuse_what_is_not_done(desc: &JobDesc) -> Result<(), Refused> {
+/// Refuses a submission with the first unsupported option that it uses, in table order.
+pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
     for row in crate::options::table::ROWS {
-        let Effect::Refused(ask) = row.effect else { continue };
-        if (ask.asked)(desc) {
+        let Effect::Refused(rule) = row.effect else { continue };
+        if (rule.asked)(desc) {
             let text = format!("--{}: not supported by this controller", row.names[0]);
-            return Err(Refused::because(ask.errno.0, text));
+            return Err(Refused::because(rule.errno.0, text));
         }
     }
     Ok(())
 }
 
-/// Whether a text was given.
-pub(crate) fn says(value: &Option<Text>) -> bool {
+/// Whether a string is set and not empty.
+pub(crate) fn is_set(value: &Option<Text>) -> bool {
     value.as_ref().is_some_and(|text| !text.is_empty())
 }
 
-/// Whether a count was given that is not zero.
-pub(crate) fn counts(value: u16) -> bool {
+/// Whether a count is set and not zero.
+pub(crate) fn is_nonzero(value: u16) -> bool {
     value != NO_VAL16 && value != 0
 }

@@ -2,12 +2,16 @@
 
 use flurm_wire::Errno;
 
-use crate::options::{Ask, Effect, Row, counts, says};
+use crate::options::{Effect, Row, Unsupported, is_nonzero, is_set};
 
 /// Refused with one of Slurm's errors.
 macro_rules! refused {
     ($errno:ident, $desc:ident: $asked:expr, $example:literal) => {
-        Effect::Refused(Ask { errno: Errno::$errno, asked: |$desc| $asked, example: $example })
+        Effect::Refused(Unsupported {
+            errno: Errno::$errno,
+            asked: |$desc| $asked,
+            example: $example,
+        })
     };
 }
 
@@ -26,24 +30,24 @@ macro_rules! rows {
 use Effect::{Client, Honoured, Recorded, Step};
 
 #[cfg(test)]
-/// Fields of a submission that no option of these commands fills, and why they may be passed over.
+/// Submission fields that correspond to no option, each with its purpose.
 pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
-    ("step_id", "who the job is, in changes of it"),
-    ("job_id", "who the job is, in changes of it"),
-    ("job_id_str", "who the job is, in changes of it"),
-    ("site_factor", "an operator's word in changes of a job"),
-    ("admin_comment", "an operator's word; dropped from others, as in Slurm"),
-    ("fed_siblings_active", "between the clusters of a federation"),
-    ("fed_siblings_viable", "between the clusters of a federation"),
-    ("origin_cluster", "between the clusters of a federation"),
-    ("restart_cnt", "between the clusters of a federation"),
-    ("alloc_node", "where the client runs"),
-    ("alloc_sid", "where the client runs"),
-    ("alloc_resp_port", "where the client listens"),
-    ("alloc_tls_cert", "where the client listens; there is no TLS"),
-    ("resp_host", "where the client listens"),
-    ("other_port", "where the client listens"),
-    ("spank_job_env", "what SPANK plugins of the client add"),
+    ("step_id", "identifies the job in an update"),
+    ("job_id", "identifies the job in an update"),
+    ("job_id_str", "identifies the job in an update"),
+    ("site_factor", "set by operators in an update"),
+    ("admin_comment", "set by administrators; ignored from others, as in Slurm"),
+    ("fed_siblings_active", "federation only"),
+    ("fed_siblings_viable", "federation only"),
+    ("origin_cluster", "federation only"),
+    ("restart_cnt", "federation only"),
+    ("alloc_node", "the client's host and session"),
+    ("alloc_sid", "the client's host and session"),
+    ("alloc_resp_port", "the client's listening address"),
+    ("alloc_tls_cert", "the client's listening address; there is no TLS"),
+    ("resp_host", "the client's listening address"),
+    ("other_port", "the client's listening address"),
+    ("spank_job_env", "added by the client's SPANK plugins"),
     ("script", "the batch script"),
     ("argv", "the batch script's arguments"),
     ("submit_line", "the command line, to be shown"),
@@ -51,77 +55,77 @@ pub(crate) const OTHER_FIELDS: &[(&str, &str)] = &[
     ("ntasks_per_board", "no client has an option for it"),
     ("boards_per_node", "no client has an option for it"),
     ("sockets_per_board", "no client has an option for it"),
-    ("end_time", "of changes of a job"),
-    ("select_jobinfo", "of machines that are not built any more"),
-    ("crontab_entry", "of scrontab"),
+    ("end_time", "updates only"),
+    ("select_jobinfo", "obsolete hardware only"),
+    ("crontab_entry", "scrontab only"),
 ];
 
 /// Every option.
 pub(crate) const ROWS: &[Row] = rows! {
     "container" ["container"] Honoured,
-        "with `oci.conf`, as oci.conf(5) says; without one it changes nothing, as in Slurm",
+        "with `oci.conf`, see oci.conf(5); no effect without it, as in Slurm",
         "containers::jobs_and_steps_run_in_their_bundles";
     "container-id" "container-type" ["container_id" "container_type"] Recorded, "";
     "clusters" "cluster" ["clusters"]
-        refused!(ESLURM_NOT_SUPPORTED, desc: says(&desc.clusters), ""),
+        refused!(ESLURM_NOT_SUPPORTED, desc: is_set(&desc.clusters), ""),
         "clients ask slurmdbd for other clusters";
     "reboot" ["reboot"] Honoured,
-        "with `RebootProgram`; of operators, refused otherwise: Access/permission denied",
+        "with `RebootProgram`; administrators only; others are refused: Access/permission denied",
         "power::a_job_may_have_its_nodes_restarted_first";
     "network" ["network"] Recorded, "as with `SwitchType=switch/none`", "shapes::remarks_are_shown";
     "core-spec" "thread-spec" ["core_spec"] Honoured,
-        "with `AllowSpecResourcesUsage=yes`: the job has whole nodes but for so many cores; ignored \
+        "with `AllowSpecResourcesUsage=yes`: the job gets whole nodes minus that many cores; ignored \
          otherwise, as in Slurm",
         "shapes::a_job_leaves_cores_to_the_system";
-    "context" ["req_context"] refused!(ESLURM_NOT_SUPPORTED, desc: says(&desc.req_context), ""),
+    "context" ["req_context"] refused!(ESLURM_NOT_SUPPORTED, desc: is_set(&desc.req_context), ""),
         "clients without SELinux refuse it themselves";
     "segment" ["segment_size"] Honoured, "with `TopologyPlugin=topology/block`",
         "topology::segments_of_a_job_stay_within_blocks";
     "spread-segments" "consolidate-segments" ["bitflags"] Recorded,
-        "a job has as few blocks as suffice";
+        "a job always uses as few blocks as possible";
     "resv-ports" ["resv_port_cnt"]
-        refused!(ESLURM_PORTS_INVALID, desc: counts(desc.resv_port_cnt), "--stepmgr --resv-ports=2"),
-        "of submissions, as without `SlurmctldParameters=enable_stepmgr`; of steps, `srun` has it with \
+        refused!(ESLURM_PORTS_INVALID, desc: is_nonzero(desc.resv_port_cnt), "--stepmgr --resv-ports=2"),
+        "for jobs, as without `SlurmctldParameters=enable_stepmgr`; supported for steps with \
          `MpiParams=ports=` (`steps::steps_have_ports_of_their_own`)";
-    "external" ["bitflags"] Honoured, "the job has its nodes, and nothing is started there for it",
+    "external" ["bitflags"] Honoured, "nodes are allocated, but nothing is launched on them",
         "steps::an_external_job_has_its_nodes_and_no_steps";
     "stepmgr" ["bitflags"] Recorded, "the controllers manage all steps";
     "power" ["power_flags"] Recorded, "as with `PowerPlugin=power/none`";
-    "oom-kill-step" ["oom_kill_step"] Honoured, "`TaskPluginParam=OOMKillStep` is for all jobs",
+    "oom-kill-step" ["oom_kill_step"] Honoured, "`TaskPluginParam=OOMKillStep` sets it for all jobs",
         "cgroups::a_task_without_memory_ends_its_whole_step_on_demand";
     "mem-update" ["mem_update_delay" "mem_update_margin"] Recorded,
         "as without `SlurmctldParameters=enable_stepmgr`";
     "x11" ["x11" "x11_magic_cookie" "x11_target" "x11_target_port"] Honoured,
-        "of allocations, with `PrologFlags=X11`; refused: X11 forwarding not available",
+        "allocations only, with `PrologFlags=X11`; refused: X11 forwarding not available",
         "contain::windows_of_a_step_are_shown_where_its_srun_runs";
     "exclusive" ["shared"] Honoured,
-        "whole nodes; `=user`; `=mcs` with an `MCSPlugin`; `=topo` changes nothing where all nodes are on one \
+        "whole nodes; `=user`; `=mcs` with an `MCSPlugin`; `=topo` has no effect if all nodes are on one \
          switch, and is refused otherwise: Requested operation not supported on this system",
         "constraints::an_exclusive_job_has_its_node_to_itself",
         "constraints::jobs_of_one_user_may_keep_the_others_off", "sharing::labels_are_users";
-    "oversubscribe" ["shared"] Honoured, "where the partition says `OverSubscribe=YES`",
+    "oversubscribe" ["shared"] Honoured, "in partitions with `OverSubscribe=YES`",
         "sharing::jobs_share_cpus_where_the_partition_lets_them";
     "bb" "bbf" ["burst_buffer"] Honoured,
-        "with `BurstBufferType=burst_buffer/lua`, as `#BB_LUA` in scripts; of batch jobs; refused: Requested operation not supported on this system, Burst Buffer request invalid",
+        "with `BurstBufferType=burst_buffer/lua`, as `#BB_LUA` in scripts; batch jobs only; refused: Requested operation not supported on this system, Burst Buffer request invalid",
         "burst::data_come_in_before_a_job_and_out_after_it";
     "batch" ["batch_features"] Honoured, "refused: Job --batch option is invalid or not a subset of --constraints",
         "sharing::the_batch_script_runs_where_its_features_are";
     "mcs-label" ["mcs_label"] Honoured,
         "with an `MCSPlugin`; refused: Invalid mcs_label specified", "sharing::labels_are_users",
         "sharing::labels_are_accounts_groups_or_words";
-    "spread-job" ["bitflags"] Honoured, "over as many nodes as it has tasks, and evenly",
+    "spread-job" ["bitflags"] Honoured, "evenly, over as many nodes as there are tasks",
         "shapes::a_job_spreads_over_many_nodes";
     "switches" ["req_switch" "wait4switch"] Honoured,
         "with `TopologyPlugin=topology/tree`; else all nodes are on one switch",
         "topology::a_job_waits_for_few_switches_as_long_as_it_says";
     "account" ["account"] Honoured,
-        "limits, priorities and partitions (`AllowAccounts`, `DenyAccounts`) go by it; with an \
+        "determines limits, priority and partition access (`AllowAccounts`, `DenyAccounts`); with an \
          `associations.conf` refused: Invalid account or account/partition combination specified",
         "accounts::a_job_needs_an_account_and_a_service_that_are_its_users",
         "administration::a_partition_is_opened_to_some_and_closed_to_others", "shapes::remarks_are_shown";
     "acctg-freq" ["acctg_freq"] Recorded,
-        "as with `JobAcctGatherType=none`; refused with a limit of memory, where it is less often than \
-         the site's own: Invalid accounting frequency requested",
+        "as with `JobAcctGatherType=none`; refused with a memory limit if less frequent than \
+         `JobAcctGatherFrequency`: Invalid accounting frequency requested",
         "shapes::who_has_a_limit_of_memory_is_looked_at_as_often_as_the_site_wants";
     "array" ["array_inx"] Honoured, "with `1-7:2,20` and `%N`",
         "arrays::each_task_runs_with_its_own_number_environment_and_output",
@@ -138,11 +142,11 @@ pub(crate) const ROWS: &[Row] = rows! {
          specification, Requested node configuration is not available",
         "constraints::a_constraint_chooses_the_nodes",
         "constraints::a_constraint_that_means_nothing_is_refused";
-    "contiguous" ["contiguous"] Honoured, "neighbours in the order of the configuration",
+    "contiguous" ["contiguous"] Honoured, "adjacent in slurm.conf order",
         "shapes::sizes_choose_the_nodes_that_can_give_them";
     "cores-per-socket" "sockets-per-node" "threads-per-core" "extra-node-info"
         ["cores_per_socket" "sockets_per_node" "threads_per_core"] Honoured,
-        "the nodes have at least so many", "shapes::sizes_choose_the_nodes_that_can_give_them";
+        "selects nodes with at least that many", "shapes::sizes_choose_the_nodes_that_can_give_them";
     "cpu-freq" ["cpu_freq_min" "cpu_freq_max" "cpu_freq_gov"] Recorded,
         "as on nodes whose frequency cannot be set";
     "cpus-per-task" ["cpus_per_task" "min_cpus" "max_cpus"] Honoured, "",
@@ -163,7 +167,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "model: every_form_is_read_and_shown_as_slurm_shows_it",
         "model: nonsense_is_refused";
     "distribution" ["task_dist" "plane_size"] Honoured,
-        "of jobs: how their cores spread over sockets; steps are laid out by their own",
+        "distributes a job's cores over sockets; steps use their own setting",
         "binding::jobs_have_cores_of_their_own";
     "error" "input" "output" "open-mode" ["std_err" "std_in" "std_out" "open_mode"] Honoured,
         "with `%A`, `%a`, `%j`, `%J`, `%N`, `%u`, `%x`, `%%` and widths",
@@ -181,11 +185,11 @@ pub(crate) const ROWS: &[Row] = rows! {
         "shapes::root_submits_for_others",
         "ownership::an_ordinary_user_cannot_submit_for_another_or_raise_a_priority";
     "gpu-bind" "tres-bind" ["tres_bind"] Honoured,
-        "of steps: what each task finds in `CUDA_VISIBLE_DEVICES` and the like",
+        "for steps: sets each task's `CUDA_VISIBLE_DEVICES` and similar variables",
         "gres::tasks_see_the_devices_that_they_are_bound_to";
     "gpu-freq" ["tres_freq"] Recorded, "as on nodes whose frequency cannot be set";
     "gres-flags" ["bitflags"] Honoured,
-        "`enforce-binding`, `disable-binding`: devices near the job's cores (`Cores` in gres.conf)",
+        "`enforce-binding`, `disable-binding`: devices with affinity to the job's cores (`Cores` in gres.conf)",
         "gres::devices_come_with_cores_that_are_near";
     "gpus-per-socket" ["tres_per_socket"] Honoured,
         "with `--sockets-per-node`; refused: Invalid generic resource (gres) specification",
@@ -194,7 +198,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "refused: Invalid generic resource (gres) specification",
         "gres::devices_come_for_each_socket_and_each_so_many_tasks";
     "gpus" ["tres_per_job"] Honoured,
-        "of as few nodes as have them; refused: Requested node configuration is not available",
+        "on as few nodes as possible; refused: Requested node configuration is not available",
         "gres::totals_and_counts_for_tasks_choose_nodes";
     "gres" "gpus-per-node" ["tres_per_node"] Honoured,
         "refused: Invalid generic resource (gres) specification, Requested node configuration is \
@@ -225,15 +229,15 @@ pub(crate) const ROWS: &[Row] = rows! {
         "mail::a_job_tells_its_user_by_mail";
     "mem" "mem-per-cpu" ["pn_min_memory"] Honoured, "", "shapes::sizes_that_no_node_has_are_refused",
         "releases::clients_of_every_release_submit_and_see_a_job_through";
-    "cpu-bind" ["cpu_bind" "cpu_bind_type"] Honoured, "of steps, with `TaskPlugin=task/affinity`",
+    "cpu-bind" ["cpu_bind" "cpu_bind_type"] Honoured, "for steps, with `TaskPlugin=task/affinity`",
         "binding::tasks_are_bound_to_cpus_of_their_own",
         "binding::scripts_are_bound_to_what_their_job_has";
     "mem-bind" ["mem_bind" "mem_bind_type"] Recorded, "as with `TaskPlugin=task/none`";
     "mincpus" ["pn_min_cpus"] Honoured, "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
-    "nice" ["nice"] Honoured, "below zero for operators; refused: Invalid --nice value", "shapes::users_may_only_be_nice";
+    "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "shapes::users_may_only_be_nice";
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";
     "nodes" "use-min-nodes" ["min_nodes" "max_nodes" "bitflags"] Honoured,
-        "of a range as many as can be had at once", "control::a_held_job_waits_until_it_is_released",
+        "a range gets as many nodes as are available at once", "control::a_held_job_waits_until_it_is_released",
         "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "ntasks" "ntasks-per-node" "tasks-per-node" "ntasks-per-core" "ntasks-per-socket"
         ["num_tasks" "ntasks_per_node" "ntasks_per_core" "ntasks_per_socket" "bitflags"] Honoured,
@@ -255,22 +259,22 @@ pub(crate) const ROWS: &[Row] = rows! {
         "nodes::a_job_of_a_node_set_down_is_requeued_and_runs_elsewhere",
         "administration::a_job_that_may_not_be_requeued_ends_with_its_node";
     "reservation" ["reservation"] Honoured,
-        "one name, or several of which it takes any; refused: Requested reservation is invalid, Access denied to requested reservation",
+        "one name, or a list of alternatives; refused: Requested reservation is invalid, Access denied to requested reservation",
         "reservations::reserved_nodes_are_for_those_whom_they_are_reserved_for",
         "model: its_own_jobs_run_within_it";
     "signal" ["warn_flags" "warn_signal" "warn_time"] Honoured, "",
         "shapes::a_signal_announces_the_end";
     "time" ["time_limit"] Honoured, "", "control::a_job_over_its_time_limit_is_ended";
-    "time-min" ["time_min"] Honoured, "the most time that delays nobody",
+    "time-min" ["time_min"] Honoured, "the job gets the longest limit that delays no other job",
         "backfill::a_job_that_needs_less_time_takes_what_the_gap_has";
     "tmp" ["pn_min_tmp_disk"] Honoured, "", "shapes::sizes_that_no_node_has_are_refused";
     "wait-all-nodes" ["wait_all_nodes"] Recorded, "nodes that are not ready get no job";
     "wckey" ["wckey"] Recorded, "", "shapes::remarks_are_shown";
     "test-only" [] Honoured,
-        "the time when those that run or wait before it are over, each at its time limit; refused \
+        "assumes that running and higher-priority jobs use their full time limits; refused \
          as the submission would be",
         "times::test_only_says_when_and_where_a_job_would_start";
-    "wait" [] Client, "sbatch ends with the job's exit code; srun: of steps",
+    "wait" [] Client, "sbatch ends with the job's exit code; for srun it is a step option",
         "shapes::sbatch_waits_for_the_end";
     "autocomplete" "bell" "no-bell" "help" "hint" "ignore-pbs" "kill-command" "no-shell" "parsable"
         "quiet" "usage" "verbose" "version" "wrap" [] Client, "";

@@ -1,5 +1,5 @@
-//! Judges the table of options, and writes `docs/reference/options.md` from it: `UPDATE=1 cargo test -p
-//! flurm-ctld` rewrites its generated part.
+//! Checks the option table and generates `docs/reference/options.md` from it. To regenerate, run
+//! `UPDATE=1 cargo test -p flurm-ctld`.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +8,17 @@ use flurm_wire::{Errno, Record};
 
 use crate::options::table::{OTHER_FIELDS, ROWS};
 use crate::options::variables::VARIABLES;
-use crate::options::{Effect, Row, refuse_what_is_not_done};
+use crate::options::{Effect, Row, refuse_unsupported};
 
 const START: &str = "<!-- begin: made by `UPDATE=1 cargo test -p flurm-ctld options` -->\n";
 const END: &str = "<!-- end -->\n";
 
-/// What clients print for the errors that the table has.
-fn words(errno: Errno) -> &'static str {
+/// Slurm's text for the errors in the table.
+fn error_text(errno: Errno) -> &'static str {
     match errno {
         Errno::ESLURM_NOT_SUPPORTED => "Requested operation not supported on this system",
         Errno::ESLURM_PORTS_INVALID => "Requires more ports than can be reserved",
-        other => panic!("the words of {other} are not known here"),
+        other => panic!("add Slurm's text for {other}"),
     }
 }
 
@@ -28,12 +28,12 @@ fn line(row: &Row) -> String {
         Effect::Honoured => "yes".to_owned(),
         Effect::Client => "by the client".to_owned(),
         Effect::Recorded => "recorded only".to_owned(),
-        Effect::Step => "of steps: [steps.md](steps.md)".to_owned(),
-        Effect::Refused(ask) => format!("refused: {}", words(ask.errno)),
+        Effect::Step => "step option: [steps.md](../guide/steps.md)".to_owned(),
+        Effect::Refused(rule) => format!("refused: {}", error_text(rule.errno)),
     };
     let shown: Vec<String> = match row.effect {
-        Effect::Refused(ask) if !ask.example.is_empty() => {
-            vec![format!("`options::what_is_not_served_is_refused` with `{}`", ask.example)]
+        Effect::Refused(rule) if !rule.example.is_empty() => {
+            vec![format!("`options::what_is_not_served_is_refused` with `{}`", rule.example)]
         }
         _ => row.tests.iter().map(|test| format!("`{test}`")).collect(),
     };
@@ -42,9 +42,9 @@ fn line(row: &Row) -> String {
     format!("| {} | {effect} | {note} | {shown} |\n", names.join(", "))
 }
 
-/// The variables of each option, which do as much as it does.
+/// Renders the table of input environment variables.
 fn variables() -> String {
-    let head = "\n| option | variables of sbatch, salloc and srun that stand for it (`options::variables_stand_for_options`) |\n|---|---|\n";
+    let head = "\n| option | input environment variables of sbatch, salloc and srun (`options::variables_stand_for_options`) |\n|---|---|\n";
     VARIABLES.iter().fold(head.to_owned(), |text, (option, names)| {
         let names: Vec<String> = names.split(' ').map(|name| format!("`{name}`")).collect();
         format!("{text}| `--{option}` | {} |\n", names.join(", "))
@@ -54,7 +54,7 @@ fn variables() -> String {
 fn manual() -> String {
     let mut rows: Vec<&Row> = ROWS.iter().collect();
     rows.sort_by_key(|row| (matches!(row.effect, Effect::Client | Effect::Step), row.names[0]));
-    let head = "| option | honoured | note | shown by |\n|---|---|---|---|\n";
+    let head = "| option | supported | note | tested by |\n|---|---|---|---|\n";
     rows.into_iter().fold(head.to_owned(), |text, row| text + &line(row)) + &variables()
 }
 
@@ -75,7 +75,7 @@ fn the_document_is_the_table() {
 }
 
 #[test]
-fn every_field_of_a_submission_has_its_place() {
+fn table_covers_every_submission_field() {
     let mut placed: BTreeSet<&str> = OTHER_FIELDS.iter().map(|(field, _)| *field).collect();
     placed.extend(ROWS.iter().flat_map(|row| row.fields));
     let fields: BTreeSet<&str> = JobDesc::FIELDS.iter().map(|field| field.name).collect();
@@ -85,24 +85,24 @@ fn every_field_of_a_submission_has_its_place() {
 }
 
 #[test]
-fn no_option_has_two_rows_and_every_effect_is_shown() {
+fn options_are_unique_and_tested() {
     let mut names = BTreeSet::new();
     for row in ROWS {
         for name in row.names {
-            assert!(names.insert(*name), "--{name} stands twice");
+            assert!(names.insert(*name), "--{name} is listed twice");
         }
         if let Effect::Honoured = row.effect {
-            assert!(!row.tests.is_empty(), "nothing shows --{}", row.names[0]);
+            assert!(!row.tests.is_empty(), "no test covers --{}", row.names[0]);
         }
     }
     for (option, _) in VARIABLES {
-        assert!(names.contains(option), "variables stand for --{option}, which is no option");
+        assert!(names.contains(option), "variables are listed for unknown option --{option}");
     }
 }
 
 #[test]
-fn a_submission_that_asks_for_nothing_is_not_refused_and_each_request_is() {
-    assert_eq!(refuse_what_is_not_done(&JobDesc::default()), Ok(()));
+fn only_unsupported_options_are_refused() {
+    assert_eq!(refuse_unsupported(&JobDesc::default()), Ok(()));
     type Change = fn(&mut JobDesc);
     let changes: [(Change, &str); 2] = [
         (|desc| desc.resv_port_cnt = 5, "--resv-ports"),
@@ -111,9 +111,9 @@ fn a_submission_that_asks_for_nothing_is_not_refused_and_each_request_is() {
     for (change, option) in changes {
         let mut desc = JobDesc::default();
         change(&mut desc);
-        let refused = refuse_what_is_not_done(&desc).expect_err(option);
+        let refused = refuse_unsupported(&desc).expect_err(option);
         assert!(refused.text.starts_with(option), "{option}: {}", refused.text);
     }
     let cpus = JobDesc { tres_per_task: Some("cpu:2".into()), ..JobDesc::default() };
-    assert_eq!(refuse_what_is_not_done(&cpus), Ok(()));
+    assert_eq!(refuse_unsupported(&cpus), Ok(()));
 }

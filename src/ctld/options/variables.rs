@@ -1,7 +1,7 @@
-//! Variables by which clients are given options (sbatch(1), salloc(1), srun(1), "input environment
-//! variables"). Clients turn them into the options before any controller hears of it.
+//! The input environment variables of sbatch(1), salloc(1) and srun(1). Clients convert them to
+//! options before they contact a controller.
 
-/// Options with the variables that stand for them.
+/// Each option with its equivalent variables.
 pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("account", "SALLOC_ACCOUNT SBATCH_ACCOUNT SLURM_ACCOUNT"),
     ("acctg-freq", "SALLOC_ACCTG_FREQ SBATCH_ACCTG_FREQ SLURM_ACCTG_FREQ"),

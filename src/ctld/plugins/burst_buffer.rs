@@ -1,4 +1,4 @@
-//! Burst buffers: which functions of `burst_buffer.lua` a stage calls, and what is shown of them
+//! Burst buffers: request parsing, the Lua calls of each stage, and listings
 //! (`burst_buffer_lua.c`).
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::job::submit::text;
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
-/// What burst_buffer.conf says. The pools are those that the site's functions name.
+/// Converts burst_buffer.conf. The host adds the pools from `slurm_bb_pools`.
 pub fn burst_rules(conf: &BurstConf) -> BurstRules {
     BurstRules {
         directive: conf.directive.clone(),
@@ -34,11 +34,11 @@ pub fn burst_rules(conf: &BurstConf) -> BurstRules {
 /// One function to call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BurstCall {
-    /// Its name.
+    /// Name of the Lua function.
     pub function: &'static str,
-    /// What it gets.
+    /// Positional arguments.
     pub arguments: Vec<String>,
-    /// How long it may run.
+    /// Timeout.
     pub wait: Duration,
 }
 
@@ -47,14 +47,14 @@ pub struct BurstCall {
 pub struct BurstWork {
     /// The job's script.
     pub script: String,
-    /// What is told of the job.
+    /// Job attributes, as `name=value`.
     pub about: Vec<String>,
     /// The functions.
     pub calls: Vec<BurstCall>,
 }
 
-/// What a script, and `--bb`, say about burst buffers.
-pub(crate) fn asked(
+/// Collects the burst buffer directives from `--bb` and the script into `spec`.
+pub(crate) fn parse_request(
     desc: &JobDesc,
     spec: &mut JobSpec,
     settings: &Settings,
@@ -64,7 +64,7 @@ pub(crate) fn asked(
         return match option {
             None => Ok(()),
             Some(_) => {
-                let text = "--bb: there are no burst buffers";
+                let text = "--bb: BurstBufferType is not configured";
                 Err(Refused::because(Errno::NotSupported.number(), text))
             }
         };
@@ -85,7 +85,7 @@ pub(crate) fn asked(
     Ok(())
 }
 
-/// Whether the site lets a job's user have burst buffers (`bb_p_job_validate`).
+/// Checks that the job's owner may use burst buffers (`bb_p_job_validate`).
 fn check_user(spec: &JobSpec, rules: &BurstRules) -> Result<(), Refused> {
     let number = spec.uid.to_string();
     let named = |list: &[String]| {
@@ -105,7 +105,7 @@ fn check_user(spec: &JobSpec, rules: &BurstRules) -> Result<(), Refused> {
 /// ESLURM_INVALID_BURST_BUFFER_REQUEST.
 const INVALID_REQUEST: u32 = 2094;
 
-/// A submission that the site's function does not want.
+/// Builds the reply for a submission that `slurm_bb_job_process` refused.
 pub fn burst_refused(text: &str) -> Message {
     Refused::because(INVALID_REQUEST, format!("burst_buffer/lua: {text}")).message()
 }
@@ -130,7 +130,7 @@ pub fn burst_pools(json: &str) -> Vec<BurstPool> {
     list.split('{').skip(1).filter_map(pool).collect()
 }
 
-/// Slurm's word and number for a stage (slurm.h, `BB_STATE_*`).
+/// Slurm's name and value for a stage (slurm.h, `BB_STATE_*`).
 fn state(stage: BurstStage) -> (&'static str, u16) {
     match stage {
         BurstStage::Waits => ("pending", 0),
@@ -144,13 +144,13 @@ fn state(stage: BurstStage) -> (&'static str, u16) {
     }
 }
 
-/// What squeue and scontrol show of a job's burst buffer.
+/// Returns the job's `BurstBufferState`.
 pub(crate) fn shown(job: &Job) -> Option<&'static str> {
     job.burst.as_ref().map(|burst| state(burst.stage).0)
 }
 
 impl ViewContext<'_> {
-    /// What a stage of a job's burst buffer has to do; `script` and `paths` are files.
+    /// Returns the calls of the job's current stage. `script` and `paths` are file paths.
     pub fn burst_work(&self, id: JobId, turn: u32, script: &str, paths: &str) -> Option<BurstWork> {
         let job = self.cluster.job(id)?;
         let burst = job.burst.as_ref().filter(|burst| burst.turn == turn)?;
@@ -203,7 +203,7 @@ impl ViewContext<'_> {
     }
 
     /// `scontrol show burstbuffer`.
-    pub(crate) fn burst_buffers(&self, asker: Identity) -> Message {
+    pub(crate) fn burst_buffers(&self, caller: Identity) -> Message {
         let Some(rules) = &self.cluster.settings().burst else {
             return Message::ResponseBurstBufferInfo(BurstBufferInfoMsg { plugins: Vec::new() });
         };
@@ -217,8 +217,8 @@ impl ViewContext<'_> {
         let mut pools: Vec<BurstBufferPool> = rules.pools.iter().map(pool).collect();
         let first = if pools.is_empty() { None } else { Some(pools.remove(0)) };
         let first = first.as_ref();
-        let sees_all = !rules.is_private || asker.is_operator(self.cluster.settings());
-        let seen = |job: &&Job| sees_all || job.spec.uid == asker.uid;
+        let sees_all = !rules.is_private || caller.is_operator(self.cluster.settings());
+        let seen = |job: &&Job| sees_all || job.spec.uid == caller.uid;
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
         let info = BurstBufferInfo {
             name: Some("lua".into()),

@@ -1,5 +1,4 @@
-//! The site's own rules for jobs (`JobSubmitPlugins`): what they are told of a submission or a change, and
-//! what they make of it.
+//! `JobSubmitPlugins`: the built-in plugins, and the data exchanged with job_submit/lua.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +13,18 @@ use crate::access;
 use crate::access::identity::Identity;
 use crate::job::submit::owner_uid;
 use crate::job::update;
-use crate::plugins::script_fields::{Fields, LuaValue, name_also, put_memory, read, set};
+use crate::plugins::script_fields::{Fields, LuaValue, add_aliases, put_memory, read, set};
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
-/// Names that scripts have for fields of a partition, beside those on the wire.
+/// Lua aliases of partition fields, as (alias, wire name).
 const PARTITION_NAMES: [(&str, &str); 4] = [
     ("max_oversubscribe", "max_share"),
     ("qos", "qos_char"),
     ("max_nodes_orig", "max_nodes"),
     ("min_nodes_orig", "min_nodes"),
 ];
-/// And of a job.
+/// Lua aliases of job fields.
 const JOB_NAMES: [(&str, &str); 11] = [
     ("min_cpus", "num_cpus"),
     ("total_cpus", "num_cpus"),
@@ -40,10 +39,10 @@ const JOB_NAMES: [(&str, &str); 11] = [
     ("pack_job_id_set", "het_job_id_set"),
 ];
 
-/// What the script of job_submit/lua is asked.
+/// Input of one job_submit/lua call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScriptCall {
-    /// What is asked for.
+    /// The job description.
     pub desc: Fields,
     /// The environment of a batch job, `NAME=value`.
     pub environment: Vec<String>,
@@ -51,20 +50,20 @@ pub struct ScriptCall {
     pub job: Option<Fields>,
     /// The partitions that the job's owner may use.
     pub partitions: BTreeMap<String, Fields>,
-    /// Who asks.
+    /// The caller.
     pub uid: u32,
     /// `ClusterName`.
     pub cluster: String,
-    /// Priorities by quality of service.
+    /// The priority of each QOS.
     pub qos: BTreeMap<String, u32>,
 }
 
-/// What the script says.
+/// Result of one job_submit/lua call.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ScriptResult {
-    /// 0, or why not.
+    /// Slurm error number; 0 accepts the request.
     pub errno: u32,
-    /// What the user is to read.
+    /// Message for the user.
     pub said: Option<String>,
     /// Fields that it set.
     pub changed: Fields,
@@ -72,7 +71,7 @@ pub struct ScriptResult {
     pub environment: BTreeMap<String, String>,
 }
 
-/// What a script may ask for while it works.
+/// A table that the script can request during a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScriptTable {
     /// `slurm.jobs`.
@@ -81,21 +80,21 @@ pub enum ScriptTable {
     Reservations,
 }
 
-/// From the controller to the program that has the script.
+/// A message from the controller to the script's process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToScript {
-    /// Judge this.
+    /// Run the script on this request.
     Call(Box<ScriptCall>),
-    /// The table that was asked for.
+    /// The requested table.
     Table(BTreeMap<String, Fields>),
 }
 
-/// From the program that has the script to the controller.
+/// A message from the script's process to the controller.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FromScript {
     /// A table is needed.
     Wants(ScriptTable),
-    /// The answer.
+    /// The call has returned.
     Done(ScriptResult),
 }
 
@@ -104,18 +103,18 @@ pub enum FromScript {
 pub enum SiteRule {
     /// Jobs without a partition may run in all.
     AllPartitions,
-    /// Every request leaves a line in the log.
+    /// Logs every request.
     Logging,
-    /// The script decides.
+    /// Runs `job_submit.lua`.
     Lua,
     /// Jobs without a partition get the one of the highest tier that their user may use.
     Partition,
-    /// Jobs must say how long they run.
+    /// Requires a finite time limit.
     RequireTimeLimit,
 }
 
 impl SiteRule {
-    /// The rules that a list names, in its order. `defaults` changes nothing, as in Slurm.
+    /// Parses the plugin list, keeping its order. `defaults` has no effect, as in Slurm.
     pub fn of(plugins: &[String]) -> Vec<Self> {
         let rule = |name: &String| match name.trim_start_matches("job_submit/") {
             "all_partitions" => Some(Self::AllPartitions),
@@ -128,17 +127,17 @@ impl SiteRule {
         plugins.iter().filter_map(rule).collect()
     }
 
-    /// Applies a rule that needs no script.
+    /// Applies a built-in plugin.
     ///
     /// # Errors
-    /// Why the job is not taken.
+    /// The plugin refuses the job.
     pub fn apply(
         self,
         desc: &mut JobDesc,
-        asker: &SubmitContext<'_>,
-        tables: &ViewContext<'_>,
+        context: &SubmitContext<'_>,
+        view: &ViewContext<'_>,
     ) -> Result<(), Refused> {
-        let is_new = !asker.changes;
+        let is_new = !context.changes;
         match self {
             Self::Lua | Self::Logging => Ok(()),
             Self::RequireTimeLimit if is_new && desc.time_limit == NO_VAL => {
@@ -149,7 +148,7 @@ impl SiteRule {
             }
             Self::AllPartitions | Self::Partition if is_new && desc.partition.is_none() => {
                 desc.partition =
-                    self.partition(desc, asker, tables).map(|name| name.as_str().into());
+                    self.partition(desc, context, view).map(|name| name.as_str().into());
                 Ok(())
             }
             _ => Ok(()),
@@ -160,17 +159,17 @@ impl SiteRule {
     fn partition(
         self,
         desc: &JobDesc,
-        asker: &SubmitContext<'_>,
-        tables: &ViewContext<'_>,
+        context: &SubmitContext<'_>,
+        view: &ViewContext<'_>,
     ) -> Option<String> {
         let takes_jobs = |state| matches!(state, PartitionState::Up | PartitionState::Down);
-        let open = tables.cluster.partitions().filter(|one| takes_jobs(one.conf.state));
+        let open = view.cluster.partitions().filter(|one| takes_jobs(one.conf.state));
         if self == Self::AllPartitions {
             let names: Vec<String> = open.map(|one| one.conf.name.to_string()).collect();
             return (!names.is_empty()).then(|| names.join(","));
         }
-        let usable = open.filter(|one| asker.may_use(desc, &one.conf, tables));
-        // Of equal tiers the first counts.
+        let usable = open.filter(|one| context.may_use(desc, &one.conf, view));
+        // The first partition wins a tie.
         let best = usable.reduce(|best, one| {
             if one.conf.priority_tier > best.conf.priority_tier { one } else { best }
         });
@@ -178,16 +177,16 @@ impl SiteRule {
     }
 }
 
-/// Who asks for what.
+/// The caller and the kind of request, as plugins see them.
 #[derive(Clone, Copy, Debug)]
 pub struct SubmitContext<'a> {
     /// From the credential.
     pub identity: Identity,
     /// Login name of the job's owner, where known.
     pub user_name: Option<&'a str>,
-    /// Names of the groups of the owner, as far as partitions ask for them.
+    /// The owner's group names, if any partition sets `AllowGroups`.
     pub groups: &'a [String],
-    /// A job is changed, not submitted.
+    /// True for an update, false for a submission.
     pub changes: bool,
 }
 
@@ -196,14 +195,14 @@ impl SubmitContext<'_> {
         &self,
         desc: &JobDesc,
         conf: &flurm_model::PartitionConf,
-        tables: &ViewContext<'_>,
+        view: &ViewContext<'_>,
     ) -> bool {
         let owner = owner_uid(desc, self.identity.uid);
-        access::lets_in(tables.cluster, conf, self.identity, owner, self.groups).is_ok()
+        access::check_user(view.cluster, conf, self.identity, owner, self.groups).is_ok()
     }
 }
 
-/// Whether the site's rules look at such a request.
+/// Returns whether the plugins apply to this message type.
 pub fn is_judged(message: &Message) -> bool {
     matches!(
         message,
@@ -217,7 +216,7 @@ pub fn is_judged(message: &Message) -> bool {
     )
 }
 
-/// The descriptions in a request that the site's rules look at.
+/// Returns the job descriptions in a message that the plugins apply to.
 pub fn judged_descs(message: &mut Message) -> Vec<&mut JobDesc> {
     match message {
         Message::RequestSubmitBatchJob(desc)
@@ -232,29 +231,31 @@ pub fn judged_descs(message: &mut Message) -> Vec<&mut JobDesc> {
     }
 }
 
-/// What a script is asked about one description. `offset` is its place in a heterogeneous job. `None`
-/// where the request will be refused anyway: the job to change does not exist, or is somebody else's.
+/// Builds the script's input for one job description; `offset` is its hetjob component index.
+///
+/// Returns `None` for an update that will be refused anyway, because the job does not exist or the
+/// caller may not modify it.
 pub fn script_call(
     desc: &JobDesc,
     offset: Option<u32>,
-    asker: &SubmitContext<'_>,
-    tables: &ViewContext<'_>,
+    context: &SubmitContext<'_>,
+    view: &ViewContext<'_>,
 ) -> Option<ScriptCall> {
-    let cluster = tables.cluster;
-    let job = match asker.changes {
+    let cluster = view.cluster;
+    let job = match context.changes {
         false => None,
         true => {
             let (_, job) = update::target_of(desc, cluster).ok()?.find(cluster).ok()?;
-            asker.identity.may_change(job, cluster.settings()).then_some(Some(job))?
+            context.identity.may_change(job, cluster.settings()).then_some(Some(job))?
         }
     };
     let mut fields = read(desc);
     let environment = desc.environment.iter().map(|entry| entry.to_string()).collect();
     fields.remove("environment");
     put_memory(&mut fields, desc.pn_min_memory);
-    let mut put = |name: &str, word: LuaValue| fields.insert(name.to_owned(), word);
-    let uid = job.map_or_else(|| owner_uid(desc, asker.identity.uid), |job| job.spec.uid);
-    let user_name = asker.user_name.or(job.and_then(|job| job.spec.user_name.as_deref()));
+    let mut put = |name: &str, value: LuaValue| fields.insert(name.to_owned(), value);
+    let uid = job.map_or_else(|| owner_uid(desc, context.identity.uid), |job| job.spec.uid);
+    let user_name = context.user_name.or(job.and_then(|job| job.spec.user_name.as_deref()));
     put("user_id", LuaValue::Number(uid.into()));
     put("user_name", text(user_name));
     put("argc", LuaValue::Number(desc.argv.len() as f64));
@@ -263,20 +264,20 @@ pub fn script_call(
         put(name, LuaValue::Number(offset.unwrap_or(NO_VAL).into()));
     }
     put("cron_job", LuaValue::Truth(desc.crontab_entry.is_some()));
-    let own = association(desc, uid, tables);
-    put("default_account", text(tables.cluster.default_account(uid)));
+    let own = association(desc, uid, view);
+    put("default_account", text(view.cluster.default_account(uid)));
     put("default_qos", text(own.and_then(|own| own.qos_default.as_deref())));
     let allowed = own.map(|own| own.qos.join(","));
     put("assoc_qos", text(allowed.as_deref().filter(|list| !list.is_empty())));
-    let usable = cluster.partitions().filter(|one| asker.may_use(desc, &one.conf, tables));
+    let usable = cluster.partitions().filter(|one| context.may_use(desc, &one.conf, view));
     let partitions =
-        usable.map(|one| (one.conf.name.to_string(), partition_fields(&tables.partition(one))));
+        usable.map(|one| (one.conf.name.to_string(), partition_fields(&view.partition(one))));
     Some(ScriptCall {
         desc: fields,
         environment,
-        job: job.map(|job| job_fields(job, tables)),
+        job: job.map(|job| job_fields(job, view)),
         partitions: partitions.collect(),
-        uid: asker.identity.uid,
+        uid: context.identity.uid,
         cluster: cluster.settings().cluster_name.clone(),
         qos: cluster.qos_all().iter().map(|qos| (qos.name.clone(), qos.priority)).collect(),
     })
@@ -287,8 +288,8 @@ fn text(text: Option<&str>) -> LuaValue {
 }
 
 /// The association that a job would have.
-fn association<'a>(desc: &JobDesc, uid: u32, tables: &ViewContext<'a>) -> Option<&'a Association> {
-    let cluster = tables.cluster;
+fn association<'a>(desc: &JobDesc, uid: u32, view: &ViewContext<'a>) -> Option<&'a Association> {
+    let cluster = view.cluster;
     let named = desc.partition.as_deref().and_then(|list| list.split(',').next());
     let partition = match named {
         Some(name) => name.into(),
@@ -311,17 +312,17 @@ fn partition_fields(info: &flurm_wire::records::PartitionInfo) -> Fields {
         fields.insert((*has).to_owned(), value);
         fields.insert((*lacks).to_owned(), LuaValue::Nothing);
     }
-    name_also(&mut fields, &PARTITION_NAMES);
+    add_aliases(&mut fields, &PARTITION_NAMES);
     fields.insert("flag_default".to_owned(), LuaValue::Number(f64::from(info.flags & 1)));
     fields
 }
 
 /// A job as scripts see it (`slurm_lua_job_record_field`).
-fn job_fields(job: &Job, tables: &ViewContext<'_>) -> Fields {
-    let info = tables.job(job);
+fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
+    let info = view.job(job);
     let mut fields = read(&info);
     put_memory(&mut fields, info.pn_min_memory);
-    name_also(&mut fields, &JOB_NAMES);
+    add_aliases(&mut fields, &JOB_NAMES);
     let batch = job.spec.batch.as_deref();
     let argv = batch.map(|batch| batch.argv.clone()).unwrap_or_default();
     fields.insert("job_id".to_owned(), LuaValue::Number(job.id.0.into()));
@@ -331,14 +332,14 @@ fn job_fields(job: &Job, tables: &ViewContext<'_>) -> Fields {
 }
 
 /// The table that a script asked for.
-pub fn script_table(table: ScriptTable, tables: &ViewContext<'_>) -> BTreeMap<String, Fields> {
+pub fn script_table(table: ScriptTable, view: &ViewContext<'_>) -> BTreeMap<String, Fields> {
     match table {
         ScriptTable::Jobs => {
-            let one = |job: &Job| (job.id.to_string(), job_fields(job, tables));
-            tables.cluster.jobs().map(one).collect()
+            let one = |job: &Job| (job.id.to_string(), job_fields(job, view));
+            view.cluster.jobs().map(one).collect()
         }
         ScriptTable::Reservations => {
-            let Message::ResponseReservationInfo(list) = tables.reservations() else {
+            let Message::ResponseReservationInfo(list) = view.reservations() else {
                 return BTreeMap::new();
             };
             let one = |info: &flurm_wire::records::ReservationInfo| {
@@ -352,15 +353,15 @@ pub fn script_table(table: ScriptTable, tables: &ViewContext<'_>) -> BTreeMap<St
     }
 }
 
-/// Does to a description what a script said.
+/// Applies the script's changes to a job description.
 ///
 /// # Errors
-/// It said no.
-pub fn obey_script(desc: &mut JobDesc, word: &ScriptResult) -> Result<(), Refused> {
-    for (name, value) in &word.changed {
+/// The script refused the request.
+pub fn obey_script(desc: &mut JobDesc, result: &ScriptResult) -> Result<(), Refused> {
+    for (name, value) in &result.changed {
         set(desc, name, value);
     }
-    for (name, value) in &word.environment {
+    for (name, value) in &result.environment {
         let entry: Text = format!("{name}={value}").as_str().into();
         let own = |entry: &Text| entry.split_once('=').is_some_and(|(own, _)| own == name);
         match desc.environment.iter_mut().find(|entry| own(entry)) {
@@ -368,10 +369,10 @@ pub fn obey_script(desc: &mut JobDesc, word: &ScriptResult) -> Result<(), Refuse
             None => desc.environment.insert(0, entry),
         }
     }
-    if word.errno == 0 { Ok(()) } else { Err(Refused::plain(word.errno)) }
+    if result.errno == 0 { Ok(()) } else { Err(Refused::plain(result.errno)) }
 }
 
-/// Lets a reply tell the user what the site's rules said.
+/// Attaches the plugins' user message to a reply.
 pub fn say(reply: Message, said: Option<String>) -> Message {
     let Some(said) = said else { return reply };
     let with = |text: Option<String>| match text.filter(|text| !text.is_empty()) {

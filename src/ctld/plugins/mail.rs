@@ -1,14 +1,14 @@
-//! Mail about jobs: who gets it, and what `MailProg` is given (`agent.c`, `mail_job_info`).
+//! Job mail: the recipient, subject and environment for `MailProg` (`mail_job_info` in `agent.c`).
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{Job, JobBase, MailEvent, mail_types};
 
 use crate::view::context::ViewContext;
 
-/// What one run of `MailProg` is given.
+/// An invocation of `MailProg`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MailProgCall {
-    /// The address.
+    /// The recipient.
     pub to: String,
     /// The whole message, as its subject.
     pub subject: String,
@@ -17,7 +17,7 @@ pub struct MailProgCall {
 }
 
 impl ViewContext<'_> {
-    /// Who gets a job's mail: whom `--mail-user` names, or else its user.
+    /// Returns the recipient: `--mail-user`, or else the job's owner.
     pub(crate) fn mail_user(&self, job: &Job) -> String {
         let named = job.spec.mail.user.as_ref().filter(|name| !name.is_empty());
         if let Some(name) = named {
@@ -30,37 +30,37 @@ impl ViewContext<'_> {
         }
     }
 
-    /// A letter that is still to be sent.
+    /// Returns the invocation for the job's oldest unsent mail, if it matches `kind` and `written`.
     pub fn envelope(&self, job: JobId, kind: u16, written: Time) -> Option<MailProgCall> {
         let job = self.cluster.job(job)?;
-        let letter = job.letters.first()?;
-        if (letter.kind, letter.at) != (kind, written) {
+        let event = job.letters.first()?;
+        if (event.kind, event.at) != (kind, written) {
             return None;
         }
         let to = self.mail_user(job);
         Some(MailProgCall {
             to,
-            subject: subject(job, letter),
-            environment: self.told(job, letter),
+            subject: subject(job, event),
+            environment: self.mail_environment(job, event),
         })
     }
 
-    fn told(&self, job: &Job, letter: &MailEvent) -> Vec<String> {
-        let ended = letter.kind & (mail_types::END | mail_types::FAIL) != 0;
-        let status = ended.then_some(letter.exit_status);
-        let took = if letter.kind == mail_types::BEGIN { "QUEUED" } else { "RUN" };
-        let mut told = self.job_environment(job, status);
+    fn mail_environment(&self, job: &Job, event: &MailEvent) -> Vec<String> {
+        let ended = event.kind & (mail_types::END | mail_types::FAIL) != 0;
+        let status = ended.then_some(event.exit_status);
+        let took = if event.kind == mail_types::BEGIN { "QUEUED" } else { "RUN" };
+        let mut environment = self.job_environment(job, status);
         let highest = status.map(|status| (status >> 8) & 0xff);
-        told.extend(highest.map(|code| format!("SLURM_JOB_EXIT_CODE_MAX={code}")));
-        told.push(format!("SLURM_JOB_MAIL_TYPE={}", word(letter.kind)));
-        told.push(format!("SLURM_JOB_STATE={}", state(letter.base)));
-        told.push(format!("SLURM_JOB_{took}_TIME={}", clock(letter.took)));
-        told
+        environment.extend(highest.map(|code| format!("SLURM_JOB_EXIT_CODE_MAX={code}")));
+        environment.push(format!("SLURM_JOB_MAIL_TYPE={}", label(event.kind)));
+        environment.push(format!("SLURM_JOB_STATE={}", state(event.base)));
+        environment.push(format!("SLURM_JOB_{took}_TIME={}", clock(event.took)));
+        environment
     }
 }
 
-/// What a kind of letter calls itself.
-fn word(kind: u16) -> &'static str {
+/// Returns the label of a mail type.
+fn label(kind: u16) -> &'static str {
     match kind {
         mail_types::BEGIN => "Began",
         mail_types::END => "Ended",
@@ -76,7 +76,7 @@ fn word(kind: u16) -> &'static str {
     }
 }
 
-/// A state as Slurm writes it.
+/// Returns Slurm's name for a job state.
 pub(crate) fn state(base: JobBase) -> &'static str {
     match base {
         JobBase::Pending => "PENDING",
@@ -94,33 +94,33 @@ pub(crate) fn state(base: JobBase) -> &'static str {
     }
 }
 
-fn subject(job: &Job, letter: &MailEvent) -> String {
-    let (id, name, word) = (job.id, &job.spec.name, word(letter.kind));
-    let ended = letter.kind & (mail_types::END | mail_types::FAIL) != 0;
-    let state = state(letter.base);
+fn subject(job: &Job, event: &MailEvent) -> String {
+    let (id, name, label) = (job.id, &job.spec.name, label(event.kind));
+    let ended = event.kind & (mail_types::END | mail_types::FAIL) != 0;
+    let state = state(event.base);
     let code = |status: u32| (status >> 8) & 0xff;
     let array = job.array.as_ref().map_or(id, |array| array.job);
-    if let Some((low, high)) = letter.of_array {
+    if let Some((low, high)) = event.of_array {
         let state = if code(low) == 0 && code(high) > 0 { "Mixed" } else { state };
         let end = format!(", {state}, ExitCode [{}-{}]", code(low), code(high));
         let end = if ended { end } else { String::new() };
-        return format!("Slurm Array Summary Job_id={array}_* ({id}) Name={name} {word}{end}");
+        return format!("Slurm Array Summary Job_id={array}_* ({id}) Name={name} {label}{end}");
     }
-    let took = match letter.kind {
+    let took = match event.kind {
         mail_types::INVALID_DEPEND => String::new(),
-        mail_types::BEGIN => format!(", Queued time {}", clock(letter.took)),
-        _ => format!(", Run time {}", clock(letter.took)),
+        mail_types::BEGIN => format!(", Queued time {}", clock(event.took)),
+        _ => format!(", Run time {}", clock(event.took)),
     };
-    let end = match (ended, letter.exit_status & 0x7f) {
+    let end = match (ended, event.exit_status & 0x7f) {
         (false, _) => String::new(),
-        (true, 0) => format!(", {state}, ExitCode {}", code(letter.exit_status)),
+        (true, 0) => format!(", {state}, ExitCode {}", code(event.exit_status)),
         (true, _) => format!(", {state}"),
     };
     match job.array.as_ref().and_then(|array| array.task) {
         Some(task) => {
-            format!("Slurm Array Task Job_id={array}_{task} ({id}) Name={name} {word}{took}{end}")
+            format!("Slurm Array Task Job_id={array}_{task} ({id}) Name={name} {label}{took}{end}")
         }
-        None => format!("Slurm Job_id={id} Name={name} {word}{took}{end}"),
+        None => format!("Slurm Job_id={id} Name={name} {label}{took}{end}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a site's script reads and sets of a job's description, under the names of Slurm's job_submit/lua
+//! The job description fields that job_submit/lua reads and writes, under Slurm's names
 //! (`_get_job_req_field`, `_set_job_req_field`).
 
 use std::collections::BTreeMap;
@@ -9,28 +9,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::submit::{MEM_PER_CPU, NICE_OFFSET};
 
-/// A value of a script. Slurm hands out every number as a floating-point one.
+/// A Lua value. As in Slurm, all numbers are floating point.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum LuaValue {
     /// `nil`.
     Nothing,
-    /// A truth value.
+    /// A boolean.
     Truth(bool),
     /// A number.
     Number(f64),
-    /// Text.
+    /// A string.
     Text(String),
-    /// Texts, with the number that the first one has.
+    /// An array of strings, with the index of its first element.
     List(u8, Vec<String>),
 }
 
 /// Values by name.
 pub type Fields = BTreeMap<String, LuaValue>;
 
-/// What kind of value a field takes.
+/// The type of a writable field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldKind {
-    /// Text; empty text takes away what was there.
+    /// A string; the empty string clears the field.
     Text,
     /// A number.
     Number,
@@ -38,12 +38,12 @@ pub enum FieldKind {
 
 /// A field of a description that can be set.
 trait Slot {
-    fn put(&mut self, word: &LuaValue);
+    fn put(&mut self, value: &LuaValue);
 }
 
 impl Slot for Option<Text> {
-    fn put(&mut self, word: &LuaValue) {
-        let text = match word {
+    fn put(&mut self, value: &LuaValue) {
+        let text = match value {
             LuaValue::Text(text) => text.clone(),
             LuaValue::Number(number) => number.to_string(),
             _ => String::new(),
@@ -55,9 +55,9 @@ impl Slot for Option<Text> {
 macro_rules! number_slots {
     ($($number:ty)*) => {
         $(impl Slot for $number {
-            fn put(&mut self, word: &LuaValue) {
-                if let LuaValue::Number(number) = word {
-                    // What does not fit becomes the nearest that does.
+            fn put(&mut self, value: &LuaValue) {
+                if let LuaValue::Number(number) = value {
+                    // Out-of-range values saturate.
                     *self = *number as $number;
                 }
             }
@@ -68,8 +68,8 @@ macro_rules! number_slots {
 number_slots!(u16 u32 u64);
 
 impl Slot for UnixTime {
-    fn put(&mut self, word: &LuaValue) {
-        if let LuaValue::Number(number) = word {
+    fn put(&mut self, value: &LuaValue) {
+        if let LuaValue::Number(number) = value {
             self.0 = *number as i64;
         }
     }
@@ -78,10 +78,9 @@ impl Slot for UnixTime {
 /// Declares the fields that scripts may set.
 macro_rules! settable {
     (texts: $($text:ident)*; numbers: $($number:ident)*) => {
-        /// What kind of value a script may put into a field of a job's description; `None` for one that it
-        /// may only read, or that does not exist.
+        /// Returns the type of a writable field; `None` if it is read-only or unknown.
         pub fn settable(name: &str) -> Option<FieldKind> {
-            match own_name(name) {
+            match wire_name(name) {
                 $(stringify!($text) => Some(FieldKind::Text),)*
                 $(stringify!($number) => Some(FieldKind::Number),)*
                 "min_mem_per_cpu" | "min_mem_per_node" => Some(FieldKind::Number),
@@ -89,14 +88,14 @@ macro_rules! settable {
             }
         }
 
-        /// Sets a field; one that cannot be set stays.
-        pub(crate) fn set(desc: &mut JobDesc, name: &str, word: &LuaValue) {
-            match own_name(name) {
-                $(stringify!($text) => desc.$text.put(word),)*
-                $(stringify!($number) => desc.$number.put(word),)*
-                "min_mem_per_node" => desc.pn_min_memory.put(word),
+        /// Sets a field. Ignores read-only and unknown ones.
+        pub(crate) fn set(desc: &mut JobDesc, name: &str, value: &LuaValue) {
+            match wire_name(name) {
+                $(stringify!($text) => desc.$text.put(value),)*
+                $(stringify!($number) => desc.$number.put(value),)*
+                "min_mem_per_node" => desc.pn_min_memory.put(value),
                 "min_mem_per_cpu" => {
-                    desc.pn_min_memory.put(word);
+                    desc.pn_min_memory.put(value);
                     desc.pn_min_memory |= MEM_PER_CPU;
                 }
                 _ => {}
@@ -125,19 +124,19 @@ settable! {
         wait4switch
 }
 
-/// Older and shorter names of fields.
-const OTHER_NAMES: [(&str, &str); 4] = [
+/// Field aliases, as (alias, wire name).
+const ALIASES: [(&str, &str); 4] = [
     ("gres", "tres_per_node"),
     ("oversubscribe", "shared"),
     ("ntasks_per_gpu", "ntasks_per_tres"),
     ("pack_job_offset", "het_job_offset"),
 ];
 
-fn own_name(name: &str) -> &str {
-    OTHER_NAMES.iter().find(|(other, _)| *other == name).map_or(name, |(_, own)| own)
+fn wire_name(name: &str) -> &str {
+    ALIASES.iter().find(|(other, _)| *other == name).map_or(name, |(_, own)| own)
 }
 
-/// A list of generic resources with the kind of resource before each, as clients send it.
+/// Adds the `gres/` prefix to each entry that lacks it, as clients do.
 fn typed(list: &str) -> String {
     let typed = |one: &str| match one.starts_with("gres") {
         true => one.to_owned(),
@@ -146,20 +145,20 @@ fn typed(list: &str) -> String {
     list.split(',').map(typed).collect::<Vec<_>>().join(",")
 }
 
-/// The simple fields of a record, and lists of texts, under the names that they have on the wire.
+/// Collects the scalar and string list fields of a record under their wire names.
 pub(crate) fn read(record: &impl Wire) -> Fields {
-    let mut reading = Reading::default();
-    record.view(&mut reading);
-    let mut fields = reading.fields;
-    name_also(&mut fields, &OTHER_NAMES);
+    let mut collector = FieldCollector::default();
+    record.view(&mut collector);
+    let mut fields = collector.fields;
+    add_aliases(&mut fields, &ALIASES);
     fields
 }
 
-/// Gives fields a name more each; one that is not there is nil under both.
-pub(crate) fn name_also(fields: &mut Fields, names: &[(&str, &str)]) {
+/// Copies fields to their aliases. The alias of a missing field is nil.
+pub(crate) fn add_aliases(fields: &mut Fields, names: &[(&str, &str)]) {
     for (other, own) in names {
-        let word = fields.get(*own).cloned().unwrap_or(LuaValue::Nothing);
-        fields.insert((*other).to_owned(), word);
+        let value = fields.get(*own).cloned().unwrap_or(LuaValue::Nothing);
+        fields.insert((*other).to_owned(), value);
     }
 }
 
@@ -174,31 +173,31 @@ pub(crate) fn put_memory(fields: &mut Fields, memory: u64) {
 
 /// Gathers the fields of the outermost record.
 #[derive(Default)]
-struct Reading {
+struct FieldCollector {
     fields: Fields,
     name: Option<&'static str>,
     records: usize,
     list: Option<Vec<String>>,
 }
 
-impl Reading {
-    fn put(&mut self, word: LuaValue) {
+impl FieldCollector {
+    fn put(&mut self, value: LuaValue) {
         if self.records != 1 {
             return;
         }
-        match (&mut self.list, word) {
+        match (&mut self.list, value) {
             (Some(list), LuaValue::Text(text)) => list.push(text),
             (Some(_), _) => {}
-            (None, word) => {
+            (None, value) => {
                 if let Some(name) = self.name.take() {
-                    self.fields.insert(name.to_owned(), word);
+                    self.fields.insert(name.to_owned(), value);
                 }
             }
         }
     }
 }
 
-impl Visitor for Reading {
+impl Visitor for FieldCollector {
     fn record_begin(&mut self, _name: &'static str) {
         self.records += 1;
     }
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_is_read_again_under_every_name() {
+    fn fields_round_trip_under_every_alias() {
         let mut desc = JobDesc::default();
         set(&mut desc, "account", &LuaValue::Text("physics".into()));
         set(&mut desc, "gres", &LuaValue::Text("gpu:2,gres/disk:1".into()));
@@ -282,17 +281,17 @@ mod tests {
             ("begin_time", number(7)),
             ("comment", LuaValue::Nothing),
         ];
-        for (name, word) in expected {
-            assert_eq!(fields.get(name), Some(&word), "{name}");
+        for (name, value) in expected {
+            assert_eq!(fields.get(name), Some(&value), "{name}");
         }
         set(&mut desc, "account", &LuaValue::Text(String::new()));
-        assert_eq!(desc.account, None, "empty text takes away");
+        assert_eq!(desc.account, None, "an empty string clears the field");
         set(&mut desc, "user_id", &number(0));
-        assert_eq!(desc.user_id, JobDesc::default().user_id, "nobody becomes another user");
+        assert_eq!(desc.user_id, JobDesc::default().user_id, "user_id is read-only");
     }
 
     #[test]
-    fn numbers_that_do_not_fit_become_the_nearest() {
+    fn out_of_range_numbers_saturate() {
         let mut desc = JobDesc::default();
         set(&mut desc, "cpus_per_task", &LuaValue::Number(1e9));
         set(&mut desc, "min_nodes", &LuaValue::Number(-3.0));

@@ -1,11 +1,11 @@
-//! A job's place in its array: as clients are shown it, and as the job itself is told.
+//! Job array fields in listings and in the job's environment.
 
 use flurm_model::{ArrayRequest, Job, JobArray};
 use flurm_wire::messages::JobState;
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Bits, NO_VAL};
 
-/// Fills in the fields about arrays.
+/// Fills in the array fields.
 pub(crate) fn put_array(job: &Job, info: &mut JobInfo) {
     info.array_task_id = NO_VAL;
     let Some(array) = &job.array else { return };
@@ -15,7 +15,7 @@ pub(crate) fn put_array(job: &Job, info: &mut JobInfo) {
     info.array_max_tasks = array.running_max.unwrap_or(0);
 }
 
-/// A job's state with its place in its array.
+/// Builds a job's entry in a `REQUEST_JOB_STATE` reply.
 pub(crate) fn state(job: &Job) -> JobState {
     let mut state = JobState { job_id: job.id.0, state: job.state_number(), ..JobState::default() };
     state.het_job_id = job.het.as_ref().map_or(0, |het| het.leader.0);
@@ -32,13 +32,13 @@ fn bits(array: &JobArray) -> Bits {
     Bits::from_indices(size, array.undivided.iter())
 }
 
-/// The array's number and the task's, as file name patterns show them: an undivided record has
-/// no task, which Slurm shows as its largest number.
+/// Returns the array job ID and task ID for `%A` and `%a`. As in Slurm, the record of the tasks
+/// that are not split off yet has task ID `NO_VAL`.
 pub(crate) fn numbers(job: &Job) -> Option<(u32, u32)> {
     job.array.as_ref().map(|array| (array.job.0, array.task.unwrap_or(NO_VAL)))
 }
 
-/// What every task is told of its array (sbatch(1), "output environment variables").
+/// Builds the variables common to all tasks (sbatch(1), "output environment variables").
 pub(crate) fn environment(request: &ArrayRequest) -> Vec<String> {
     let number = |task: Option<u32>| task.unwrap_or(0);
     vec![

@@ -1,5 +1,4 @@
-//! Associations, qualities of service and users with their limits and what is used of them, as
-//! `scontrol show assoc_mgr` shows them.
+//! `scontrol show assoc_mgr`: associations, QOS and users with their limits and usage.
 
 use std::collections::BTreeSet;
 
@@ -15,20 +14,20 @@ use crate::access::visibility::Visibility;
 use crate::view::context::ViewContext;
 use crate::view::priority::TRACKED;
 
-/// What is asked for (slurm.h, `ASSOC_MGR_INFO_FLAG_*`).
+/// Request flags (slurm.h, `ASSOC_MGR_INFO_FLAG_*`).
 const ASSOCIATIONS: u32 = 1;
 const USERS: u32 = 2;
 const QOS: u32 = 4;
 /// No limit (slurm.h, `INFINITE` and `INFINITE64`).
 const UNLIMITED: u32 = u32::MAX;
 const UNLIMITED_64: u64 = u64::MAX;
-/// Number of the first resource that a site adds (slurmdb's `TRES_OFFSET`).
+/// ID of the first site-defined TRES (slurmdb's `TRES_OFFSET`).
 const FIRST_ADDED: usize = 1_001;
-/// Users by their rights (slurmdb.h, `slurmdb_admin_level_t`).
+/// Admin levels (slurmdb.h, `slurmdb_admin_level_t`).
 const NO_ADMIN: u16 = 1;
 const OPERATOR: u16 = 2;
 const ADMINISTRATOR: u16 = 3;
-/// `Flags` of a quality of service, in the order of their bits (slurmdb.h, `QOS_FLAG_*`).
+/// QOS flag names in bit order (slurmdb.h, `QOS_FLAG_*`).
 const QOS_FLAGS: [&str; 10] = [
     "partitionminnodes",
     "partitionmaxnodes",
@@ -42,13 +41,13 @@ const QOS_FLAGS: [&str; 10] = [
     "usagefactorsafe",
 ];
 
-/// The resources that every array counts, in this order.
-struct Names(Vec<String>);
+/// The TRES that index every array in the reply.
+struct TresNames(Vec<String>);
 
-impl Names {
-    /// Those that Slurm always tracks, and all that somebody holds or that a limit is on.
+impl TresNames {
+    /// Collects the built-in TRES and all that are in use or limited.
     fn of<'h>(lists: [&[&'h Limits]; 2], held: impl Iterator<Item = &'h InUse>) -> Self {
-        let limits = lists.into_iter().flatten().flat_map(|limits| tables(limits));
+        let limits = lists.into_iter().flatten().flat_map(|limits| tres_limits(limits));
         let limited = limits.flatten().map(|(name, _)| name.as_str());
         let others = limited.chain(held.flat_map(InUse::other_names));
         let others: BTreeSet<&str> = others.filter(|name| !TRACKED.contains(name)).collect();
@@ -66,7 +65,7 @@ impl Names {
         })
     }
 
-    /// The same as text, by numbers: `1=4,1001=2`.
+    /// Formats limits by TRES ID: `1=4,1001=2`.
     fn text(&self, table: &Tres) -> Option<String> {
         let number = |at: usize| match at < TRACKED.len() {
             true => at + 1,
@@ -84,7 +83,7 @@ impl Names {
         self.each(|name| part.held(name))
     }
 
-    /// What running jobs may still use, in seconds of each.
+    /// Returns the TRES-seconds that running jobs may still use.
     fn to_come(&self, part: &InUse) -> Vec<u64> {
         self.each(|name| part.to_come.seconds(name) as u64)
     }
@@ -94,7 +93,7 @@ impl Names {
     }
 }
 
-fn tables(limits: &Limits) -> [&Tres; 9] {
+fn tres_limits(limits: &Limits) -> [&Tres; 9] {
     [
         &limits.grp_tres,
         &limits.grp_tres_mins,
@@ -120,57 +119,61 @@ fn some(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }
 
-/// Whether a name is among those asked for; all are where none is.
+/// Whether `name` passes a filter list. An empty list matches everything.
 pub(crate) fn is_among(wanted: &List<String>, name: &str) -> bool {
     let wanted = wanted.as_deref().filter(|names| !names.is_empty());
     wanted.is_none_or(|names| names.iter().any(|one| one.eq_ignore_ascii_case(name)))
 }
 
 impl ViewContext<'_> {
-    /// What is asked for and may be seen (`assoc_mgr_info_get_pack_msg`).
-    pub(crate) fn associations(&self, ask: &AssocMgrInfoRequest, sight: Visibility<'_>) -> Message {
-        let (list, services) = (self.cluster.associations(), self.cluster.qos_all());
+    /// Lists the requested records that the caller may see (`assoc_mgr_info_get_pack_msg`).
+    pub(crate) fn associations(
+        &self,
+        msg: &AssocMgrInfoRequest,
+        visibility: Visibility<'_>,
+    ) -> Message {
+        let (list, all_qos) = (self.cluster.associations(), self.cluster.qos_all());
         let (held, qos_held) = self.cluster.in_use(self.now);
         let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
-        let of_qos: Vec<&Limits> = services.iter().map(|one| &one.limits).collect();
+        let of_qos: Vec<&Limits> = all_qos.iter().map(|one| &one.limits).collect();
         let all = held.iter().chain(qos_held.iter().map(|one| &one.all));
-        let names = Names::of([&own, &of_qos], all);
+        let names = TresNames::of([&own, &of_qos], all);
         let fallback = Multifactor::default();
-        let rules = self.weigher().rules().unwrap_or(&fallback);
+        let rules = self.calculator().rules().unwrap_or(&fallback);
         let rows = standings(self.cluster, rules, self.now);
         let is_wanted = |at: &usize| {
             let one = &list[*at];
-            let user = one.user.is_empty() || is_among(&ask.user_list, &one.user);
-            user && is_among(&ask.acct_list, &one.account) && sight.usage(&one.user)
+            let user = one.user.is_empty() || is_among(&msg.user_list, &one.user);
+            user && is_among(&msg.acct_list, &one.account) && visibility.usage(&one.user)
         };
         let level_shares = self.level_shares();
         let shown = self.depth_first().into_iter().enumerate();
-        let shown = shown.filter(|(_, at)| ask.flags & ASSOCIATIONS != 0 && is_wanted(at));
-        let assocs = shown.map(|(place, at)| {
+        let shown = shown.filter(|(_, at)| msg.flags & ASSOCIATIONS != 0 && is_wanted(at));
+        let assocs = shown.map(|(position, at)| {
             let above = self.cluster.association_above(at);
             let level = above.map_or(NO_VAL, |above| level_shares[above]);
-            self.association((at, place), level, &names, (&rows[at], &held[at]))
+            self.association((at, position), level, &names, (&rows[at], &held[at]))
         });
-        let shown = services.iter().zip(&qos_held).enumerate();
-        let shown = shown.filter(|(_, (one, _))| is_among(&ask.qos_list, &one.name));
+        let shown = all_qos.iter().zip(&qos_held).enumerate();
+        let shown = shown.filter(|(_, (one, _))| is_among(&msg.qos_list, &one.name));
         let qos = shown.map(|(at, (one, held))| with_usage(at, one, held, &names));
-        let qos = if ask.flags & QOS != 0 { qos.collect() } else { Vec::new() };
-        let users = if ask.flags & USERS != 0 { self.users(ask, sight) } else { Vec::new() };
+        let qos = if msg.flags & QOS != 0 { qos.collect() } else { Vec::new() };
+        let users = if msg.flags & USERS != 0 { self.users(msg, visibility) } else { Vec::new() };
         let info = AssocMgrInfo { assocs: assocs.collect(), qos, users, tres_names: names.0 };
         Message::ResponseAssocMgrInfo(info)
     }
 
     fn association(
         &self,
-        (at, place): (usize, usize),
+        (at, position): (usize, usize),
         level_shares: u32,
-        names: &Names,
+        names: &TresNames,
         (row, held): (&FairShare, &InUse),
     ) -> AssociationWithUsage {
         let one = &self.cluster.associations()[at];
         let limits = &one.limits;
         AssociationWithUsage {
-            assoc: self.record(at, place, names),
+            assoc: self.record(at, position, names),
             usage: AssociationUsage {
                 accrue_cnt: held.accruing,
                 grp_used_tres: names.held(held),
@@ -198,18 +201,18 @@ impl ViewContext<'_> {
         }
     }
 
-    fn record(&self, at: usize, place: usize, names: &Names) -> dbd::Association {
+    fn record(&self, at: usize, position: usize, names: &TresNames) -> dbd::Association {
         let accounting = &self.cluster.settings().accounting;
         let one = &accounting.associations.list[at];
         let limits = &one.limits;
-        let service =
+        let qos_index =
             |name: &String| self.cluster.qos_all().iter().position(|qos| qos.name == *name);
-        let allowed = one.qos.iter().filter_map(service).map(|at| number(at).to_string());
+        let allowed = one.qos.iter().filter_map(qos_index).map(|at| number(at).to_string());
         let default = accounting.associations.default_accounts.get(&one.user);
         dbd::Association {
             acct: some(&one.account),
             cluster: Some(self.cluster.settings().cluster_name.clone()),
-            def_qos_id: one.qos_default.as_ref().and_then(service).map_or(0, number),
+            def_qos_id: one.qos_default.as_ref().and_then(qos_index).map_or(0, number),
             shares_raw: one.shares,
             grp_tres_mins: names.text(&limits.grp_tres_mins),
             grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
@@ -220,7 +223,7 @@ impl ViewContext<'_> {
             grp_wall: most(limits.grp_wall_min),
             id: number(at),
             is_def: u16::from(default == Some(&one.account)),
-            lft: number(place),
+            lft: number(position),
             lineage: Some(self.lineage(at)),
             max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
             max_tres_pj: names.text(&limits.max_tres_per_job),
@@ -254,7 +257,7 @@ impl ViewContext<'_> {
         format!("{}{own}", above.unwrap_or_else(|| "/".to_owned()))
     }
 
-    /// Shares of all that are right below each association.
+    /// Returns the sum of the direct children's shares for each association.
     fn level_shares(&self) -> Vec<u32> {
         let list = self.cluster.associations();
         let mut sums = vec![0_u32; list.len()];
@@ -266,13 +269,13 @@ impl ViewContext<'_> {
         sums
     }
 
-    fn users(&self, ask: &AssocMgrInfoRequest, sight: Visibility<'_>) -> Vec<dbd::User> {
+    fn users(&self, msg: &AssocMgrInfoRequest, visibility: Visibility<'_>) -> Vec<dbd::User> {
         let accounting = &self.cluster.settings().accounting;
         let named = |one: &Association| some(&one.user);
         let names = accounting.associations.list.iter().filter_map(named);
         let names: BTreeSet<String> =
             names.chain(accounting.rights.admins.keys().cloned()).collect();
-        let shown = names.into_iter().filter(|name| is_among(&ask.user_list, name));
+        let shown = names.into_iter().filter(|name| is_among(&msg.user_list, name));
         let user = |name: String| dbd::User {
             admin_level: match accounting.rights.admins.get(&name) {
                 None => NO_ADMIN,
@@ -285,11 +288,11 @@ impl ViewContext<'_> {
             name: Some(name),
             ..dbd::User::default()
         };
-        shown.filter(|name| sight.user(name)).map(user).collect()
+        shown.filter(|name| visibility.user(name)).map(user).collect()
     }
 }
 
-fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &Names) -> QosWithUsage {
+fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &TresNames) -> QosWithUsage {
     let limits = &one.limits;
     let used = |part: &InUse| UsedLimits {
         accrue_cnt: part.accruing,
@@ -304,7 +307,7 @@ fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &Names) -> QosWithUs
     let accounts =
         held.accounts.iter().map(|(name, part)| UsedLimits { acct: some(name), ..used(part) });
     QosWithUsage {
-        qos: service(at, one, names),
+        qos: qos_record(at, one, names),
         grp_tres_mins_ctld: names.limits(&limits.grp_tres_mins),
         grp_tres_run_mins_ctld: names.limits(&limits.grp_tres_run_mins),
         grp_tres_ctld: names.limits(&limits.grp_tres),
@@ -332,7 +335,7 @@ fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &Names) -> QosWithUs
     }
 }
 
-fn service(at: usize, one: &Qos, names: &Names) -> dbd::Qos {
+fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
     let limits = &one.limits;
     let flags = QOS_FLAGS.iter().enumerate();
     let flags = flags.filter(|(_, name)| one.flags.iter().any(|flag| flag == *name));

@@ -1,4 +1,4 @@
-//! What all views need of the cluster: where each node stands in the listing of nodes.
+//! The context that all views share, and common wire encodings.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,62 +9,62 @@ use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
 use crate::view::estimates::StartEstimates;
 
-/// The cluster, with the positions of its nodes.
+/// The cluster at one instant, with caches for building replies.
 pub struct ViewContext<'a> {
     /// The replicated state.
     pub cluster: &'a Cluster,
-    /// `MaxTime` and such are counted from here.
+    /// The current time.
     pub now: Time,
     positions: OnceCell<BTreeMap<&'a str, u32>>,
-    /// What is planned ahead, where that is known.
-    pub(crate) outlook: Option<&'a StartEstimates>,
-    /// The release of the peer that reads them.
+    /// The scheduler's start estimates, if available.
+    pub(crate) estimates: Option<&'a StartEstimates>,
+    /// The release of the peer that receives the reply.
     pub(crate) release: Release,
     /// Nodes on which a start is planned.
     planned: OnceCell<BTreeSet<&'a str>>,
-    weigher: OnceCell<PriorityCalculator<'a>>,
+    calculator: OnceCell<PriorityCalculator<'a>>,
     largest: RefCell<BTreeMap<&'a str, u32>>,
 }
 
 impl<'a> ViewContext<'a> {
-    /// What several records of a listing need is made when the first one needs it.
+    /// Creates a context. Its caches are filled on first use.
     pub fn new(cluster: &'a Cluster, now: Time) -> Self {
         Self {
             cluster,
             now,
             positions: OnceCell::new(),
-            outlook: None,
+            estimates: None,
             release: Release::NEWEST,
             planned: OnceCell::new(),
-            weigher: OnceCell::new(),
+            calculator: OnceCell::new(),
             largest: RefCell::default(),
         }
     }
 
-    /// The same for a reader of this protocol number; of an unknown one the newest is assumed.
+    /// Sets the peer's protocol version. An unknown one counts as the newest.
     pub fn read_by(mut self, version: u16) -> Self {
         self.release = Release::from_version(version).unwrap_or(Release::NEWEST);
         self
     }
 
-    /// The same with what is planned ahead.
-    pub(crate) fn expecting(mut self, outlook: &'a StartEstimates) -> Self {
-        self.outlook = Some(outlook);
+    /// Attaches the scheduler's start estimates.
+    pub(crate) fn with_estimates(mut self, estimates: &'a StartEstimates) -> Self {
+        self.estimates = Some(estimates);
         self
     }
 
-    /// Whether a waiting job is expected to start on a node.
+    /// Whether a pending job is planned to start on the node.
     pub(crate) fn is_planned(&self, node: &NodeName) -> bool {
         let planned = || {
-            let jobs = self.outlook.into_iter().flat_map(|outlook| outlook.jobs.values());
+            let jobs = self.estimates.into_iter().flat_map(|estimates| estimates.jobs.values());
             jobs.flat_map(|expected| &expected.nodes).map(NodeName::as_str).collect()
         };
         self.planned.get_or_init(planned).contains(node.as_str())
     }
 
-    /// What tells jobs' priorities.
-    pub(crate) fn weigher(&self) -> &PriorityCalculator<'a> {
-        self.weigher.get_or_init(|| PriorityCalculator::new(self.cluster, self.now))
+    /// Returns the priority calculator.
+    pub(crate) fn calculator(&self) -> &PriorityCalculator<'a> {
+        self.calculator.get_or_init(|| PriorityCalculator::new(self.cluster, self.now))
     }
 
     /// CPUs of a partition's largest node, at least one; `None` if there is no such partition.
@@ -116,7 +116,7 @@ pub(crate) fn memory(memory: Option<Memory>) -> u64 {
     }
 }
 
-/// A count that may be missing.
+/// Encodes an optional count, with `NO_VAL` for none.
 pub(crate) fn given(value: Option<u32>) -> u32 {
     value.unwrap_or(NO_VAL)
 }
@@ -134,7 +134,7 @@ pub(crate) fn tres(cpus: u32, memory_mb: u64, nodes: Option<u32>) -> String {
     }
 }
 
-/// Megabytes in the largest unit that loses nothing.
+/// Converts megabytes to the largest unit that represents them exactly.
 fn megabytes(mb: u64) -> (u64, &'static str) {
     let units = ["M", "G", "T", "P"];
     let mut value = mb;
@@ -146,7 +146,7 @@ fn megabytes(mb: u64) -> (u64, &'static str) {
     (value, units[unit])
 }
 
-/// Whole seconds, where the wire has them signed.
+/// Converts to the wire's signed whole seconds.
 pub(crate) fn seconds(span: flurm_base::Span) -> i64 {
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
 }

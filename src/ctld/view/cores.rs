@@ -1,5 +1,4 @@
-//! Cores on the wire: those of all nodes of a job, node after node, as credentials and
-//! `scontrol -d show job` have them.
+//! Core bitmaps for credentials and `scontrol -d show job`, concatenated over a job's nodes.
 
 use flurm_base::BitSet;
 use flurm_model::{CoreMap, Job, JobSteps, NodeAllocation, Sharing};
@@ -9,19 +8,19 @@ use flurm_wire::{Bits, NO_VAL16};
 use crate::view::context::ViewContext;
 use crate::view::node::narrow;
 
-/// A job takes parts of nodes (job_resources.h, `NODE_CR_ONE_ROW`).
+/// The job may share its nodes (job_resources.h, `NODE_CR_ONE_ROW`).
 const ONE_ROW: u32 = 1;
 
-/// How the cores of a job's nodes are arranged.
+/// The socket and core layout of each of a job's nodes.
 pub(crate) struct JobCores(Vec<CoreMap>);
 
 impl JobCores {
-    /// How many there are.
+    /// Returns the total number of cores.
     pub(crate) fn total(&self) -> u32 {
         self.0.iter().map(|map| map.count()).fold(0, u32::saturating_add)
     }
 
-    /// Some cores of each node, in one bitmap.
+    /// Concatenates per-node core sets into one bitmap.
     pub(crate) fn bits<'c>(&self, chosen: impl IntoIterator<Item = Option<&'c BitSet>>) -> Bits {
         let mut bits = Bits::new(self.total());
         let mut base = 0;
@@ -34,7 +33,7 @@ impl JobCores {
         bits
     }
 
-    /// Sockets and cores of the nodes.
+    /// Returns the layouts, run-length encoded.
     pub(crate) fn runs(&self) -> CoreRuns {
         let shapes = Runs::of(self.0.iter().map(|map| (map.per_socket, map.sockets)));
         CoreRuns {
@@ -46,7 +45,7 @@ impl JobCores {
 }
 
 impl ViewContext<'_> {
-    /// How the cores of a job's nodes are arranged.
+    /// Returns the core layout of the allocated nodes.
     pub(crate) fn job_cores(&self, shares: &[NodeAllocation]) -> JobCores {
         let map = |share: &NodeAllocation| {
             let node = self.cluster.node(&share.node);
@@ -55,8 +54,8 @@ impl ViewContext<'_> {
         JobCores(shares.iter().map(map).collect())
     }
 
-    /// CPUs of each node that a job is told of: those of its cores that it uses (`--threads-per-core`; source:
-    /// `build_job_resources_cpu_array`).
+    /// Returns the job's usable CPUs per node, given `--threads-per-core`
+    /// (`build_job_resources_cpu_array`).
     pub(crate) fn cpu_runs(&self, job: &Job, shares: &[NodeAllocation]) -> Runs<u16> {
         let threads = job.spec.size.threads_used();
         Runs::of(shares.iter().map(|share| {
@@ -66,7 +65,7 @@ impl ViewContext<'_> {
         }))
     }
 
-    /// Fills in what only a listing in detail tells: the CPUs, memory and devices of each node.
+    /// Fills in the per-node CPUs, memory and devices of a detailed listing.
     pub(crate) fn put_details(&self, job: &Job, info: &mut JobInfo) {
         crate::node::gres::put_details(self.cluster, job, info);
         info.job_resrcs = self.resources(job);

@@ -1,4 +1,4 @@
-//! What a controller counts for sdiag.
+//! The counters that sdiag reports.
 
 use std::collections::BTreeMap;
 
@@ -8,32 +8,32 @@ use flurm_wire::records::Stats;
 
 use crate::view::context::unix;
 
-/// Counts start anew every day at midnight, UTC (sdiag(1)).
+/// Counters reset at midnight UTC (sdiag(1)).
 const DAY_S: i64 = 86_400;
-/// Users whose requests are counted apart; those of later ones are only counted by kind.
+/// Maximum number of users with their own RPC counters. Others count only by message type.
 const USERS_MAX: usize = 200;
-/// Ways in which Slurm's schedulers end a pass.
+/// Number of exit reasons of Slurm's schedulers.
 const EXITS: usize = 6;
-/// Of these: the end of the queue, and as many starts as one pass may have.
+/// Indices of the reasons "end of job queue" and "job start limit reached".
 const EXIT_END: usize = 0;
 const EXIT_STARTS: usize = 2;
-/// The same for its backfill scheduler.
+/// Index of "job start limit reached" for backfill.
 const BACKFILL_EXIT_STARTS: usize = 1;
 
-/// One pass of the planner.
+/// Statistics of one scheduling pass.
 #[derive(Clone, Copy, Debug)]
 pub struct SchedulerPass {
-    /// When it ended.
+    /// Time of the pass.
     pub at: Time,
-    /// How long it took.
+    /// Duration.
     pub took: Span,
-    /// Jobs that waited.
+    /// Number of pending jobs.
     pub queue: usize,
-    /// Jobs it started before others who wait for room and come first.
+    /// Jobs started ahead of a higher-priority job that is pending for resources.
     pub backfilled: usize,
-    /// Whether it looked ahead (`SchedulerType=sched/backfill`).
+    /// Whether backfill is enabled (`SchedulerType=sched/backfill`).
     pub plans_ahead: bool,
-    /// Whether it ended before the queue did.
+    /// Whether the pass stopped at the job start limit.
     pub is_cut: bool,
 }
 
@@ -64,7 +64,7 @@ pub struct Diagnostics {
     queues: u64,
     cut: u32,
     last: Option<SchedulerPass>,
-    /// Since the start or the last reset by hand.
+    /// Since startup or the last `sdiag --reset`.
     backfilled: u32,
     backfilled_today: u32,
     serving: usize,
@@ -73,17 +73,17 @@ pub struct Diagnostics {
 }
 
 impl Diagnostics {
-    /// Counts from now on.
+    /// Starts counting.
     pub fn begin(&mut self, now: Time) {
         self.since = Some(now);
     }
 
-    /// Forgets everything, as an operator wants it.
+    /// Resets all counters (`sdiag --reset`).
     pub fn reset(&mut self, now: Time) {
         *self = Self { since: Some(now), serving: self.serving, ..Self::default() };
     }
 
-    /// A new day has begun.
+    /// Resets the daily counters if midnight has passed.
     fn roll(&mut self, now: Time) {
         let day = |time: Time| time.secs().div_euclid(DAY_S);
         if self.since.is_some_and(|since| day(since) < day(now)) {
@@ -95,17 +95,17 @@ impl Diagnostics {
         }
     }
 
-    /// A request is being answered from now on.
+    /// Counts a request as in progress.
     pub fn enter(&mut self) {
         self.serving += 1;
     }
 
-    /// It is not any more, whether or not there was an answer.
+    /// Counts a request as finished, with or without a reply.
     pub fn leave(&mut self) {
         self.serving = self.serving.saturating_sub(1);
     }
 
-    /// A request was answered.
+    /// Records an answered request.
     pub fn message(&mut self, msg_type: u16, uid: u32, took: Span) {
         self.messages.entry(msg_type).or_default().add(took);
         if self.users.len() < USERS_MAX || self.users.contains_key(&uid) {
@@ -113,8 +113,8 @@ impl Diagnostics {
         }
     }
 
-    /// Something happened to a job, at the time of the cluster's last change. What is told of again after a
-    /// restart does not count.
+    /// Counts a job event at the time of the cluster's last job change. Ignores events replayed
+    /// from the log after a restart.
     pub fn event(&mut self, cluster: &Cluster, event: &Event) {
         let at = cluster.updated().jobs;
         if self.since.is_none_or(|since| at < since) {
@@ -126,7 +126,8 @@ impl Diagnostics {
             Event::JobStarted(..) => &mut self.started,
             Event::JobEnded(job, _) => match cluster.job(*job).map(|job| (job.base, job.reason)) {
                 Some((JobBase::Cancelled, _)) => &mut self.canceled,
-                // What its own script or limits ended was served all the same (sdiag(1)).
+                // Only system faults count as failed, not script errors or exceeded limits
+                // (sdiag(1)).
                 Some((JobBase::NodeFail | JobBase::BootFail, _) | (_, Reason::Launch)) => {
                     &mut self.failed
                 }
@@ -137,7 +138,7 @@ impl Diagnostics {
         *counter = counter.saturating_add(1);
     }
 
-    /// The planner has looked at the queue.
+    /// Records a scheduling pass.
     pub fn pass(&mut self, pass: SchedulerPass) {
         self.roll(pass.at);
         self.passes.add(pass.took);
@@ -149,7 +150,7 @@ impl Diagnostics {
         self.last = Some(pass);
     }
 
-    /// What sdiag shows: the counts, and what there is now.
+    /// Builds the sdiag reply from the counters and the current state.
     pub fn answer(&mut self, cluster: &Cluster, now: Time) -> Stats {
         self.roll(now);
         let runs = cluster.jobs().filter(|job| job.base == JobBase::Running).count();
@@ -186,8 +187,8 @@ impl Diagnostics {
         stats
     }
 
-    /// There is one planner: its passes are those of Slurm's main scheduler and, where it looks ahead, of its
-    /// backfill scheduler.
+    /// FLURM has one scheduler. Its passes are reported as those of Slurm's main scheduler and, if
+    /// backfill is enabled, of the backfill scheduler too.
     fn put_passes(&self, last: SchedulerPass, stats: &mut Stats) {
         let micros_of = |span: Span| u32::try_from(span.0).unwrap_or(u32::MAX);
         let depth = u32::try_from(self.queues).unwrap_or(u32::MAX);
@@ -224,7 +225,7 @@ impl Diagnostics {
     }
 }
 
-/// Numbers, counts and times of kinds, the busiest first.
+/// Returns the keys, counts and total times, by descending count.
 fn tallies<K: Copy>(of: &BTreeMap<K, Tally>) -> (Vec<K>, Vec<u32>, Vec<u64>) {
     let mut rows: Vec<(K, Tally)> = of.iter().map(|(key, tally)| (*key, *tally)).collect();
     rows.sort_by_key(|(_, tally)| std::cmp::Reverse(tally.count));
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_day_begins_with_nothing_but_what_was_ever_backfilled() {
+    fn midnight_resets_only_the_daily_counters() {
         let (evening, morning) = (Time::from_secs(DAY_S - 60), Time::from_secs(DAY_S + 60));
         let (mut counts, cluster) = (Diagnostics::default(), Cluster::default());
         counts.begin(evening);

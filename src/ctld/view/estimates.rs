@@ -1,27 +1,26 @@
-//! What the planner expects of waiting jobs, for views.
+//! The scheduler's start estimates for pending jobs.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
 use flurm_model::NodeName;
 
-/// When and where a waiting job is expected to start.
+/// The expected start of a pending job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
-    /// The start.
+    /// Start time.
     pub start: Time,
-    /// The nodes.
+    /// Planned nodes.
     pub nodes: Vec<NodeName>,
 }
 
-/// What the leader's planner last planned ahead. It is not part of the replicated state: a new
-/// leader plans anew.
+/// Estimates from the leader's last scheduling pass. Not replicated: a new leader recomputes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartEstimates {
-    /// When that was.
+    /// Time of that pass.
     pub made: Option<Time>,
     /// The jobs for which a start is planned.
     pub jobs: BTreeMap<JobId, Expected>,
-    /// What exactly jobs wait for, where views shall say so: Slurm's word and a sentence.
+    /// Detailed pending reasons, as `Reason: explanation`. Empty unless `ExplainInQueue` is set.
     pub sentences: BTreeMap<JobId, String>,
 }

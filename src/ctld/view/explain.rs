@@ -1,4 +1,4 @@
-//! What is told about a waiting job, for `flurm explain` and, where the site wants it, for squeue.
+//! Explains why a job is pending, for `flurm explain` and for squeue with `ExplainInQueue`.
 
 use flurm_base::Span;
 use flurm_model::{Job, JobBase, Limit, PartitionConf, Reason};
@@ -7,17 +7,17 @@ use flurm_wire::records::JobInfo;
 
 use crate::view::context::ViewContext;
 
-/// Among the flags of a request for one job: say all about why it waits. It is FLURM's own; Slurm's
-/// programs use the lower bits only (slurm.h, `SHOW_*`).
+/// FLURM's flag in a single-job query that requests the full explanation. Slurm uses only the lower
+/// bits (slurm.h, `SHOW_*`).
 pub const SHOW_FINDINGS: u16 = 1 << 15;
 
-/// Begins a line that says what keeps the job back.
+/// Prefix of a line that names an obstacle.
 pub const OBSTACLE: &str = "- ";
-/// Begins a line that says with what it would start.
+/// Prefix of a line that suggests a change with which the job would start.
 pub const WAY_OUT: &str = "+ ";
 
 impl ViewContext<'_> {
-    /// One job, described by everything that keeps it back instead of by Slurm's one reason.
+    /// Builds a job record whose `state_desc` lists all obstacles instead of Slurm's single reason.
     pub(crate) fn explained(&self, job: &Job) -> JobInfo {
         let mut info = self.job(job);
         let waits = job.base == JobBase::Pending;
@@ -35,11 +35,12 @@ impl ViewContext<'_> {
         info
     }
 
-    /// A line for each obstacle and each way out.
+    /// Formats one line per obstacle and per suggestion.
     fn lines_of(&self, job: &Job, found: &Findings) -> String {
         let mut lines = Vec::new();
         for Obstacle { reason, text } in &found.obstacles {
-            let more = if text.is_empty() { self.sentence(job, *reason) } else { text.clone() };
+            let more =
+                if text.is_empty() { self.reason_detail(job, *reason) } else { text.clone() };
             let colon = if more.is_empty() { "" } else { ": " };
             lines.push(format!("{OBSTACLE}{}{colon}{more}", reason.text()));
         }
@@ -51,12 +52,17 @@ impl ViewContext<'_> {
             let (count, first) = (found.before, first.join(", "));
             lines.push(format!("{OBSTACLE}{reason}: {count} {jobs} before it: {first}{rest}"));
         }
-        lines.extend(found.ways_out.iter().map(|way| format!("{WAY_OUT}{}", way_out(job, way))));
+        lines.extend(
+            found
+                .ways_out
+                .iter()
+                .map(|suggestion| format!("{WAY_OUT}{}", format_suggestion(job, suggestion))),
+        );
         lines.join("\n")
     }
 
-    /// What Slurm's word for a reason leaves open.
-    fn sentence(&self, job: &Job, reason: Reason) -> String {
+    /// Returns details for a pending reason; empty if there are none.
+    fn reason_detail(&self, job: &Job, reason: Reason) -> String {
         let spec = &job.spec;
         let partition = || {
             let first = job.partitions.first()?;
@@ -66,7 +72,7 @@ impl ViewContext<'_> {
             Reason::HeldUser | Reason::HeldAdmin => format!("scontrol release {}", job.id),
             Reason::BeginTime => {
                 let begin = spec.begin.unwrap_or(self.now);
-                format!("it may begin in {}", duration(begin.since(self.now)))
+                format!("eligible in {}", duration(begin.since(self.now)))
             }
             Reason::Dependency | Reason::DependencyNeverSatisfied => {
                 job.depends.as_ref().map(ToString::to_string).unwrap_or_default()
@@ -91,7 +97,7 @@ impl ViewContext<'_> {
                 format!("{} of {} {}", one.total.saturating_sub(one.used), one.total, one.name)
             })
             .collect();
-        format!("{} asked for; free are {}", asked.unwrap_or_default(), free.join(", "))
+        format!("{} requested; available: {}", asked.unwrap_or_default(), free.join(", "))
     }
 }
 
@@ -99,7 +105,7 @@ fn time_limit_of(conf: &PartitionConf) -> String {
     match conf.time_max {
         Limit::Max(minutes) => {
             let most = duration(Span::secs(u64::from(minutes) * 60));
-            format!("partition {} gives {most}", conf.name)
+            format!("partition {} has MaxTime={most}", conf.name)
         }
         Limit::Unlimited => String::new(),
     }
@@ -108,14 +114,14 @@ fn time_limit_of(conf: &PartitionConf) -> String {
 fn node_limit_of(conf: &PartitionConf) -> String {
     let least = conf.nodes_min.max(1);
     match conf.nodes_max {
-        Limit::Max(most) => format!("partition {} gives {least} to {most} nodes", conf.name),
-        Limit::Unlimited => format!("partition {} gives {least} nodes or more", conf.name),
+        Limit::Max(most) => format!("partition {} allows {least} to {most} nodes", conf.name),
+        Limit::Unlimited => format!("partition {} allows {least} nodes or more", conf.name),
     }
 }
 
-/// A way out, as options of sbatch where there are some.
-fn way_out(job: &Job, way: &Suggestion) -> String {
-    match way {
+/// Formats a suggestion in terms of sbatch options.
+fn format_suggestion(job: &Job, suggestion: &Suggestion) -> String {
+    match suggestion {
         Suggestion::TimeLimit(minutes) => {
             format!("--time={} or less", duration(Span::secs(u64::from(*minutes) * 60)))
         }
@@ -140,7 +146,7 @@ pub fn duration(span: Span) -> String {
     if days > 0 { format!("{days}-{rest}") } else { rest }
 }
 
-/// How squeue is told of a reason with more to say: the word, then the sentence.
+/// Formats a detailed pending reason for squeue.
 pub fn in_queue(reason: Reason, text: &str) -> String {
     format!("{}: {text}", reason.text())
 }

@@ -14,7 +14,7 @@ const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 /// "Any" on the wire where Slurm prints `*`.
 const ANY: u16 = u16::MAX;
 
-/// What is shown as the user wrote it.
+/// Fills in the options that are shown verbatim.
 fn asked(requests: &Requests) -> JobInfo {
     let text = |value: &Option<String>| value.as_deref().map(Text::from);
     JobInfo {
@@ -52,11 +52,11 @@ fn asked(requests: &Requests) -> JobInfo {
 }
 
 impl ViewContext<'_> {
-    /// One job.
+    /// Builds the record of one job.
     pub fn job(&self, job: &Job) -> JobInfo {
         let mut info = self.identity(job);
         self.put_times(job, &mut info);
-        self.put_places(job, &mut info);
+        self.put_placement(job, &mut info);
         self.put_size(job, &mut info);
         put_files(job, self.script_spec(job), self.release, &mut info);
         crate::view::array::put_array(job, &mut info);
@@ -65,7 +65,7 @@ impl ViewContext<'_> {
         info
     }
 
-    /// Who has the script of a job: for all components of a heterogeneous one the first.
+    /// Returns the spec that holds the job's script: the leader's for a hetjob component.
     fn script_spec<'j>(&'j self, job: &'j Job) -> &'j JobSpec {
         let leader = job.het.as_ref().and_then(|het| self.cluster.job(het.leader));
         leader.map_or(&job.spec, |leader| &leader.spec)
@@ -74,8 +74,8 @@ impl ViewContext<'_> {
     fn identity(&self, job: &Job) -> JobInfo {
         let spec = &job.spec;
         let requests = &spec.requests;
-        let said = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
-        let desc = said.or_else(|| self.sentence_of(job).cloned());
+        let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
+        let desc = stored.or_else(|| self.detailed_reason(job).cloned());
         let desc = desc.or_else(|| self.nodes_lacking(job));
         let batch = self.script_spec(job).batch.as_ref();
         let command = batch.and_then(|batch| command(&batch.argv, self.release));
@@ -126,15 +126,16 @@ impl ViewContext<'_> {
 
     fn priority(&self, job: &Job) -> u32 {
         match (job.hold, job.base) {
-            // Slurm keeps the one that was suspended by hand from going on by itself.
+            // Slurm gives a manually suspended job priority 0, so that it does not resume by
+            // itself.
             (Hold::None, _) if job.gives_cpus_away() => 0,
-            (Hold::None, _) => self.weigher().priority(job),
+            (Hold::None, _) => self.calculator().priority(job),
             (Hold::User | Hold::Admin, _) => 0,
         }
     }
 
-    /// Which of the nodes that a job needs are out of service, in the words that tools look for (source:
-    /// `select_nodes`).
+    /// Lists the job's unavailable nodes in Slurm's exact format, which tools parse
+    /// (`select_nodes`).
     fn nodes_lacking(&self, job: &Job) -> Option<String> {
         if job.reason != Reason::RequiredNodeNotAvailable {
             return None;
@@ -174,38 +175,37 @@ impl ViewContext<'_> {
             }
             (None, None, _) => None,
         };
-        let room = job.making_room.map(|room| room.until);
-        info.end_time = unix(end.map(|end| room.map_or(end, |room| room.min(end))));
+        let grace = job.making_room.map(|grace| grace.until);
+        info.end_time = unix(end.map(|end| grace.map_or(end, |grace| grace.min(end))));
         let yields = self.cluster.preempt_mode(job).is_some();
         info.preemptable_time = unix(self.cluster.preemptable_from(job).filter(|_| yields));
     }
 
-    /// A waiting job's start as far as it is planned, or else the begin time that it waits for: both
-    /// as Slurm shows them.
+    /// Returns a pending job's estimated start, or else its future begin time, as Slurm does.
     fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
         let begin = job.spec.begin.filter(|begin| *begin > self.now);
         let expected = self.expected(job).map(|expected| expected.start);
         (job.base == JobBase::Pending).then_some(expected.or(begin)).flatten()
     }
 
-    /// What the planner expects of a job that waits.
+    /// Returns the start estimate of a pending job that is not held.
     fn expected(&self, job: &Job) -> Option<&Expected> {
         let waits = job.base == JobBase::Pending && job.hold == Hold::None;
-        self.outlook.filter(|_| waits)?.jobs.get(&job.id)
+        self.estimates.filter(|_| waits)?.jobs.get(&job.id)
     }
 
-    /// What exactly a job waits for, where views shall say so.
-    fn sentence_of(&self, job: &Job) -> Option<&String> {
+    /// Returns the detailed pending reason (`ExplainInQueue`).
+    fn detailed_reason(&self, job: &Job) -> Option<&String> {
         let waits = job.base == JobBase::Pending && job.hold == Hold::None;
-        self.outlook.filter(|_| waits)?.sentences.get(&job.id)
+        self.estimates.filter(|_| waits)?.sentences.get(&job.id)
     }
 
-    /// When the planner last planned ahead.
+    /// Returns the time of the last scheduling pass.
     pub(crate) fn last_backfill(&self) -> UnixTime {
-        unix(self.outlook.and_then(|outlook| outlook.made))
+        unix(self.estimates.and_then(|estimates| estimates.made))
     }
 
-    fn put_places(&self, job: &Job, info: &mut JobInfo) {
+    fn put_placement(&self, job: &Job, info: &mut JobInfo) {
         let spec = &job.spec;
         info.partition = Some(match job.base {
             JobBase::Pending => {
@@ -238,8 +238,8 @@ impl ViewContext<'_> {
         }
     }
 
-    /// How many nodes a job without any is going to take: those planned for it, or else as many of the
-    /// partition's largest as its tasks fill (source: `_pack_default_job_details`).
+    /// Estimates the node count of a job without an allocation: its planned nodes, or else the
+    /// number of the partition's largest nodes that its tasks need (`_pack_default_job_details`).
     fn nodes_needed(&self, job: &Job) -> u32 {
         let size = &job.spec.size;
         if let Some(expected) = self.expected(job) {
@@ -262,7 +262,7 @@ impl ViewContext<'_> {
         info.max_cpus = size.cpus_max.unwrap_or(0);
         let held = allocation.map(|held| u32::try_from(held.shares.len()).unwrap_or(u32::MAX));
         info.num_nodes = held.unwrap_or_else(|| self.nodes_needed(job));
-        // 26.05 tells the most nodes that the tasks can be on.
+        // 26.05 reports the task count as the default maximum.
         let by_tasks = size.tasks.filter(|_| self.release >= Release::V26_05);
         info.max_nodes = if held.is_some() { 0 } else { size.nodes_max.or(by_tasks).unwrap_or(0) };
         info.num_tasks = held.map_or_else(|| size.tasks_or_default(), |nodes| size.tasks_on(nodes));
@@ -301,8 +301,8 @@ impl ViewContext<'_> {
         self.put_tres(job, info);
     }
 
-    /// 26.05 tells exclusive use and oversubscription apart (slurm.h, `JOB_EXCLUSIVE_*`,
-    /// `JOB_OVERSUBSCRIBE_*`; source: `get_job_oversubscribe_value`).
+    /// Returns the separate exclusive and oversubscribe values of 26.05 (slurm.h, `JOB_EXCLUSIVE_*`
+    /// and `JOB_OVERSUBSCRIBE_*`; `get_job_oversubscribe_value`).
     pub(crate) fn split_sharing(&self, job: &Job) -> (u16, u16) {
         let partition = self.cluster.partition(&job.partition);
         let may = partition.is_some_and(|partition| partition.conf.rows_max() > 1);
@@ -334,7 +334,7 @@ impl ViewContext<'_> {
     }
 }
 
-/// The licences that a job has, while it has them.
+/// Formats the licenses that the job currently holds.
 fn licenses_of(job: &Job) -> Option<String> {
     let open = job.allocation.as_deref().is_some_and(flurm_model::Allocation::is_open);
     let held = job.licenses.iter().filter(|_| open);
@@ -381,7 +381,8 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
     info.std_in = Some(expand(input).into());
 }
 
-/// What a job runs: clients of 22.05 are told all arguments, later ones the script's name.
+/// Returns the `Command` field: with arguments for 22.05, only the script's name for later
+/// releases.
 fn command(argv: &[String], reader: Release) -> Option<String> {
     if argv.is_empty() || Release::V23_02 <= reader {
         return argv.first().cloned();

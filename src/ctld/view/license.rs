@@ -6,7 +6,7 @@ use flurm_wire::{Message, UnixTime};
 use crate::view::context::ViewContext;
 
 impl ViewContext<'_> {
-    /// All of them.
+    /// Lists all licenses.
     pub(crate) fn licenses(&self) -> Message {
         let active = || self.cluster.reservations().filter(|one| one.is_active(self.now));
         let reserved = |name: &str| {

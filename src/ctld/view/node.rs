@@ -9,13 +9,13 @@ use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
 use crate::view::context::{ViewContext, limit, tres, unix};
 
-/// Among the flags of a node's state (slurm.h, `NODE_STATE_PLANNED`).
+/// Node state flag `NODE_STATE_PLANNED` (slurm.h).
 const PLANNED: u32 = 1 << 21;
-/// Its base state where nothing is left to plan with (`NODE_STATE_ALLOCATED`).
+/// Base state `NODE_STATE_ALLOCATED`, which is never shown as planned.
 const ALLOCATED: u32 = 3;
 
 impl ViewContext<'_> {
-    /// The state of a node, with what is planned for it.
+    /// Returns the node's state with the reservation and planned flags.
     fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
         let state = self.cluster.node_state_number(node);
@@ -23,8 +23,8 @@ impl ViewContext<'_> {
         state | self.cluster.reserved_state(name, self.now) | if planned { PLANNED } else { 0 }
     }
 
-    /// Clients show a node with some CPUs taken as MIXED, even a DOWN one: there the shares of jobs that
-    /// are being ended are not shown, as in slurmctld.
+    /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
+    /// while its jobs are being terminated.
     fn shown_use(&self, node: &Node) -> NodeUse {
         match node.is_down() {
             true => NodeUse::default(),
@@ -32,7 +32,7 @@ impl ViewContext<'_> {
         }
     }
 
-    /// One node.
+    /// Builds the record of one node.
     pub fn node(&self, node: &Node) -> NodeInfo {
         let conf = &node.conf;
         let used = self.shown_use(node);
@@ -88,12 +88,12 @@ impl ViewContext<'_> {
             features: list(&conf.features).map(Text::from),
             features_act: list(node.features_active()).map(Text::from),
             os: facts.os.as_deref().map(Text::from),
-            comment: told(&node.comment),
-            instance_id: told(&node.instance[0]),
-            instance_type: told(&node.instance[1]),
+            comment: non_empty(&node.comment),
+            instance_id: non_empty(&node.instance[0]),
+            instance_type: non_empty(&node.instance[1]),
             extra: extra.filter(|text| !text.is_empty()).map(Text::from),
-            reason: told(&node.reason),
-            topology_str: told(&conf.topology),
+            reason: non_empty(&node.reason),
+            topology_str: non_empty(&conf.topology),
             energy: node.energy.as_ref().map(energy).unwrap_or_default(),
             ext_sensors: no_sensors(),
             power: PowerCap { cap_watts: NO_VAL },
@@ -102,7 +102,8 @@ impl ViewContext<'_> {
         }
     }
 
-    /// The user, or the label, whose jobs keep others off a node (`make_node_alloc`).
+    /// Returns the user and the MCS label that hold the node exclusively, if any
+    /// (`make_node_alloc`).
     fn tenant(&self, node: &Node) -> (Option<u32>, Option<&str>) {
         let jobs = || self.cluster.jobs_on(&node.conf.name).map(|job| &job.spec);
         let owner = jobs().find(|spec| spec.sharing == Some(Sharing::User)).map(|spec| spec.uid);
@@ -122,7 +123,7 @@ fn energy(used: &PowerUse) -> Energy {
     }
 }
 
-/// What a node's sensors measured together; `None` where it has none.
+/// Sums a node's energy sensors; `None` if it has none.
 pub fn power_use(sensors: &[Energy]) -> Option<PowerUse> {
     let watts = |all: fn(&Energy) -> u32| sensors.iter().map(all).fold(0, u32::saturating_add);
     let joules = sensors.iter().map(|one| one.consumed_energy);
@@ -134,22 +135,22 @@ pub fn power_use(sensors: &[Energy]) -> Option<PowerUse> {
     })
 }
 
-/// Nothing outside the nodes measures them.
+/// The values that mean "no external sensors".
 fn no_sensors() -> ExtSensors {
     ExtSensors { consumed_energy: NO_VAL64, temperature: NO_VAL, ..ExtSensors::default() }
 }
 
-fn told(text: &str) -> Option<Text> {
+fn non_empty(text: &str) -> Option<Text> {
     (!text.is_empty()).then(|| text.into())
 }
 
-/// What jobs have of a node, without what is billed.
+/// Formats the node's allocated TRES, without billing.
 fn alloc_tres(used: &NodeUse) -> Option<String> {
     let text = (used.cpus > 0).then(|| tres(used.cpus, used.memory_mb, None));
     text.map(|text| text.rsplit_once(',').map_or(text.clone(), |(text, _)| text.into()))
 }
 
-/// The CPUs that the configuration keeps for the system, where it names them.
+/// Formats `CPUSpecList`, if it is configured.
 fn cpu_spec_list(conf: &NodeConf) -> Option<String> {
     let each = usize::from(CoreMap::of(conf).cpus_per_core);
     let cpus = |core: usize| core * each..(core + 1) * each;
@@ -157,7 +158,7 @@ fn cpu_spec_list(conf: &NodeConf) -> Option<String> {
     (!all.is_empty()).then(|| all.to_string())
 }
 
-/// Counts of CPUs travel in sixteen bits.
+/// Saturates a CPU count to the wire's 16 bits.
 pub(crate) fn narrow(value: u32) -> u16 {
     u16::try_from(value).unwrap_or(u16::MAX)
 }

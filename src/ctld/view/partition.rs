@@ -17,11 +17,11 @@ const FLAG_EXCLUSIVE_USER: u32 = 1 << 6;
 // Kinds of defaults for jobs (slurm.h).
 pub(crate) const JOB_DEF_CPU_PER_GPU: u16 = 1;
 pub(crate) const JOB_DEF_MEM_PER_GPU: u16 = 2;
-/// `max_share` of a partition that shares by force (slurm.h, `SHARED_FORCE`).
+/// Flag in `max_share` for `OverSubscribe=FORCE` (slurm.h).
 const SHARED_FORCE: u16 = 0x8000;
 
 impl ViewContext<'_> {
-    /// One partition.
+    /// Builds the record of one partition.
     pub fn partition(&self, partition: &Partition) -> PartitionInfo {
         let conf = &partition.conf;
         let nodes = conf.nodes.iter().filter_map(|name| self.cluster.node(name));

@@ -1,4 +1,4 @@
-//! What waiting jobs' priorities are made of, as sprio shows it.
+//! Priority factors of pending jobs, for sprio.
 
 use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, priority_flags};
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
@@ -8,28 +8,28 @@ use crate::access::visibility::Visibility;
 use crate::job::submit::NICE_OFFSET;
 use crate::view::context::ViewContext;
 
-/// The resources that Slurm always tracks, in its order.
+/// The built-in TRES, in Slurm's order.
 pub(crate) const TRACKED: [&str; 8] =
     ["cpu", "mem", "energy", "node", "billing", "fs/disk", "vmem", "pages"];
 
 impl ViewContext<'_> {
-    /// The priorities of jobs that wait and could start, each in all of its partitions
-    /// (`priority_p_get_priority_factors_list`). Under `priority/basic` there are none to tell of.
+    /// Lists the factors of each eligible job in each of its partitions
+    /// (`priority_p_get_priority_factors_list`). Empty with `priority/basic`.
     pub(crate) fn priorities(
         &self,
-        ask: &PriorityFactorsRequest,
-        sight: Visibility<'_>,
+        msg: &PriorityFactorsRequest,
+        visibility: Visibility<'_>,
     ) -> Message {
         let mut jobs = Vec::new();
-        if let Some(rules) = self.weigher().rules() {
+        if let Some(rules) = self.calculator().rules() {
             let shown = self.cluster.jobs().filter(|job| self.has_priority(job, rules));
             let named = |job: &&Job| {
-                let ids = ask.job_ids.as_deref().is_none_or(|ids| ids.contains(&job.id.0));
-                let users = ask.user_ids.as_deref();
+                let ids = msg.job_ids.as_deref().is_none_or(|ids| ids.contains(&job.id.0));
+                let users = msg.user_ids.as_deref();
                 ids && users.is_none_or(|users| users.contains(&job.spec.uid))
             };
-            for job in shown.filter(named).filter(|job| sight.job(job)) {
-                let partitions = job.partitions.iter().filter(|name| is_named(ask, name));
+            for job in shown.filter(named).filter(|job| visibility.job(job)) {
+                let partitions = job.partitions.iter().filter(|name| is_named(msg, name));
                 jobs.extend(partitions.map(|name| self.priority_of(job, name, rules)));
             }
         }
@@ -50,7 +50,7 @@ impl ViewContext<'_> {
         partition: &PartitionName,
         rules: &Multifactor,
     ) -> JobPriority {
-        let computed = self.weigher().factors(job, partition);
+        let computed = self.calculator().factors(job, partition);
         let direct = if computed.is_none() { f64::from(job.priority) } else { 0.0 };
         let factors = computed.unwrap_or_default();
         let is_weighed = !rules.tres.is_empty() && direct == 0.0;
@@ -79,12 +79,12 @@ impl ViewContext<'_> {
     }
 }
 
-fn is_named(ask: &PriorityFactorsRequest, partition: &PartitionName) -> bool {
-    let named = ask.partitions.as_deref().filter(|names| !names.is_empty());
+fn is_named(msg: &PriorityFactorsRequest, partition: &PartitionName) -> bool {
+    let named = msg.partitions.as_deref().filter(|names| !names.is_empty());
     named.is_none_or(|names| names.split(',').any(|name| name == partition.as_str()))
 }
 
-/// Every tracked resource with its part of the priority and its weight.
+/// Returns each TRES with its priority contribution and its weight.
 fn resources(rules: &Multifactor, factors: &Factors) -> Vec<(String, f64, f64)> {
     let weighed = || rules.tres.iter().zip(&factors.tres);
     let others = rules.tres.iter().map(|(name, _)| name.as_str());

@@ -1,4 +1,4 @@
-//! Associations' shares and use, as sshare shows them.
+//! Shares and usage of associations, for sshare.
 
 use flurm_model::{FairShare, Multifactor, Usage, standings};
 use flurm_wire::messages::{AssociationShares, SharesRequest, SharesResponse};
@@ -13,17 +13,17 @@ use crate::view::priority::TRACKED;
 const UNLIMITED: u64 = u64::MAX;
 
 impl ViewContext<'_> {
-    /// The associations that are asked for and may be seen (`assoc_mgr_get_shares`).
-    pub(crate) fn shares(&self, ask: &SharesRequest, sight: Visibility<'_>) -> Message {
+    /// Lists the requested associations that the caller may see (`assoc_mgr_get_shares`).
+    pub(crate) fn shares(&self, msg: &SharesRequest, visibility: Visibility<'_>) -> Message {
         let fallback = Multifactor::default();
-        let rules = self.weigher().rules().unwrap_or(&fallback);
+        let rules = self.calculator().rules().unwrap_or(&fallback);
         let rows = standings(self.cluster, rules, self.now);
         let to_come = self.cluster.usage_to_come(self.now);
         let list = self.cluster.associations();
         let wanted = |at: &usize| {
             let one = &list[*at];
-            let user = one.user.is_empty() || is_among(&ask.user_list, &one.user);
-            user && is_among(&ask.acct_list, &one.account) && sight.usage(&one.user)
+            let user = one.user.is_empty() || is_among(&msg.user_list, &one.user);
+            user && is_among(&msg.acct_list, &one.account) && visibility.usage(&one.user)
         };
         let shown = self.depth_first().into_iter().filter(wanted);
         let associations: Vec<AssociationShares> =
@@ -35,7 +35,7 @@ impl ViewContext<'_> {
         })
     }
 
-    /// Each account with its users, then the accounts below it, by name.
+    /// Orders the associations depth first: each account, its users, then its subaccounts, by name.
     pub(crate) fn depth_first(&self) -> Vec<usize> {
         let list = self.cluster.associations();
         let mut below: Vec<Vec<usize>> = vec![Vec::new(); list.len()];

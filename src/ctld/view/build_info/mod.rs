@@ -1,7 +1,6 @@
-//! The configuration as `scontrol show config` and other clients read it.
+//! The `REQUEST_BUILD_INFO` reply, which `scontrol show config` prints.
 //!
-//! Input: what slurm.conf says and a few facts about this controller. Output: the record with the
-//! numbers and names that the client's own release has for them.
+//! Values and plugin names are translated to those of the client's release.
 
 #[cfg(test)]
 mod tests;
@@ -14,30 +13,30 @@ use flurm_wire::{INFINITE, List, NO_VAL, NO_VAL16, Release};
 
 use crate::view::partition::{JOB_DEF_CPU_PER_GPU, JOB_DEF_MEM_PER_GPU};
 
-/// What the configuration does not say.
+/// Inputs of the reply that do not come from slurm.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BuildFacts {
-    /// Where slurm.conf is.
+    /// Path of slurm.conf.
     pub conf_path: String,
     /// When this controller started.
     pub started: Time,
-    /// The time of the answer.
+    /// The current time.
     pub now: Time,
     /// uid of SlurmUser.
     pub slurm_uid: u32,
     /// uid of SlurmdUser.
     pub slurmd_uid: u32,
-    /// The id that the next job gets.
+    /// The next job ID.
     pub job_id_next: u32,
     /// The client's release.
     pub release: Release,
-    /// What cgroup.conf says.
+    /// The parsed cgroup.conf.
     pub cgroup: std::sync::Arc<CgroupConf>,
-    /// What administrators have set by hand since.
+    /// Runtime overrides set with scontrol.
     pub tuning: Tuning,
 }
 
-/// What FLURM says its version is to a client of a release; see `docs/decisions/version-string.md`.
+/// Returns the version reported to a client of `release`; see `docs/decisions/version-string.md`.
 pub fn version(release: Release) -> String {
     format!("{}.0", release.name())
 }
@@ -63,7 +62,7 @@ pub fn build_info(conf: &Conf, facts: &BuildFacts) -> BuildInfo {
     info
 }
 
-/// What administrators have set by hand stands in the place of what slurm.conf says.
+/// Overrides slurm.conf values with those set at runtime.
 fn tuned(info: &mut BuildInfo, keys: &Keys<'_>, tuning: &Tuning) {
     let flags = tuning.flags(keys.number("DebugFlags"));
     info.debug_flags = crate::admin::tuning::debug_flags_for(keys.release, flags);
@@ -72,7 +71,7 @@ fn tuned(info: &mut BuildInfo, keys: &Keys<'_>, tuning: &Tuning) {
     info.fs_dampening_factor = tuning.dampening.unwrap_or(info.fs_dampening_factor);
 }
 
-/// What cgroup.conf says, with the keys that the client's release knows.
+/// Lists the cgroup.conf keys that the client's release knows.
 fn cgroup(keys: &Keys<'_>, conf: &CgroupConf) -> List<KeyPair> {
     let shown = flurm_conf::Release::named(keys.release.name())
         .map_or_else(Vec::new, |known| conf.shown(known));
@@ -81,7 +80,7 @@ fn cgroup(keys: &Keys<'_>, conf: &CgroupConf) -> List<KeyPair> {
     (!shown.is_empty()).then(|| shown.into_iter().map(pair).collect())
 }
 
-/// Where on the machine and in the cluster this controller is.
+/// Fills in the fields that identify the controller and the cluster.
 fn identity(info: &mut BuildInfo, keys: &Keys<'_>, facts: &BuildFacts) {
     let conf = keys.conf;
     info.last_update = facts.now.into();
@@ -248,9 +247,9 @@ fn plugins(info: &mut BuildInfo, keys: &Keys<'_>) {
 
 fn priority(info: &mut BuildInfo, keys: &Keys<'_>) {
     info.fs_dampening_factor = keys.small("FairShareDampeningFactor");
-    info.priority_type = match keys.weighs_jobs() || keys.release >= Release::V23_11 {
+    info.priority_type = match keys.is_multifactor() || keys.release >= Release::V23_11 {
         true => keys.text("PriorityType"),
-        // What it was called before it became the default to weigh jobs.
+        // The default before 23.11.
         false => Some("priority/basic".to_owned()),
     };
     info.priority_decay_hl = keys.small("PriorityDecayHalfLife");
@@ -350,12 +349,11 @@ fn times(info: &mut BuildInfo, keys: &Keys<'_>) {
     let forever = u64::from(NO_VAL16);
     info.prolog_timeout = keys.number_or("PrologTimeout", forever);
     info.epilog_timeout = keys.number_or("EpilogTimeout", forever);
-    // Before 25.05 there is one for both: the longer, which no script is stopped before.
+    // Releases before 25.05 have one timeout for both; report the longer.
     info.prolog_epilog_timeout = info.prolog_timeout.max(info.epilog_timeout);
 }
 
-/// Fields of older releases whose keys Slurm has removed: what those releases say when the key is
-/// not set.
+/// Fills in the defaults of keys that only older releases have.
 fn removed(info: &mut BuildInfo, release: Release) {
     /// Seconds, `GetEnvTimeout`.
     const GET_ENV_TIMEOUT: u16 = 2;
@@ -390,13 +388,13 @@ impl Keys<'_> {
         Some(self.conf.text(key)).filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
-    /// A plugin, or how the release says that there is none.
+    /// Returns a plugin name, or the release's notation for none.
     fn plugin(&self, key: &str, kind: &str) -> Option<String> {
         self.text(key).or_else(|| none(kind, self.release))
     }
 
-    /// Whether jobs have priorities of several factors.
-    fn weighs_jobs(&self) -> bool {
+    /// Whether multifactor priority is in use.
+    fn is_multifactor(&self) -> bool {
         crate::config::multifactor(self.conf).is_some()
     }
 
@@ -404,28 +402,27 @@ impl Keys<'_> {
         self.conf.number(key).unwrap_or(0)
     }
 
-    fn small<T: TryFrom<u64> + Most>(&self, key: &str) -> T {
+    fn small<T: TryFrom<u64> + Unlimited>(&self, key: &str) -> T {
         small(self.number(key))
     }
 
-    fn number_or<T: TryFrom<u64> + Most>(&self, key: &str, otherwise: u64) -> T {
+    fn number_or<T: TryFrom<u64> + Unlimited>(&self, key: &str, otherwise: u64) -> T {
         small(self.conf.number(key).unwrap_or(otherwise))
     }
 
-    /// Without the own bits of words that only later releases know, which older ones would show
-    /// under another name or not at all.
+    /// Clears flags of later releases, which this one would misname or omit.
     fn known(&self, bits: u64, later: &[(words::Words, &str, Release)]) -> u64 {
         known(self.release, bits, later)
     }
 }
 
-/// Bits without those of words that only releases after this one know.
+/// Clears the flags that were introduced after `release`.
 pub(crate) fn known(release: Release, bits: u64, later: &[(words::Words, &str, Release)]) -> u64 {
     let unknown = later.iter().filter(|(_, _, since)| release < *since);
     unknown.fold(bits, |bits, (words, word, _)| bits & !own_bits(words, word))
 }
 
-/// The bits of a word without those of the words it implies.
+/// Returns the bits of a flag, excluding those of the flags it implies.
 fn own_bits(words: words::Words, word: &str) -> u64 {
     let of = |name: &str| words.iter().find(|(word, _)| *word == name).map_or(0, |(_, bits)| *bits);
     let own = of(word);
@@ -434,24 +431,24 @@ fn own_bits(words: words::Words, word: &str) -> u64 {
 }
 
 /// The largest number of a type stands for no limit.
-trait Most {
-    const MOST: Self;
+trait Unlimited {
+    const UNLIMITED: Self;
 }
 
-impl Most for u16 {
-    const MOST: Self = Self::MAX;
+impl Unlimited for u16 {
+    const UNLIMITED: Self = Self::MAX;
 }
 
-impl Most for u32 {
-    const MOST: Self = INFINITE;
+impl Unlimited for u32 {
+    const UNLIMITED: Self = INFINITE;
 }
 
-/// A number that the key's kind keeps small, unless it stands for no limit.
-fn small<T: TryFrom<u64> + Most>(number: u64) -> T {
-    T::try_from(number).unwrap_or(T::MOST)
+/// Narrows a value. Only "unlimited" exceeds a key's range, and it saturates.
+fn small<T: TryFrom<u64> + Unlimited>(number: u64) -> T {
+    T::try_from(number).unwrap_or(T::UNLIMITED)
 }
 
-/// What Slurm always tracks, and what is named beside it.
+/// Returns the built-in TRES plus those in `AccountingStorageTRES`.
 fn tracked(named: &str) -> String {
     const ALWAYS: &str = "cpu,mem,energy,node,billing,fs/disk,vmem,pages";
     let mut all: Vec<&str> = Vec::new();
@@ -480,8 +477,7 @@ fn job_defaults(keys: &Keys<'_>) -> Option<Vec<JobDefault>> {
     Some(defaults).filter(|defaults| !defaults.is_empty())
 }
 
-/// The bits of some governors of CPU frequency, told apart by how they start; nothing when one is
-/// unknown.
+/// Parses CPU frequency governors by prefix; `None` if one is unknown.
 fn governors(text: &str) -> Option<u32> {
     const STARTS: [(&str, u32); 6] = [
         ("co", 0x8800_0000),
@@ -507,7 +503,7 @@ fn namespace(keys: &Keys<'_>) -> Option<String> {
     }
 }
 
-/// The topology plugin; the flat one had other names.
+/// Returns the topology plugin, using older releases' names for `topology/flat`.
 fn topology<'a>(keys: &Keys<'a>) -> &'a str {
     match keys.conf.text("TopologyPlugin") {
         "topology/flat" if keys.release <= NONE_UNTIL => "topology/none",
@@ -516,7 +512,7 @@ fn topology<'a>(keys: &Keys<'a>) -> &'a str {
     }
 }
 
-/// Slurm's `conf_flags`: what is only yes or no.
+/// Packs the boolean settings into Slurm's `conf_flags`.
 fn conf_flags(keys: &Keys<'_>) -> u32 {
     const IPV4: u64 = 1 << 6;
     let has = |key: &str, option: &str| {
@@ -550,7 +546,7 @@ fn conf_flags(keys: &Keys<'_>) -> u32 {
     small(set.fold(stored, |all, (_, bit)| all | bit))
 }
 
-/// `HealthCheckNodeState`, numbered anew in 25.11.
+/// Encodes `HealthCheckNodeState`, whose bits changed in 25.11.
 fn health_check_states(keys: &Keys<'_>) -> u16 {
     const ANY: u64 = 0xff;
     const CYCLE: u64 = 1 << 8;

@@ -1,9 +1,8 @@
-//! What real controllers of three releases answered to `REQUEST_BUILD_INFO`, against what this crate
-//! makes of the same files.
+//! Compares `REQUEST_BUILD_INFO` replies with those recorded from three Slurm releases.
 //!
-//! To record anew: start `slurmctld -D -i` of the release as host `c1` on `cases/build_info/small.conf`,
-//! or on `large.conf`, `large_<release>.conf` and `large_nodes.conf` behind one another, in `/tmp/c`,
-//! and store the frame that answers a request with auth/none.
+//! To record one, run the release's `slurmctld -D -i` as host `c1` in `/tmp/c`, with
+//! `cases/build_info/small.conf` or the concatenation of `large.conf`, `large_<release>.conf` and
+//! `large_nodes.conf`. Store the reply frame for a request with auth/none.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +17,7 @@ use crate::{BuildFacts, version};
 const CONF_PATH: &str = "/tmp/c/slurm.conf";
 const DAEMON_UID: u32 = 1;
 
-/// One recorded answer and the file behind it.
+/// A recorded reply and its configuration.
 struct Case {
     release: Release,
     conf: Conf,
@@ -140,7 +139,7 @@ impl Visitor for Fields {
     }
 }
 
-/// What a client of the release makes of our bytes.
+/// Returns our reply as the case's client release decodes it.
 fn ours(case: &Case) -> BuildInfo {
     let facts = BuildFacts {
         tuning: flurm_model::Tuning::default(),
@@ -162,11 +161,11 @@ fn received(info: &BuildInfo, release: Release) -> BuildInfo {
     BuildInfo::decode(&mut Reader::new(release, writer.bytes())).unwrap()
 }
 
-/// Where we differ from real Slurm: how the case's name starts, the field, and why.
+/// Known differences from Slurm: case name prefix, field and reason.
 const DIFFERENT: &[(&str, &str, &str)] = &[
-    ("", "plugindir", "a matter of the build"),
+    ("", "plugindir", "depends on the build"),
     ("", "version", "see docs/decisions/version-string.md"),
-    ("small", "slurmd_pidfile", "a matter of the build"),
+    ("small", "slurmd_pidfile", "depends on the build"),
     ("small 22.05", "gpu_freq_def", "has no default any more"),
     ("small 22.05", "job_comp_loc", "has no default any more"),
     ("small 22.05", "select_type", "select/cons_tres is the default since 24.05"),
@@ -174,12 +173,12 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("small 22.05", "tree_width", "16 is the default since 23.11"),
     ("small 24.11", "mpi_conf", "there is no plugin for PMIx that could have settings"),
     ("large 24.11", "mpi_conf", "there is no plugin for PMIx that could have settings"),
-    ("small 26.05", "health_check_timeout", "Slurm tells 0 although its manual says 60"),
-    ("large 22.05", "job_comp_params", "22.05 reads it and does not tell it"),
+    ("small 26.05", "health_check_timeout", "Slurm reports 0 although its manual says 60"),
+    ("large 22.05", "job_comp_params", "22.05 reads it and does not report it"),
 ];
 
 #[test]
-fn the_configuration_is_as_slurm_tells_it() {
+fn reply_matches_slurm() {
     let mut wrong = Vec::new();
     for case in cases() {
         let name = format!("{} {}", case.conf.cluster_name, case.release.name());
@@ -197,8 +196,8 @@ fn the_configuration_is_as_slurm_tells_it() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// What a client of a release reads of one line beside what every file needs.
-fn told(release: Release, line: &str) -> BuildInfo {
+/// Returns the reply that `release` decodes for the minimal configuration plus `line`.
+fn reply(release: Release, line: &str) -> BuildInfo {
     let conf = conf(&format!("{}{line}\n", case!("small.conf")));
     let facts = BuildFacts {
         tuning: flurm_model::Tuning::default(),
@@ -215,7 +214,7 @@ fn told(release: Release, line: &str) -> BuildInfo {
 }
 
 #[test]
-fn debug_flags_are_told_with_the_bits_of_the_clients_release() {
+fn debug_flags_use_the_bits_of_the_client_release() {
     let line = "DebugFlags=WorkQ,ConMgr,TLS,AuditRPCs,Gres";
     let rows = [
         (Release::V22_05, 1 << 9 | 1 << 6),
@@ -225,30 +224,30 @@ fn debug_flags_are_told_with_the_bits_of_the_clients_release() {
         (Release::V26_05, 1 << 43 | 1 << 9 | 1 << 15 | 1 << 19 | 1 << 25 | 1 << 6),
     ];
     for (release, bits) in rows {
-        assert_eq!(told(release, line).debug_flags, bits, "{release:?}");
+        assert_eq!(reply(release, line).debug_flags, bits, "{release:?}");
     }
-    assert_eq!(told(Release::V24_11, "DebugFlags=ConMgr").debug_flags, 1 << 9);
-    assert_eq!(told(Release::V24_05, "DebugFlags=ConMgr").debug_flags, 0);
+    assert_eq!(reply(Release::V24_11, "DebugFlags=ConMgr").debug_flags, 1 << 9);
+    assert_eq!(reply(Release::V24_05, "DebugFlags=ConMgr").debug_flags, 0);
 }
 
 #[test]
-fn words_that_a_release_does_not_know_are_left_out() {
+fn flags_unknown_to_a_release_are_omitted() {
     let prolog = "PrologFlags=RunInJob,ForceRequeueOnFail";
-    assert_eq!(told(Release::V26_05, prolog).prolog_flags, 128 | 64 | 4 | 1);
-    assert_eq!(told(Release::V23_02, prolog).prolog_flags, 64 | 4 | 1);
-    assert_eq!(told(Release::V22_05, prolog).prolog_flags, 4 | 1);
+    assert_eq!(reply(Release::V26_05, prolog).prolog_flags, 128 | 64 | 4 | 1);
+    assert_eq!(reply(Release::V23_02, prolog).prolog_flags, 64 | 4 | 1);
+    assert_eq!(reply(Release::V22_05, prolog).prolog_flags, 4 | 1);
     let states = "HealthCheckNodeState=IDLE,NONDRAINED_IDLE,CYCLE,START_ONLY";
-    assert_eq!(told(Release::V26_05, states).health_check_node_state, 1 | 8 | 1 << 8 | 1 << 9);
-    assert_eq!(told(Release::V23_02, states).health_check_node_state, 1 | 8 | 0x8000);
-    assert_eq!(told(Release::V22_05, states).health_check_node_state, 1 | 0x8000);
+    assert_eq!(reply(Release::V26_05, states).health_check_node_state, 1 | 8 | 1 << 8 | 1 << 9);
+    assert_eq!(reply(Release::V23_02, states).health_check_node_state, 1 | 8 | 0x8000);
+    assert_eq!(reply(Release::V22_05, states).health_check_node_state, 1 | 0x8000);
     let spec = "TaskPlugin=task/cgroup\nTaskPluginParam=OOMKillStep";
-    assert_eq!(told(Release::V24_11, spec).task_plugin_param, 0x10_0000);
-    assert_eq!(told(Release::V24_05, spec).task_plugin_param, 0);
+    assert_eq!(reply(Release::V24_11, spec).task_plugin_param, 0x10_0000);
+    assert_eq!(reply(Release::V24_05, spec).task_plugin_param, 0);
 }
 
 #[test]
 fn values_are_completed_as_slurm_completes_them() {
-    let newest = |line: &str| told(Release::V26_05, line);
+    let newest = |line: &str| reply(Release::V26_05, line);
     let tres = newest("AccountingStorageTRES=gres/gpu,node").accounting_storage_tres.unwrap();
     assert!(tres.ends_with(",pages,gres/gpu,gres/gpumem,gres/gpuutil"), "{tres}");
     assert_eq!(newest("PriorityFlags=NO_FAIR_TREE,MAX_TRES").priority_flags, 2);
@@ -257,12 +256,12 @@ fn values_are_completed_as_slurm_completes_them() {
     assert_eq!(newest("OverTimeLimit=UNLIMITED").over_time_limit, u16::MAX);
     assert_eq!(newest("PreemptExemptTime=-1").preempt_exempt_time, u32::MAX);
     assert_eq!(newest("EpilogTimeout=5").prolog_timeout, 0xfffe);
-    assert_eq!(told(Release::V24_11, "EpilogTimeout=5").prolog_epilog_timeout, 0xfffe);
-    assert_eq!(told(Release::V24_05, "Epilog=/a\nEpilog=/b").epilog, ["/a", "/b"]);
-    assert_eq!(told(Release::V22_05, "Epilog=/a\nEpilog=/b").epilog, ["/a"]);
+    assert_eq!(reply(Release::V24_11, "EpilogTimeout=5").prolog_epilog_timeout, 0xfffe);
+    assert_eq!(reply(Release::V24_05, "Epilog=/a\nEpilog=/b").epilog, ["/a", "/b"]);
+    assert_eq!(reply(Release::V22_05, "Epilog=/a\nEpilog=/b").epilog, ["/a"]);
     let tmpfs = "NamespaceType=namespace/tmpfs";
     assert_eq!(newest(tmpfs).namespace_plugin.as_deref(), Some("namespace/tmpfs"));
-    let older = told(Release::V25_05, tmpfs).namespace_plugin;
+    let older = reply(Release::V25_05, tmpfs).namespace_plugin;
     assert_eq!(older.as_deref(), Some("job_container/tmpfs"));
     assert_eq!(newest("").next_job_id, 7);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::NodeName;
-use flurm_tla::{AttemptNumbers, JobHistory, LogHistory, RaftHistory, Seen};
+use flurm_tla::{AttemptNumbers, JobEvent, JobHistory, LogHistory, RaftHistory};
 
 use crate::steps::Kept;
 use crate::world::history::{Effect, History, JobProcess};
@@ -27,7 +27,7 @@ pub(crate) fn histories(history: &History, kept: Kept) -> Histories {
     let mut steps = kept.steps.into_iter().peekable();
     for (nth, (_, effect)) in history.effects().iter().enumerate() {
         while let Some((_, job, step)) = steps.next_if(|(effects, ..)| *effects <= nth) {
-            by_job.entry(job).or_default().0.push(Seen::Command(step));
+            by_job.entry(job).or_default().0.push(JobEvent::Command(step));
         }
         let (process, begins) = match effect {
             Effect::Started(process) => (process, true),
@@ -36,11 +36,12 @@ pub(crate) fn histories(history: &History, kept: Kept) -> Histories {
         };
         let Some((job, attempt)) = script_of(process, &kept.attempts) else { continue };
         let node = NodeName::from(history.machine_name(process.machine));
-        let seen = if begins { Seen::Begins(attempt, node) } else { Seen::Ends(attempt, node) };
+        let seen =
+            if begins { JobEvent::Begins(attempt, node) } else { JobEvent::Ends(attempt, node) };
         by_job.entry(job).or_default().0.push(seen);
     }
     for (_, job, step) in steps {
-        by_job.entry(job).or_default().0.push(Seen::Command(step));
+        by_job.entry(job).or_default().0.push(JobEvent::Command(step));
     }
     Histories { jobs: by_job, log: LogHistory(kept.log), raft: RaftHistory(kept.raft) }
 }

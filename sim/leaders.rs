@@ -11,7 +11,7 @@ use flurm_raft::{
     Reply, Status, StatusWatch, Steered,
 };
 use flurm_rt::Env;
-use flurm_tla::LogSeen;
+use flurm_tla::LogEvent;
 
 use crate::steps::seen;
 
@@ -45,7 +45,7 @@ impl<E: Env> WatchedLog<E> {
     /// Records a leadership claim of this member.
     fn note_belief(&self, leader: Option<Leader>) {
         if let Some(leader) = leader.filter(|leader| leader.id == self.member) {
-            seen(LogSeen::Leads { member: self.member, term: leader.term });
+            seen(LogEvent::Leads { member: self.member, term: leader.term });
         }
     }
 }
@@ -56,7 +56,7 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
         Box::pin(async move {
             let answer = self.log.propose(command).await;
             if let Ok(reply) = &answer {
-                seen(LogSeen::Acknowledged { member: self.member, index: reply.index });
+                seen(LogEvent::Acknowledged { member: self.member, index: reply.index });
             }
             answer
         })
@@ -64,12 +64,12 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
 
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>> {
         self.note_belief(self.log.leader());
-        let read = seen(LogSeen::Asked { member: self.member });
+        let read = seen(LogEvent::Asked { member: self.member });
         Box::pin(async move {
             let answer = self.log.read_barrier().await;
             if let (Ok(index), Some(read)) = (&answer, read) {
                 let index = self.log.status().applied.unwrap_or(0).max(*index);
-                seen(LogSeen::Answered { member: self.member, read, index });
+                seen(LogEvent::Answered { member: self.member, read, index });
             }
             answer
         })

@@ -16,7 +16,9 @@ use flurm_model::Command;
 use flurm_raft::witness::{self, Carried, Visible};
 use flurm_raft::{Config, Consensus, Handshake, OrderedLog, StartError, StateMachine};
 use flurm_rt::Env;
-use flurm_tla::{AttemptNumbers, LogSeen, Look, RaftSeen, Step, StepJudge, StepSpec, Steps};
+use flurm_tla::{
+    AttemptNumbers, LogEvent, RaftEvent, ScanScope, Step, StepChecker, StepSpec, Steps,
+};
 
 use crate::leaders::WatchedLog;
 use crate::oracle::Violation;
@@ -32,7 +34,7 @@ const LOG_FILES: &str = "log-";
 static SPEC: OnceLock<StepSpec> = OnceLock::new();
 
 thread_local! {
-    static CHECKER: RefCell<Option<StepJudge<'static>>> = const { RefCell::new(None) };
+    static CHECKER: RefCell<Option<StepChecker<'static>>> = const { RefCell::new(None) };
     static WATCH: RefCell<Option<Watch>> = const { RefCell::new(None) };
 }
 
@@ -57,9 +59,9 @@ pub(crate) struct Kept {
     /// The attempts of all jobs, by number.
     pub(crate) attempts: AttemptNumbers,
     /// Log events.
-    pub(crate) log: Vec<LogSeen>,
+    pub(crate) log: Vec<LogEvent>,
     /// Vote and storage events of the members.
-    pub(crate) raft: Vec<RaftSeen>,
+    pub(crate) raft: Vec<RaftEvent>,
     /// Distinct snapshots taken or restored; the index identifies each.
     states: Vec<Content>,
 }
@@ -79,19 +81,19 @@ impl Kept {
     fn shown(&mut self, member: u64, what: Visible) {
         match &what {
             Visible::Applied(at, Carried::Blank) => {
-                self.log.push(LogSeen::Began { member, index: at.index, term: at.term });
+                self.log.push(LogEvent::Began { member, index: at.index, term: at.term });
             }
             // A membership change takes a log index like a command, except the initial one.
             Visible::Applied(at, Carried::Members(_)) if at.index > 0 => {
-                self.log.push(LogSeen::Applied { member, index: at.index, term: at.term });
+                self.log.push(LogEvent::Applied { member, index: at.index, term: at.term });
             }
             Visible::Voted(vote) if vote.elected && vote.candidate == member => {
-                self.log.push(LogSeen::Leads { member, term: vote.term });
+                self.log.push(LogEvent::Leads { member, term: vote.term });
             }
             _ => {}
         }
         let durable = what != Visible::Written || is_durable(member);
-        self.raft.push(RaftSeen { member, what, durable });
+        self.raft.push(RaftEvent { member, what, durable });
     }
 }
 
@@ -127,7 +129,7 @@ pub(crate) fn end() -> Watched {
 }
 
 /// Records a log event and returns its index, if recording is on.
-pub(crate) fn seen(what: LogSeen) -> Option<usize> {
+pub(crate) fn seen(what: LogEvent) -> Option<usize> {
     with_kept(|kept| {
         kept.log.push(what);
         kept.log.len() - 1
@@ -148,8 +150,8 @@ fn noted_state(member: u64, bytes: &[u8], restored: bool) {
     with_kept(|kept| {
         let state = kept.state(bytes);
         kept.log.push(match restored {
-            true => LogSeen::Restored { member, state },
-            false => LogSeen::Kept { member, state },
+            true => LogEvent::Restored { member, state },
+            false => LogEvent::Kept { member, state },
         });
     });
 }
@@ -180,7 +182,7 @@ impl<E: Env, C: Consensus<E>> Consensus<E> for Tap<C> {
         match any.downcast_ref::<Arc<RwLock<Replica>>>() {
             Some(replica) => {
                 let member = config.id;
-                seen(LogSeen::Started { member });
+                seen(LogEvent::Started { member });
                 on_state_reset(member);
                 let tapped = Tapped { member, replica: Arc::clone(replica) };
                 let tapped = Arc::new(RwLock::new(tapped));
@@ -189,7 +191,7 @@ impl<E: Env, C: Consensus<E>> Consensus<E> for Tap<C> {
             }
             None => {
                 let member = config.id;
-                seen(LogSeen::Started { member });
+                seen(LogEvent::Started { member });
                 let noted = Arc::new(RwLock::new(Noted { member, machine }));
                 let log = self.0.start(env, config, noted, handshake).await?;
                 Ok(Arc::new(WatchedLog::new(member, log)))
@@ -206,7 +208,7 @@ struct Noted<S> {
 
 impl<S: StateMachine> StateMachine for Noted<S> {
     fn apply(&mut self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
-        seen(LogSeen::Applied { member: self.member, index, term });
+        seen(LogEvent::Applied { member: self.member, index, term });
         self.machine.write().unwrap_or_else(PoisonError::into_inner).apply(index, term, command)
     }
 
@@ -232,7 +234,7 @@ impl StateMachine for Tapped {
     fn apply(&mut self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
         let mut replica = self.replica.write().unwrap_or_else(PoisonError::into_inner);
         let answer = replica.apply(index, term, command);
-        seen(LogSeen::Applied { member: self.member, index, term });
+        seen(LogEvent::Applied { member: self.member, index, term });
         WATCH.with_borrow_mut(|watch| {
             if let Some(watch) = watch {
                 watch.applied(self.member, (index, term), command, &replica);
@@ -273,8 +275,8 @@ impl Watch {
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
         let look = match self.first.replace(member) == Some(member) {
-            true => Look::Touched,
-            false => Look::All,
+            true => ScanScope::Touched,
+            false => ScanScope::All,
         };
         for (job, step) in self.steps.after(&command, replica.cluster(), look) {
             let verdict = CHECKER.with_borrow_mut(|judge| match judge {

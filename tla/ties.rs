@@ -11,7 +11,7 @@ use crate::manifest::Manifest;
 
 /// Markers around the table.
 const BEGIN: &str = "<!-- which tie sees which bug -->\n";
-const END: &str = "<!-- made by `UPDATE=1 cargo test -p flurm-tla ties` -->\n";
+const END: &str = "<!-- made by `ci/docs` -->\n";
 
 /// The relevant part of a scenario.
 #[derive(Deserialize)]
@@ -94,7 +94,7 @@ fn renewed(document: &str, table: &str) -> Option<String> {
 }
 
 #[test]
-fn the_table_says_what_is_checked() {
+fn generated_doc_lists_the_checks() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let path = here.join("../docs/development/specs.md");
     let document = std::fs::read_to_string(&path).unwrap();
@@ -105,7 +105,7 @@ fn the_table_says_what_is_checked() {
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(&path, &renewed).unwrap();
     }
-    let text = "docs/development/specs.md is old: UPDATE=1 cargo test -p flurm-tla ties";
+    let text = "docs/development/specs.md is out of date: run `ci/docs`";
     assert!(std::fs::read_to_string(&path).unwrap() == renewed, "{text}");
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use flurm_base::Rng;
 use flurm_raft::{Leader, ProposeError, ReadError};
-use flurm_tla::LogSeen;
+use flurm_tla::LogEvent;
 
 use super::entries::{Entry, Position, Snapshot};
 use super::state::{
@@ -579,7 +579,7 @@ impl Ensemble {
             life.progress = others.into_iter().map(|other| (other, progress)).collect();
         }
         member.push(term, None);
-        seen(LogSeen::Leads { member: id, term });
+        seen(LogEvent::Leads { member: id, term });
         self.publish(id);
         self.sync(id);
         self.replicate(id);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use flurm_raft::{ForwardHandler, Leader, ProposeError, ReadError, Reply, Role, Status};
-use flurm_tla::LogSeen;
+use flurm_tla::LogEvent;
 
 use super::entries::{Entries, Entry, Position, Snapshot};
 use crate::steps::seen;
@@ -179,7 +179,7 @@ impl Member {
             let entry = entries.get(index).expect("unapplied entries are in the log");
             life.applied = index;
             let Some(command) = &entry.command else {
-                seen(LogSeen::Began { member: *id, index, term: entry.term });
+                seen(LogEvent::Began { member: *id, index, term: entry.term });
                 continue;
             };
             let bytes = life.hooks.apply(index, entry.term, command);

@@ -106,7 +106,7 @@ Becomes(j, job) ==
     /\ leave' = IF Runs(job) THEN leave ELSE [leave EXCEPT ![j] = 0]
     /\ UNCHANGED <<nodes, now, since, kept>>
 
-\* flurm_model::Cluster::check_room
+\* flurm_model::Cluster::check_free_resources
 HasRoom(j, n) ==
     /\ \/ CpusTaken(On(n) \union {j}) <= Cpus
        \/ "no-room" \in Bugs
@@ -200,7 +200,7 @@ TimeLimit(j) ==
     /\ \/ MustGo(j) /\ Becomes(j, Ended(jobs[j], "preempted", {}))
        \/ ~MustGo(j) /\ IsOver(j) /\ Becomes(j, Ended(jobs[j], "timeout", {}))
 
-\* flurm_model::Cluster::must_yield
+\* flurm_model::Cluster::is_preemptable
 MustYield(j) ==
     /\ Runs(jobs[j])
     /\ leave[j] = 0

@@ -104,7 +104,7 @@ Serves(n) ==
 
 Attempt(j, a) == [job |-> j, att |-> a]
 
-\* flurm_model::Cluster::doubt_words: what an operator's word has just freed may be alive.
+\* flurm_model::Cluster::orphan_unconfirmed: what an operator's word has just freed may be alive.
 Freed(n, js) ==
     {Attempt(j, jobs[j].att) :
         j \in {i \in Numbers :
@@ -120,14 +120,14 @@ Doubted(ns, js) ==
 FailedHere(js, n, answered) ==
     [j \in Numbers |-> IF IsOpenOn(js[j], n) THEN FailedOn(js[j], n, answered) ELSE js[j]]
 
-\* flurm_model::Cluster::free_answered_for
+\* flurm_model::Cluster::free_on_operator_down
 FreedHere(js, n, answered) ==
     [j \in Numbers |->
         IF n \in answered /\ IsOpenOn(js[j], n) /\ js[j].shares[n] # "held"
         THEN WithFreed(js[j], n)
         ELSE js[j]]
 
-\* flurm_model::Cluster::miss_attempts
+\* flurm_model::Cluster::reconcile_attempts
 Missed(job, n, there, rebooted, anew, answered) ==
     IF ~(n \in Nodes(job) /\ job.shares[n] = "held") THEN job
     ELSE IF ~job.batch \/ job.host # n
@@ -188,7 +188,7 @@ EpilogDone(p) ==
         nodes' = [ns EXCEPT ![p.node].orphans = ns[p.node].orphans \ {Attempt(p.job, p.att)}]
     /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* Nor of one that nobody wanted there. The same command. flurm_model::Cluster::forget_orphan
+\* Nor of one that nobody wanted there. The same command. flurm_model::Cluster::remove_orphan
 OrphanIsGone(p) ==
     /\ Msg("epilog", p.job, p.att, p.node) \in msgs
     /\ ~AwaitsEpilog(jobs[p.job], p.att, p.node)

@@ -49,7 +49,7 @@ Started(job, where, host) ==
                 !.host = host,
                 !.shares = [n \in where |-> "held"]]
 
-\* flurm_model::life::end_shares: `which` nodes are asked to end what is there. An operator's word
+\* flurm_model::job::lifecycle::end_shares: `which` nodes are asked to end what is there. An operator's word
 \* stands for those in `answered`.
 WithEnded(job, which, answered) ==
     [job EXCEPT !.shares =
@@ -59,7 +59,7 @@ WithEnded(job, which, answered) ==
                  ELSE IF job.shares[n] = "held" THEN "ending" ELSE job.shares[n]
             ELSE job.shares[n]]]
 
-\* flurm_model::Cluster::queue_again: a fresh attempt for a job whose earlier one is gone
+\* flurm_model::Cluster::queue_new_attempt: a fresh attempt for a job whose earlier one is gone
 QueuedAgain(job) ==
     [job EXCEPT !.att = IF "restart-numbers" \in Bugs THEN job.att - 1 ELSE job.att + 1,
                 !.base = "pending",
@@ -67,7 +67,7 @@ QueuedAgain(job) ==
                 !.host = None,
                 !.shares = Nothing]
 
-\* flurm_model::Cluster::settle_end
+\* flurm_model::Cluster::complete_cleanup
 Settled(job) ==
     IF job.base = "pending" /\ (~IsOpen(job) \/ "requeue-early" \in Bugs)
     THEN QueuedAgain(job)
@@ -134,7 +134,7 @@ Cancelled(job, answered) ==
     IF Runs(job) THEN Ended(job, "cancelled", answered)
     ELSE [job EXCEPT !.base = "cancelled", !.launch = None]
 
-\* flurm_model::Cluster::requeue_by_hand
+\* flurm_model::Cluster::requeue_job
 MayBeRequeued(job) ==
     /\ job.requeue
     /\ job.batch

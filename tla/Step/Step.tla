@@ -66,7 +66,7 @@ Submit(c) ==
     /\ Has(c, "fresh")
     /\ job' \in Fresh
 
-\* Waiting for what cannot come. Cluster::judge_dependencies, after any command
+\* Waiting for what cannot come. Cluster::evaluate_dependencies, after any command
 NeverSatisfied(c) ==
     /\ Has(c, "depends")
     /\ \/ job.base = "pending" /\ job' = Cancelled(job, {})
@@ -75,7 +75,7 @@ NeverSatisfied(c) ==
           /\ job' \in {Cancelled(fresh, {}) : fresh \in Fresh}
 
 \* Command::Schedule. Cluster::check_start, Cluster::start. Where jobs take turns it may have to wait for
-\* its own: Cluster::begin_aside
+\* its own: Cluster::start_suspended
 Start(c) ==
     /\ c.kind = "schedule"
     /\ c.named
@@ -100,7 +100,7 @@ GivenBack(c) ==
     /\ Runs(job)
     /\ \E base \in {"completed", "failed", "oom"} : job' = Ended(job, base, c.answered)
 
-\* Command::TimeLimitReached, Command::ClientSilent. Cluster::time_limit_reached, Cluster::client_silent
+\* Command::TimeLimitReached, Command::ClientSilent. Cluster::time_limit_reached, Cluster::client_timed_out
 TimeLimit(c) ==
     /\ c.kind = "time-limit"
     /\ c.named
@@ -108,7 +108,7 @@ TimeLimit(c) ==
     /\ \/ Runs(job) /\ \E base \in {"timeout", "deadline"} : job' = Ended(job, base, c.answered)
        \/ job.base = "pending" /\ job' = [job EXCEPT !.base = "deadline", !.launch = None]
 
-\* Command::Preempt, and Command::TimeLimitReached once the grace time is over. Cluster::make_room
+\* Command::Preempt, and Command::TimeLimitReached once the grace time is over. Cluster::finish_preemption
 Preempt(c) ==
     /\ c.kind \in {"preempt", "time-limit"}
     /\ c.named
@@ -128,21 +128,21 @@ ProgramRan(c) ==
        \/ Runs(job) /\ MayBeRequeued(job) /\ Becomes(c, Requeued(job, c.answered))
        \/ job.base = "pending" /\ ~IsOpen(job) /\ Nodes(job) # {} /\ Becomes(c, QueuedAgain(job))
 
-\* Command::Suspend, Command::TakeTurns. Cluster::suspend, Cluster::take_turns
+\* Command::Suspend, Command::TakeTurns. Cluster::suspend, Cluster::rotate_time_slices
 Suspend(c) ==
     /\ c.kind = "suspend"
     /\ c.named
     /\ Runs(job)
     /\ job' = [job EXCEPT !.base = IF job.base = "running" THEN "suspended" ELSE "running"]
 
-\* Command::Requeue. Cluster::requeue_by_hand
+\* Command::Requeue. Cluster::requeue_job
 Requeue(c) ==
     /\ c.kind = "requeue"
     /\ c.named
     /\ MayBeRequeued(job)
     /\ Becomes(c, HeldToo(c, Requeued(job, c.answered)))
 
-\* Command::Update. Cluster::update_job. A running job may give nodes back: Cluster::go_on_without
+\* Command::Update. Cluster::update_job. A running job may give nodes back: Cluster::shrink_job
 Update(c) ==
     /\ c.kind = "update"
     /\ c.named
@@ -203,7 +203,7 @@ EpilogDone(c) ==
     /\ IsOpenOn(job, c.node)
     /\ Becomes(c, AfterEpilog(job, c.node, c.answered))
 
-\* Command::NodeRegistered. Cluster::miss_attempts, Cluster::fail_jobs_on
+\* Command::NodeRegistered. Cluster::reconcile_attempts, Cluster::fail_jobs_on
 Registered(c) ==
     /\ c.kind = "registered"
     /\ IsOpenOn(job, c.node)
@@ -217,7 +217,7 @@ Registered(c) ==
              \/ Has(c, "booted") /\ ~(job.batch /\ job.host = c.node)
           /\ Becomes(c, FailedOn(job, c.node, c.answered))
 
-\* An operator's word frees what a silent node was told to end. Cluster::free_answered_for
+\* An operator's word frees what a silent node was told to end. Cluster::free_on_operator_down
 WithAnswer(next, n, answered) ==
     IF n \in answered /\ IsOpenOn(next, n) /\ next.shares[n] = "ending"
     THEN WithFreed(next, n)
@@ -231,7 +231,7 @@ Silent(c) ==
     /\ Becomes(c, WithAnswer(job, c.node, c.answered))
 
 \* Command::NodeDown, Command::UpdateNode, and Command::Power for a node that did not boot.
-\* Cluster::fail_jobs_on, Cluster::free_answered_for
+\* Cluster::fail_jobs_on, Cluster::free_on_operator_down
 Down(c) ==
     /\ c.kind = "down"
     /\ IsOpenOn(job, c.node)
@@ -241,7 +241,7 @@ Down(c) ==
        IN Becomes(c, WithAnswer(failed, c.node, c.answered))
 
 \* A component of a heterogeneous job goes the way of another one, and runs again when its leader
-\* does. Cluster::end_companions, Cluster::cancel_companions, Cluster::queue_companion
+\* does. Cluster::end_components, Cluster::cancel_components, Cluster::requeue_component
 WithOthers(c) ==
     /\ Has(c, "together")
     /\ \/ Runs(job) /\ \E base \in Terminal : job' = Ended(job, base, c.answered)
@@ -249,7 +249,7 @@ WithOthers(c) ==
        \/ Exists(job) /\ job.base # "pending"
           /\ Becomes(c, HeldToo(c, Requeued(job, c.answered)))
 
-\* Command::Configure. Cluster::end_on_removed_nodes, Cluster::hold_homeless
+\* Command::Configure. Cluster::end_on_removed_nodes, Cluster::hold_unrunnable
 Configure(c) ==
     /\ c.kind = "configure"
     /\ LET lost == {n \in c.where : IsOpenOn(job, n)}

@@ -96,7 +96,7 @@ fn manual() -> String {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "this test compares a file with the tables")]
-fn the_manual_lists_every_key() {
+fn generated_doc_lists_every_key() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (written, generated) = text.split_at(text.find(START).expect("the marker is present"));

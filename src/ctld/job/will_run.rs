@@ -2,7 +2,7 @@
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Errno, JobBase, PartitionName, Placement};
-use flurm_sched::{Asked, Forecast};
+use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
@@ -66,12 +66,12 @@ impl ViewContext<'_> {
 pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message {
     let (cluster, now) = (view.cluster, view.now);
     let (job, asked) = match query {
-        WillRunQuery::Waiting(job) => (Some(*job), Asked::Waiting(*job)),
+        WillRunQuery::Waiting(job) => (Some(*job), ForecastTarget::Waiting(*job)),
         WillRunQuery::New(spec) => {
             if let Some(refusal) = infeasible(cluster, spec, now) {
                 return Refused::from(refusal).message();
             }
-            (None, Asked::New(spec, &spec.partitions))
+            (None, ForecastTarget::New(spec, &spec.partitions))
         }
     };
     match flurm_sched::forecast(cluster, now, asked) {

@@ -1,5 +1,5 @@
 //! Checks the option table and generates `docs/reference/options.md` from it. To regenerate, run
-//! `UPDATE=1 cargo test -p flurm-ctld`.
+//! `ci/docs`.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::options::table::{OTHER_FIELDS, ROWS};
 use crate::options::variables::VARIABLES;
 use crate::options::{Effect, Row, refuse_unsupported};
 
-const START: &str = "<!-- begin: made by `UPDATE=1 cargo test -p flurm-ctld options` -->\n";
+const START: &str = "<!-- begin: made by `ci/docs` -->\n";
 const END: &str = "<!-- end -->\n";
 
 /// Slurm's text for the errors in the table.
@@ -60,7 +60,7 @@ fn manual() -> String {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "this test compares a file with the table")]
-fn the_document_is_the_table() {
+fn generated_doc_lists_every_option() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (before, rest) = text.split_once(START).expect("the generated part begins");
@@ -69,8 +69,7 @@ fn the_document_is_the_table() {
         std::fs::write(path, format!("{before}{START}{}{END}{after}", manual())).unwrap();
         return;
     }
-    let outdated =
-        "docs/reference/options.md is out of date: run `UPDATE=1 cargo test -p flurm-ctld options`";
+    let outdated = "docs/reference/options.md is out of date: run `ci/docs`";
     assert!(generated == manual(), "{outdated}");
 }
 

@@ -25,7 +25,7 @@ impl ViewContext<'_> {
         let Some(found) = found else { return info };
         info.state_desc = Some(self.lines_of(job, &found).into());
         if info.start_time.0 == 0 {
-            let asked = flurm_sched::Asked::Waiting(job.id);
+            let asked = flurm_sched::ForecastTarget::Waiting(job.id);
             if let Some(seen) = flurm_sched::forecast(self.cluster, self.now, asked) {
                 let nodes = seen.placements.iter().map(|part| &part.node);
                 info.start_time = crate::view::context::unix(Some(seen.start));

@@ -55,7 +55,7 @@ impl Cluster {
                 self.update_job(*at, *job, *by, changes, events)
             }
             Command::Requeue { at, job, by: _, flags } => {
-                self.requeue_by_hand(*at, *job, *flags, events)
+                self.requeue_job(*at, *job, *flags, events)
             }
             Command::Kill { at, job, by, signal, flags } => {
                 self.kill(*at, *job, *by, *signal, *flags, events)
@@ -203,7 +203,9 @@ impl Cluster {
             Command::Preempt { at, job, attempt, partition, victims } => {
                 Ok(self.preempt(*at, (*job, *attempt), partition, victims, events))
             }
-            Command::TakeTurns { at, stop, go } => Ok(self.take_turns(*at, stop, go, events)),
+            Command::TakeTurns { at, stop, go } => {
+                Ok(self.rotate_time_slices(*at, stop, go, events))
+            }
             Command::TimeLimitReached { at, job, attempt } => {
                 Ok(self.time_limit_reached(*at, *job, *attempt, events))
             }
@@ -251,7 +253,7 @@ impl Cluster {
                 self.allocation_over(*at, *job, *by, *status, events)
             }
             Command::ClientSilent { at, job, attempt } => {
-                Ok(self.client_silent(*at, *job, *attempt, events))
+                Ok(self.client_timed_out(*at, *job, *attempt, events))
             }
             Command::NewsTold { at, job, attempt, news } => {
                 Ok(self.notice_delivered(*at, *job, *attempt, *news))

@@ -40,7 +40,7 @@ impl Cluster {
         self.join_partitions();
         self.reindex();
         self.end_on_removed_nodes(at, events);
-        self.hold_homeless(at, events);
+        self.hold_unrunnable(at, events);
         if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
             self.updated.config = self.updated.config.max(at);
             self.updated.nodes = self.updated.nodes.max(at);
@@ -163,7 +163,7 @@ impl Cluster {
     }
 
     /// Holds pending jobs whose partitions or required nodes no longer exist.
-    pub(crate) fn hold_homeless(&mut self, at: Time, events: &mut Events) {
+    pub(crate) fn hold_unrunnable(&mut self, at: Time, events: &mut Events) {
         let mut unrunnable: Vec<(JobId, Reason, String)> = Vec::new();
         for job in self.pending() {
             let gone = |name: &&PartitionName| !self.partitions.contains_key(*name);

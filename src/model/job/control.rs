@@ -90,8 +90,8 @@ impl Cluster {
         });
         events.push(Event::JobChanged(id));
         self.queue_end_mail(at, id);
-        self.settle_end(at, id, events);
-        self.cancel_companions(at, id, events);
+        self.complete_cleanup(at, id, events);
+        self.cancel_components(at, id, events);
         Reply::Done
     }
 
@@ -177,7 +177,7 @@ impl Cluster {
         Reply::Done
     }
 
-    pub(crate) fn requeue_by_hand(
+    pub(crate) fn requeue_job(
         &mut self,
         at: Time,
         id: JobId,
@@ -202,7 +202,7 @@ impl Cluster {
                 job.base = JobBase::Pending;
                 job.reason = Reason::Cleaning;
             });
-            self.settle_end(at, id, events);
+            self.complete_cleanup(at, id, events);
         }
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));

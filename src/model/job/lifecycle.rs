@@ -80,7 +80,7 @@ impl Cluster {
                 allocation.all_mut().for_each(|share| share.state = NodeAllocationState::Freed);
             }
         });
-        self.doubt_words(at, id, &open, events);
+        self.orphan_unconfirmed(at, id, &open, events);
         self.charge_usage(id);
         self.queue_end_mail(at, id);
         self.end_steps(at, id);
@@ -88,8 +88,8 @@ impl Cluster {
         let attempt = self.jobs[&id].attempt;
         events.push(Event::JobEnding(id, attempt));
         self.touch_nodes_of(at, id, events);
-        self.settle_end(at, id, events);
-        self.end_companions(at, id, events);
+        self.complete_cleanup(at, id, events);
+        self.end_components(at, id, events);
     }
 
     /// Ends the attempt and requeues the job once its nodes have confirmed.
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// If cleanup is complete, finishes the job or requeues it with a new attempt.
-    pub(crate) fn settle_end(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn complete_cleanup(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let open = job.allocation.as_deref().is_some_and(crate::Allocation::is_open);
         let early = flurm_base::planted::is("model_requeues_before_confirmation");
@@ -127,14 +127,14 @@ impl Cluster {
             JobBase::Pending => {
                 self.end_burst(at, id, false, events);
                 self.clear_steps(at, id);
-                self.queue_again(at, id, events);
+                self.queue_new_attempt(at, id, events);
             }
             JobBase::Cancelled | JobBase::Deadline => self.finish_job(at, id, events),
             _ if job.is_cron() => {
                 self.change_job(at, id, |job, _| job.restarts = job.restarts.saturating_add(1));
                 self.end_burst(at, id, true, events);
                 self.clear_steps(at, id);
-                self.queue_again(at, id, events);
+                self.queue_new_attempt(at, id, events);
             }
             _ => self.finish_job(at, id, events),
         }
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
-    pub(crate) fn queue_again(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));
@@ -362,7 +362,7 @@ impl Cluster {
             return;
         }
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
-        _ = self.requeue_by_hand(at, end.job, flags, events);
+        _ = self.requeue_job(at, end.job, flags, events);
     }
 
     /// Records the script's exit status for an attempt that is already being terminated.
@@ -393,7 +393,7 @@ impl Cluster {
         let reply = self.epilog_of_share(at, id, attempt, node, rc, events);
         // Must come second: on a node that an operator set DOWN, the call above can orphan the
         // attempt.
-        let was_orphan = self.forget_orphan(at, node, (id, attempt), events);
+        let was_orphan = self.remove_orphan(at, node, (id, attempt), events);
         flurm_base::sometimes!(was_orphan, "a node has ended what nobody wanted");
         if was_orphan { Reply::Done } else { reply }
     }
@@ -448,7 +448,7 @@ impl Cluster {
             });
             self.touch_node(at, node, events);
         }
-        self.settle_end(at, id, events);
+        self.complete_cleanup(at, id, events);
         self.purge_removed_node(at, node, events);
     }
 
@@ -469,7 +469,7 @@ impl Cluster {
         let gone = !shares.iter().any(|share| share.node == *node);
         let survives = !job.spec.kill_on_node_fail && shares.len() > 1;
         if gone || (survives && batch_host(job) != Some(node)) {
-            return self.go_on_without(at, id, std::slice::from_ref(node), events);
+            return self.shrink_job(at, id, std::slice::from_ref(node), events);
         }
         let again = self.may_requeue(job);
         self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
@@ -499,7 +499,7 @@ impl Cluster {
             return Reply::Stale;
         }
         if job.making_room.is_some_and(|room| room.until <= at) {
-            self.make_room(at, id, events);
+            self.finish_preemption(at, id, events);
             return Reply::Done;
         }
         let late = job.deadline_due().is_some_and(|due| due <= at);

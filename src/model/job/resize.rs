@@ -50,13 +50,13 @@ impl Cluster {
         let reply = self.update_fields(at, id, by, &others, events)?;
         if !gone.is_empty() {
             flurm_base::sometimes!("a running job gave nodes back");
-            self.go_on_without(at, id, &gone, events);
+            self.shrink_job(at, id, &gone, events);
         }
         Ok(reply)
     }
 
     /// Removes `nodes` from a running attempt and terminates the attempt on them.
-    pub(crate) fn go_on_without(
+    pub(crate) fn shrink_job(
         &mut self,
         at: Time,
         id: JobId,
@@ -77,7 +77,7 @@ impl Cluster {
             job.update_prolog_reason(rules);
             job.resized = Some(at);
         });
-        self.doubt_words(at, id, &open, events);
+        self.orphan_unconfirmed(at, id, &open, events);
         self.complete_freed_steps(at, id, events);
         self.touch_nodes_of(at, id, events);
         events.push(Event::JobChanged(id));

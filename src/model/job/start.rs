@@ -130,7 +130,7 @@ impl Cluster {
                 return Err(StartRefusal::Node);
             }
             let context = self.context(&placement.node, job, &start.partition, &fences);
-            self.check_room(job, node, placement, rows, &context)?;
+            self.check_free_resources(job, node, placement, rows, &context)?;
             let tenants = self.tenants_except(&placement.node, &context.preempted);
             if !tenants.admit(job.spec.tenant(), closed) {
                 return Err(StartRefusal::Resources);
@@ -207,7 +207,7 @@ impl Cluster {
         too_long || !conf.nodes_max.allows(Limit::Max(count)) || count < conf.nodes_min
     }
 
-    fn check_room(
+    fn check_free_resources(
         &self,
         job: &Job,
         node: &Node,
@@ -429,7 +429,7 @@ impl Cluster {
         });
         self.begin_steps(at, start.job);
         if self.needs_time_slice(&self.jobs[&start.job]) {
-            self.begin_aside(at, start.job, events);
+            self.start_suspended(at, start.job, events);
         }
         self.queue_mail(at, start.job, crate::mail_types::BEGIN);
         for placement in &start.placements {

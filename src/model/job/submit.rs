@@ -44,7 +44,7 @@ impl Cluster {
         let attempt = job.attempt;
         self.add_job(at, job);
         events.push(Event::JobSubmitted(id));
-        self.judge_dependencies(at, id, events);
+        self.evaluate_dependencies(at, id, events);
         if self.jobs[&id].burst.is_some() {
             self.split_all_tasks(at, id, events);
         }

@@ -68,7 +68,7 @@ impl Cluster {
             reset_pending_reason(job, at);
         });
         if redepends {
-            self.judge_dependencies(at, id, events);
+            self.evaluate_dependencies(at, id, events);
         }
         if let Some(priority) = changes.priority {
             self.change_priority(at, id, by, priority);

@@ -76,7 +76,7 @@ impl Cluster {
         self.updated.partitions = self.updated.partitions.max(at);
         self.reindex();
         events.push(Event::NodeRemoved(name.clone()));
-        self.hold_homeless(at, events);
+        self.hold_unrunnable(at, events);
         Ok(Reply::Done)
     }
 

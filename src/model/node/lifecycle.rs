@@ -62,7 +62,7 @@ impl Cluster {
         if rebooted && self.nodes[name].base == NodeBase::Down {
             self.fail_jobs_on(at, name, events);
         }
-        self.miss_attempts(at, name, running, rebooted, restarted, events);
+        self.reconcile_attempts(at, name, running, rebooted, restarted, events);
         let leaves = flurm_base::planted::is("model_leaves_orphans_alone");
         let orphan = |(job, attempt): &(JobId, AttemptId)| {
             !leaves && !self.is_allocated_on(*job, *attempt, name)
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// Removes an attempt from a node's orphans and returns whether it was one.
-    pub(crate) fn forget_orphan(
+    pub(crate) fn remove_orphan(
         &mut self,
         at: Time,
         name: &NodeName,
@@ -107,7 +107,7 @@ impl Cluster {
     /// Records the attempt as an orphan on nodes that were just freed without confirmation, so that
     /// it is terminated when they respond again. `open` lists the nodes allocated before the
     /// change.
-    pub(crate) fn doubt_words(
+    pub(crate) fn orphan_unconfirmed(
         &mut self,
         at: Time,
         id: JobId,
@@ -135,7 +135,7 @@ impl Cluster {
 
     /// Compares a registration with the node's allocations: fails lost attempts and confirms
     /// launches that the node reports.
-    fn miss_attempts(
+    fn reconcile_attempts(
         &mut self,
         at: Time,
         name: &NodeName,
@@ -238,7 +238,7 @@ impl Cluster {
                 self.free_share(at, id, name, events);
             }
         }
-        self.free_answered_for(at, name, events);
+        self.free_on_operator_down(at, name, events);
         Ok(Reply::Done)
     }
 
@@ -303,7 +303,7 @@ impl Cluster {
         if !flurm_base::planted::is("model_leaves_jobs_on_lost_nodes") {
             self.fail_jobs_on(at, name, events);
         }
-        self.free_answered_for(at, name, events);
+        self.free_on_operator_down(at, name, events);
         Ok(Reply::Done)
     }
 
@@ -317,7 +317,7 @@ impl Cluster {
 
     /// Frees the terminating allocations of a node that an operator set DOWN while it was not
     /// responding.
-    pub(crate) fn free_answered_for(&mut self, at: Time, name: &NodeName, events: &mut Events) {
+    pub(crate) fn free_on_operator_down(&mut self, at: Time, name: &NodeName, events: &mut Events) {
         if !self.nodes.get(name).is_some_and(Node::is_answered_for) {
             return;
         }
@@ -376,7 +376,7 @@ impl Cluster {
         if changes.state.is_some_and(|state| ends.contains(&state)) {
             self.fail_jobs_on(at, name, events);
         }
-        self.free_answered_for(at, name, events);
+        self.free_on_operator_down(at, name, events);
         self.note_reconfiguration(at);
         Ok(Reply::Done)
     }

@@ -210,7 +210,7 @@ impl Cluster {
     }
 
     /// Suspends a newly allocated job until its first time slice.
-    pub(crate) fn begin_aside(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn start_suspended(&mut self, at: Time, id: JobId, events: &mut Events) {
         flurm_base::sometimes!("a job got its nodes and waits for its turn");
         self.change_job(at, id, |job, _| {
             let cause = StopCause::Turn;
@@ -224,7 +224,7 @@ impl Cluster {
     }
 
     /// Suspends `stop` and resumes `go`, skipping entries that are no longer valid.
-    pub(crate) fn take_turns(
+    pub(crate) fn rotate_time_slices(
         &mut self,
         at: Time,
         stop: &[(JobId, AttemptId)],

@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     /// Ends an allocation whose client has not responded for `InactiveLimit`.
-    pub(crate) fn client_silent(
+    pub(crate) fn client_timed_out(
         &mut self,
         at: Time,
         id: JobId,

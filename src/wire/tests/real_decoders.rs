@@ -203,7 +203,7 @@ fn check_release(release: Release) {
 }
 
 #[test]
-fn every_reply_is_checked_or_has_a_reason() {
+fn generated_doc_has_a_check_or_reason_for_every_reply() {
     let (document, mut faults) = report::report(all());
     faults.extend(report::compare(&document));
     assert!(faults.is_empty(), "{}", faults.join("\n"));

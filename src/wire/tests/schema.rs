@@ -146,7 +146,7 @@ fn released_layouts_do_not_change() {
 }
 
 #[test]
-fn the_document_is_up_to_date() {
+fn generated_doc_of_messages_is_current() {
     compare(DOCUMENT, &document()).unwrap_or_else(|difference| panic!("{difference}"));
 }
 

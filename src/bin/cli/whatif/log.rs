@@ -6,7 +6,7 @@ use std::path::Path;
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{Cluster, Command, Event, Job, Limit};
 use flurm_raft::{Archive, Archived};
-use flurm_sched::Recorded;
+use flurm_sched::RecordedJob;
 
 use super::Workload;
 
@@ -64,7 +64,7 @@ fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, String> {
 /// The last attempt of each job.
 #[derive(Default)]
 struct Collector {
-    jobs: BTreeMap<JobId, (Recorded, u32)>,
+    jobs: BTreeMap<JobId, (RecordedJob, u32)>,
     never_ran: BTreeMap<JobId, ()>,
     uids: BTreeMap<String, u32>,
 }
@@ -88,7 +88,7 @@ impl Collector {
         let ran = if end > start { end.since(start) } else { Span(0) };
         let cpus = job.allocation.as_ref().map_or(0, |allocation| allocation.cpus());
         let cpus = cpus.max(spec.size.cpus_min);
-        let recorded = Recorded { arrived, started: Some(start), ran, spec };
+        let recorded = RecordedJob { arrived, started: Some(start), ran, spec };
         self.jobs.insert(job.id, (recorded, cpus));
     }
 

@@ -11,7 +11,7 @@ use flurm_base::{Span, calendar};
 use flurm_conf::associations;
 use flurm_ctld::explain::duration;
 use flurm_model::Config;
-use flurm_sched::{Fate, Measures, Recorded, Served, measure, replay};
+use flurm_sched::{CompletedJob, QueueMetrics, RecordedJob, ReplayOutcome, measure, replay};
 
 use crate::conf_files;
 
@@ -20,7 +20,7 @@ const RECORD_BYTES_MAX: u64 = 1 << 30;
 
 /// A recorded workload.
 struct Workload {
-    jobs: Vec<Recorded>,
+    jobs: Vec<RecordedJob>,
     /// CPUs of each job in the recording.
     cpus: Vec<u32>,
     /// UIDs by user name.
@@ -32,7 +32,7 @@ struct Workload {
 /// One column of the table.
 struct Column {
     name: String,
-    measures: Measures,
+    measures: QueueMetrics,
     refused: usize,
     waiting: usize,
     /// Counts of rejected and never-started jobs, by reason.
@@ -74,13 +74,13 @@ fn as_recorded(workload: &Workload) -> Column {
         .iter()
         .zip(&workload.cpus)
         .filter_map(|(job, cpus)| job.started.map(|started| served(job, started, *cpus)));
-    let served: Vec<Served> = served.collect();
+    let served: Vec<CompletedJob> = served.collect();
     let name = String::from("as recorded");
     Column { name, measures: measure(&served, 0), refused: 0, waiting: 0, why: BTreeMap::new() }
 }
 
-fn served(job: &Recorded, started: flurm_base::Time, cpus: u32) -> Served {
-    Served { uid: job.spec.uid, arrived: job.arrived, started, ran: job.ran, cpus }
+fn served(job: &RecordedJob, started: flurm_base::Time, cpus: u32) -> CompletedJob {
+    CompletedJob { uid: job.spec.uid, arrived: job.arrived, started, ran: job.ran, cpus }
 }
 
 fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
@@ -90,15 +90,15 @@ fn simulate(workload: &Workload, path: &Path) -> Result<Column, String> {
     let mut why: BTreeMap<String, usize> = BTreeMap::new();
     for (job, fate) in workload.jobs.iter().zip(fates) {
         let text = match fate {
-            Fate::Started(started, cpus) => {
+            ReplayOutcome::Started(started, cpus) => {
                 ran.push(served(job, started, cpus));
                 continue;
             }
-            Fate::Refused(text) => {
+            ReplayOutcome::Refused(text) => {
                 refused += 1;
                 text
             }
-            Fate::Waits(text) => {
+            ReplayOutcome::Waits(text) => {
                 waiting += 1;
                 text
             }

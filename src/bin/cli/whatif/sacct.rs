@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time, calendar};
 use flurm_model::{JobSpec, Limit, Memory, PartitionName, Size};
-use flurm_sched::Recorded;
+use flurm_sched::RecordedJob;
 
 use super::Workload;
 
@@ -48,7 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Workload, String> {
         let arrived = time(cell("eligible")).unwrap_or(submit).max(submit).min(started);
         let ran = if end > started { end.since(started) } else { Span(0) };
         let spec = spec(&cell, cpus, &mut workload.uids);
-        workload.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
+        workload.jobs.push(RecordedJob { arrived, started: Some(started), ran, spec });
         workload.cpus.push(cpus);
     }
     Ok(workload)

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
 use flurm_model::{JobSpec, Limit, Memory, Size};
-use flurm_sched::Recorded;
+use flurm_sched::RecordedJob;
 
 use super::Workload;
 
@@ -74,7 +74,7 @@ pub(super) fn parse(text: &str) -> Result<Workload, String> {
             ..JobSpec::default()
         };
         let ran = Span::secs(ran);
-        workload.jobs.push(Recorded { arrived, started: Some(started), ran, spec });
+        workload.jobs.push(RecordedJob { arrived, started: Some(started), ran, spec });
         workload.cpus.push(cpus);
     }
     Ok(workload)

@@ -288,7 +288,7 @@ fn backfilled(plan: &Plan, first: &[JobId]) -> usize {
 
 /// Extracts start estimates and detailed pending reasons for job listings.
 fn estimates(made: Time, plan: Plan, explains: bool) -> StartEstimates {
-    let expected = |(job, planned): (JobId, flurm_sched::Planned)| {
+    let expected = |(job, planned): (JobId, flurm_sched::PlannedStart)| {
         (job, Expected { start: planned.start, nodes: planned.nodes })
     };
     let telling = plan.waiting.into_iter().filter(|why| explains && !why.text.is_empty());

@@ -127,7 +127,7 @@ impl Cluster {
     ) -> Outcome {
         match act {
             TaskAct::Update(changes) => self.update_job(at, id, by, changes, events),
-            TaskAct::Requeue(flags) => self.requeue_by_hand(at, id, *flags, events),
+            TaskAct::Requeue(flags) => self.requeue_job(at, id, *flags, events),
             TaskAct::Kill { signal, flags } => self.kill(at, id, by, *signal, *flags, events),
             TaskAct::Suspend { resume } => self.suspend(at, id, *resume, events),
         }

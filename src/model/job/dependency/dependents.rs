@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
-    pub(crate) fn judge_dependencies(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn evaluate_dependencies(&mut self, at: Time, id: JobId, events: &mut Events) {
         self.split_corresponding(at, id, events);
         let job = &self.jobs[&id];
         let Some(depends) = job.depends.clone().filter(|_| job.base == JobBase::Pending) else {
@@ -259,7 +259,7 @@ impl Cluster {
             }
             // Without a free job ID the task falls back to waiting for the whole array.
             let Ok(own) = self.split_task(at, id, task, events) else { return };
-            self.judge_dependencies(at, own, events);
+            self.evaluate_dependencies(at, own, events);
         }
     }
 
@@ -268,7 +268,7 @@ impl Cluster {
         let Some(job) = self.jobs.get(&id) else { return };
         for dependent in self.index.dependents.of(job) {
             if self.jobs.contains_key(&dependent) {
-                self.judge_dependencies(at, dependent, events);
+                self.evaluate_dependencies(at, dependent, events);
             }
         }
     }

@@ -82,7 +82,7 @@ impl Cluster {
                 steps.client = Some(client.clone());
             });
         }
-        members.iter().for_each(|id| self.judge_dependencies(at, *id, events));
+        members.iter().for_each(|id| self.evaluate_dependencies(at, *id, events));
         Ok(Reply::Submitted { job: leader, attempt, repeated: false })
     }
 
@@ -164,10 +164,10 @@ impl Cluster {
         if members.len() < whole {
             return Err(Refusal::new(Errno::Disabled, "a hetjob component was already purged"));
         }
-        let reply = self.requeue_by_hand(at, leader, flags, events)?;
+        let reply = self.requeue_job(at, leader, flags, events)?;
         let again = self.jobs[&leader].base == JobBase::Pending;
         for id in members.iter().filter(|id| again && **id != leader) {
-            self.queue_companion(at, *id, Reason::Cleaning, events);
+            self.requeue_component(at, *id, Reason::Cleaning, events);
             if flags.hold || flags.special_exit {
                 self.change_job(at, *id, |job, _| {
                     crate::job::control::mark_requeue_hold(job, flags)
@@ -178,7 +178,7 @@ impl Cluster {
     }
 
     /// Requeues a component along with its leader.
-    fn queue_companion(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
+    fn requeue_component(&mut self, at: Time, id: JobId, reason: Reason, events: &mut Events) {
         match self.jobs[&id].base {
             JobBase::Pending => {}
             JobBase::Running | JobBase::Suspended => self.requeue_attempt(at, id, reason, events),
@@ -188,7 +188,7 @@ impl Cluster {
                     job.base = JobBase::Pending;
                     job.reason = Reason::Cleaning;
                 });
-                self.settle_end(at, id, events);
+                self.complete_cleanup(at, id, events);
                 events.push(Event::JobChanged(id));
             }
         }
@@ -203,7 +203,7 @@ impl Cluster {
 
     /// Propagates the end of a component's attempt. The leader ends all others; a component that
     /// was requeued or lost a node ends the leader.
-    pub(crate) fn end_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn end_components(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let Some(het) = job.het.clone() else { return };
         let base = job.base;
@@ -221,7 +221,7 @@ impl Cluster {
             match (base, runs(other)) {
                 (JobBase::Pending, _) => {
                     let reason = self.jobs[&id].reason;
-                    self.queue_companion(at, member, reason, events);
+                    self.requeue_component(at, member, reason, events);
                 }
                 (_, true) => self.end_like(at, id, member, events),
                 (_, false) => {}
@@ -248,7 +248,7 @@ impl Cluster {
     }
 
     /// Cancels the other pending components once one is cancelled.
-    pub(crate) fn cancel_companions(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn cancel_components(&mut self, at: Time, id: JobId, events: &mut Events) {
         let job = &self.jobs[&id];
         let (base, ended_by) = (job.base, job.ended_by);
         let Some(het) = job.het.clone() else { return };

@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// Whether a job of rank `to` can preempt a running attempt that is not yet in its grace time.
-    fn must_yield(
+    fn is_preemptable(
         &self,
         at: Time,
         id: JobId,
@@ -119,8 +119,9 @@ impl Cluster {
         let ranks = self.ranks();
         let rank = self.rank(&ranks, job, partition);
         let all: BTreeMap<JobId, AttemptId> = victims.iter().copied().collect();
-        let yields =
-            |(id, attempt): (&JobId, &AttemptId)| self.must_yield(at, *id, *attempt, &ranks, &rank);
+        let yields = |(id, attempt): (&JobId, &AttemptId)| {
+            self.is_preemptable(at, *id, *attempt, &ranks, &rank)
+        };
         if all.is_empty() || !all.iter().all(yields) {
             return Reply::Stale;
         }
@@ -162,14 +163,14 @@ impl Cluster {
         });
         events.push(Event::JobChanged(id));
         if grace.0 == 0 {
-            self.make_room(at, id, events);
+            self.finish_preemption(at, id, events);
         } else {
             flurm_base::sometimes!("a job got time to make room");
         }
     }
 
     /// Cancels or requeues a job whose grace time has expired.
-    pub(crate) fn make_room(&mut self, at: Time, id: JobId, events: &mut Events) {
+    pub(crate) fn finish_preemption(&mut self, at: Time, id: JobId, events: &mut Events) {
         let Some(grace) = self.jobs[&id].making_room else { return };
         flurm_base::sometimes!("a job made room for another");
         match grace.mode {

@@ -56,7 +56,7 @@ impl Cluster {
             job.depends = depends.map(Box::new);
             self.add_job(at, job);
             events.push(Event::JobSubmitted(*id));
-            self.judge_dependencies(at, *id, events);
+            self.evaluate_dependencies(at, *id, events);
         }
         match text {
             None => _ = self.crontabs.remove(&uid),

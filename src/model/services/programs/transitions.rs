@@ -35,7 +35,7 @@ impl Cluster {
             JobProgram::Epilog => {
                 self.change_job(at, id, |job, _| job.programs.epilog = None);
                 events.push(Event::JobChanged(id));
-                self.settle_end(at, id, events);
+                self.complete_cleanup(at, id, events);
             }
             JobProgram::Prolog if failed => self.fail_prolog(at, id, events),
             JobProgram::Prolog => {

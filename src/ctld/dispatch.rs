@@ -23,6 +23,7 @@ use crate::job::kill;
 use crate::job::submit::batch_job;
 use crate::job::target::{self, Target};
 use crate::job::update;
+use crate::launch::prepare;
 use crate::node::reports::{batch_complete, epilog_complete, register, tres_records};
 use crate::node::update as node_update;
 use crate::refused::Refused;
@@ -78,8 +79,7 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
 fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let outlook = request.outlook;
     let view = || ViewContext::new(cluster, now).read_by(request.release).with_estimates(outlook);
-    let caller = request.identity;
-    let visibility = Visibility::of(request, cluster);
+    let (caller, visibility) = (request.identity, Visibility::of(request, cluster));
     match request.message {
         Message::RequestSubmitBatchJob(desc) => submit(request, desc, cluster, now),
         Message::RequestUpdateJob(desc) => update_job(request, desc, cluster, now),
@@ -131,9 +131,7 @@ fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision
         }
         Message::RequestCompleteBatchScript(end) => batch_complete(caller, end, cluster, now),
         Message::MessageEpilogComplete(end) => epilog_complete(caller, end, cluster, now),
-        Message::RequestCompleteProlog(end) => {
-            crate::launch::prepare::complete(caller, end, cluster, now)
-        }
+        Message::RequestCompleteProlog(end) => prepare::complete(caller, end, cluster, now),
         other => {
             if let Some(answer) = route_other(request, cluster, now)? {
                 return Ok(answer);

@@ -15,6 +15,7 @@ use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
+use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
 use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
@@ -106,68 +107,7 @@ async fn execute<E: Env>(
     failures: u32,
 ) -> (Order, Option<Delivery>) {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
-    let outcome = match &order {
-        Order::Launch { job, attempt, node } => {
-            launch(&controller, term, *job, *attempt, node).await
-        }
-        Order::Prepare { job, attempt, node } => {
-            prepare(&controller, term, *job, *attempt, node).await
-        }
-        Order::Terminate { job, attempt, node, cause, .. } => {
-            terminate(&controller, term, (*job, *attempt), node, *cause, failures == 0).await
-        }
-        Order::EndOrphan { job, attempt, node } => {
-            end_orphan(&controller, term, *job, *attempt, node).await
-        }
-        Order::Signal { job, attempt, nodes, signal, flags, sequence } => {
-            let wanted = SignalTasks {
-                step_id: StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0),
-                flags: *flags,
-                signal: *signal,
-            };
-            signal_job(&controller, *job, *attempt, nodes, wanted, *sequence).await
-        }
-        Order::Tell { job, attempt, news } => {
-            allocations::send_notice(&controller, term, *job, *attempt, *news, failures).await
-        }
-        Order::SignalStep { job, attempt, step, nodes, signal, flags, sequence } => {
-            let wanted = allocations::StepSignal {
-                step: *step,
-                nodes,
-                signal: *signal,
-                flags: *flags,
-                sequence: *sequence,
-            };
-            allocations::signal_step(&controller, *job, *attempt, wanted).await
-        }
-        Order::Mail { job, kind, written } => {
-            crate::controller::leader::mail::send(&controller, term, *job, *kind, *written).await
-        }
-        Order::Burst { job, turn } => {
-            crate::controller::leader::burst_buffer::work(&controller, term, *job, *turn).await
-        }
-        Order::Program { job, attempt, program } => {
-            crate::controller::leader::job_programs::run(
-                &controller,
-                term,
-                *job,
-                *attempt,
-                *program,
-            )
-            .await
-        }
-        Order::Trigger { run } => {
-            crate::controller::leader::trigger::run(&controller, term, *run).await
-        }
-        Order::Power { program, since, nodes } => {
-            crate::controller::leader::power::run(&controller, term, *program, *since, nodes).await
-        }
-        Order::Suspend { job, attempt, node, resume, sequence } => {
-            let (job, attempt, sequence, resume) = (*job, *attempt, *sequence, *resume);
-            suspend(&controller, SuspendOrder { job, attempt, sequence, resume }, node).await
-        }
-    };
-    let failed = match outcome {
+    let failed = match dispatch(&controller, term, &order, failures).await {
         Ok(()) => return (order, None),
         Err(text) => text,
     };
@@ -178,6 +118,65 @@ async fn execute<E: Env>(
     let pause = Span(RETRY_MIN.get().0.saturating_mul(1 << failures.min(10))).min(RETRY_MAX.get());
     let at = controller.env().clock().monotonic() + pause;
     (order, Some(Delivery::Backoff(at, failures.saturating_add(1))))
+}
+
+/// Calls the handler for an order.
+async fn dispatch<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    order: &Order,
+    failures: u32,
+) -> Result<(), OrderError> {
+    match order {
+        Order::Launch { job, attempt, node } => {
+            launch(controller, term, *job, *attempt, node).await
+        }
+        Order::Prepare { job, attempt, node } => {
+            prepare(controller, term, *job, *attempt, node).await
+        }
+        Order::Terminate { job, attempt, node, cause, .. } => {
+            terminate(controller, term, (*job, *attempt), node, *cause, failures == 0).await
+        }
+        Order::EndOrphan { job, attempt, node } => {
+            end_orphan(controller, term, *job, *attempt, node).await
+        }
+        Order::Signal { job, attempt, nodes, signal, flags, sequence } => {
+            let wanted = SignalTasks {
+                step_id: StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0),
+                flags: *flags,
+                signal: *signal,
+            };
+            signal_job(controller, *job, *attempt, nodes, wanted, *sequence).await
+        }
+        Order::Tell { job, attempt, news } => {
+            allocations::send_notice(controller, term, *job, *attempt, *news, failures).await
+        }
+        Order::SignalStep { job, attempt, step, nodes, signal, flags, sequence } => {
+            let wanted = allocations::StepSignal {
+                step: *step,
+                nodes,
+                signal: *signal,
+                flags: *flags,
+                sequence: *sequence,
+            };
+            allocations::signal_step(controller, *job, *attempt, wanted).await
+        }
+        Order::Mail { job, kind, written } => {
+            mail::send(controller, term, *job, *kind, *written).await
+        }
+        Order::Burst { job, turn } => burst_buffer::work(controller, term, *job, *turn).await,
+        Order::Program { job, attempt, program } => {
+            job_programs::run(controller, term, *job, *attempt, *program).await
+        }
+        Order::Trigger { run } => trigger::run(controller, term, *run).await,
+        Order::Power { program, since, nodes } => {
+            power::run(controller, term, *program, *since, nodes).await
+        }
+        Order::Suspend { job, attempt, node, resume, sequence } => {
+            let (job, attempt, sequence, resume) = (*job, *attempt, *sequence, *resume);
+            suspend(controller, SuspendOrder { job, attempt, sequence, resume }, node).await
+        }
+    }
 }
 
 async fn launch<E: Env>(

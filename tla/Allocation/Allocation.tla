@@ -1,49 +1,49 @@
 ------------------------------ MODULE Allocation ------------------------------
-(* Who gets which nodes, and when they are free again.
+(* Allocation and release of node resources.
 
-   Jobs want CPUs and memory on one node or on several at once, some want nodes to themselves or a
-   licence. A start is one atomic command that gives a job all of it or nothing. A node's share is taken
-   until the node confirmed that nothing of the job is left there.
+   Jobs request CPUs and memory on one or more nodes, and optionally exclusive nodes or a license. A
+   start is one atomic command that allocates everything or nothing. A node allocation ("share") is held
+   until the node confirms that no process of the job remains.
 
-   Nodes can be reserved from time 1 to time 2: then they are for jobs that ask for the reservation, and
-   nobody else's job may still have time left there when it begins. Its end ends what runs in it.
+   Nodes can be reserved from time 1 to time 2 for jobs that request the reservation. No other job's
+   time limit may extend into the reservation, and its jobs are terminated when it ends.
 
-   Some jobs are urgent: others that run make room for them. They may get time to go, and what they hold
-   is free no sooner than after any other end.
+   Urgent jobs preempt running jobs. A preempted job may get a grace time, and its resources are
+   released no sooner than after any other termination.
 
-   With `Planner` starts are those of `flurm_sched::plan`; without it any start that
-   `flurm_model::Cluster` accepts: whoever plans badly must not be able to oversubscribe. *)
+   With `Planner`, starts are those that `flurm_sched::plan` chooses. Without it, they are any that
+   `flurm_model::Cluster` accepts: a faulty scheduler must not be able to oversubscribe. *)
 EXTENDS Job
 
 CONSTANTS
-    JobCount,  \* jobs wait, the first one first
+    JobCount,  \* number of pending jobs, queued in ID order
     Machines,  \* "n1" comes first in the configuration
-    Cpus,      \* of each machine
-    Memory,    \* of each machine
-    Wide,      \* jobs that want two nodes
-    Big,       \* jobs that want two CPUs on each of their nodes
-    Greedy,    \* jobs that want two parts of memory on each of their nodes
-    Whole,     \* jobs that want their nodes to themselves
-    Licensed,  \* jobs that want the cluster's one licence
-    Long,      \* jobs that may run for two units of time; the others have one
+    Cpus,      \* per node
+    Memory,    \* per node
+    Wide,      \* jobs that request two nodes
+    Big,       \* jobs that request two CPUs per node
+    Greedy,    \* jobs that request two units of memory per node
+    Whole,     \* jobs that request exclusive nodes
+    Licensed,  \* jobs that request the cluster's only license
+    Long,      \* jobs with a time limit of two ticks; the others have one
     Reserved,  \* nodes that can be reserved
-    Invited,   \* jobs that ask for the reservation
-    Urgent,    \* jobs for which others make room, held until somebody releases them
-    Exempt,    \* how long a job runs before it may have to make room
-    Grace,     \* how long it then has to go
-    Planner,   \* starts are the planner's
-    Cancels,   \* users cancel
-    Steps      \* scripts start steps on their other nodes
+    Invited,   \* jobs that request the reservation
+    Urgent,    \* jobs that preempt others; submitted held
+    Exempt,    \* run time before a job becomes preemptable
+    Grace,     \* grace time of a preempted job
+    Planner,   \* whether the scheduler chooses the starts
+    Cancels,   \* whether users cancel jobs
+    Steps      \* whether batch scripts launch steps on their other nodes
 
 VARIABLES
-    jobs,    \* the controllers' state of each job
-    ledger,  \* what each node remembers of each job
-    alive,   \* processes
-    msgs,    \* all that was ever sent
-    now,     \* the time
-    since,   \* when each job started
-    kept,    \* nodes that are reserved: all of `Reserved` or none
-    leave    \* when each job that is to make room has to be gone; 0 for the others
+    jobs,    \* replicated state of each job
+    ledger,  \* node ledgers: one entry per node and job
+    alive,   \* running processes
+    msgs,    \* every message ever sent
+    now,     \* current time
+    since,   \* start time of each job
+    kept,    \* reserved nodes: all of `Reserved` or none
+    leave    \* end of each job's grace time; 0 unless it is being preempted
 
 nodes == <<ledger, alive, msgs>>
 clock == <<now, since, kept, leave>>
@@ -59,20 +59,20 @@ Process(j, n) == [job |-> j, att |-> 1, node |-> n]
 
 Width(j) == IF j \in Wide THEN 2 ELSE 1
 
-\* The planner gives all CPUs of a node to whoever wants it alone. Others may not think of that.
+\* The scheduler allocates all of a node's CPUs to an exclusive job. An arbitrary start might not.
 CpusOf(j) == IF j \in Whole /\ Planner THEN Cpus ELSE IF j \in Big THEN 2 ELSE 1
 MemoryOf(j) == IF j \in Greedy THEN 2 ELSE 1
 
 On(n) == {j \in Numbers : IsOpenOn(jobs[j], n)}
 
-\* What a set of jobs takes of a node: as much as there are pairs.
+\* Resources that a set of jobs uses on one node, summed by counting (job, unit) pairs.
 CpusTaken(js) == Cardinality({p \in js \X (1 .. Cpus) : p[2] <= CpusOf(p[1])})
 MemoryTaken(js) == Cardinality({p \in js \X (1 .. Memory) : p[2] <= MemoryOf(p[1])})
 
 Begin == 1
 End == 2
 Length(j) == IF j \in Long THEN 2 ELSE 1
-\* Its time is over, or that of the reservation in which it started.
+\* The job has reached its time limit, or the reservation in which it started has ended.
 IsOver(j) == \/ since[j] + Length(j) <= now
              \/ j \in Invited /\ kept = {} /\ since[j] < End /\ End <= now
 MustGo(j) == leave[j] # 0 /\ leave[j] <= now
@@ -122,7 +122,7 @@ HasLicence(j) ==
     \/ \A i \in Licensed : ~IsOpen(jobs[i])
     \/ "no-licence" \in Bugs
 
-\* Once a reservation is over, whoever asked for it asks for nothing.
+\* A request for the reservation lapses when the reservation ends.
 Asks(j) == j \in Invited /\ kept # {}
 
 \* flurm_model::node_bounds: when a job with a reservation may start
@@ -136,8 +136,8 @@ IsOpenTo(j, n) ==
 
 Place(n) == IF n = "n1" THEN 1 ELSE IF n = "n2" THEN 2 ELSE 3
 
-\* A job that would start if nobody else were there. Whoever waits for a licence or a reservation, or
-\* for nodes that are reserved for others, keeps nobody back.
+\* The job would start on an idle cluster. A job that is pending on a license, on its reservation or on
+\* nodes reserved for others does not block the queue.
 WaitsForRoom(j) ==
     /\ IsStartable(jobs[j])
     /\ HasLicence(j)
@@ -147,7 +147,7 @@ WaitsForRoom(j) ==
 Before(i, j) == IF i \in Urgent /\ j \notin Urgent THEN TRUE
                 ELSE i < j /\ ~(j \in Urgent /\ i \notin Urgent)
 
-\* flurm_sched::plan: nobody overtakes, and nodes are taken in the configuration's order.
+\* flurm_sched::plan: jobs start in priority order, and nodes are selected in configuration order.
 IsPlanned(j, where, host) ==
     /\ \A i \in Numbers : Before(i, j) => ~WaitsForRoom(i)
     /\ \A n \in where : \A m \in Machines \ where :
@@ -188,13 +188,13 @@ Completed(p) ==
                             IF "stay-running" \in Bugs THEN "running" ELSE "completed",
                             IF "free-at-end" \in Bugs THEN Nodes(jobs[p.job]) ELSE {}))
 
-\* A node holds nothing of a job any more. Command::EpilogComplete
+\* The node has finished cleaning up the job. Command::EpilogComplete
 EpilogDone(p) ==
     /\ Msg("epilog", p.job, p.node) \in msgs
     /\ AwaitsEpilog(jobs[p.job], p.att, p.node)
     /\ Becomes(p.job, AfterEpilog(jobs[p.job], p.node, {}))
 
-\* Command::TimeLimitReached, also for who had time to make room
+\* Command::TimeLimitReached, which also ends the grace time of a preempted job.
 TimeLimit(j) ==
     /\ Runs(jobs[j])
     /\ \/ MustGo(j) /\ Becomes(j, Ended(jobs[j], "preempted", {}))
@@ -209,8 +209,8 @@ MustYield(j) ==
     /\ \/ since[j] + Exempt <= now
        \/ "no-exemption" \in Bugs
 
-\* flurm_sched::plan: there is no room and none is being made, and these jobs suffice. Of two that would
-\* do, the one that started last goes.
+\* flurm_sched::plan: the job does not fit, even after the terminations in progress, and preempting
+\* these jobs suffices. Of two candidates, the one that started last is preempted.
 IsChosen(j, who) ==
     LET fits(gone) == \E n \in Machines :
             /\ IsOpenTo(j, n)
@@ -225,7 +225,7 @@ IsChosen(j, who) ==
             /\ fits(going \union {i})
             /\ \A k \in Numbers : (MustYield(k) /\ fits(going \union {k}) /\ k # i) => later(i, k)
 
-\* Command::Preempt: all of them make room, or none. Cluster::preempt
+\* Command::Preempt: preempts all of these jobs or none. Cluster::preempt
 Preempt(j, who) ==
     /\ j \in Urgent
     /\ IsStartable(jobs[j])
@@ -244,7 +244,7 @@ Preempt(j, who) ==
     /\ UNCHANGED <<nodes, now, since, kept>>
 
 ------------------------------------------------------------------------------
-(* Time, and operators who reserve nodes. *)
+(* Time and reservations. *)
 
 Tick ==
     /\ Reserved # {} \/ Exempt + Grace > 0
@@ -252,7 +252,7 @@ Tick ==
     /\ now' = now + 1
     /\ UNCHANGED <<jobs, nodes, since, kept, leave>>
 
-\* Command::PutReservation, refused where a job may still run when it begins.
+\* Command::PutReservation, refused if a job may still run on the nodes at the start time.
 \* Cluster::check_reserved_nodes
 Reserve ==
     /\ Reserved # {}
@@ -264,14 +264,14 @@ Reserve ==
     /\ kept' = Reserved
     /\ UNCHANGED <<jobs, nodes, now, since, leave>>
 
-\* Command::DeleteReservation, refused while jobs ask for it or have it.
+\* Command::DeleteReservation, refused while a job requests or uses the reservation.
 GiveUp ==
     /\ kept # {}
     /\ \A j \in Invited : IsFinished(jobs[j])
     /\ kept' = {}
     /\ UNCHANGED <<jobs, nodes, now, since, leave>>
 
-\* Command::ReservationOver. Who still waits for it is held. Cluster::drop_reservation
+\* Command::ReservationOver. Jobs still pending on the reservation are held. Cluster::drop_reservation
 ReservationOver ==
     /\ kept # {}
     /\ End <= now
@@ -281,7 +281,7 @@ ReservationOver ==
             ELSE jobs[j]]
     /\ UNCHANGED <<nodes, now, since, leave>>
 
-\* Command::Update. The planner serves a job that was held after all others, which this order has not.
+\* Command::Update. The scheduler queues a released job last, which `Before` does not model.
 Release(j) ==
     /\ ~Planner \/ j \in Urgent
     /\ jobs[j].base = "pending"
@@ -289,7 +289,7 @@ Release(j) ==
     /\ Becomes(j, [jobs[j] EXCEPT !.held = FALSE])
 
 ------------------------------------------------------------------------------
-(* The leader tells nodes what the state demands; a script tells its other nodes. *)
+(* Orders that the leader derives from the state, and step launches by batch scripts. *)
 
 Sends(m) ==
     /\ m \notin msgs
@@ -305,7 +305,7 @@ SendTerminate(j, n) ==
     /\ jobs[j].shares[n] = "ending"
     /\ Sends(Msg("terminate", j, n))
 
-\* srun within the script: it carries a credential for its job's nodes.
+\* srun in the batch script, with a credential for the job's nodes.
 SendStep(j, n) ==
     /\ Steps
     /\ Runs(jobs[j])
@@ -337,7 +337,7 @@ LaunchStep(p) ==
     /\ Begins(p)
     /\ UNCHANGED <<jobs, msgs, clock>>
 
-\* A process ends by itself. Only the script's end means anything to the controllers.
+\* A process exits. The controllers act only on the exit of the batch script.
 Exit(p) ==
     /\ p \in alive
     /\ alive' = alive \ {p}
@@ -395,8 +395,8 @@ Next ==
 
 Spec == Init /\ [][Next]_vars
 
-\* What goes on by itself as long as it can. Jobs, orders and the time are finite: all of it is done.
-\* Long jobs may use all the time that they have.
+\* Actions under weak fairness. Jobs, orders and time are finite, so one condition covers them all. Long
+\* jobs may run until their time limit.
 GoesOn ==
     \/ \E j \in Numbers :
         \/ \E where \in SUBSET Machines : \E host \in Machines : Start(j, where, host)
@@ -418,9 +418,9 @@ GoesOn ==
 FairSpec == Spec /\ WF_vars(GoesOn)
 
 ------------------------------------------------------------------------------
-(* What is promised. *)
+(* Properties. *)
 
-\* No node gives more than it has, on paper and in processes, nor does the cluster.
+\* Neither allocations nor running processes exceed a node's resources or the license count.
 NoOversubscription ==
     /\ \A n \in Machines : \A js \in {On(n), {j \in Numbers : Process(j, n) \in alive}} :
         /\ CpusTaken(js) <= Cpus
@@ -428,7 +428,7 @@ NoOversubscription ==
     /\ Cardinality({j \in Licensed : IsOpen(jobs[j])}) <= 1
     /\ Cardinality({p \in alive : p.job \in Licensed /\ p.node = jobs[p.job].host}) <= 1
 
-\* A job that wants its nodes to itself has them to itself.
+\* An exclusive job shares no node.
 WholeIsAlone == \A n \in Machines : On(n) \intersect Whole # {} => Cardinality(On(n)) = 1
 
 \* A job has all of its nodes or none.
@@ -438,23 +438,22 @@ AllOrNothing ==
             /\ Cardinality(Nodes(jobs[j])) = Width(j)
             /\ \A n \in Nodes(jobs[j]) : jobs[j].shares[n] = "held"
 
-\* What runs, runs where something is held for it.
+\* A process runs only on a node allocated to its job.
 RunsWhereItIsHeld == \A p \in alive : IsOpenOn(jobs[p.job], p.node)
 
-\* While nodes are reserved, others are there only if their time is over and they are to go.
+\* During the reservation, any other job on its nodes is completing or past its time limit.
 ReservedIsKept ==
     Begin <= now /\ now < End =>
         \A n \in kept : \A j \in On(n) : Asks(j) \/ ~Runs(jobs[j]) \/ IsOver(j)
 
-\* A share is free only once nothing of the job is there, and nothing ever will be.
+\* A node allocation is released only when no process of the job remains there or can still start.
 FreedOnceGone ==
     [][\A j \in Numbers : \A n \in Machines :
         (IsOpenOn(jobs[j], n) /\ ~IsOpenOn(jobs'[j], n)) =>
             /\ Process(j, n) \notin alive
             /\ Entry(n, j).phase = "ended"]_vars
 
-\* Only who comes after others makes room, after its exempt time, and with the time to go that it is
-\* given.
+\* Only non-urgent jobs are preempted, and only after their exempt time and grace time.
 OnlyWhoMust ==
     [][\A j \in Numbers :
         (jobs[j].base # "preempted" /\ jobs'[j].base = "preempted") =>
@@ -462,12 +461,12 @@ OnlyWhoMust ==
             /\ since[j] + Exempt <= now
             /\ Grace > 0 => MustGo(j)]_vars
 
-\* Nobody overtakes whoever would start on an empty cluster.
+\* No job starts ahead of a higher-priority job that would start on an idle cluster.
 NobodyOvertakes ==
     [][\A i, j \in Numbers :
         (Before(i, j) /\ WaitsForRoom(i)) => ~(jobs[j].base = "pending" /\ Runs(jobs'[j]))]_vars
 
-\* A job that fits an idle cluster starts, whatever came before it. One whose reservation is over waits
-\* for an operator.
+\* Every job that fits an idle cluster eventually starts. A job whose reservation has ended is held
+\* until an operator releases it.
 EveryJobStarts == \A j \in Numbers : TRUE ~> (jobs[j].base # "pending" \/ jobs[j].held)
 ==============================================================================

@@ -1,12 +1,12 @@
 ------------------------------ MODULE Failover ------------------------------
-(* What a change of leaders may do to clients, and to the world.
+(* Effects of a leader change on clients and nodes.
 
-   The log is one sequence here, because what is committed is never anything else, on any controller:
-   Raft says why. Left are the rules of docs/development/light-worlds.md that are about leaders: who believes to
-   lead, who may commit, what becomes of a proposal without an answer, when a read may be answered,
-   and what may be done to nodes on the strength of a state.
+   The log is a single sequence, because all controllers agree on committed entries (see Raft). This
+   module covers the leadership rules of docs/development/light-worlds.md: which controllers consider
+   themselves leader, which may commit, the outcome of an unanswered proposal, when a read may be
+   served, and which orders may be sent to nodes from a given state.
 
-   The commands are those of one job: started, ended, started again. *)
+   The commands start, end and restart a single job. *)
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
@@ -16,17 +16,17 @@ CONSTANTS
     Bugs
 
 VARIABLES
-    term,     \* the newest
-    log,      \* what is committed
-    leads,    \* the term in which each controller believes that it leads, or 0
-    applied,  \* how much of the log each has applied
-    waiting,  \* a proposal of each that has no answer
-    acked,    \* how much of the log was acknowledged to somebody
-    reads,    \* what each was asked to read: how much was known to somebody then, how much to itself
-    answer,   \* the last answer to a read: how much it had to show, and how much it showed
-    orders,   \* launches that were ever sent
-    node,     \* the newest attempt a node has started, and the newest term it has obeyed
-    started   \* attempts that ever started
+    term,     \* highest term
+    log,      \* committed entries
+    leads,    \* per controller: the term in which it considers itself leader, or 0
+    applied,  \* per controller: last applied index
+    waiting,  \* per controller: its unanswered proposal
+    acked,    \* highest index acknowledged to a client
+    reads,    \* per controller: the highest index seen by a client, and its own, when its read began
+    answer,   \* last read result: the minimum index required, and the index returned
+    orders,   \* every launch order ever sent
+    node,     \* highest attempt that the node has started, and highest term that it has accepted
+    started   \* every attempt ever started
 
 vars == <<term, log, leads, applied, waiting, acked, reads, answer, orders, node, started>>
 
@@ -65,15 +65,15 @@ Init ==
     /\ started = {}
 
 Leads(c) == leads[c] # 0
-\* No later term exists: then a majority confirms it, and stores what this leader sends.
+\* No later term exists, so a quorum confirms this leader and stores its entries.
 IsNewest(c) == leads[c] = term
-\* It has applied an entry of its own term, so it knows what all earlier leaders committed.
+\* The leader has applied an entry of its own term, and thus everything that earlier leaders committed.
 IsReady(c) ==
     /\ applied[c] > 0
     /\ log[applied[c]].term = leads[c]
 
-\* Rule Elect. Of the proposals of earlier leaders any one may be in the new leader's log, and is
-\* then committed with the blank entry that it begins with.
+\* Rule Elect. The new leader's log may hold any one proposal of an earlier leader, which then commits
+\* with the blank entry that opens the term.
 Elect(c) ==
     /\ term < MaxTerm
     /\ leads[c] # term \/ term = 0
@@ -89,7 +89,7 @@ Elect(c) ==
     /\ reads' = [reads EXCEPT ![c] = NoRead]
     /\ UNCHANGED <<applied, acked, answer, orders, node, started>>
 
-\* Rule Depose, and rule Crash as far as others see it.
+\* Rule Depose, and the externally visible effect of rule Crash.
 Depose(c) ==
     /\ Leads(c)
     /\ ~IsNewest(c)
@@ -98,7 +98,8 @@ Depose(c) ==
     /\ reads' = [reads EXCEPT ![c] = NoRead]
     /\ UNCHANGED <<term, log, applied, acked, answer, orders, node, started>>
 
-\* Rule Propose: whoever believes that it leads takes a command, judged by the state it has.
+\* Rule Propose: a controller that considers itself leader accepts a command, based on its applied
+\* state.
 Propose(c) ==
     /\ Leads(c)
     /\ waiting[c] = None
@@ -107,8 +108,8 @@ Propose(c) ==
     /\ acked' = IF "ack-early" \in Bugs THEN Len(log) + 1 ELSE acked
     /\ UNCHANGED <<term, log, leads, applied, reads, answer, orders, node, started>>
 
-\* Rule Commit. `apply` is total: a start of a job that runs, an end of one that does not, is refused
-\* and changes nothing.
+\* Rule Commit. `apply` is total: starting a running job or ending a stopped one is refused and changes
+\* nothing.
 Commit(c) ==
     /\ waiting[c] # None
     /\ \/ IsNewest(c)
@@ -119,7 +120,7 @@ Commit(c) ==
     /\ UNCHANGED <<term, leads, applied, acked, reads, answer, orders, node, started>>
 
 \* Rules Append and Commit: a controller learns that an entry is committed, and applies it. A leader
-\* answers whoever proposed it.
+\* replies to the proposer.
 Apply(c) ==
     /\ applied[c] < Len(log)
     /\ applied' = [applied EXCEPT ![c] = @ + 1]
@@ -127,14 +128,14 @@ Apply(c) ==
                 ELSE acked
     /\ UNCHANGED <<term, log, leads, waiting, reads, answer, orders, node, started>>
 
-\* Rule Read, its beginning: what was acknowledged or shown to anybody must be in the answer.
+\* Rule Read, invocation: the result must include everything already acknowledged or read.
 Ask(c) ==
     /\ Leads(c)
     /\ reads[c] = NoRead
     /\ reads' = [reads EXCEPT ![c] = [floor |-> Max(acked, answer.shown), index |-> applied[c]]]
     /\ UNCHANGED <<term, log, leads, applied, waiting, acked, answer, orders, node, started>>
 
-\* Rule Read, its end.
+\* Rule Read, response.
 Answer(c) ==
     /\ reads[c] # NoRead
     /\ \/ IsNewest(c)
@@ -145,7 +146,8 @@ Answer(c) ==
     /\ reads' = [reads EXCEPT ![c] = NoRead]
     /\ UNCHANGED <<term, log, leads, applied, waiting, acked, orders, node, started>>
 
-\* flurm_model::Cluster::outstanding: derived from the state, by every leader anew, never handed over.
+\* flurm_model::Cluster::outstanding: each leader derives its orders from the state; none is handed
+\* over.
 Launch(c) ==
     /\ Leads(c)
     /\ \/ IsReady(c)
@@ -158,8 +160,8 @@ Launch(c) ==
           /\ orders' = orders \union {order}
     /\ UNCHANGED <<term, log, leads, applied, waiting, acked, reads, answer, node, started>>
 
-\* flurm_node::ledger::Ledger::on_launch: a node obeys no older term, and starts no attempt twice,
-\* nor an older one. An order may be acted on at any time after it was sent, and again.
+\* flurm_node::ledger::Ledger::on_launch: a node rejects older terms, and repeated or older attempts. An
+\* order may be delivered at any time after it was sent, and more than once.
 Obey(order) ==
     /\ order \in orders
     /\ order.term >= node.term \/ "obey-older" \in Bugs
@@ -184,7 +186,7 @@ Next ==
 
 Spec == Init /\ [][Next]_vars
 
-\* Somebody is elected, learns what is committed, and goes on telling nodes what the state demands.
+\* A leader is eventually elected, applies the committed entries and keeps sending outstanding orders.
 Fairness ==
     /\ WF_vars(term = 0 /\ \E c \in Controllers : Elect(c))
     /\ \A c \in Controllers : WF_vars(Apply(c)) /\ WF_vars(Launch(c)) /\ WF_vars(Answer(c))
@@ -194,34 +196,34 @@ FairSpec == Spec /\ Fairness
 
 ------------------------------------------------------------------------------
 
-\* What was acknowledged is committed.
+\* Every acknowledged entry is committed.
 AckedIsKept == acked <= Len(log)
 
 \* No two controllers lead in one term.
 OneLeaderPerTerm ==
     \A a \in Controllers : \A b \in Controllers : a # b /\ leads[a] # 0 => leads[a] # leads[b]
 
-\* Terms rise along the log: a deposed leader commits nothing.
+\* Terms never decrease along the log: a deposed leader commits nothing.
 TermsRise == \A i \in 1 .. Len(log) : \A j \in i .. Len(log) : log[i].term <= log[j].term
 
-\* A read shows what was acknowledged, or shown to anybody, before it was asked.
+\* A read includes everything that was acknowledged or read before it began.
 ReadsNeverGoBack == answer.shown >= answer.floor
 
-\* Only what is committed acts on the world.
+\* Only committed starts are launched.
 OnlyCommittedActs == \A a \in started : a <= Starts(Len(log))
 
-\* What a node starts is newer than all it started before.
+\* A node starts attempts in increasing order.
 AttemptsGrow == [][node'.attempt >= node.attempt]_vars
 
-\* Somebody leads who can answer.
+\* Eventually a leader is ready to serve requests.
 SomebodyServes == <>(\E c \in Controllers : Leads(c) /\ IsReady(c))
 
-\* A start that is committed is done, unless the job has ended since: whoever leads then.
+\* A committed start is eventually launched, across leader changes, unless the job ends first.
 StartsAreDone ==
     \A a \in 1 .. MaxLog :
         (Runs(Len(log)) /\ Starts(Len(log)) = a)
             ~> (a \in started \/ ~Runs(Len(log)) \/ Starts(Len(log)) > a)
-\* The job's life, from far away: how its attempts end is not looked at.
+\* Refinement mapping to Life. Process exits are not modelled.
 Life == INSTANCE Life WITH att <- Starts(Len(log)), begun <- started, quiet <- TRUE
 RefinesLife == Life!Spec
 =============================================================================

@@ -1,21 +1,20 @@
 --------------------------- MODULE FailoverHistory ---------------------------
-(* Whether what the simulator saw of the log in a run is a behaviour of `Failover`.
+(* Validates simulator histories of the replicated log against `Failover`.
 
-   `Told` of the generated module Histories is a sequence of runs. Of each it has, in order: what
-   became committed, up to where members had applied it, who believed to lead, which proposals were
-   answered, which reads, and which states were written down and read again. Terms are numbered from
-   1 on, those without a committed entry left out. That a leader was elected shows when the entry that
-   it begins with is committed; that a majority confirmed a read does not show at all. *)
+   `Told`, in the generated module Histories, is a sequence of runs. Each lists, in order: commits,
+   applied indexes, leadership claims, acknowledged proposals, reads, and snapshots saved and restored.
+   Terms are renumbered from 1, omitting those without a committed entry. An election is observed when
+   the leader's first entry commits. The quorum's confirmation of a read is not observed. *)
 EXTENDS Failover, TLC, Histories
 
 VARIABLES
-    which,      \* the run
-    at,         \* how much of it was seen
-    led,        \* who was ever believed to lead, with the term
-    asked,      \* what each one's read must show, or -1 where none was asked
-    confirmed,  \* whether a majority could have confirmed each one's read since it was asked
-    kept,       \* states that were written down
-    refused     \* what forbids the next event, or "none"
+    which,      \* index of the run
+    at,         \* number of events consumed
+    led,        \* every leadership claim, with its term
+    asked,      \* per controller: minimum index that its read must return, or -1 without a read
+    confirmed,  \* per controller: whether a quorum could have confirmed its read since it began
+    kept,       \* indexes of saved snapshots
+    refused     \* name of the rule that the next event violates, or "none"
 
 seen == <<which, at, led, asked, confirmed, kept, refused>>
 
@@ -31,13 +30,13 @@ HistoryInit ==
     /\ kept = {}
     /\ refused = None
 
-\* What was applied in a place is never anything else.
+\* All members apply the same entry at an index.
 StateMachineSafety(e) == log[e.index].term = e.term
 
-\* What is read again is what somebody wrote down.
+\* Every restored snapshot was saved by some member.
 SnapshotsAreKept(e) == e.index \in kept
 
-\* The promise or rule that an event breaks.
+\* The property or rule that an event violates.
 Broken(e) ==
     CASE e.kind = "elected" -> IF e.term = term + 1 THEN None ELSE "Elect"
       [] e.kind = "committed" -> IF leads[e.by] = e.term /\ IsNewest(e.by) THEN None ELSE "TermsRise"
@@ -53,25 +52,24 @@ Broken(e) ==
       [] e.kind = "restored" -> IF SnapshotsAreKept(e) THEN None ELSE "SnapshotsAreKept"
       [] OTHER -> None
 
-\* A leader hears of a later term in which nobody was elected, or its process ended, and it is elected
-\* again.
+\* A leader steps down before its re-election: it saw a later term without a winner, or it crashed.
 StepsDown(c) ==
     /\ leads' = [leads EXCEPT ![c] = 0]
     /\ UNCHANGED <<term, log, applied, waiting, acked, reads, answer, orders, node, started>>
 
-\* Propose: which command is taken is the client's choice here.
+\* Propose, with an arbitrary client command.
 Takes(c) ==
     /\ Leads(c)
     /\ waiting[c] = None
     /\ waiting' = [waiting EXCEPT ![c] = "command"]
     /\ UNCHANGED <<term, log, leads, applied, acked, reads, answer, orders, node, started>>
 
-\* What comes before the next event and is not seen.
+\* Unobserved steps that precede the next event.
 Unseen(e) ==
     \/ e.kind = "elected" /\ term > 0 /\ leads[e.by] = term /\ StepsDown(e.by)
     \/ e.kind = "committed" /\ waiting[e.by] = None /\ Takes(e.by)
 
-\* Apply, several times. One of its own term a leader acknowledges.
+\* Several Apply steps. A leader acknowledges the entries of its own term.
 Applies(c, upto) ==
     LET own == {i \in applied[c] + 1 .. upto : log[i].term = leads[c]}
     IN /\ applied' = [applied EXCEPT ![c] = Max(@, upto)]
@@ -79,13 +77,13 @@ Applies(c, upto) ==
                    ELSE Max(acked, CHOOSE i \in own : \A j \in own : j <= i)
        /\ UNCHANGED <<term, log, leads, waiting, reads, answer, orders, node, started>>
 
-\* A process begins with nothing but what it stored. What it proposed before may still be committed,
-\* by whoever leads next, so the term that it led stays known.
+\* A restarted process has only its stored state. The next leader may still commit its earlier
+\* proposals, so `leads` is retained.
 Restarts(c) ==
     /\ applied' = [applied EXCEPT ![c] = 0]
     /\ UNCHANGED <<term, log, leads, waiting, acked, reads, answer, orders, node, started>>
 
-\* Answer; that a majority had confirmed it is known.
+\* Answer, with the quorum's confirmation already checked.
 Answers(c) ==
     /\ answer' = [floor |-> asked[c], shown |-> applied[c]]
     /\ UNCHANGED <<term, log, leads, applied, waiting, acked, reads, orders, node, started>>
@@ -98,7 +96,7 @@ Is(e) ==
       [] e.kind = "answered" -> Answers(e.by)
       [] OTHER -> UNCHANGED vars
 
-\* Ask; that it leads shows later.
+\* Ask, without the leadership guard: leadership is observed later.
 Asks(e) ==
     asked' = IF e.kind = "asked" THEN [asked EXCEPT ![e.by] = Max(acked, answer.shown)]
              ELSE IF e.kind \in {"answered", "restarted"} THEN [asked EXCEPT ![e.by] = -1]

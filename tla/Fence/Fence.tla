@@ -1,47 +1,46 @@
 -------------------------------- MODULE Fence --------------------------------
-(* Nodes that fall silent, restart and come back, and what becomes of their jobs.
+(* Node failure, restart and recovery, and their effects on jobs.
 
-   The controllers know of a node what it registered: which boot of its machine, which run of its
-   daemon, which attempts. The leader judges silence by its own time. A job of a lost node is failed
-   at once, yet its share stays taken until the node confirmed that nothing is left of it, or an
-   operator answered for a node that is silent.
+   The controllers know a node from its registration: the machine's boot, the daemon's run and the live
+   attempts. The leader detects unresponsive nodes by its own clock. A job on a lost node fails
+   immediately, but its node allocation ("share") is held until the node confirms that no process
+   remains, or an operator sets the unresponsive node DOWN (`word`).
 
-   As in JobLife a command is one atomic step of `flurm_model::Cluster::apply`, a node's step one
-   verdict of `flurm_node::ledger::Ledger`, a judgement one of `flurm_ctld::silence::Silence`.
-   Messages may be late, lost and repeated; those to a machine outlive its power. Registrations of a
-   node arrive in the order in which they were written.
+   As in JobLife, a command is one atomic step of `flurm_model::Cluster::apply` and a node action is one
+   verdict of `flurm_node::ledger::Ledger`. Failure detection follows `flurm_ctld::NodeLiveness`.
+   Messages may be delayed, lost and duplicated, and may arrive after the recipient has rebooted. A
+   node's registrations arrive in order.
 
-   `\E x \in {value}` gives a value a name, as LET does; tla-checker computes it once then, and not
-   each time. *)
+   `\E x \in {value}` binds a name like LET, but makes tla-checker evaluate the value only once. *)
 EXTENDS Job
 
 CONSTANTS
-    JobCount,     \* jobs that wait in the beginning
+    JobCount,     \* number of initially pending jobs
     Machines,
     Failing,      \* machines that may fail; the others never do
-    Width,        \* nodes of each job
+    Width,        \* nodes per job
     MaxAttempts,  \* attempts with a higher number are not started
     MayRequeue,   \* jobs were submitted with --requeue
     Kill,         \* jobs were submitted without --no-kill
-    MaxBoots,     \* of each failing machine
-    MaxRuns,      \* of its daemon
+    MaxBoots,     \* boots per failing machine
+    MaxRuns,      \* runs of its node daemon
     DiskLoss,     \* a failing machine may come back with an empty disk
-    MaxTerms,     \* leaders, one after the other
-    Silence,      \* SlurmdTimeout in ticks of a leader's time; 0: nobody judges
-    Operators,    \* an operator takes nodes out of service and puts them back
-    Honest,       \* of what does not answer he sets DOWN only what is dead
+    MaxTerms,     \* number of successive leaders
+    Silence,      \* SlurmdTimeout in ticks of the leader's clock; 0 disables failure detection
+    Operators,    \* whether an operator sets nodes DOWN and resumes them
+    Honest,       \* the operator sets an unresponsive node DOWN only if it is really dead
     Returns       \* ReturnToService: "always", "silence" or "hand"
 
 VARIABLES
-    jobs,     \* the controllers' state of each job
-    nodes,    \* and of each node
-    leader,   \* who leads, and for how long
-    silence,  \* ticks since this leader heard of a node
-    machine,  \* what each node really is
-    reg,      \* the registration of each node that is on its way
-    ledger,   \* what each node remembers of each job
+    jobs,     \* replicated state of each job
+    nodes,    \* replicated state of each node
+    leader,   \* whether there is a leader, its term, and how long it has led
+    silence,  \* ticks since this leader's last contact with each node
+    machine,  \* actual state of each node
+    reg,      \* in-flight registration of each node
+    ledger,   \* node ledgers: one entry per node and job
     alive,    \* processes of attempts
-    msgs      \* all that was ever sent
+    msgs      \* every message ever sent
 
 vars == <<jobs, nodes, leader, silence, machine, reg, ledger, alive, msgs>>
 
@@ -91,7 +90,7 @@ Init ==
     /\ msgs = {}
 
 ------------------------------------------------------------------------------
-(* What commands make of nodes and their jobs. *)
+(* Effects of commands on nodes and their jobs. *)
 
 \* flurm_model::Node::is_answered_for
 Answered(ns) == {n \in Machines : ns[n].word /\ ~ns[n].resp}
@@ -104,7 +103,7 @@ Serves(n) ==
 
 Attempt(j, a) == [job |-> j, att |-> a]
 
-\* flurm_model::Cluster::orphan_unconfirmed: what an operator's word has just freed may be alive.
+\* flurm_model::Cluster::orphan_unconfirmed: attempts released by a manual DOWN may still be running.
 Freed(n, js) ==
     {Attempt(j, jobs[j].att) :
         j \in {i \in Numbers :
@@ -136,13 +135,13 @@ Missed(job, n, there, rebooted, anew, answered) ==
     ELSE IF job.launch = "confirmed" /\ ~there /\ anew THEN FailedOn(job, n, answered)
     ELSE job
 
-\* What a node has to say of itself. flurm_node::ledger::Ledger::live
+\* The content of a node's registration. flurm_node::ledger::Ledger::live
 Content(n) ==
     [run |-> machine[n].run, boot |-> machine[n].boot,
      live |-> {[job |-> j, att |-> ledger[n][j].att] :
                 j \in {i \in Numbers : ledger[n][i].phase \in {"launched", "ending"}}}]
 
-\* A command that changes jobs alone.
+\* A command that targets a single job.
 Becomes(j, job) ==
     /\ leader.on
     /\ jobs' = [jobs EXCEPT ![j] = job]
@@ -150,9 +149,9 @@ Becomes(j, job) ==
     /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
 ------------------------------------------------------------------------------
-(* Commands about jobs. *)
+(* Job commands. *)
 
-\* The planner's decision. Command::Schedule
+\* The scheduler starts a job. Command::Schedule
 Start(j, where, host) ==
     /\ IsStartable(jobs[j])
     /\ jobs[j].att <= MaxAttempts
@@ -160,7 +159,7 @@ Start(j, where, host) ==
     /\ \A n \in where : Serves(n) \/ "start-anywhere" \in Bugs
     /\ Becomes(j, Started(jobs[j], where, host))
 
-\* A node has the batch step. Command::LaunchConfirmed
+\* The node has launched the batch step. Command::LaunchConfirmed
 Confirmed(p) ==
     /\ Msg("confirm", p.job, p.att, p.node) \in msgs
     /\ AwaitsLaunch(jobs[p.job], p.att, p.node)
@@ -172,13 +171,13 @@ Completed(p) ==
     /\ AwaitsEnd(jobs[p.job], p.att, p.node)
     /\ Becomes(p.job, Ended(jobs[p.job], "completed", Answered(nodes)))
 
-\* It was lost with its machine. The same command, with `node_restarted`
+\* The batch script was lost in a reboot. Command::BatchComplete with `node_restarted`
 LostIsHeard(p) ==
     /\ Msg("lost", p.job, p.att, p.node) \in msgs
     /\ AwaitsEnd(jobs[p.job], p.att, p.node)
     /\ Becomes(p.job, FailedOn(jobs[p.job], p.node, Answered(nodes)))
 
-\* A node holds nothing of an attempt any more. Command::EpilogComplete
+\* The node has finished cleaning up the attempt. Command::EpilogComplete
 EpilogDone(p) ==
     /\ Msg("epilog", p.job, p.att, p.node) \in msgs
     /\ AwaitsEpilog(jobs[p.job], p.att, p.node)
@@ -188,7 +187,7 @@ EpilogDone(p) ==
         nodes' = [ns EXCEPT ![p.node].orphans = ns[p.node].orphans \ {Attempt(p.job, p.att)}]
     /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* Nor of one that nobody wanted there. The same command. flurm_model::Cluster::remove_orphan
+\* Command::EpilogComplete for an orphan. flurm_model::Cluster::remove_orphan
 OrphanIsGone(p) ==
     /\ Msg("epilog", p.job, p.att, p.node) \in msgs
     /\ ~AwaitsEpilog(jobs[p.job], p.att, p.node)
@@ -199,9 +198,9 @@ OrphanIsGone(p) ==
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
 
 ------------------------------------------------------------------------------
-(* The leader judges. *)
+(* Failure detection and node state. *)
 
-\* Time passes while somebody leads.
+\* Time advances only while there is a leader.
 Tick ==
     /\ Silence > 0
     /\ leader.on
@@ -216,14 +215,14 @@ LeaderIsLost ==
     /\ leader' = [leader EXCEPT !.on = FALSE]
     /\ UNCHANGED <<jobs, nodes, silence, machine, reg, ledger, alive, msgs>>
 
-\* Whoever leads anew has heard of nobody yet, and begins to count. flurm_ctld::silence
+\* A new leader restarts every node's timeout. flurm_ctld::NodeLiveness
 NewLeader ==
     /\ ~leader.on
     /\ leader' = [on |-> TRUE, term |-> leader.term + 1, led |-> 0]
     /\ silence' = [n \in Failing |-> IF "count-leaderless" \in Bugs THEN Silence ELSE 0]
     /\ UNCHANGED <<jobs, nodes, machine, reg, ledger, alive, msgs>>
 
-\* A node answered whatever it was asked.
+\* The node replies to any request.
 Answer(n) ==
     /\ leader.on
     /\ machine[n].on
@@ -231,7 +230,7 @@ Answer(n) ==
     /\ silence' = [silence EXCEPT ![n] = 0]
     /\ UNCHANGED <<jobs, nodes, leader, machine, reg, ledger, alive, msgs>>
 
-\* An answer is committed, perhaps long after it was given. Command::NodeResponding
+\* A reply is committed, possibly long after it was sent. Command::NodeResponding
 Responds(n) ==
     /\ leader.on
     /\ ~nodes[n].resp
@@ -239,7 +238,7 @@ Responds(n) ==
                               ![n].word = nodes[n].word /\ "word-for-what-answers" \in Bugs]
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* Half of the silence: Command::NodeNotResponding
+\* Half of SlurmdTimeout has elapsed. Command::NodeNotResponding
 Suspect(n) ==
     /\ Silence > 0
     /\ leader.on
@@ -256,7 +255,7 @@ Suspect(n) ==
         /\ nodes' = Doubted(ns, jobs')
     /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* All of it: Command::NodeDown
+\* SlurmdTimeout has elapsed. Command::NodeDown
 TakeDown(n) ==
     /\ Silence > 0
     /\ leader.on
@@ -269,8 +268,8 @@ TakeDown(n) ==
         /\ nodes' = Doubted(ns, jobs')
     /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* scontrol update nodename=n state=down reason=...: whoever says so of a node that does not answer,
-\* answers for it. Of one that answers nobody has said what becomes of it later.
+\* scontrol update nodename=n state=down reason=...: for an unresponsive node, the operator asserts that
+\* its processes are gone. For a responding node nothing is asserted, even if it stops responding later.
 OperatorDown(n) ==
     /\ Operators
     /\ leader.on
@@ -291,7 +290,8 @@ Resume(n) ==
                               ![n].word = nodes[n].word /\ "keep-word" \in Bugs]
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* No registration is on its way for long: late ones say what is. Here only those that matter.
+\* Registration delay is bounded, so a late registration is accurate. Only those that omit a confirmed
+\* attempt are modelled.
 IsTrueAndMisses(n) ==
     /\ reg[n] = Content(n)
     /\ \E j \in Numbers :
@@ -300,9 +300,9 @@ IsTrueAndMisses(n) ==
         /\ [job |-> j, att |-> jobs[j].att] \notin reg[n].live
     /\ \A j \in Numbers : jobs[j].launch # "needed"
 
-\* Command::NodeRegistered. What nobody wants is to be ended. A registration that
-\* was written before a launch was confirmed does not name it: it is believed about what is missing
-\* only if the daemon is another one, or if it comes `late`, long after.
+\* Command::NodeRegistered. Attempts without an allocation become orphans. A registration may predate a
+\* confirmed launch, so an omitted attempt counts as lost only if the daemon has restarted or the
+\* registration is `late`, long after the confirmation.
 Register(n, late) ==
     /\ leader.on
     /\ late => IsTrueAndMisses(n)
@@ -337,7 +337,7 @@ Register(n, late) ==
     /\ UNCHANGED <<leader, machine, ledger, alive, msgs>>
 
 ------------------------------------------------------------------------------
-(* The leader tells nodes what the state demands. flurm_model::Cluster::outstanding *)
+(* Orders that the leader derives from the state. flurm_model::Cluster::outstanding *)
 
 SendLaunch(j) ==
     /\ leader.on
@@ -356,7 +356,7 @@ SendTerminate(j, n) ==
     /\ msgs' = msgs \union {Msg("terminate", j, jobs[j].att, n)}
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, reg, ledger, alive>>
 
-\* A node that answers is told to end what nobody wants there.
+\* The leader orders a responding node to terminate its orphans.
 SendEnd(n) ==
     /\ leader.on
     /\ nodes[n].resp
@@ -378,7 +378,7 @@ Verdict(e, p, r) ==
          THEN IF e.phase = "launched" THEN "already" ELSE "ended"
          ELSE IF e.phase \in {None, "ended"} THEN "start" ELSE "older-ending"
 
-\* A refusal of what is stale changes nothing here: JobLife has it.
+\* Refusing a stale launch changes nothing here; JobLife models it.
 Launch(p, r) ==
     /\ LaunchMsg(p.job, p.att, p.node, r) \in msgs
     /\ machine[p.node].on
@@ -388,14 +388,14 @@ Launch(p, r) ==
     /\ msgs' = msgs \union {Msg("confirm", p.job, p.att, p.node)}
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, reg>>
 
-\* The batch script ends by itself; its step daemon reports, whatever the node's daemon does.
+\* The batch script exits. Its step daemon reports this even if the node daemon is down.
 Exit(p) ==
     /\ p \in alive
     /\ alive' = alive \ {p}
     /\ msgs' = msgs \union {Msg("end", p.job, p.att, p.node)}
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, reg, ledger>>
 
-\* flurm_node::ledger::Ledger::on_terminate, where something is to be ended.
+\* flurm_node::ledger::Ledger::on_terminate for a launched attempt.
 Terminate(p) ==
     /\ Msg("terminate", p.job, p.att, p.node) \in msgs
     /\ machine[p.node].on
@@ -405,7 +405,7 @@ Terminate(p) ==
     /\ ledger' = [ledger EXCEPT ![p.node][p.job].phase = "ending"]
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, reg, alive, msgs>>
 
-\* The same, where nothing is there and, from now on, nothing ever will be.
+\* on_terminate with nothing running. The ledger blocks any later launch of the attempt.
 NothingToEnd(p) ==
     /\ Msg("terminate", p.job, p.att, p.node) \in msgs
     /\ machine[p.node].on
@@ -418,7 +418,7 @@ NothingToEnd(p) ==
     /\ <<ledger', msgs'>> # <<ledger, msgs>>
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, reg, alive>>
 
-\* All processes are gone, the epilog ran. flurm_node::ledger::Ledger::on_ended
+\* All processes have exited and the epilog has run. flurm_node::ledger::Ledger::on_ended
 CleanUp(n, j) ==
     /\ machine[n].on
     /\ Entry(n, j).phase = "ending"
@@ -444,7 +444,7 @@ PowerFails(n) ==
     /\ alive' = {p \in alive : p.node # n}
     /\ UNCHANGED <<jobs, nodes, leader, silence, reg, ledger, msgs>>
 
-\* The same, and the machine comes back with an empty spool.
+\* A power failure that also empties the spool directory.
 DiskIsLost(n) ==
     /\ DiskLoss
     /\ machine[n].boot < MaxBoots
@@ -466,7 +466,7 @@ WriteRegistration(n) ==
     /\ reg' = [reg EXCEPT ![n] = Content(n)]
     /\ UNCHANGED <<jobs, nodes, leader, silence, machine, ledger, alive, msgs>>
 
-\* The daemon finds an attempt of an earlier run without a process, and nobody said how it ended.
+\* The daemon finds an attempt from an earlier run with neither a process nor an exit report.
 ReportLost(n, j) ==
     /\ machine[n].on
     /\ Entry(n, j).phase = "launched"
@@ -515,7 +515,7 @@ Next ==
 
 Spec == Init /\ [][Next]_vars
 
-\* What must go on for jobs to end: nothing fails for ever, and nobody has to fail.
+\* Fairness needed for jobs to finish. Failures are temporary and optional.
 JobsGoOn ==
     \A j \in Numbers :
         /\ WF_vars(\E where \in Placements : \E host \in Machines : Start(j, where, host))
@@ -546,42 +546,42 @@ LeadersWatch ==
 FairSpec == Spec /\ JobsGoOn /\ NodesComeBack /\ LeadersWatch
 
 ------------------------------------------------------------------------------
-(* What is promised. *)
+(* Properties. *)
 
 \* No job runs twice at once.
 NoDoubleRun ==
     \A j \in Numbers : Cardinality({p \in alive : p.job = j}) <= 1
 
-\* What runs is the current attempt, on a node that is held for it or being cleaned.
+\* Every process belongs to the current attempt and runs on an allocated or completing node.
 RunsWhereItIsHeld ==
     \A p \in alive :
         /\ jobs[p.job].att = p.att
         /\ IsOpenOn(jobs[p.job], p.node)
 
-\* A job gets another attempt only once nothing of the earlier one is alive.
+\* A job gets a new attempt only when no process of the previous one remains.
 FencedBeforeRequeue ==
     [][\A j \in Numbers : jobs'[j].att # jobs[j].att => \A p \in alive : p.job # j]_vars
 
-\* What the controllers take for launched, by the node's present run, that run has.
+\* A confirmed launch is in the node's ledger, provided that the daemon's current run has registered.
 KnownIsThere ==
     \A j \in Numbers :
         (jobs[j].launch = "confirmed" /\ nodes[jobs[j].host].run = machine[jobs[j].host].run) =>
             Entry(jobs[j].host, j) = [att |-> jobs[j].att, phase |-> "launched"]
 
-\* A node is taken for silent only after silence under one leader, who led for that long.
+\* A node is marked not responding only by a leader that has led for half of SlurmdTimeout.
 JudgedByLedTime ==
     [][\A n \in Failing :
         (nodes[n].resp /\ ~nodes'[n].resp) =>
             /\ leader.on
             /\ leader.led >= Silence \div 2]_vars
 
-\* Jobs start on nodes that are in service and answer.
+\* Jobs start only on responding nodes that are in service.
 StartsWhereServed ==
     [][\A j \in Numbers :
         (jobs[j].base = "pending" /\ jobs'[j].base = "running") =>
             \A n \in Nodes(jobs'[j]) : Serves(n)]_vars
 
-\* Nothing starts beside what nobody wants, even where an operator erred.
+\* No job starts on a node with an orphan process, even after a mistaken manual DOWN.
 StartsBesideNothing ==
     [][\A j \in Numbers :
         (jobs[j].base = "pending" /\ jobs'[j].base = "running") =>
@@ -589,24 +589,24 @@ StartsBesideNothing ==
                 p.node \in Nodes(jobs'[j]) =>
                     jobs[p.job].att = p.att /\ IsOpenOn(jobs[p.job], p.node)]_vars
 
-\* Nobody answers for a node in service.
+\* The operator's assertion applies only to a DOWN node.
 WordIsForDown == \A n \in Machines : nodes[n].word => nodes[n].base = "down"
 
-\* Nobody answers for a node that can answer itself.
+\* The operator's assertion applies only to an unresponsive node.
 WordIsForSilent == \A n \in Machines : nodes[n].word => ~nodes[n].resp
 
-\* Every job ends, although machines fail.
+\* Every job finishes despite node failures.
 EveryJobEnds ==
     \A j \in Numbers : TRUE ~> (IsFinished(jobs[j]) \/ jobs[j].att > MaxAttempts)
 
-\* A node that stays away is noticed.
+\* A node that stays offline is eventually marked not responding.
 SilenceIsNoticed ==
     \A n \in Failing : ~machine[n].on ~> (machine[n].on \/ ~nodes[n].resp)
 
-\* So is one that comes back.
+\* A node that stays online eventually registers its current run.
 ReturnIsNoticed ==
     \A n \in Failing : machine[n].on ~> (~machine[n].on \/ nodes[n].run = machine[n].run)
-\* The first job's life, from far away.
+\* Refinement mapping of job 1 to Life.
 Begun == {a \in Attempts : \E n \in Machines : Msg("confirm", 1, a, n) \in msgs}
 Life == INSTANCE Life WITH
     att <- jobs[1].att, begun <- Begun, quiet <- (\A p \in alive : p.job # 1)

@@ -1,12 +1,11 @@
 -------------------------------- MODULE Job --------------------------------
-(* A job as the controllers keep it, and what each replicated command makes of it.
+(* The replicated job record and the effect of each command on it.
 
-   One fact, one place: JobLife, Fence and Allocation put these operators into their worlds, and Step
-   holds every command of a simulation against them. Each operator names the function of
-   `src/model` that it describes. *)
+   JobLife, Fence and Allocation share these operators, and Step checks every command of a simulation
+   against them. Each operator names the function in `src/model` that it specifies. *)
 EXTENDS Integers, FiniteSets
 
-CONSTANT Bugs  \* mistakes switched on, for configurations that must fail
+CONSTANT Bugs  \* enabled mutations, for configurations that must fail
 
 None == "none"
 Live == {"pending", "running", "suspended"}
@@ -16,7 +15,7 @@ Bases == Live \union Terminal
 Launches == {None, "needed", "confirmed"}
 Shares == {"held", "ending", "freed"}
 
-\* What an attempt holds: a state for each of its nodes. `host` runs the batch script.
+\* `shares` maps each node of an attempt to its allocation state. `host` runs the batch script.
 Nothing == [n \in {} |-> None]
 
 \* requeue: submitted with --requeue. kill: --no-kill was not given. batch: it has a script.
@@ -36,7 +35,7 @@ Runs(job) == job.base \in {"running", "suspended"}
 IsTerminal(job) == job.base \in Terminal
 IsFinished(job) == IsTerminal(job) /\ ~IsOpen(job)
 
-\* flurm_model::Job::is_startable, and the hold that `check_start` looks at
+\* flurm_model::Job::is_startable, and the hold check in `check_start`
 IsStartable(job) ==
     /\ job.base = "pending"
     /\ ~IsOpen(job)
@@ -49,8 +48,8 @@ Started(job, where, host) ==
                 !.host = host,
                 !.shares = [n \in where |-> "held"]]
 
-\* flurm_model::job::lifecycle::end_shares: `which` nodes are asked to end what is there. An operator's word
-\* stands for those in `answered`.
+\* flurm_model::job::lifecycle::end_shares: starts termination on the nodes in `which`. Those in
+\* `answered` were set DOWN by an operator and are released without confirmation.
 WithEnded(job, which, answered) ==
     [job EXCEPT !.shares =
         [n \in Nodes(job) |->
@@ -59,7 +58,7 @@ WithEnded(job, which, answered) ==
                  ELSE IF job.shares[n] = "held" THEN "ending" ELSE job.shares[n]
             ELSE job.shares[n]]]
 
-\* flurm_model::Cluster::queue_new_attempt: a fresh attempt for a job whose earlier one is gone
+\* flurm_model::Cluster::queue_new_attempt: a new attempt, after cleanup of the previous one
 QueuedAgain(job) ==
     [job EXCEPT !.att = IF "restart-numbers" \in Bugs THEN job.att - 1 ELSE job.att + 1,
                 !.base = "pending",
@@ -81,8 +80,8 @@ Ended(job, base, answered) ==
 FailedLaunch(job, answered) ==
     Ended(job, IF job.requeue /\ job.batch THEN "pending" ELSE "failed", answered)
 
-\* flurm_model::Cluster::fail_on_node: the attempt ends, or goes on without the node, as it does already
-\* when it gave the node back
+\* flurm_model::Cluster::fail_on_node: the attempt ends, or continues without the node (--no-kill, or
+\* the job had already released it)
 FailedOn(job, n, answered) ==
     LET left == n \in Nodes(job) /\ job.shares[n] # "held"
         survives == ~job.kill /\ Cardinality(Nodes(job)) > 1
@@ -99,7 +98,7 @@ WithFreed(job, n) ==
             [o \in Nodes(job) |-> IF o = n THEN "freed" ELSE job.shares[o]]])
     ELSE job
 
-\* flurm_model::Cluster::current: a report counts for the attempt it is about, and for no other
+\* flurm_model::Cluster::current: a report applies only to the attempt that it names
 IsCurrent(job, att) ==
     /\ Exists(job)
     /\ \/ job.att = att
@@ -145,7 +144,7 @@ Requeued(job, answered) ==
     IF Runs(job) THEN Ended(job, "pending", answered)
     ELSE Settled([job EXCEPT !.base = "pending"])
 
-\* The form of a job, whatever happens to it.
+\* Type invariant of a job record.
 IsJob(job) ==
     /\ job.base \in Bases \union {None}
     /\ job.launch \in Launches
@@ -153,7 +152,7 @@ IsJob(job) ==
     /\ job.launch # None => Runs(job)
     /\ Runs(job) => job.host \in Nodes(job)
 
-\* Without --no-kill a job that never gave a node back runs on all of its nodes.
+\* Without --no-kill, a running job that was never shrunk holds all of its nodes.
 KeepsAll(job) ==
     Runs(job) /\ job.kill => \A n \in Nodes(job) : job.shares[n] = "held"
 =============================================================================

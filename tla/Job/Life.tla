@@ -1,14 +1,14 @@
 -------------------------------- MODULE Life --------------------------------
-(* The life of one job from far away: attempts are made one after the other, each begins at most once
-   and in its turn, and only when nothing of the job is alive.
+(* Abstract lifecycle of one job. Attempts are created sequentially. Each starts at most once, in order,
+   and only when no process of the job is alive.
 
-   JobLife, Fence and Failover refine it: whatever they do is one of these steps, or changes nothing
-   that can be seen from here. *)
+   JobLife, Fence and Failover refine this module: each of their steps maps to one of these actions or
+   to a stuttering step. *)
 EXTENDS Integers
 
 VARIABLES
-    att,    \* the newest attempt that was made, 0 before the first
-    begun,  \* attempts that ever began
+    att,    \* latest attempt created; 0 before the first
+    begun,  \* every attempt ever started
     quiet   \* no process of the job is alive
 
 vars == <<att, begun, quiet>>
@@ -18,14 +18,14 @@ Init ==
     /\ begun = {}
     /\ quiet = TRUE
 
-\* Another attempt is made.
+\* A new attempt is created.
 Again ==
     /\ quiet
     /\ att' = att + 1
     /\ begun' = begun
     /\ quiet' = quiet
 
-\* An attempt begins. Where its end is not looked at, it may be over at once.
+\* An attempt starts. It may end in the same step, for refinements that do not model exits.
 Begin ==
     /\ quiet
     /\ \E a \in 1 .. att :

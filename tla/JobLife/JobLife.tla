@@ -1,31 +1,31 @@
 ------------------------------- MODULE JobLife -------------------------------
-(* Submission and the life of a job.
+(* Submission and job lifecycle.
 
-   Clients submit and may repeat a request; the cluster gives out one number for each request; the
-   planner starts a job; the leader derives orders to nodes from the state and repeats them; nodes
-   keep a ledger, run processes and report. Every message may be late, lost and repeated: a message
-   once sent stays in `msgs`, may be acted on at any later time and any number of times, or never.
+   Clients submit and may retry; the cluster assigns one job ID per request; the scheduler starts the
+   job; the leader derives orders from the state and resends them; nodes keep a ledger, run processes
+   and report. Messages may be delayed, lost and duplicated: a sent message stays in `msgs` and may be
+   delivered at any later time, any number of times, or never.
 
-   What is committed is taken for granted here (Failover says why): a command is one atomic step of
-   `flurm_model::Cluster::apply`, a node's step one verdict of `flurm_node::ledger::Ledger`. *)
+   Replication is abstracted away (see Failover): a command is one atomic step of
+   `flurm_model::Cluster::apply`, and a node action is one verdict of `flurm_node::ledger::Ledger`. *)
 EXTENDS Job
 
 CONSTANTS
-    Requests,      \* what clients want; each is one key of idempotency
-    Machines,      \* each takes one job's batch step
+    Requests,      \* client submissions, each with its own request key
+    Machines,      \* nodes; a job's batch step runs on one of them
     MaxAttempts,   \* attempts with a higher number are not started
     MayRequeue,    \* jobs are submitted with --requeue
-    HandRequeue,   \* users requeue by hand
+    HandRequeue,   \* users run scontrol requeue
     Cancels,       \* users cancel, time limits end jobs
     Holds          \* users hold and release
 
 VARIABLES
-    client,  \* what each request's client knows
-    keys,    \* the job of each request, 0 before there is one
-    jobs,    \* the controllers' state, by job number
-    ledger,  \* what each node remembers of each job
+    client,  \* client state of each request
+    keys,    \* job ID of each request; 0 until assigned
+    jobs,    \* replicated state, by job ID
+    ledger,  \* node ledgers: one entry per node and job
     alive,   \* processes of attempts
-    msgs     \* all that was ever sent between leader and nodes
+    msgs     \* every message ever sent between leader and nodes
 
 vars == <<client, keys, jobs, ledger, alive, msgs>>
 
@@ -65,7 +65,7 @@ Init ==
 
 NextNumber == Cardinality({j \in Numbers : Exists(jobs[j])}) + 1
 
-\* A submission is committed. Repeated, it finds its key and changes nothing. Command::Submit
+\* A submission commits. A retry finds its request key and changes nothing. Command::Submit
 CommitSubmit(r) ==
     /\ client[r].st # "new"
     /\ \/ keys[r] = 0
@@ -79,7 +79,7 @@ Becomes(j, job) ==
     /\ jobs' = [jobs EXCEPT ![j] = job]
     /\ UNCHANGED <<client, keys, ledger, alive, msgs>>
 
-\* The planner's decision. Command::Schedule
+\* The scheduler starts a job. Command::Schedule
 Start(j, n) ==
     /\ IsStartable(jobs[j])
     /\ \/ jobs[j].att <= MaxAttempts
@@ -117,7 +117,7 @@ Release(j) ==
     /\ jobs[j].held
     /\ Becomes(j, [jobs[j] EXCEPT !.held = FALSE])
 
-\* A node has the batch step. Command::LaunchConfirmed
+\* The node has launched the batch step. Command::LaunchConfirmed
 Confirmed(p) ==
     /\ Msg("confirm", p.job, p.att, p.node) \in msgs
     /\ AwaitsLaunch(jobs[p.job], p.att, p.node)
@@ -135,7 +135,7 @@ Completed(p) ==
     /\ AwaitsEnd(jobs[p.job], p.att, p.node)
     /\ Becomes(p.job, Ended(jobs[p.job], "completed", {}))
 
-\* A node holds nothing of an attempt any more. Command::EpilogComplete
+\* The node has finished cleaning up the attempt. Command::EpilogComplete
 EpilogDone(p) ==
     /\ Msg("epilog", p.job, p.att, p.node) \in msgs
     /\ AwaitsEpilog(jobs[p.job], p.att, p.node)
@@ -149,7 +149,7 @@ Send(r) ==
     /\ client' = [client EXCEPT ![r].st = "sent"]
     /\ UNCHANGED <<keys, jobs, ledger, alive, msgs>>
 
-\* The answer arrives: to the first try or to a later one.
+\* The client receives the reply to its request or to a retry.
 Acknowledge(r) ==
     /\ client[r].st = "sent"
     /\ keys[r] # 0
@@ -157,7 +157,7 @@ Acknowledge(r) ==
     /\ UNCHANGED <<keys, jobs, ledger, alive, msgs>>
 
 ------------------------------------------------------------------------------
-(* The leader tells nodes what the state demands. flurm_model::Cluster::outstanding *)
+(* Orders that the leader derives from the state. flurm_model::Cluster::outstanding *)
 
 SendLaunch(j) ==
     /\ jobs[j].launch = "needed"
@@ -186,7 +186,7 @@ Verdict(e, att) ==
               ELSE "ended"
          ELSE IF e.phase \in {None, "ended"} THEN "start" ELSE "older-ending"
 
-\* The node starts the batch step. Found started already, it agrees again.
+\* The node launches the batch step. A duplicate order is only confirmed again.
 Launch(p) ==
     /\ Msg("launch", p.job, p.att, p.node) \in msgs
     /\ Verdict(Entry(p.node, p.job), p.att) = "start"
@@ -195,7 +195,7 @@ Launch(p) ==
     /\ msgs' = msgs \union {Msg("confirm", p.job, p.att, p.node)}
     /\ UNCHANGED <<client, keys, jobs>>
 
-\* The node cannot start it: no such user, no fork.
+\* The launch fails, for example on an unknown user or a failed fork.
 LaunchFails(p) ==
     /\ Msg("launch", p.job, p.att, p.node) \in msgs
     /\ Verdict(Entry(p.node, p.job), p.att) = "start"
@@ -203,7 +203,7 @@ LaunchFails(p) ==
     /\ msgs' = msgs \union {Msg("refuse", p.job, p.att, p.node)}
     /\ UNCHANGED <<client, keys, jobs, alive>>
 
-\* The order came too late.
+\* The order is for a superseded or terminated attempt.
 LaunchIsStale(p) ==
     /\ Msg("launch", p.job, p.att, p.node) \in msgs
     /\ Verdict(Entry(p.node, p.job), p.att) \in {"stale", "ended"}
@@ -211,14 +211,14 @@ LaunchIsStale(p) ==
     /\ msgs' = msgs \union {Msg("refuse", p.job, p.att, p.node)}
     /\ UNCHANGED <<client, keys, jobs, ledger, alive>>
 
-\* The batch script ends by itself; its step daemon reports until it is heard.
+\* The batch script exits. Its step daemon resends the report until it is acknowledged.
 Exit(p) ==
     /\ p \in alive
     /\ alive' = alive \ {p}
     /\ msgs' = msgs \union {Msg("end", p.job, p.att, p.node)}
     /\ UNCHANGED <<client, keys, jobs, ledger>>
 
-\* flurm_node::ledger::Ledger::on_terminate, where something is to be ended.
+\* flurm_node::ledger::Ledger::on_terminate for a launched attempt.
 Terminate(p) ==
     /\ Msg("terminate", p.job, p.att, p.node) \in msgs
     /\ LET e == Entry(p.node, p.job) IN
@@ -227,7 +227,7 @@ Terminate(p) ==
     /\ ledger' = [ledger EXCEPT ![p.node][p.job].phase = "ending"]
     /\ UNCHANGED <<client, keys, jobs, alive, msgs>>
 
-\* The same, where nothing is there and, from now on, nothing ever will be.
+\* on_terminate with nothing running. The ledger blocks any later launch of the attempt.
 NothingToEnd(p) ==
     /\ Msg("terminate", p.job, p.att, p.node) \in msgs
     /\ LET e == Entry(p.node, p.job) IN
@@ -241,7 +241,7 @@ NothingToEnd(p) ==
     /\ msgs' = msgs \union {Msg("epilog", p.job, p.att, p.node)}
     /\ UNCHANGED <<client, keys, jobs, alive>>
 
-\* All processes are gone, the epilog ran. flurm_node::ledger::Ledger::on_ended
+\* All processes have exited and the epilog has run. flurm_node::ledger::Ledger::on_ended
 CleanUp(n, j) ==
     /\ Entry(n, j).phase = "ending"
     /\ LET a == Entry(n, j).att
@@ -279,7 +279,7 @@ Next ==
 
 Spec == Init /\ [][Next]_vars
 
-\* What must go on for jobs to end. Nobody has to cancel, and no launch has to fail.
+\* Fairness needed for jobs to finish. Cancellations and launch failures are optional.
 Fairness ==
     /\ \A r \in Requests : WF_vars(CommitSubmit(r)) /\ WF_vars(Acknowledge(r))
     /\ \A j \in Numbers :
@@ -298,16 +298,16 @@ Fairness ==
 FairSpec == Spec /\ Fairness
 
 ------------------------------------------------------------------------------
-(* What is promised. *)
+(* Properties. *)
 
-\* An acknowledged number is never lost, and never means another request.
+\* An acknowledged job ID is never lost or reassigned.
 AckedIsKept ==
     \A r \in Requests :
         client[r].st = "acked" =>
             /\ keys[r] = client[r].id
             /\ Exists(jobs[client[r].id])
 
-\* One request, one job, however often it is repeated.
+\* A request creates one job, however often it is retried.
 OneJobPerRequest ==
     /\ \A r, s \in Requests : (r # s /\ keys[r] # 0) => keys[r] # keys[s]
     /\ \A j \in Numbers : Exists(jobs[j]) => \E r \in Requests : keys[r] = j
@@ -316,31 +316,31 @@ OneJobPerRequest ==
 NoDoubleRun ==
     \A j \in Numbers : Cardinality({p \in alive : p.job = j}) <= 1
 
-\* What runs is the current attempt, on the node that is held for it. So a freed share, a waiting
-\* job and a finished job have no process anywhere.
+\* Every process belongs to the current attempt and runs on an allocated node. Hence a released
+\* allocation, a queued job and a finished job have no process.
 RunsWhereItIsHeld ==
     \A p \in alive :
         /\ jobs[p.job].att = p.att
         /\ IsOpenOn(jobs[p.job], p.node)
 
-\* An ended job stays ended, unless somebody asks for it again.
+\* A terminal state changes only by an explicit requeue.
 TerminalAbsorbs ==
     [][\A j \in Numbers :
         IsTerminal(jobs[j]) =>
             \/ jobs'[j].base = jobs[j].base
             \/ HandRequeue /\ jobs'[j].base = "pending"]_vars
 
-\* Attempts only grow.
+\* Attempt numbers never decrease.
 AttemptsGrow == [][\A j \in Numbers : jobs'[j].att >= jobs[j].att]_vars
 
-\* Every accepted job ends, and nothing of it is left. Attempts are bounded here and not in the
-\* product: a job beyond the bound counts as ended.
+\* Every accepted job finishes and releases its nodes. Only the model bounds attempts, so a job beyond
+\* the bound counts as finished.
 EveryJobEnds ==
     \A j \in Numbers : Exists(jobs[j]) ~> (IsFinished(jobs[j]) \/ jobs[j].att > MaxAttempts)
 
-\* Whoever asks is answered.
+\* Every request eventually gets a reply.
 EveryRequestIsAnswered == \A r \in Requests : client[r].st = "sent" ~> client[r].st = "acked"
-\* The first job's life, from far away.
+\* Refinement mapping of job 1 to Life.
 Begun == {a \in Attempts : \E n \in Machines : Msg("confirm", 1, a, n) \in msgs}
 Life == INSTANCE Life WITH
     att <- jobs[1].att, begun <- Begun, quiet <- (\A p \in alive : p.job # 1)

@@ -1,32 +1,32 @@
 -------------------------------- MODULE Raft --------------------------------
-(* Raft, as small as it can be with openraft's visible state: term and vote, role, log, commit index,
-   and a change of members in two steps.
+(* A minimal Raft over openraft's observable state: term, vote, role, log and commit index, with
+   membership change by joint consensus.
 
-   Time and messages are left out: a request and its answer are one step that may happen whenever its
-   guard holds, so late and repeated messages are steps taken later and again. Answers that were given
-   stay true, in `matched`. *)
+   Time and messages are abstracted away. A request and its response form one action, enabled whenever
+   its guard holds, so a delayed or duplicated message is a later or repeated step. Past responses
+   remain valid in `matched`. *)
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
     Servers,
-    Candidates,  \* those that ever stand
-    Old,       \* members at first
-    New,       \* members in the end
-    Changes,   \* whether they change at all
-    Restarts,  \* whether processes end and begin again
+    Candidates,  \* servers that may start an election
+    Old,       \* initial membership
+    New,       \* final membership
+    Changes,   \* whether the membership changes
+    Restarts,  \* whether servers crash and restart
     MaxTerm,
     MaxLog,
     Bugs
 
 VARIABLES
-    term,       \* newest term each has heard of, on disk
-    vote,       \* whom it voted for in that term, on disk
+    term,       \* current term of each server; persistent
+    vote,       \* its vote in that term; persistent
     role,
-    log,        \* on disk
-    commit,     \* lost with the process
-    matched,    \* what a leader knows of the others' logs
-    elected,    \* ever: leaders, with their terms
-    committed   \* ever: places, their entries, and the term of the leader that committed them
+    log,        \* persistent
+    commit,     \* commit index; volatile
+    matched,    \* each leader's match index for each follower
+    elected,    \* history variable: <<term, leader>>
+    committed   \* history variable: <<index, entry, term of the committing leader>>
 
 vars == <<term, vote, role, log, commit, matched, elected, committed>>
 
@@ -34,12 +34,11 @@ None == "none"
 Max(a, b) == IF a < b THEN b ELSE a
 Min(a, b) == IF a < b THEN a ELSE b
 
-\* An entry: the term and the server that made it, and the members from it on, or {}.
+\* A log entry: its term, the server that created it, and the membership that it introduces, or {}.
 Entry(t, s, groups) == [term |-> t, by |-> s, groups |-> groups]
 LastTerm(l) == IF l = <<>> THEN 0 ELSE l[Len(l)].term
 
-\* Groups of members, each of which must agree by majority: that of the last entry that has any,
-\* committed or not.
+\* The voter sets of the last membership entry, committed or not. A quorum is a majority of each set.
 Groups(l) ==
     LET at == {i \in 1 .. Len(l) : l[i].groups # {}}
     IN IF at = {} THEN {Old} ELSE l[CHOOSE i \in at : \A j \in at : j <= i].groups
@@ -74,9 +73,9 @@ MayVote(s, c, t) ==
        \/ term[s] = t /\ "two-votes" \in Bugs
     /\ IsUpToDate(c, s)
 
-\* Nobody was heard of for an election time: `c` votes for itself in the next term, openraft's
-\* Vote{term + 1, c}, and `q` with it, each on its disk before it says so. If they are a quorum it
-\* leads, and begins with a blank entry of its own term. If not, the terms have risen.
+\* Election timeout: `c` votes for itself in the next term (openraft's Vote{term + 1, c}) and the
+\* servers in `q` grant their votes, persisting them before they reply. With a quorum, `c` becomes
+\* leader and appends a blank entry. Otherwise only the term and vote change.
 Stand(c, q) ==
     /\ c \in Candidates
     /\ c \in q
@@ -104,7 +103,7 @@ Propose(s) ==
     /\ log' = [log EXCEPT ![s] = Append(@, Entry(term[s], s, {}))]
     /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
-\* Openraft's change_membership: first both groups, and once that is committed the new one alone.
+\* Openraft's change_membership: the joint configuration first and, once it commits, the new one.
 Change(s) ==
     /\ Changes
     /\ role[s] = "leader"
@@ -117,7 +116,7 @@ Change(s) ==
           /\ log' = [log EXCEPT ![s] = Append(@, Entry(term[s], s, next))]
     /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
-\* A leader's message arrives, about the entry after `k`, or about nothing after the last one.
+\* AppendEntries with previous index `k`: one entry, or a heartbeat if `k` is the last index.
 AppendEntry(l, f, k) ==
     /\ l # f
     /\ role[l] = "leader"
@@ -136,7 +135,7 @@ AppendEntry(l, f, k) ==
     /\ Follows(f)
     /\ UNCHANGED <<elected, committed>>
 
-\* A quorum has stored an entry of the leader's own term: it is committed, and all before it.
+\* A quorum has stored an entry of the leader's term, which commits it and all earlier entries.
 Commit(l, i) ==
     /\ role[l] = "leader"
     /\ i \in commit[l] + 1 .. Len(log[l])
@@ -147,7 +146,7 @@ Commit(l, i) ==
     /\ committed' = committed \union {<<j, log[l][j], term[l]>> : j \in 1 .. i}
     /\ UNCHANGED <<term, vote, role, log, matched, elected>>
 
-\* Whoever is behind hears of a later term.
+\* A leader sees a higher term and steps down.
 Depose(s, o) ==
     /\ role[s] # "follower"
     /\ term[s] < term[o]
@@ -156,7 +155,7 @@ Depose(s, o) ==
     /\ Follows(s)
     /\ UNCHANGED <<log, commit, matched, elected, committed>>
 
-\* The process ends and begins again with what is on its disk.
+\* The server restarts from its persistent state.
 Restart(s) ==
     /\ Restarts
     /\ \/ role[s] # "follower"
@@ -184,21 +183,21 @@ Spec == Init /\ [][Next]_vars
 
 ------------------------------------------------------------------------------
 
-\* One leader in a term.
+\* At most one leader is elected per term.
 ElectionSafety == \A a \in elected : \A b \in elected : a[1] = b[1] => a[2] = b[2]
 
-\* Logs that share an entry share all before it.
+\* Logs that share an entry are identical up to it.
 LogMatching ==
     \A a \in Servers : \A b \in Servers :
         \A i \in 1 .. Min(Len(log[a]), Len(log[b])) :
             log[a][i].term = log[b][i].term => SubSeq(log[a], 1, i) = SubSeq(log[b], 1, i)
 
-\* What is committed is in the log of every later leader.
+\* A committed entry is in the log of every later leader.
 LeaderCompleteness ==
     \A s \in Servers : role[s] = "leader" =>
         \A c \in committed :
             c[3] < term[s] => c[1] <= Len(log[s]) /\ log[s][c[1]] = c[2]
 
-\* What is committed in a place is never anything else.
+\* At most one entry is ever committed at an index.
 StateMachineSafety == \A a \in committed : \A b \in committed : a[1] = b[1] => a[2] = b[2]
 =============================================================================

@@ -1,26 +1,26 @@
 ----------------------------- MODULE RaftHistory -----------------------------
-(* Whether what the simulator saw of openraft in a run is a behaviour of `Raft`.
+(* Validates simulator histories of openraft against `Raft`.
 
-   `Told` of the generated module Histories is a sequence of runs. Of each it has, member by member and
-   in order: the votes that it keeps and gives, the entries that its log gets and loses, what of both
-   goes to its disk and is there, what it knows to be committed, and what it holds when its process
-   begins. Entry 0 of openraft is the first membership, `Old` here; the log begins behind it.
+   `Told`, in the generated module Histories, is a sequence of runs. Each lists, per member and in
+   order: votes saved and granted, entries appended and removed, disk writes issued and completed, the
+   commit index, and the state recovered at startup. Openraft's entry 0 is the initial membership, `Old`
+   here; the modelled log starts after it.
 
-   `Stand` is one step in Raft and several here: to ask, to be given votes, to count them. A message is
-   not seen: what a follower takes must be what the leader of its term has had in its log. *)
+   `Stand` is one step in Raft and several here: requesting, granting and counting votes. Messages are
+   not observed: an entry that a follower appends must have been in the log of its term's leader. *)
 EXTENDS Raft, TLC, Histories
 
 VARIABLES
-    which,    \* the run
-    at,       \* how much of it was seen
-    disk,     \* of each: vote and log on its disk
-    going,    \* the same, with what is on its way there
-    voted,    \* ever: votes that were kept, <<term, candidate, voter>>
-    granted,  \* ever: those that the candidate was told of
-    stood,    \* ever: candidates, with the end of their logs
-    sent,     \* by term: the log of its leader, as long as it was
-    agreed,   \* the log as far as anybody knew it to be committed
-    refused   \* what forbids the next event, or "none"
+    which,    \* index of the run
+    at,       \* number of events consumed
+    disk,     \* per server: durable vote and log
+    going,    \* the same, including writes in flight
+    voted,    \* history variable: saved votes, <<term, candidate, voter>>
+    granted,  \* history variable: votes reported to the candidate
+    stood,    \* history variable: candidates, with their last log index and term
+    sent,     \* per term: the leader's log at its longest
+    agreed,   \* longest log prefix that any server knew to be committed
+    refused   \* name of the rule that the next event violates, or "none"
 
 storage == <<disk, going>>
 elections == <<voted, granted, stood>>
@@ -49,7 +49,7 @@ Leader(t) == (CHOOSE x \in elected : x[1] = t)[2]
 HasLeader(t) == \E x \in elected : x[1] = t
 
 ------------------------------------------------------------------------------
-\* Restart: the process begins with what is on its disk; a group that was on its way may be there.
+\* Restart: the server recovers its durable state, possibly including the write batch in flight.
 
 Found(e) ==
     {d \in {disk[e.by], going[e.by]} :
@@ -69,9 +69,9 @@ Opens(e) ==
        /\ UNCHANGED <<matched, elected, committed, elections, logs>>
 
 ------------------------------------------------------------------------------
-\* Stand, in parts.
+\* Stand, split into several events.
 
-\* What a member says of itself is on its disk.
+\* A member persists its state before reporting it.
 StoredBeforeSaid(e) ==
     IF e.kind = "written" THEN e.durable
     ELSE disk[e.by].term = e.term /\ disk[e.by].vote = e.of /\ disk[e.by].elected = e.elected
@@ -79,8 +79,8 @@ Wins(e) == e.elected /\ <<e.term, e.of>> \notin elected
 Granters(e) == {e.of} \union {s \in Servers : <<e.term, e.of, s>> \in granted}
 HasAgreed(c) == Len(agreed) <= Len(log[c]) /\ Upto(log[c], Len(agreed)) = agreed
 
-\* Who keeps another's name with `elected` gives no vote: it follows the leader of a term in which it may
-\* have voted for somebody else.
+\* Saving another server's vote with `elected` set grants no vote: the member follows the leader of a
+\* term in which it may have voted for a different candidate.
 Follower(e) == e.elected /\ e.by # e.of
 
 VotedBreaks(e) ==
@@ -107,7 +107,8 @@ Votes(e) ==
                 ELSE stood
     /\ UNCHANGED <<log, commit, matched, committed, granted, agreed, storage>>
 
-\* What the voter had of earlier terms when it was asked. Later ones it has from whom it voted for.
+\* The voter's entries from earlier terms, which it held when it voted. Later ones came from the
+\* candidate.
 Earlier(l, t) == {i \in 1 .. Len(l) : l[i].term < t}
 MayHaveVoted(e) ==
     LET held == Earlier(log[e.by], e.term)
@@ -127,17 +128,17 @@ Grants(e) ==
     /\ UNCHANGED <<vars, storage, voted, stood, logs>>
 
 ------------------------------------------------------------------------------
-\* Propose and Change by a leader, AppendEntry by a follower; entry 0 by everybody.
+\* Propose and Change by a leader, AppendEntry by a follower; entry 0 by every member.
 
 Leads(s) == role[s] = "leader"
 
-\* Where the members that count were said last.
+\* Index of the last membership entry, or 0.
 MembersAt(l) ==
     LET said == {i \in 1 .. Len(l) : l[i].groups # {}}
     IN IF said = {} THEN 0 ELSE CHOOSE i \in said : \A j \in said : j <= i
 
-\* Voters change through both groups, and whoever only learns changes no group. Before that the last
-\* change is committed, and something of the leader's own.
+\* Voters change by joint consensus; a learner change leaves the voter sets alone. The previous change
+\* and an entry of the leader's term must be committed first.
 MayChange(s, next) ==
     LET now == Groups(log[s])
     IN /\ \/ next = now
@@ -168,7 +169,7 @@ Appends(e) ==
             /\ sent' = IF Leads(e.by) THEN [sent EXCEPT ![e.at] = Append(@, made)] ELSE sent
             /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
-\* What conflicts is cut, and never by a leader, nor what is committed.
+\* Only followers truncate conflicting entries, and never committed ones.
 CutBreaks(e) ==
     IF Leads(e.by) THEN "AppendEntry"
     ELSE IF \E i \in e.index + 1 .. Min(Len(log[e.by]), Len(agreed)) : log[e.by][i] = agreed[i]
@@ -179,7 +180,7 @@ Cuts(e) ==
     /\ log' = [log EXCEPT ![e.by] = Upto(@, Min(e.index, Len(@)))]
     /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
-\* Only what is committed is left to a snapshot; who is far behind is given one in place of the log.
+\* Only committed entries are purged. A lagging follower installs a snapshot in place of the log.
 PurgedBreaks(e) ==
     IF Len(agreed) < e.index \/ (e.index > 0 /\ agreed[e.index].term # e.at)
     THEN "StateMachineSafety"
@@ -190,7 +191,7 @@ Purges(e) ==
     /\ UNCHANGED <<term, vote, role, commit, matched, elected, committed>>
 
 ------------------------------------------------------------------------------
-\* What goes to the disk, and is there.
+\* Disk writes: issue and completion.
 
 WritesBreaks(e) ==
     IF e.kind = "entry" /\ (e.index # Len(going[e.by].log) + 1 \/ ~HasLeader(e.at))
@@ -214,11 +215,11 @@ Stores(e) ==
     /\ UNCHANGED <<vars, going, elections, logs>>
 
 ------------------------------------------------------------------------------
-\* Commit, by a leader; others hear of it, sooner at times than what the leader does itself is seen.
+\* Commit by a leader. A follower's commit may be observed before the leader's.
 
 Holds(s, j, t) == j <= Len(disk[s].log) /\ disk[s].log[j].term = t
 
-\* The members that counted at some time since entry `j` was there: a commit is seen late.
+\* Every membership in effect since entry `j` was appended, because a commit may be observed late.
 GroupsSince(l, j) ==
     LET changes == {i \in j + 1 .. Len(l) : l[i].groups # {}}
     IN {Groups(Upto(l, n)) : n \in {Len(l)} \union {i - 1 : i \in changes}}

@@ -1,20 +1,19 @@
 ------------------------------- MODULE History -------------------------------
-(* Whether histories that the simulator wrote down are behaviours of `Step`.
+(* Validates simulator histories of jobs against `Step`.
 
-   `Told` of the generated module Histories is a sequence of histories, each of one job of one run:
-   the commands that changed it, with the job after each, and the processes of its script. Each event
-   is a step that `Step` permits, and what JobLife and Fence promise of processes holds of it. What
-   is between, orders and what nodes remember, is not seen: an order may be acted on at any time after
-   the state has demanded it. *)
+   `Told`, in the generated module Histories, is a sequence of histories, each of one job in one run:
+   the commands that changed the job, its state after each, and the processes of its batch script. Every
+   event must be permitted by `Step` and satisfy the process invariants of JobLife and Fence. Orders and
+   node ledgers are not observed: an order may be executed at any time after the state required it. *)
 EXTENDS Step, Sequences, TLC, Histories
 
 VARIABLES
-    which,    \* the history
-    at,       \* how much of it was seen
+    which,    \* index of the history
+    at,       \* number of events consumed
     alive,    \* processes of the script
-    ordered,  \* launches that the state ever demanded
-    began,    \* launches that were ever done
-    refused   \* what forbids the next event, or "none"
+    ordered,  \* every launch that the state ever required
+    began,    \* every launch ever executed
+    refused   \* name of the rule that the next event violates, or "none"
 
 vars == <<job, which, at, alive, ordered, began, refused>>
 
@@ -22,16 +21,16 @@ Event == Told[which][at + 1]
 Place(e) == [att |-> e.att, node |-> e.node]
 Demands(j) == IF j.launch = "needed" THEN {[att |-> j.att, node |-> j.host]} ELSE {}
 
-\* RunsWhereItIsHeld of JobLife and Fence, of one process; NoDoubleRun, before it begins.
+\* Invariants of JobLife and Fence: RunsWhereItIsHeld for one process, and NoDoubleRun before it starts.
 RunsWhereItIsHeld(j, p) == j.att = p.att /\ IsOpenOn(j, p.node)
 NoDoubleRun == alive = {}
 
-\* A script starts once for an attempt, and only where the state demanded it; what ends has begun.
+\* A script starts once per attempt and only where ordered. Only a running script exits.
 StartsOnce(e) == Place(e) \notin began
 OnlyWhatIsOrdered(e) == Place(e) \in ordered
 EndsWhatRuns(e) == Place(e) \in alive
 
-\* The promise that an event breaks, whatever command it is.
+\* The process invariant that an event violates, regardless of the command kind.
 Broken(e) ==
     IF e.kind = "command"
     THEN IF \E p \in alive : ~RunsWhereItIsHeld(e.job, p) THEN "RunsWhereItIsHeld" ELSE None
@@ -55,7 +54,7 @@ HistoryInit ==
     /\ began = {}
     /\ refused = None
 
-\* The next event happens.
+\* Consumes the next event.
 Happens ==
     /\ refused = None
     /\ at < Len(Told[which])
@@ -71,7 +70,7 @@ Happens ==
     /\ at' = Len(Told[which]) => PrintT(<<"accepted", which>>)
     /\ UNCHANGED <<which, refused>>
 
-\* It cannot: the history is none of `Step`.
+\* Rejects the next event: the history is not a behaviour of `Step`.
 Refuses ==
     /\ refused = None
     /\ at < Len(Told[which])

@@ -1,10 +1,10 @@
 -------------------------------- MODULE Step --------------------------------
-(* What each replicated command may make of one job: the whole of `flurm_model::Cluster::apply`, as
-   far as the life of a job goes.
+(* The transitions that each replicated command may cause in one job: `flurm_model::Cluster::apply`,
+   restricted to the job lifecycle.
 
-   The simulator holds every committed command against `Permits`: the job before, the command as far as
-   it is about this job, the job after. What changes without an action here that allows it is refused,
-   with the conjunct that does not hold. *)
+   The simulator checks every committed command against `Permits`, given the job before, the command's
+   projection onto the job, and the job after. A change that no action allows is reported with the
+   failing conjunct. *)
 EXTENDS Job
 
 CONSTANTS
@@ -13,32 +13,32 @@ CONSTANTS
 
 VARIABLE job
 
-(* A command, as far as it is about the job:
-     kind      which
+(* A command, projected onto the job:
+     kind      the command type
      named     it names the job, the array that the job belongs to, or its reservation
      current   the attempt it names is the job's current one
-     node      the node it names; of a start, the one that runs the script
-     where     nodes of a start; nodes that a configuration leaves out
-     answered  nodes whose end needs no confirmation: an operator answers for them, they are gone, or
+     node      the node it names; for a start, the batch host
+     where     nodes of a start; nodes that a new configuration removes
+     answered  nodes released without confirmation: an operator set them DOWN, they were removed, or
                nothing was launched there yet
-     marks     what else is true of it *)
+     marks     additional facts, from `Marks` *)
 Marks == {
-    "fresh",       \* the job's number is higher than any before
+    "fresh",       \* the job ID is higher than any before
     "kills",       \* a signal that ends the job
     "hold",        \* the job is held too
     "release",
     "requeue",     \* --requeue is switched on
     "norequeue",
-    "depends",     \* the job waits for others
-    "together",    \* another component of its heterogeneous job became the same, by a command about
-                   \* one of them
+    "depends",     \* the job has dependencies
+    "together",    \* a command on its heterogeneous job caused the same transition in another
+                   \* component
     "homeless",    \* none of the job's partitions exists
-    "cleans",      \* EpilogSlurmctld is still to run about its end
-    "listed",      \* the node says that it has the attempt
-    "booted",      \* the node tells of a later boot than when it last registered
+    "cleans",      \* EpilogSlurmctld has yet to run for the attempt
+    "listed",      \* the node's registration lists the attempt
+    "booted",      \* the node reports a later boot than at its last registration
     "down",        \* the node is DOWN now
-    "well",        \* the script ended with 0
-    "badly",       \* with something else, or by a signal
+    "well",        \* the script exited with status 0
+    "badly",       \* the script exited with another status, or on a signal
     "oom",
     "restarted",   \* the script was lost in a restart of its node
     "refused"}     \* the script could not be run
@@ -47,8 +47,8 @@ Has(c, mark) == mark \in c.marks
 Fresh == {Submitted(requeue, kill, batch, held) :
              requeue \in BOOLEAN, kill \in BOOLEAN, batch \in BOOLEAN, held \in BOOLEAN}
 
-\* The job becomes `next`. Queued again without a partition to go to, it is held; while EpilogSlurmctld is
-\* still to run, it is not queued again yet.
+\* The job becomes `next`, except that a requeued job is held if none of its partitions exists, and gets
+\* no new attempt until EpilogSlurmctld has run.
 Becomes(c, next) ==
     \/ job' = next
     \/ Has(c, "homeless") /\ next.att > job.att /\ job' = [next EXCEPT !.held = TRUE]
@@ -58,7 +58,7 @@ Becomes(c, next) ==
 
 HeldToo(c, next) == IF Has(c, "hold") THEN [next EXCEPT !.held = TRUE] ELSE next
 
-\* Command::Submit, Command::Allocate, and a task that gets a number of its own. Cluster::submit,
+\* Command::Submit, Command::Allocate, and an array task that gets its own job ID. Cluster::submit,
 \* Cluster::split_task
 Submit(c) ==
     /\ c.kind \in {"submit", "divide"}
@@ -66,7 +66,7 @@ Submit(c) ==
     /\ Has(c, "fresh")
     /\ job' \in Fresh
 
-\* Waiting for what cannot come. Cluster::evaluate_dependencies, after any command
+\* A dependency can never be satisfied. Cluster::evaluate_dependencies, after any command
 NeverSatisfied(c) ==
     /\ Has(c, "depends")
     /\ \/ job.base = "pending" /\ job' = Cancelled(job, {})
@@ -74,8 +74,8 @@ NeverSatisfied(c) ==
           /\ Has(c, "fresh")
           /\ job' \in {Cancelled(fresh, {}) : fresh \in Fresh}
 
-\* Command::Schedule. Cluster::check_start, Cluster::start. Where jobs take turns it may have to wait for
-\* its own: Cluster::start_suspended
+\* Command::Schedule. Cluster::check_start, Cluster::start. Under gang scheduling the job may start
+\* suspended: Cluster::start_suspended
 Start(c) ==
     /\ c.kind = "schedule"
     /\ c.named
@@ -118,8 +118,8 @@ Preempt(c) ==
        \/ c.kind = "preempt" /\ job' = [job EXCEPT !.base = "suspended"]
        \/ MayBeRequeued(job) /\ Becomes(c, Requeued(job, c.answered))
 
-\* Command::ProgramRan. Cluster::program_ran: PrologSlurmctld failed, or EpilogSlurmctld was the last thing
-\* that a job waited for
+\* Command::ProgramRan. Cluster::program_ran: PrologSlurmctld failed, or EpilogSlurmctld completed the
+\* job's cleanup
 ProgramRan(c) ==
     /\ c.kind = "program"
     /\ c.named
@@ -142,7 +142,7 @@ Requeue(c) ==
     /\ MayBeRequeued(job)
     /\ Becomes(c, HeldToo(c, Requeued(job, c.answered)))
 
-\* Command::Update. Cluster::update_job. A running job may give nodes back: Cluster::shrink_job
+\* Command::Update. Cluster::update_job. A running job may release nodes: Cluster::shrink_job
 Update(c) ==
     /\ c.kind = "update"
     /\ c.named
@@ -164,14 +164,14 @@ Confirmed(c) ==
     /\ c.current
     /\ job' = [job EXCEPT !.launch = "confirmed"]
 
-\* The script could not be run: once more, once more but held, or never. Cluster::fail_launch
+\* The launch failed: the job is requeued, requeued and held, or failed. Cluster::fail_launch
 LaunchFailed(c) ==
     LET failed == FailedLaunch(job, c.answered) IN
     \/ Becomes(c, failed)
     \/ failed.base = "pending" /\ job' = [failed EXCEPT !.held = TRUE]
 
-\* Command::LaunchFailed, Command::NodePrepared. Cluster::launch_failed, Cluster::node_prepared: a node
-\* could not be made ready
+\* Command::LaunchFailed, or Command::NodePrepared with a failure. Cluster::launch_failed,
+\* Cluster::node_prepared
 Refused(c) ==
     /\ c.kind = "refused"
     /\ c.named
@@ -213,11 +213,11 @@ Registered(c) ==
           /\ job' = [job EXCEPT !.launch = "confirmed"]
        \/ /\ \/ ~Has(c, "listed")
              \/ Has(c, "down")
-             \* Only of a script does the node itself report that a boot took it.
+             \* After a reboot, the node itself reports only lost batch scripts.
              \/ Has(c, "booted") /\ ~(job.batch /\ job.host = c.node)
           /\ Becomes(c, FailedOn(job, c.node, c.answered))
 
-\* An operator's word frees what a silent node was told to end. Cluster::free_on_operator_down
+\* A manual DOWN releases completing allocations on an unresponsive node. Cluster::free_on_operator_down
 WithAnswer(next, n, answered) ==
     IF n \in answered /\ IsOpenOn(next, n) /\ next.shares[n] = "ending"
     THEN WithFreed(next, n)
@@ -240,8 +240,8 @@ Down(c) ==
     /\ LET failed == IF Has(c, "down") THEN FailedOn(job, c.node, c.answered) ELSE job
        IN Becomes(c, WithAnswer(failed, c.node, c.answered))
 
-\* A component of a heterogeneous job goes the way of another one, and runs again when its leader
-\* does. Cluster::end_components, Cluster::cancel_components, Cluster::requeue_component
+\* A heterogeneous job component ends with the other components, and is requeued with its leader.
+\* Cluster::end_components, Cluster::cancel_components, Cluster::requeue_component
 WithOthers(c) ==
     /\ Has(c, "together")
     /\ \/ Runs(job) /\ \E base \in Terminal : job' = Ended(job, base, c.answered)
@@ -274,7 +274,7 @@ Purge(c) ==
     /\ IsFinished(job)
     /\ job' = Absent
 
-\* What people do.
+\* User and operator actions.
 OfPeople(c) ==
     \/ Submit(c)
     \/ NeverSatisfied(c)
@@ -285,7 +285,7 @@ OfPeople(c) ==
     \/ Update(c)
     \/ WithOthers(c)
 
-\* What the leading controller does: the planner, the clock, the configuration.
+\* Leader actions: scheduling, timers and reconfiguration.
 OfLeader(c) ==
     \/ Start(c)
     \/ TimeLimit(c)
@@ -295,7 +295,7 @@ OfLeader(c) ==
     \/ Unreserve(c)
     \/ Purge(c)
 
-\* What nodes report, or what is said of them.
+\* Node reports and node state changes.
 OfNodes(c) ==
     \/ Confirmed(c)
     \/ Refused(c)
@@ -305,11 +305,11 @@ OfNodes(c) ==
     \/ Silent(c)
     \/ Down(c)
 
-\* Every command leaves every job as it is, or does one of these.
+\* A command either leaves a job unchanged or performs one of these actions.
 Permits(c) == OfPeople(c) \/ OfLeader(c) \/ OfNodes(c)
 
 ------------------------------------------------------------------------------
-(* For the checkers: the commands there can be, of a job on a few nodes. *)
+(* For the model checkers: all possible commands for a job on a few nodes. *)
 
 Cmd(kind, current, n, where, answered, marks) ==
     [kind |-> kind, named |-> TRUE, current |-> current, node |-> n, where |-> where,
@@ -357,13 +357,13 @@ Spec == Init /\ [][Next]_job
 
 TypeOK == IsJob(job)
 
-\* An ended job stays ended, unless somebody asks for it again, or forgets it.
+\* A terminal state changes only by a requeue or a purge.
 TerminalAbsorbs ==
     [][IsTerminal(job) =>
         \/ job'.base = job.base
         \/ job.requeue /\ job'.base = "pending"
         \/ job' = Absent]_job
 
-\* Attempts only grow, one by one.
+\* The attempt number never decreases, and increases by at most one per step.
 AttemptsGrow == [][Exists(job') => job'.att \in {job.att, job.att + 1}]_job
 =============================================================================

@@ -1,8 +1,8 @@
-/* Reads, and where the library can writes, the body of one message with Debian's libslurmfull 22.05.
+/* Times decoding and, where supported, encoding of one message body with Debian's libslurmfull 22.05.
  *
- *   libslurm BODY TYPE CALLS      prints "read NS ALLOCATIONS" and "write NS ALLOCATIONS" a call
+ *   libslurm BODY TYPE CALLS      prints "read NS ALLOCATIONS" and "write NS ALLOCATIONS" per call
  *
- * The library's messages and buffers are opaque here: only the places of the few fields that are set
+ * The library's messages and buffers are opaque here: only the offsets of the few fields that are set
  * are known, and they are checked before anything is measured. */
 #define _GNU_SOURCE
 #include <stdint.h>
@@ -63,7 +63,7 @@ static void prepare(void)
 	memcpy((char *) message + PLACE_VERSION, &version, sizeof(version));
 }
 
-/* The general function takes a list of jobs for one job. */
+/* slurm_free_msg_data would free a job listing as if it were a single job. */
 static void release(void)
 {
 	if (type == 2004)
@@ -119,7 +119,7 @@ int main(int argc, char **argv)
 	}
 	report("read", times, allocations - before, calls);
 
-	/* Listings are written by slurmctld alone: the library has no code for them. */
+	/* Only slurmctld encodes listings; the library cannot. */
 	if (type == 2004 || type == 2008)
 		return 0;
 	read_once(in);

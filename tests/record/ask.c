@@ -11,7 +11,7 @@
 #include <string.h>
 #include <time.h>
 
-/* A step as 26.05's library takes it by value; older ones take the number alone. */
+/* The step ID that 26.05's library takes by value; older releases take only the job ID. */
 struct step {
 	uint64_t sluid;
 	uint32_t job_id, het, step_id;
@@ -30,7 +30,7 @@ static void *call(const char *name)
 	return found;
 }
 
-/* 26.05 and newer name a job by a step. */
+/* 26.05 and newer identify a job by a step ID. */
 static int names_steps(void)
 {
 	return dlsym(library, "slurm_get_resource_layout") != NULL
@@ -136,7 +136,7 @@ int main(int argc, char **argv)
 		int (*ask)(const char *, char **) = call("slurm_controller_hostlist_expansion");
 		return ask(word, (char **) &answer);
 	}
-	/* A step begins with a longer number since 24.11. */
+	/* Since 24.11 a step ID begins with a SLUID. */
 	if (!strcmp(what, "pids") || !strcmp(what, "pids_without_sluid")) {
 		struct step step = { 0, atoi(word), 0xfffffffe, 0 };
 		int (*ask)(void *, char *, void **) = call("slurm_job_step_get_pids");

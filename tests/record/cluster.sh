@@ -9,7 +9,7 @@ wait_for() { # what, command...
         sleep 0.2
     done
     for log in "$work"/log/*; do tail -n 20 "$log" | cut -c1-300 >&2; done
-    die "$what does not come up"
+    die "$what did not start"
 }
 
 write_conf() {
@@ -186,7 +186,7 @@ daemon() { # name, arguments...
         >> "$work/log/$name.out" 2>&1) &
 }
 
-id() { # number of the last job
+id() { # ID of the last job
     answers squeue -h -o %A -t all --sort=-i 2> /dev/null | head -1
 }
 

@@ -59,7 +59,7 @@ do_ scrontab cron
 do_ scrontab -l
 do_ scrontab -r
 
-# A job whose nodes shrink while its own step manager has steps.
+# A job shrinks while its step manager has steps.
 if [ "$release" != 22.05 ]; then
     do_ sbatch --stepmgr -N2 -w n1,n3 --mem=10 --wrap "srun -N2 sleep 200"
     managed="$(id)"
@@ -84,7 +84,7 @@ if [ "$release" != 22.05 ]; then
     sleep 3
 fi
 
-# The accounting daemon comes back and asks every cluster to register.
+# slurmdbd restarts and asks every cluster to register.
 echo "slurmdbd starts again" > "$note"
 old="$(cat "$work/slurmdbd.pid")"
 kill -9 "$old" || true
@@ -92,7 +92,7 @@ for _ in $(seq 20); do kill -0 "$old" 2> /dev/null || break; sleep 1; done
 daemon slurmdbd
 sleep 12
 
-# A second controller, on a machine of another name.
+# A backup controller with a different host name.
 echo "a backup controller starts" > "$note"
 unshare --uts sh -c "hostname second; exec \"\$@\"" sh env SLURM_CONF="$work/slurm.conf" \
     ${root:+"$here/ci/side-root" --run "$root"} slurmctld -D > "$work/log/backup.out" 2>&1 &

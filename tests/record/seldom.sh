@@ -7,7 +7,7 @@ library="$(find "$root/usr/lib" -name libslurmfull.so | head -1)"
 cc -O1 -o "$work/ask" "$here/tests/record/ask.c" -ldl 2> "$work/log/cc" || true
 do_ "$work/ask" "${library#"$root"}" energy n1
 
-# A job on two nodes whose step manager takes back memory that is not used, after a minute.
+# A two-node job whose step manager reclaims unused memory after a minute.
 if [ "$release" = 26.05 ]; then
     do_ sbatch --stepmgr -N2 -w n1,n2 --mem=400 --mem-update=20@1 --wrap "srun -N2 --mem=100 sleep 90"
     saving=$SECONDS

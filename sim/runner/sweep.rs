@@ -292,12 +292,18 @@ impl<'a> Sweep<'a> {
 
     /// Runs the regression seeds that the sweep did not cover, and adds failing ones to `tally`.
     /// Only the first shard of `run` does so. Returns the number checked, covered ones included.
-    fn run_regressions(&self, scenario: &Scenario, limits: Limits, tally: &mut Tally) -> usize {
+    fn run_regressions(
+        &self,
+        scenario: &Scenario,
+        seeds: &[u64],
+        limits: Limits,
+        tally: &mut Tally,
+    ) -> usize {
         if self.args.command != Command::Run || limits.shard.index != 0 {
             return 0;
         }
         let (done, stride) = (tally.done, limits.shard.count);
-        for &seed in &scenario.expect.regression_seeds {
+        for &seed in seeds {
             let offset = seed.checked_sub(limits.first);
             if offset.is_some_and(|offset| offset.is_multiple_of(stride) && offset / stride < done)
             {
@@ -308,7 +314,7 @@ impl<'a> Sweep<'a> {
                 tally.add(outcome);
             }
         }
-        scenario.expect.regression_seeds.len()
+        seeds.len()
     }
 
     fn sweep(&mut self, path: &Path, scenario: &Scenario, left: u32) -> Result<Exit, String> {
@@ -316,7 +322,8 @@ impl<'a> Sweep<'a> {
         let until = if self.args.keep_going { Until::Done } else { Until::Failure };
         let limits = self.limits(scenario, &known, left);
         let mut tally = self.run_seeds(path, scenario, &known, limits, until)?;
-        let regressions = self.run_regressions(scenario, limits, &mut tally);
+        let seeds = crate::scenario::regression::load(path)?;
+        let regressions = self.run_regressions(scenario, &seeds, limits, &mut tally);
         self.reached.extend(tally.marks.keys().cloned());
         print_sweep(path, self.args, &tally);
         if regressions > 0 {

@@ -3,6 +3,7 @@
 mod explicit;
 pub mod kinds;
 mod range;
+pub(crate) mod regression;
 
 use std::path::Path;
 
@@ -205,9 +206,6 @@ pub struct Expect {
     pub refused: Option<String>,
     /// Seeds within which it must be caught.
     pub within_seeds: Option<u64>,
-    /// Seeds that have exposed a bug. `flurm-sim run` runs them in addition to its seed range.
-    #[serde(default)]
-    pub regression_seeds: Vec<u64>,
 }
 
 /// The machines that are healed at the end.
@@ -236,7 +234,8 @@ impl Scenario {
 
     /// Reads a scenario from text.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let scenario: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        let (text, _) = regression::extract(text)?;
+        let scenario: Self = toml::from_str(&text).map_err(|error| error.to_string())?;
         scenario.check()?;
         Ok(scenario)
     }

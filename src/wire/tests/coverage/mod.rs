@@ -274,6 +274,6 @@ fn a_missing_and_a_stale_reason_are_seen() {
 }
 
 #[test]
-fn the_coverage_is_up_to_date() {
+fn generated_doc_of_coverage_is_current() {
     super::compare(DOCUMENT, &document()).unwrap_or_else(|difference| panic!("{difference}"));
 }

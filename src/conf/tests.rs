@@ -357,6 +357,7 @@ fn without_flurm_conf_the_peers_follow_from_slurm_conf() {
     assert_eq!(peers, [(1, "h1", 7013), (2, "10.0.0.2", 7013)]);
     assert_eq!(flurm.data_dir("h2"), "/var/spool/flurm-h2");
     assert_eq!(flurm.heartbeat_interval.as_millis(), 100);
+    assert_eq!(flurm.energy_counters, "/sys/class/powercap");
 }
 
 #[test]

@@ -19,6 +19,8 @@ const RAFT_PORT_OFFSET: u16 = 13;
 
 /// Default `RunDir`. On most systems a tmpfs, which lasts until reboot.
 pub(crate) const RUN_DIR: &str = "/run/flurm";
+/// Default of `EnergyCounters`.
+pub(crate) const ENERGY_COUNTERS: &str = "/sys/class/powercap";
 
 /// FLURM's own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,16 +134,17 @@ fn resolve(
     let peers = peers(source, conf, port.unwrap_or(0), &mut report);
     let data_dir = Some(text("DataDir")).filter(|text| !text.is_empty());
     let usual = || format!("{}/flurm-%h", conf.paths.state_save_location.trim_end_matches('/'));
+    let text_or = |key, default: &str| match text(key) {
+        "" => default.to_owned(),
+        value => value.to_owned(),
+    };
     let flurm = FlurmConf {
         peers,
         data_dir_pattern: data_dir.map_or_else(usual, str::to_owned),
         listen_addrs: crate::syntax::fields::list(text("ListenAddr")),
         sack_socket: Some(text("SackSocket")).filter(|text| !text.is_empty()).map(str::to_owned),
-        energy_counters: text("EnergyCounters").to_owned(),
-        run_dir: match text("RunDir") {
-            "" => RUN_DIR.to_owned(),
-            path => path.to_owned(),
-        },
+        energy_counters: text_or("EnergyCounters", ENERGY_COUNTERS),
+        run_dir: text_or("RunDir", RUN_DIR),
         heartbeat_interval: heartbeat,
         election_timeout_min: least,
         election_timeout_max: most,

@@ -597,7 +597,7 @@ pub const FLURM: &[Key] = &[
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),
     key("ElectionTimeoutMin", Span).default("200ms").honoured(),
-    key("EnergyCounters", Text).default("/sys/class/powercap").honoured(),
+    key("EnergyCounters", Text).default(crate::files::flurm::ENERGY_COUNTERS).honoured(),
     key("ExplainInQueue", Flag).default("no").honoured(),
     key("GroupCommitDelay", Span).default("0s"),
     key("HeartbeatInterval", Span).default("100ms").honoured(),

@@ -98,8 +98,7 @@ impl Cluster {
                 return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
             }
         }
-        let circular = |one: &Dependency| id.is_some_and(|id| self.depends_on(one.job, id, 0));
-        if depends.list.iter().any(circular) {
+        if id.is_some_and(|id| self.depends_on(&depends, id)) {
             return Err(Refusal::from(Errno::CircularDependency));
         }
         Ok(Some(depends))
@@ -111,13 +110,22 @@ impl Cluster {
         id == named || array.is_some_and(|array| array.job == named)
     }
 
-    fn depends_on(&self, from: JobId, to: JobId, depth: u32) -> bool {
-        let depends = self.jobs.get(&from).and_then(|job| job.depends.as_ref());
-        let Some(depends) = depends.filter(|_| depth < DEPTH_MAX) else { return false };
-        let leads = |one: &Dependency| {
-            one.job.0 != 0 && (self.is_of(to, one.job) || self.depends_on(one.job, to, depth + 1))
-        };
-        depends.list.iter().any(leads)
+    /// Returns whether a job named in `from` depends on `target` within [`DEPTH_MAX`] steps.
+    ///
+    /// Visits each job once: this runs inside [`Cluster::apply`], where slow work stalls every
+    /// replica. Breadth-first, so that a job is visited at its smallest depth.
+    fn depends_on(&self, from: &Dependencies, target: JobId) -> bool {
+        let mut visited: BTreeSet<JobId> = from.list.iter().map(|one| one.job).collect();
+        let mut level: Vec<JobId> = visited.iter().copied().collect();
+        for _ in 0..DEPTH_MAX {
+            let lists = level.iter().filter_map(|id| self.jobs.get(id)?.depends.as_ref());
+            let named = lists.flat_map(|depends| &depends.list).map(|one| one.job);
+            level = named.filter(|id| visited.insert(*id)).collect();
+            if level.iter().any(|id| self.is_of(target, *id)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.

@@ -270,3 +270,18 @@ fn nonsense_is_refused() {
     }
     assert_eq!(shown("expand:7"), "NotSupported");
 }
+
+#[test]
+fn cycle_check_handles_a_wide_pipeline_up_to_the_depth_limit() {
+    let mut kit = Kit::new(1);
+    let (first, unrelated) = (kit.submits(), kit.submits());
+    let mut stage = format!("afterok:{first}");
+    // The last stage has 10^11 paths to the first job.
+    for depth in 1..=11 {
+        let ids: Vec<String> = (0..10).map(|_| kit.submit_dependent(&stage).to_string()).collect();
+        stage = format!("afterok:{}", ids.join(":"));
+        assert_eq!(kit.depends(unrelated, &stage), Ok(Reply::Done));
+        let refusal = kit.depends(first, &stage).err().map(|refusal| refusal.errno);
+        assert_eq!(refusal, (depth <= 10).then_some(Errno::CircularDependency), "depth {depth}");
+    }
+}

@@ -63,6 +63,10 @@ impl Cluster {
         if job.spec.requests.reservations_any.is_empty() || job.base != JobBase::Pending {
             return;
         }
+        // The partition may have been removed since the scheduling pass; the start is then refused.
+        if !self.partitions.contains_key(&start.partition) {
+            return;
+        }
         let has_all = |name: &&String| {
             let mut spec = (*job.spec).clone();
             spec.requests.reservation = Some((*name).clone());

@@ -446,3 +446,18 @@ fn first_cores_are_the_first_or_none() {
     let part = &kit.cluster.reservation("b").unwrap().parts[0].1;
     assert_eq!(part.cores.iter().collect::<Vec<_>>(), [0, 1]);
 }
+
+#[test]
+fn start_in_a_missing_partition_is_refused_with_several_reservations() {
+    let mut kit = Kit::new(2);
+    for (name, node) in [("r", "n1"), ("s", "n2")] {
+        let reservation = Reservation { name: name.into(), ..reserve(&kit, node, 0, 600) };
+        assert_eq!(put(&mut kit, reservation), Reply::Done);
+    }
+    let mut spec = of("bob", None, 5);
+    spec.requests.reserve(Some("r,s"));
+    let id = kit.try_submit(spec).unwrap();
+    let start = crate::Start { partition: "removed".into(), ..kit.start_of(id, &["n1"]) };
+    kit.schedule(vec![start]);
+    assert_eq!(kit.job(id).base, JobBase::Pending);
+}

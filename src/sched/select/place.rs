@@ -7,6 +7,7 @@ use flurm_model::Placement;
 
 use crate::NodeView;
 use crate::select::demand::Demand;
+use crate::select::round_robin::round_robin;
 
 /// A candidate node and the number of units that fit on it.
 #[derive(Clone, Copy, Debug)]
@@ -252,17 +253,9 @@ fn units_each(demand: &Demand, nodes: &[NodeView], chosen: &[NodeCapacity]) -> V
     let mut each: Vec<u32> = chosen.iter().map(first).collect();
     let all = u64::from(demand.units_over(count)).min(units_of(chosen));
     let all = u32::try_from(all).expect("no more than a u32 limit");
-    let mut rest = all.saturating_sub(each.iter().sum());
-    let turn = if demand.spreads { step } else { u32::MAX };
-    while rest > 0 {
-        let before = rest;
-        for (units, room) in each.iter_mut().zip(chosen) {
-            let more = turn.min(rest).min(room.units - *units);
-            *units += more;
-            rest -= more;
-        }
-        assert!(rest < before, "chosen nodes have room for all units");
-    }
+    let rest = all.saturating_sub(each.iter().fold(0, |sum, units| units.saturating_add(sum)));
+    let capacities = chosen.iter().map(|room| room.units);
+    round_robin(&mut each, capacities, rest, if demand.spreads { step } else { u32::MAX });
     each
 }
 

@@ -29,7 +29,7 @@ pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
 
 /// Returns the task's offset in a rank list such as `0`, `1-3`, `5,7` or `*`.
 fn offset_in(tasks: &str, task: u32) -> Option<u32> {
-    let mut passed = 0;
+    let mut passed = 0_u32;
     for range in tasks.split(',') {
         if range == "*" {
             return Some(task);
@@ -37,9 +37,9 @@ fn offset_in(tasks: &str, task: u32) -> Option<u32> {
         let (low, high) = range.split_once('-').unwrap_or((range, range));
         let (Ok(low), Ok(high)) = (low.parse::<u32>(), high.parse::<u32>()) else { continue };
         if low <= task && task <= high {
-            return Some(passed + task - low);
+            return Some(passed.saturating_add(task - low));
         }
-        passed += (high + 1).saturating_sub(low);
+        passed = passed.saturating_add(high.saturating_add(1).saturating_sub(low));
     }
     None
 }
@@ -85,6 +85,11 @@ mod tests {
 
     const CONFIG: &str = "# comment\n\n4-6 hostname\n1,7 echo task:%t\n0,2-3 echo 'off  set:'%o \\\n\
         more\n* sh -c 'exit 3'\n";
+
+    #[test]
+    fn extreme_ranks_do_not_overflow() {
+        assert_eq!(argv("9-4294967295,9-4294967295,0-3 a\n", 3).unwrap(), ["a"]);
+    }
 
     #[test]
     fn each_task_runs_its_line() {

@@ -89,7 +89,7 @@ fn render(info: &JobInfo, now: i64) -> String {
         let on = if nodes.is_empty() { nodes } else { format!(" on {nodes}") };
         let ahead = u64::try_from(start - now).unwrap_or(0);
         let ahead = duration(Span::secs(ahead));
-        let at = local_time(Time(start * 1_000_000));
+        let at = local_time(Time::from_secs(start));
         let at = at.split('.').next().unwrap_or_default();
         lines.push(format!("It is expected to start in {ahead}, at {at}{on}."));
     }

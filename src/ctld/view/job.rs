@@ -321,7 +321,7 @@ impl ViewContext<'_> {
         let size = &job.spec.size;
         let asked = size.memory.map_or(0, |memory| memory.on_node(size.cpus_asked(), 0));
         let per_node = matches!(size.memory, Some(flurm_model::Memory::PerNode(_)));
-        let asked = if per_node { asked * u64::from(size.nodes_min) } else { asked };
+        let asked = if per_node { asked.saturating_mul(u64::from(size.nodes_min)) } else { asked };
         info.tres_req_str = Some(tres(size.cpus_asked(), asked, Some(size.nodes_min)).into());
         if let Some(allocation) = &job.allocation {
             let mb = allocation.shares.iter().map(|share| share.memory_mb).sum();

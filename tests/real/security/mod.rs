@@ -1,6 +1,7 @@
 //! Authentication and permissions.
 
 pub(crate) mod access;
+mod extreme_requests;
 pub(crate) mod hostile;
 pub(crate) mod keys;
 pub(crate) mod ownership;

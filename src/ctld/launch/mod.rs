@@ -33,7 +33,7 @@ impl ViewContext<'_> {
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
         let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
-        let mut spank = batch.spank_environment.clone();
+        let mut spank = user_spank_environment(batch).collect::<Vec<_>>();
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let host = self.cluster.node(allocation.batch_host().as_str());
@@ -203,4 +203,12 @@ pub(crate) fn end_time(job: &Job) -> Option<Time> {
         (Some(start), Limit::Max(minutes)) => Some(start + Span::secs(u64::from(minutes) * 60)),
         (Some(_), Limit::Unlimited) | (None, _) => None,
     }
+}
+
+/// The submitter's SPANK environment, without the entries that only the controller may set. A node
+/// that accepted a forged term would refuse every later order as stale.
+fn user_spank_environment(batch: &flurm_model::Batch) -> impl Iterator<Item = String> {
+    let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
+    let entries = batch.spank_environment.iter();
+    entries.filter(move |entry| !reserved.iter().any(|name| entry.starts_with(name))).cloned()
 }

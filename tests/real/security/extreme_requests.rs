@@ -4,6 +4,16 @@ use flurm_tests::{Cluster, Shape};
 
 use crate::{BOB, alice, ended};
 
+/// A SPANK plugin for sbatch, which any user can load through a private slurm.conf.
+const PLUGIN: &str = r#"
+const char plugin_name[] = "term", plugin_type[] = "spank";
+const unsigned plugin_version = 0x160500;
+int spank_job_control_setenv(void *, const char *, const char *, int);
+int slurm_spank_init_post_opt(void *spank, int argc, char **argv) {
+    return spank_job_control_setenv(spank, "FLURM_TERM", "999999", 1);
+}
+"#;
+
 /// Lists all jobs, then runs a job of another user on every node.
 fn assert_serving(cluster: &Cluster) {
     let bob = cluster.client().user(BOB);
@@ -40,4 +50,24 @@ fn two_billion_overcommitted_tasks_leave_the_cluster_serving() {
     let cluster = Cluster::start(&Shape::small());
     alice(&cluster).try_sbatch(&["-O", "-N2", "-n2000000000", "--spread-job"], "true");
     assert_serving(&cluster);
+}
+
+#[test]
+fn submitter_cannot_set_the_fencing_term() {
+    for shape in [Shape::small(), Shape::small().line("PrologFlags=Alloc")] {
+        let cluster = Cluster::start(&shape);
+        let work = cluster.work();
+        let path = |name: &str| work.join(name).display().to_string();
+        let write = |name: &str, text: &str| std::fs::write(path(name), text).expect("write");
+        write("term.c", PLUGIN);
+        write("plugstack.conf", &format!("required {}\n", path("term.so")));
+        let (conf, stack) = (cluster.slurm_conf(), path("plugstack.conf"));
+        write("own.conf", &format!("Include {}\nPlugStackConfig={stack}\n", conf.display()));
+        let alice = alice(&cluster);
+        alice.run("cc", &["-shared", "-fPIC", "-o", &path("term.so"), &path("term.c")]).ok();
+        let alice = alice.with("SLURM_CONF", &path("own.conf"));
+        let id = alice.sbatch(&["-N2"], "test \"$SLURM_SPANK_FLURM_TERM\" = 999999");
+        assert_eq!(ended(&alice, id).get("JobState"), "COMPLETED");
+        assert_serving(&cluster);
+    }
 }

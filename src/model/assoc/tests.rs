@@ -187,7 +187,7 @@ fn coordinators_have_the_accounts_below_too() {
     assert_eq!(accounting.admin_level(ALICE.uid), Some(AdminLevel::Operator));
     assert_eq!(accounting.admin_level(BOB.uid), None);
     for (wrong, said) in [
-        ("User - alice:Coordinator=x", "there is no account x"),
+        ("User - alice:Coordinator=x", "unknown account x"),
         ("User - alice:AdminLevel=boss", "expected None, Operator or Administrator"),
     ] {
         let load = |_: &str| Ok(wrong.to_owned());

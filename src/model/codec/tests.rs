@@ -138,7 +138,7 @@ fn suspensions(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, C
             let (partition, victims) = (PartitionName::from("main"), vec![(JobId(8), attempt)]);
             Command::Preempt { at, job, attempt, partition, victims }
         }),
-        ("rotate_time_slices", {
+        ("take_turns", {
             let (stop, go) = (vec![(JobId(8), attempt)], vec![(job, attempt)]);
             Command::TakeTurns { at, stop, go }
         }),
@@ -169,7 +169,7 @@ fn steps(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
     vec![
         ("allocate", Command::Allocate { at, key, by: ALICE, spec: Box::new(spec()), client }),
         ("allocation_over", Command::AllocationOver { at, job, by: ALICE, status: 256 }),
-        ("client_timed_out", Command::ClientSilent { at, job, attempt }),
+        ("client_silent", Command::ClientSilent { at, job, attempt }),
         ("news_told", told),
         ("create_step", Command::CreateStep { at, job, key, spec: Box::new(step_spec()) }),
         ("step_part_ended", Command::StepPartEnded { at, job, attempt, step, range, status: 9 }),

@@ -166,14 +166,13 @@ impl Demand {
         let cpus_per_unit = if size.overcommit { 1 } else { size.cpus_per_task_or_default() };
         let tasks = size.tasks_or_default().max(1);
         let by_cpus = size.cpus_min.div_ceil(cpus_per_unit);
-        let units = if size.overcommit { tasks } else { tasks.max(by_cpus) };
         // Invalid GRES requests are rejected at submission.
         let gres = GresRequest::of(&spec.requests, &spec.size).unwrap_or_default();
         let beside = gres.iter().any(|request| request.memory_each_mb > 0);
         // A job that requests memory only per GRES gets no other memory.
         let by_gres = if beside { Memory::PerCpu(NO_MEMORY) } else { Memory::PerNode(0) };
         let nodes_min = size.nodes_min.max(conf.nodes_min).max(constraint.nodes_counted()).max(1);
-        let units = units.max(nodes_min);
+        let units = if size.overcommit { tasks } else { tasks.max(by_cpus) }.max(nodes_min);
         let nodes_max = size.nodes_max.unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
         let has_totals = gres.iter().any(|request| request.per_job > 0);
         let step = gres.iter().map(|request| request.tasks_each).max().unwrap_or(0).max(1);

@@ -137,7 +137,7 @@ fn hanging_script_times_out_and_the_next_job_is_validated() {
     if against_slurm() {
         return skip("slurmctld would hang");
     }
-    let rules = RULES.replace("checked = checked + 1", "while job_desc.name == \"hang\" do end");
+    let rules = RULES.replace("calls = calls + 1", "while job_desc.name == \"hang\" do end");
     let cluster = cluster("lua", &rules);
     let client = alice(&cluster);
     let output = client.try_sbatch(&["-Jhang"], "exit 0").refused();

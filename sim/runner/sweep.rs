@@ -317,11 +317,30 @@ impl<'a> Sweep<'a> {
         seeds.len()
     }
 
+    /// With `--reached`, continues a short range until the scenario's required marks are reached, up
+    /// to [`SEEDS_DEFAULT`] seeds, so that the gate needs no large range for every scenario.
+    fn extend_to_marks(&self, scenario: &Scenario, limits: Limits, tally: &mut Tally) {
+        let is_range = scenario.seed.is_none() && limits.deadline.is_none();
+        let collects = self.args.command == Command::Run && self.args.files.reached.is_some();
+        if !is_range || !collects || limits.shard.count != 1 {
+            return;
+        }
+        for nth in tally.done..SEEDS_DEFAULT {
+            let reached = |mark: &String| tally.marks.contains_key(mark.as_str());
+            if tally.worst().is_some() || scenario.expect.reached.iter().all(reached) {
+                return;
+            }
+            let seed = limits.first.wrapping_add(nth);
+            tally.add(run_fresh(self.args.engine, scenario, seed, Keep::default()));
+        }
+    }
+
     fn sweep(&mut self, path: &Path, scenario: &Scenario, left: u32) -> Result<Exit, String> {
         let known = self.state.of(path, self.first)?;
         let until = if self.args.keep_going { Until::Done } else { Until::Failure };
         let limits = self.limits(scenario, &known, left);
         let mut tally = self.run_seeds(path, scenario, &known, limits, until)?;
+        self.extend_to_marks(scenario, limits, &mut tally);
         let seeds = crate::scenario::regression::load(path)?;
         let regressions = self.run_regressions(scenario, &seeds, limits, &mut tally);
         self.reached.extend(tally.marks.keys().cloned());

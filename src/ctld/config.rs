@@ -30,6 +30,13 @@ pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
     }
 }
 
+/// Adds the replicated settings of flurm.conf to the result of [`cluster_config`].
+pub fn add_flurm_settings(settings: &mut Settings, flurm: &flurm_conf::FlurmConf) {
+    settings.admission.job_data_bytes = Some(flurm.job_data_max_mb << 20);
+    settings.admission.user_job_data_bytes = Some(flurm.user_job_data_max_mb << 20);
+    settings.requeue_on_timeout = flurm.requeue_on_timeout;
+}
+
 fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
     let jobs = &conf.jobs;
     Settings {
@@ -41,6 +48,8 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         job_age_min: conf.times.min_job_age,
         array_size_max: Some(jobs.array_size_max),
         one_task_per_core: conf.select_type_parameters & CR_ONE_TASK_PER_CORE != 0,
+        admission: flurm_model::AdmissionLimits::default(),
+        requeue_on_timeout: false,
         kill_invalid_dependency: conf.dependency_parameters.has("kill_invalid_depend")
             || conf.scheduler_parameters.has("kill_invalid_depend"),
         licenses: conf.licenses.clone(),

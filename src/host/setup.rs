@@ -316,6 +316,7 @@ impl<E: Env> Setup<E> {
     /// Builds the replicated part of the configuration. The leader fills in the controller list.
     pub(crate) async fn cluster_config(&self, read: &Files) -> Result<flurm_model::Config, String> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
+        flurm_ctld::add_flurm_settings(&mut config.settings, &read.flurm);
         config.settings.zone = self.zone().await;
         if let flurm_model::McsLabels::Group(groups) = &mut config.settings.mcs.labels {
             self.resolve_groups(groups).await;

@@ -37,6 +37,7 @@ pub use codec::{CodecError, FORMAT_VERSION};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};
 pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
+pub use config::admission::AdmissionLimits;
 pub use config::job_defaults::JobDefaults;
 pub use config::partition::{OverSubscribe, Partition, PartitionConf, PartitionState};
 pub use config::settings::{

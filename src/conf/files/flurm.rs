@@ -52,6 +52,16 @@ pub struct FlurmConf {
     pub snapshot_every: u64,
     /// `ExplainInQueue`: squeue shows a detailed explanation after Slurm's pending reason.
     pub explain_in_queue: bool,
+    /// `FenceProgram`: makes sure that an unresponsive node runs nothing.
+    pub fence_program: Option<String>,
+    /// `FenceTimeout`: how long `FenceProgram` may run.
+    pub fence_timeout: Span,
+    /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence, as in Slurm.
+    pub requeue_on_timeout: bool,
+    /// `MaxJobDataMB`: budget for the scripts, environments and other data of all job records.
+    pub job_data_max_mb: u64,
+    /// `MaxUserJobDataMB`: the same budget for one user's job records.
+    pub user_job_data_max_mb: u64,
     /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
@@ -116,6 +126,9 @@ fn resolve(
         ),
         (most <= least, "ElectionTimeoutMax", "must be above ElectionTimeoutMin"),
         (number("SnapshotEvery") == Some(0), "SnapshotEvery", "must be above 0"),
+        (span("FenceTimeout").0 == 0, "FenceTimeout", "must be above 0"),
+        (number("MaxJobDataMB") == Some(0), "MaxJobDataMB", "must be above 0"),
+        (number("MaxUserJobDataMB") == Some(0), "MaxUserJobDataMB", "must be above 0"),
         (number("RaftPort") == Some(0), "RaftPort", "must be a port from 1 to 65535"),
     ];
     for (_, key, message) in rules.into_iter().filter(|(broken, ..)| *broken) {
@@ -152,6 +165,11 @@ fn resolve(
         hold_time: span("HoldTime"),
         snapshot_every: number("SnapshotEvery").unwrap_or(1),
         explain_in_queue: number("ExplainInQueue") == Some(1),
+        fence_program: Some(text_or("FenceProgram", "")).filter(|text| !text.is_empty()),
+        fence_timeout: span("FenceTimeout"),
+        requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
+        job_data_max_mb: number("MaxJobDataMB").unwrap_or(0),
+        user_job_data_max_mb: number("MaxUserJobDataMB").unwrap_or(0),
         warnings: Vec::new(),
     };
     let warnings = report.into_result()?;

@@ -1,5 +1,6 @@
 //! Replicated configuration: settings, partitions and their changes.
 
+pub(crate) mod admission;
 pub(crate) mod configure;
 pub(crate) mod job_defaults;
 pub(crate) mod partition;

@@ -197,6 +197,12 @@ pub struct Settings {
     /// `SelectTypeParameters=CR_ONE_TASK_PER_CORE`: `--ntasks-per-core` defaults to 1.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub one_task_per_core: bool,
+    /// Size limits of requests.
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub admission: crate::AdmissionLimits,
+    /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence.
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub requeue_on_timeout: bool,
 }
 
 /// A controller of the cluster.
@@ -266,6 +272,8 @@ impl Default for Settings {
             select: Select { unit: SelectUnit::Core, memory: true },
             config_overrides: false,
             one_task_per_core: false,
+            admission: crate::AdmissionLimits::default(),
+            requeue_on_timeout: false,
             batch_requeue_max: 5,
             array_size_max: None,
             array_tasks_max: None,

@@ -30,7 +30,7 @@ pub struct Limits {
     pub proposals_max: usize,
     /// Maximum number of in-flight requests per peer, in each direction.
     pub requests_max: usize,
-    /// Maximum number of inbound connections, including those still in the handshake.
+    /// Maximum number of authenticated inbound connections. As many again may be in the handshake.
     pub connections_max: usize,
     /// Triggers a snapshot once the commands since the last one reach this size, which bounds the
     /// in-memory log.

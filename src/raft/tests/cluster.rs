@@ -8,6 +8,7 @@
 )]
 
 mod journal;
+mod port;
 #[path = "world/virtual_time.rs"]
 mod virtual_time;
 mod world;

@@ -1,12 +1,51 @@
 //! One-line descriptions of peer messages, for traces.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
+
 use crate::codec;
+use crate::transport::cipher;
 use crate::transport::frame::{HEAD, Kind};
 use crate::transport::message::{AppendAnswer, Reply, Request};
 
+/// How many encrypted writes stay describable.
+const REMEMBERED_MAX: usize = 64;
+
+/// The first bytes of a record, which identify it.
+type Start = [u8; cipher::HEAD + cipher::TAG];
+
+thread_local! {
+    /// Descriptions of this thread's latest writes; `None` until [`describe`] is called, which the
+    /// daemons never do.
+    static REMEMBERED: RefCell<Option<VecDeque<(Start, String)>>> = const { RefCell::new(None) };
+}
+
 /// Describes the peer protocol frame at the start of `bytes`; `None` if there is no complete frame.
 /// Does not verify the checksum.
+///
+/// An encrypted frame is described if this thread encrypted it recently, and after its first call
+/// of this function. That holds for a simulator that describes each write as it happens.
 pub fn describe(bytes: &[u8]) -> Option<String> {
+    REMEMBERED.with_borrow_mut(|remembered| {
+        let remembered = remembered.get_or_insert_default();
+        let known = remembered.iter().rev().find(|(start, _)| bytes.starts_with(start));
+        known.map(|(_, words)| words.clone()).or_else(|| frame(bytes))
+    })
+}
+
+/// Lets [`describe`] recognize `records` as the encryption of `frames`.
+pub(crate) fn remember(frames: &[u8], records: &[u8]) {
+    REMEMBERED.with_borrow_mut(|remembered| {
+        let Some(remembered) = remembered else { return };
+        let (Some(start), Some(words)) = (records.first_chunk(), frame(frames)) else { return };
+        if remembered.len() == REMEMBERED_MAX {
+            remembered.pop_front();
+        }
+        remembered.push_back((*start, words));
+    });
+}
+
+fn frame(bytes: &[u8]) -> Option<String> {
     let head = bytes.get(..HEAD)?;
     let len = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
     let payload = bytes.get(HEAD..HEAD.checked_add(usize::try_from(len).ok()?)?)?;

@@ -4,7 +4,8 @@
 //! len u32  kind u8  id u64  payload (len bytes)  crc u32
 //! ```
 //! Little-endian; the checksum (CRC-32C) covers everything before it. A frame that is too long or
-//! fails its checksum ends the connection.
+//! fails its checksum ends the connection. Only the frames that precede the key exchange travel
+//! as they are; all others are [encrypted](super::cipher).
 
 use std::io;
 
@@ -24,11 +25,11 @@ static PIECE: Knob<usize> = Knob::new("raft.frame.piece", 256 << 10, 64, 1 << 20
 pub(crate) enum Kind {
     /// Opens the handshake.
     Hello = 1,
-    /// Server's answer to it, with its proof.
+    /// Server's answer to it, which completes the key exchange.
     Welcome = 2,
     /// Client's proof.
     Proof = 3,
-    /// The server accepted the client's proof.
+    /// The server accepted the client's proof; the payload is its own.
     Accepted = 4,
     /// The server rejected the connection; the payload is the reason.
     Refused = 5,
@@ -76,6 +77,9 @@ pub(crate) enum FrameError {
     /// The frame is malformed.
     #[error("{0}")]
     Bad(String),
+    /// The bytes are not the next record that the peer encrypted.
+    #[error("a record failed authentication: the traffic was corrupted or tampered with")]
+    Forged,
 }
 
 /// Encodes a frame.
@@ -91,6 +95,22 @@ pub(crate) fn encode(kind: Kind, id: u64, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// Returns the payload length in a frame's header, unless it exceeds `max`.
+fn payload_len(head: &[u8; HEAD], max: usize) -> Result<usize, FrameError> {
+    let len = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
+    if max < len {
+        return Err(FrameError::Bad(format!("a frame of {len} bytes is longer than {max}")));
+    }
+    Ok(len)
+}
+
+/// Returns the length of the frame that `bytes` starts with; `None` if part of it is missing.
+pub(crate) fn complete(bytes: &[u8], max: usize) -> Result<Option<usize>, FrameError> {
+    let Some(head) = bytes.first_chunk() else { return Ok(None) };
+    let len = HEAD + payload_len(head, max)? + TAIL;
+    Ok((len <= bytes.len()).then_some(len))
+}
+
 /// Reads the next frame, whose payload may have up to `max` bytes.
 pub(crate) async fn read<S: AsyncRead + Unpin>(
     stream: &mut S,
@@ -98,10 +118,7 @@ pub(crate) async fn read<S: AsyncRead + Unpin>(
 ) -> Result<Frame, FrameError> {
     let mut head = [0; HEAD];
     stream.read_exact(&mut head).await?;
-    let len = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-    if max < len {
-        return Err(FrameError::Bad(format!("a frame of {len} bytes is longer than {max}")));
-    }
+    let len = payload_len(&head, max)?;
     let Some(kind) = Kind::from_byte(head[4]) else {
         return Err(FrameError::Bad(format!("frame kind {} is unknown", head[4])));
     };

@@ -17,6 +17,7 @@ use flurm_rt::{
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 
 use crate::codec;
+use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
 use crate::transport::frame::{self, Kind};
 use crate::transport::handshake::{self, Handshake, Lane, Side};
 use crate::transport::message::{Reply, Request};
@@ -71,6 +72,8 @@ static WRITE_WAIT: Knob<Duration> = Knob::new(
 );
 /// Approximate size limit of a write batch.
 static WRITE_BYTES: Knob<usize> = Knob::new("raft.link.write_bytes", 256 << 10, 1, 1 << 20);
+/// How much of a batch is encrypted at a time.
+const SLICE_BYTES: usize = 1 << 20;
 /// Capacity of the send queue.
 static QUEUE_MAX: Knob<usize> = Knob::new("raft.link.queue_max", 1024, 1, 4096);
 
@@ -243,11 +246,11 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             let connected = Rt::<E>::select2(Box::pin(stopped::<E>(&mut stopping)), attempt).await;
             match connected {
                 Select2::First(()) => break,
-                Select2::Second(Ok(stream)) => {
+                Select2::Second(Ok((stream, ciphers))) => {
                     tracing::debug!(peer = self.target.peer, lane = ?self.target.lane, "connected");
                     pause = PAUSE_MIN.get();
                     logged = false;
-                    let ended = self.session(stream, &mut stop).await;
+                    let ended = self.session(stream, ciphers, &mut stop).await;
                     self.disconnect();
                     let Some(reason) = ended else { break };
                     self.log_failure(&reason, &mut logged);
@@ -297,7 +300,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         pause / 2 + pause * u32::from(byte[0]) / 512
     }
 
-    async fn connect(&mut self) -> Result<Stream<E>, String> {
+    async fn connect(&mut self) -> Result<(Stream<E>, Ciphers), String> {
         let addr = Addr::Ip(self.target.addr);
         let connecting = self.env.net().connect(&addr);
         let mut stream = match Rt::<E>::timeout(CONNECT_WAIT.get(), connecting).await {
@@ -305,16 +308,15 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             Ok(Err(error)) => return Err(error.to_string()),
             Err(_) => return Err("connect timed out".to_owned()),
         };
-        let mut nonce = [0; 32];
-        self.env.random(&mut nonce);
-        let side = Side { cluster: self.target.cluster.clone(), id: self.target.own_id, nonce };
+        let mut random = [0; 32];
+        self.env.random(&mut random);
+        let side = Side { cluster: self.target.cluster.clone(), id: self.target.own_id, random };
         let (peer, lane) = (self.target.peer, self.target.lane);
-        let shaking = handshake::open(&mut stream, &*self.hook, &side, peer, lane);
+        let shaking = handshake::open(&mut stream, &*self.hook, side, peer, lane);
         match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), shaking).await {
-            Ok(result) => result?,
-            Err(_) => return Err("handshake timed out".to_owned()),
+            Ok(ciphers) => Ok((stream, ciphers?)),
+            Err(_) => Err("handshake timed out".to_owned()),
         }
-        Ok(stream)
     }
 
     fn disconnect(&mut self) {
@@ -326,7 +328,13 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     }
 
     /// Runs a connection until it breaks (the reason) or the node stops (`None`).
-    async fn session(&mut self, stream: Stream<E>, stop: &mut StopWatch<E>) -> Option<String> {
+    async fn session(
+        &mut self,
+        stream: Stream<E>,
+        ciphers: Ciphers,
+        stop: &mut StopWatch<E>,
+    ) -> Option<String> {
+        let Ciphers { mut encryptor, decryptor } = ciphers;
         let (reader, mut writer) = tokio::io::split(stream);
         let (broken, mut breaking) = <Rt<E> as AsyncRuntime>::Oneshot::channel();
         // Dropped with this session, which ends the reader and so closes the connection.
@@ -337,7 +345,8 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             shared.connected = true;
             shared.connection += 1;
         }
-        let reading = read::<E>(reader, Arc::clone(&self.shared), self.target.frame_bytes_max);
+        let max = self.target.frame_bytes_max;
+        let reading = read::<E>(reader, decryptor, Arc::clone(&self.shared), max);
         drop(Rt::<E>::spawn({
             let mut stopping = stop.clone();
             async move {
@@ -377,7 +386,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             if bytes.is_empty() {
                 continue;
             }
-            if let Err(reason) = write::<E>(&mut writer, &bytes).await {
+            if let Err(reason) = write::<E>(&mut writer, &mut encryptor, &bytes).await {
                 return Some(reason);
             }
         }
@@ -403,13 +412,17 @@ impl<E: Env, H: Handshake> Driver<E, H> {
     }
 }
 
-/// Writes and flushes `bytes`, with a timeout.
+/// Encrypts, writes and flushes `frames`, with a timeout.
 pub(crate) async fn write<E: Env>(
     writer: &mut WriteHalf<Stream<E>>,
-    bytes: &[u8],
+    encryptor: &mut Encryptor,
+    frames: &[u8],
 ) -> Result<(), String> {
     let writing = async {
-        writer.write_all(bytes).await?;
+        // In slices, so that the peer decrypts one while the next is encrypted.
+        for slice in frames.chunks(SLICE_BYTES) {
+            writer.write_all(&encryptor.encrypt(slice)).await?;
+        }
         writer.flush().await
     };
     match Rt::<E>::timeout(WRITE_WAIT.get(), writing).await {
@@ -422,6 +435,7 @@ pub(crate) async fn write<E: Env>(
 /// Dispatches replies to their callers until the connection breaks, and returns the cause.
 async fn read<E: Env>(
     reader: ReadHalf<Stream<E>>,
+    mut decryptor: Decryptor,
     shared: Arc<Mutex<Shared<E>>>,
     max: usize,
 ) -> String
@@ -430,7 +444,7 @@ where
 {
     let mut reader = BufReader::new(reader);
     loop {
-        let frame = match frame::read(&mut reader, max).await {
+        let frame = match decryptor.read(&mut reader, max).await {
             Ok(frame) => frame,
             Err(error) => return error.to_string(),
         };

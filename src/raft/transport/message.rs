@@ -15,7 +15,7 @@ use crate::storage::stored::{
 use crate::types::{Entry, LogId, TC, Vote};
 
 /// Version of the peer protocol; members of different versions refuse each other.
-pub(crate) const PROTOCOL_VERSION: u32 = 2;
+pub(crate) const PROTOCOL_VERSION: u32 = 3;
 
 /// A request to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

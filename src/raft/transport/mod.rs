@@ -1,5 +1,6 @@
 //! Connections and messages between members.
 
+pub(crate) mod cipher;
 pub(crate) mod describe;
 pub(crate) mod frame;
 pub(crate) mod handshake;
@@ -7,4 +8,7 @@ pub(crate) mod link;
 pub(crate) mod links;
 pub(crate) mod message;
 pub(crate) mod network;
+pub(crate) mod pending;
 pub(crate) mod server;
+#[cfg(test)]
+mod tests;

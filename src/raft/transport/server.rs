@@ -22,10 +22,12 @@ use crate::machine::StateMachine;
 use crate::membership::rejoin_guard::{Phase, RejoinGuard};
 use crate::storage::observer::{self, Visible};
 use crate::storage::stored::{StoredSnapshotMeta, StoredVote};
-use crate::transport::frame::{self, Kind};
-use crate::transport::handshake::{self, Handshake, Lane, Side};
+use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
+use crate::transport::frame::{self, FrameError, Kind};
+use crate::transport::handshake::{Accepted, Handshake, Hello, Side};
 use crate::transport::link::{self, StopWatch, stopped};
 use crate::transport::message::{self, Reply, Request, Survey};
+use crate::transport::pending::{Pending, Place, Ticket};
 use crate::types::{SnapshotMeta, TC, Vote};
 
 /// Handshake timeout.
@@ -42,7 +44,7 @@ static SILENCE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(3),
     Duration::from_secs(30),
 );
-/// Maximum number of concurrent handshakes.
+/// Maximum number of proofs that are verified at a time.
 static PROVING_MAX: Knob<usize> = Knob::new("raft.server.proving_max", 16, 2, 64);
 /// Capacity of a connection's reply queue.
 static ANSWERS_MAX: Knob<usize> = Knob::new("raft.server.answers_max", 256, 1, 1024);
@@ -142,12 +144,14 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         stop: StopWatch<E>,
     ) {
         let mut stopping = stop.clone();
+        let mut pending = Pending::new(self.config.limits.connections_max);
         loop {
             let waiting = Box::pin(stopped::<E>(&mut stopping));
             match E::Rt::select2(waiting, listener.accept()).await {
                 Select2::First(()) => return,
-                Select2::Second(Ok((stream, _))) => {
-                    drop(E::Rt::spawn(Arc::clone(&self).serve(stream, stop.clone())));
+                Select2::Second(Ok((stream, from))) => {
+                    let ticket = pending.admit(&from.addr).await;
+                    drop(E::Rt::spawn(Arc::clone(&self).serve(stream, ticket, stop.clone())));
                 }
                 Select2::Second(Err(error)) => {
                     self.warn(&format!("could not accept a connection: {error}"));
@@ -167,44 +171,59 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         }
     }
 
-    async fn serve(self: Arc<Self>, mut stream: Stream<E>, stop: StopWatch<E>) {
+    async fn serve(
+        self: Arc<Self>,
+        mut stream: Stream<E>,
+        mut ticket: Ticket<E::Rt>,
+        stop: StopWatch<E>,
+    ) {
+        let shaking = Box::pin(self.authenticate(&mut stream, &ticket.place));
+        let shaking = E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking);
+        let accepted = match E::Rt::select2(&mut ticket.displaced, shaking).await {
+            Select2::First(_) => Err("too many connections have not authenticated".to_owned()),
+            Select2::Second(Ok(accepted)) => accepted,
+            Select2::Second(Err(_)) => Err("handshake timed out".to_owned()),
+        };
+        let Accepted { peer, lane, ciphers: Ciphers { encryptor, decryptor } } = match accepted {
+            Ok(accepted) => accepted,
+            Err(reason) => {
+                // Before the ticket, which stands for its descriptor.
+                drop(stream);
+                return self.warn(&format!("refused a connection: {reason}"));
+            }
+        };
+        drop(ticket);
         let max = self.config.limits.connections_max;
         let Some(_counted) = Counted::enter(&self.counts.all, max) else {
             return self.warn("too many connections");
         };
-        let Some((peer, lane)) = self.authenticate(&mut stream).await else { return };
         tracing::debug!(peer, ?lane, "peer connected");
         let (reader, writer) = tokio::io::split(stream);
         let (answers, queue) = <E::Rt as AsyncRuntime>::Mpsc::channel(ANSWERS_MAX.get());
-        drop(E::Rt::spawn(write_answers::<E>(writer, queue)));
+        drop(E::Rt::spawn(write_answers::<E>(writer, encryptor, queue)));
         let mut stopping = stop;
         let waiting = Box::pin(stopped::<E>(&mut stopping));
-        let reading = Arc::clone(&self).read_requests(peer, reader, answers);
+        let reading = Arc::clone(&self).read_requests(peer, reader, decryptor, answers);
         if let Select2::Second(reason) = E::Rt::select2(waiting, Box::pin(reading)).await {
             tracing::debug!(peer, ?lane, "peer's connection ended: {reason}");
         }
     }
 
-    async fn authenticate(&self, stream: &mut Stream<E>) -> Option<(u64, Lane)> {
-        let Some(_proving) = Counted::enter(&self.counts.proving, PROVING_MAX.get()) else {
-            self.warn("too many concurrent handshakes");
-            return None;
-        };
-        let mut nonce = [0; 32];
-        self.env.random(&mut nonce);
-        let side = Side { cluster: self.config.cluster.clone(), id: self.config.id, nonce };
-        let shaking = handshake::answer(stream, &*self.hook, &side);
-        match E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking).await {
-            Ok(Ok(proven)) => Some(proven),
-            Ok(Err(reason)) => {
-                self.warn(&format!("refused a connection: {reason}"));
-                None
-            }
-            Err(_) => {
-                self.warn("refused a connection: handshake timed out");
-                None
-            }
-        }
+    async fn authenticate(
+        &self,
+        stream: &mut Stream<E>,
+        place: &Place<E::Rt>,
+    ) -> Result<Accepted, String> {
+        let mut random = [0; 32];
+        self.env.random(&mut random);
+        let side = Side { cluster: self.config.cluster.clone(), id: self.config.id, random };
+        let hello = Hello::read(stream, &side).await?;
+        place.sent_hello();
+        let claim = hello.welcome(stream, side).await?;
+        // Taken only now, so that a client cannot hold it by being slow.
+        let _proving = Counted::enter(&self.counts.proving, PROVING_MAX.get())
+            .ok_or("too many proofs are being verified")?;
+        claim.verify(stream, &*self.hook).await
     }
 
     /// Serves requests until the connection breaks, and returns the cause.
@@ -212,6 +231,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         self: Arc<Self>,
         peer: u64,
         reader: ReadHalf<Stream<E>>,
+        mut decryptor: Decryptor,
         answers: Answers<E>,
     ) -> String {
         let max = frame_bytes_max(&self.config);
@@ -219,10 +239,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         let serving = Arc::new(AtomicUsize::new(0));
         let mut incoming = None;
         loop {
-            let reading = frame::read(&mut reader, max);
+            let reading = decryptor.read(&mut reader, max);
             let frame = match E::Rt::timeout(SILENCE_MAX.get(), reading).await {
                 Ok(Ok(frame)) => frame,
-                Ok(Err(error)) => return error.to_string(),
+                Ok(Err(error)) => return self.read_failed(peer, &error),
                 Err(_) => return "idle timeout".to_owned(),
             };
             match frame.kind {
@@ -267,6 +287,14 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 serving.fetch_sub(1, Ordering::AcqRel);
             }
         }
+    }
+
+    /// Describes why a peer's connection ended, with a warning if its traffic was altered.
+    fn read_failed(&self, peer: u64, error: &FrameError) -> String {
+        if let FrameError::Forged = error {
+            self.warn(&format!("closed a connection from member {peer}: {error}"));
+        }
+        error.to_string()
     }
 
     /// Reassembles snapshot chunks. `Err` is the immediate reply to a non-final or invalid chunk.
@@ -448,7 +476,11 @@ async fn send<E: Env>(answers: &Answers<E>, id: u64, reply: &Reply) -> bool {
     answers.send(frame::encode(Kind::Reply, id, &codec::encode(reply))).await.is_ok()
 }
 
-async fn write_answers<E: Env>(mut writer: WriteHalf<Stream<E>>, mut queue: AnswerQueue<E>) {
+async fn write_answers<E: Env>(
+    mut writer: WriteHalf<Stream<E>>,
+    mut encryptor: Encryptor,
+    mut queue: AnswerQueue<E>,
+) {
     while let Some(mut bytes) = queue.recv().await {
         while bytes.len() < WRITE_BYTES.get() {
             match queue.try_recv() {
@@ -456,7 +488,7 @@ async fn write_answers<E: Env>(mut writer: WriteHalf<Stream<E>>, mut queue: Answ
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
             }
         }
-        if link::write::<E>(&mut writer, &bytes).await.is_err() {
+        if link::write::<E>(&mut writer, &mut encryptor, &bytes).await.is_err() {
             return;
         }
     }

@@ -225,6 +225,7 @@ pub fn run_seed_until(
     }
     let built = build(&mut world, scenario, &rng);
     plant(scenario);
+    flurm_base::panics::reset(true);
     if scenario.knobs == Knobs::Drawn {
         knob::start_drawing(rng.child("knobs"));
     }
@@ -236,6 +237,7 @@ pub fn run_seed_until(
     crate::light::end();
     let steps::Watched { refused, kept } = steps::end();
     unplant();
+    flurm_base::panics::reset(false);
     let knobs = knob::stop_drawing();
     let marks = mark::stop_recording();
     let failure = match result {

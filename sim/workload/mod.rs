@@ -8,6 +8,7 @@ mod client;
 mod hang_up;
 mod operate;
 mod partitions;
+mod provoke_panics;
 mod read_nodes;
 mod read_queue;
 mod resume_nodes;
@@ -130,6 +131,7 @@ kinds! {
     "submit_twice" => submit_twice::SubmitTwice,
     "submit_placed" => submit_placed::SubmitPlaced,
     "use_reservations" => use_reservations::UseReservations,
+    "provoke_panics" => provoke_panics::ProvokePanics,
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,

@@ -15,11 +15,13 @@ pub mod knob;
 pub mod license;
 pub mod mark;
 pub mod natural;
+pub mod panics;
 pub mod planted;
 pub mod rng;
 mod shared;
 pub mod steps;
 mod time;
+pub mod work;
 mod zone;
 
 pub use bitset::BitSet;

@@ -90,6 +90,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("raft_never_syncs", "entries are never synced"),
     ("raft_reads_without_a_majority", "a leader that was deposed answers reads"),
     ("raft_takes_torn_groups", "a torn write is accepted as complete"),
+    ("sched_blames_any_job", "a job is held for a panic that would strike any job"),
     ("sched_serves_the_newest_first", "jobs are scheduled in reverse submission order"),
 ];
 

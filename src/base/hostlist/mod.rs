@@ -17,6 +17,8 @@ pub const HOSTS_MAX: usize = 64 * 1024;
 pub const DIMENSIONS_MAX: usize = 8;
 /// Maximum length of an expression, in bytes.
 pub const EXPRESSION_BYTES_MAX: usize = 4 << 20;
+/// Maximum length of a name without its numeric suffix, as in DNS. Bounds the size of an expansion.
+pub const NAME_BYTES_MAX: usize = 255;
 /// Maximum digits of a numeric suffix. Longer ones are treated as text.
 const DIGITS_MAX: usize = 18;
 
@@ -38,6 +40,9 @@ pub enum Error {
     /// More than [`EXPRESSION_BYTES_MAX`] bytes.
     #[error("host list is longer than {EXPRESSION_BYTES_MAX} bytes")]
     TooLong,
+    /// A name of more than [`NAME_BYTES_MAX`] bytes.
+    #[error("a host name is longer than {NAME_BYTES_MAX} bytes")]
+    NameTooLong,
 }
 
 /// Consecutively numbered hosts with a common prefix, or one unnumbered host.
@@ -207,6 +212,10 @@ impl Hostlist {
     }
 
     fn push_run(&mut self, run: Run) -> Result<(), Error> {
+        crate::work::tick();
+        if run.prefix.len() > NAME_BYTES_MAX {
+            return Err(Error::NameTooLong);
+        }
         let hosts_count = self.hosts_count + run.count();
         if hosts_count > HOSTS_MAX {
             return Err(Error::TooManyHosts);

@@ -131,3 +131,12 @@ proptest! {
         prop_assert_eq!(list, once);
     }
 }
+
+#[test]
+fn long_names_cannot_multiply_the_size_of_an_expansion() {
+    let name = "n".repeat(NAME_BYTES_MAX);
+    assert_eq!(Hostlist::parse(&format!("{name}[1-9]")).map(|list| list.len()), Ok(9));
+    for list in [format!("x{name}[1-65000]"), format!("x[1-65000]{name}")] {
+        assert_eq!(Hostlist::parse(&list), Err(Error::NameTooLong));
+    }
+}

@@ -137,11 +137,7 @@ impl Log {
         });
         let registry = tracing_subscriber::registry().with(layer).with(second);
         registry.try_init().map_err(io::Error::other)?;
-        std::panic::set_hook(Box::new(|panic| {
-            let trace = std::backtrace::Backtrace::force_capture();
-            tracing::error!(target: "flurm", "fatal: {panic}\n{trace}");
-            std::process::abort();
-        }));
+        super::panic_hook::install();
         let select = move |main, scheduler| {
             // Reloading fails only if the layer is gone, which leaves nowhere to report it.
             let _ = of_main.reload(main);

@@ -4,6 +4,7 @@
 pub mod debug_flags;
 pub mod logging;
 pub mod own_node;
+mod panic_hook;
 pub mod startup;
 
 use std::io;

@@ -1,6 +1,7 @@
 //! Jobs as squeue and `scontrol show job` show them.
 
 use flurm_base::Span;
+use flurm_base::panics::{Place, fault_point};
 use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing};
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
@@ -54,6 +55,7 @@ fn asked(requests: &Requests) -> JobInfo {
 impl ViewContext<'_> {
     /// Builds the record of one job.
     pub fn job(&self, job: &Job) -> JobInfo {
+        fault_point(Place::Listing, &job.spec.name);
         let mut info = self.identity(job);
         self.put_times(job, &mut info);
         self.put_placement(job, &mut info);

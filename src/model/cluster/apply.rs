@@ -105,6 +105,7 @@ impl Cluster {
             | Command::Tune { .. }
             | Command::Top { .. } => self.dispatch_operators(command, events),
             Command::Warn { .. }
+            | Command::Quarantine { .. }
             | Command::SignalDelivered { .. }
             | Command::MarkPassed { .. }
             | Command::MailSent { .. }
@@ -159,6 +160,9 @@ impl Cluster {
             }
             Command::OfHet { at, by, leader, act } => {
                 self.act_on_het(*at, *by, *leader, act, events)
+            }
+            Command::Quarantine { at, job, attempt } => {
+                Ok(self.quarantine(*at, *job, *attempt, events))
             }
             Command::Warn { at, job, attempt } => Ok(self.warn(*at, *job, *attempt, events)),
             Command::OfTasks { at, by, array, tasks, act } => {

@@ -691,6 +691,15 @@ pub enum Command {
         /// One reading per node.
         readings: Vec<(NodeName, crate::PowerUse)>,
     },
+    /// Holds a pending job on which the scheduler panicked.
+    Quarantine {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// Job ID.
+        job: JobId,
+        /// The pending attempt.
+        attempt: AttemptId,
+    },
 }
 
 /// An action on array tasks or hetjob components.

@@ -6,6 +6,7 @@ pub(crate) mod dependency;
 pub(crate) mod het;
 pub(crate) mod lifecycle;
 pub(crate) mod prolog;
+mod quarantine;
 pub(crate) mod resize;
 pub(crate) mod spec;
 pub(crate) mod start;

@@ -2,6 +2,7 @@
 
 mod consider;
 pub(crate) mod het;
+pub(crate) mod isolate;
 pub(crate) mod license;
 mod pending;
 mod placement;

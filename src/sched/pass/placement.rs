@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use flurm_base::panics::{Place, fault_point};
 use flurm_base::{Span, Time};
 use flurm_model::{Limit, NodeBounds, Reason};
 
@@ -43,6 +44,7 @@ pub(super) const VACANT: Time = Time(i64::MAX);
 impl<'a> Pass<'a> {
     /// Returns the job's alternative demands, most preferred first.
     pub(crate) fn demands(&self, job: &JobView, partition: &PartitionView) -> Vec<Demand> {
+        fault_point(Place::Placement, &job.spec.name);
         let demands = self.snapshot.demands(&job.spec, &partition.conf, Some(job.submit));
         match self.is_closed {
             true => demands.into_iter().map(|demand| demand.of_user(job.spec.tenant())).collect(),

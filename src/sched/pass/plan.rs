@@ -7,6 +7,7 @@
 //! jobs start only if they disturb no booking, so the top job is never delayed. With
 //! `sched/builtin`, such a job blocks its partition and all nodes that it could use.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
@@ -86,8 +87,18 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
 
 /// Runs one pass, enforcing the association and QOS limits in `ledger`.
 pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan {
+    plan_tracked(snapshot, ledger, &Cell::new(None))
+}
+
+/// Runs one pass, keeping the job under consideration in `current`.
+pub(crate) fn plan_tracked(
+    snapshot: &Snapshot,
+    ledger: Option<LimitUsage<'_>>,
+    current: &Cell<Option<JobId>>,
+) -> Plan {
     let mut pass = Pass::new(snapshot, ledger);
     for (job, partition) in queue(snapshot) {
+        current.set(Some(job.id));
         if pass.starts.len() >= STARTS_MAX {
             pass.is_cut = true;
             break;
@@ -104,5 +115,6 @@ pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan 
             break;
         }
     }
+    current.set(None);
     pass.finish()
 }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use flurm_base::panics::{Place, fault_point};
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeName,
@@ -16,7 +17,7 @@ impl Snapshot {
     /// Takes a snapshot of the whole cluster.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
         let nodes: Vec<&Node> = cluster.nodes().collect();
-        Self::with(cluster, now, cluster.pending(), &nodes, cluster.holding().collect())
+        Self::with(cluster, now, schedulable(cluster), &nodes, cluster.holding().collect())
     }
 
     /// Takes a reduced snapshot for the jobs returned by [`crate::first_in_line`].
@@ -31,7 +32,8 @@ impl Snapshot {
         planned: &BTreeSet<NodeName>,
     ) -> Self {
         let jobs = some.iter().filter_map(|id| cluster.job(*id));
-        let jobs = jobs.filter(|job| job.base == flurm_model::JobBase::Pending);
+        let jobs =
+            jobs.filter(|job| job.base == flurm_model::JobBase::Pending && !job.is_quarantined());
         let plans_ahead = cluster.settings().jobs_planned_max > 0;
         let shares = cluster.partitions().any(|partition| partition.conf.rows_max() > 1);
         if !plans_ahead || shares || !cluster.ranks().is_off() {
@@ -247,12 +249,18 @@ pub(crate) fn gres_counts(cluster: &Cluster, share: &NodeAllocation) -> Vec<u64>
     cluster.gres_of(&share.node).iter().map(of).collect()
 }
 
-fn job_view(
+/// The pending jobs that the scheduler reads.
+pub(crate) fn schedulable(cluster: &Cluster) -> impl Iterator<Item = &Job> {
+    cluster.pending().filter(|job| !job.is_quarantined())
+}
+
+pub(crate) fn job_view(
     cluster: &Cluster,
     calculator: &PriorityCalculator<'_>,
     job: &Job,
     now: Time,
 ) -> JobView {
+    fault_point(Place::Snapshot, &job.spec.name);
     let each = || job.partitions.iter().map(|partition| calculator.priority_in(job, partition));
     let differ = job.partitions.len() > 1 && calculator.rules().is_some();
     JobView {

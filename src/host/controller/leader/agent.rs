@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_base::knob::Knob;
+use flurm_base::panics::contain_future;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
 use flurm_model::{Command, NodeName, Order};
@@ -107,9 +108,13 @@ async fn execute<E: Env>(
     failures: u32,
 ) -> (Order, Option<Delivery>) {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
-    let failed = match dispatch(&controller, term, &order, failures).await {
-        Ok(()) => return (order, None),
-        Err(text) => text,
+    let failed = match contain_future(dispatch(&controller, term, &order, failures)).await {
+        Ok(Ok(())) => return (order, None),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => {
+            tracing::error!(target: AGENT, "could not execute {order:?}: {panic}");
+            panic.to_string()
+        }
     };
     tracing::debug!(target: AGENT, failures, "{order:?}: {failed}");
     if flurm_base::planted::is("host_never_repeats_an_order") {

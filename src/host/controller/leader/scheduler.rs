@@ -4,15 +4,19 @@
 //! A cooldown as long as the pass follows, or a longer one if no job started and nothing is freed.
 //! Resources freed during the cooldown go at once to the head of the queue. Decisions are ordinary
 //! commands, which the state machine validates again.
+//!
+//! A job on which a pass panics is held. After a panic that no job explains, passes pause for a
+//! growing time while the leader does its other work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::knob::Knob;
+use flurm_base::panics::{Panic, contain};
 use flurm_base::{JobId, Span, Time};
 use flurm_ctld::{Expected, SchedulerPass, StartEstimates};
 use flurm_model::{Command, LimitUsage, NodeName, Reason};
 use flurm_rt::{AsyncRuntime, Clock, Env};
-use flurm_sched::{Plan, STARTS_MAX, Snapshot};
+use flurm_sched::{Culprit, Plan, STARTS_MAX, Snapshot};
 
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
@@ -36,6 +40,11 @@ static LONG: Knob<Span> =
     Knob::new("host.leader.plan_long", Span::millis(5), Span(0), Span::millis(20));
 /// Number of jobs that form the head of the queue.
 static FIRST_MAX: Knob<usize> = Knob::new("host.leader.plan_first_max", 50, 1, 200);
+
+/// Pause after a panic that no job explains. It doubles with each further one, up to
+/// [`PANIC_PAUSE_MAX`].
+const PANIC_PAUSE_MIN: Span = Span::secs(1);
+const PANIC_PAUSE_MAX: Span = Span::secs(30);
 
 /// The highest-priority pending jobs. Valid while `queue_version` is current.
 #[derive(Clone, Debug)]
@@ -76,6 +85,8 @@ pub(crate) struct Scheduler {
     cooldown: Option<Cooldown>,
     /// Set only while full passes are slow.
     first: Option<QueueHead>,
+    /// The last pause after a panic; zero once a pass succeeds.
+    panic_pause: Span,
 }
 
 impl Scheduler {
@@ -102,7 +113,17 @@ impl Scheduler {
                 let replica = controller.replica();
                 (replica.free_version(), replica.queue_version())
             };
-            let PassResult { commands, again_at, jobs, nodes, starts } = pass(controller).await;
+            let (result, culprits) = pass(controller).await;
+            quarantine(controller, &culprits).await?;
+            let PassResult { commands, again_at, jobs, nodes, starts } = match result {
+                Ok(result) => result,
+                Err(_) if !culprits.is_empty() => continue,
+                Err(panic) => {
+                    self.pause_after(&panic, clock.monotonic(), free_version);
+                    return Ok(());
+                }
+            };
+            self.panic_pause = Span(0);
             let ended = clock.monotonic();
             self.cooldown = Some(Cooldown::after(ended - begun, ended, starts, free_version));
             let first = QueueHead { jobs, nodes, queue_version, version };
@@ -121,6 +142,15 @@ impl Scheduler {
         Ok(())
     }
 
+    /// Suspends scheduling after a panic that no job explains.
+    fn pause_after(&mut self, panic: &Panic, now: Span, free_version: u64) {
+        flurm_base::sometimes!("scheduling paused after a panic that no job explains");
+        let pause = (self.panic_pause + self.panic_pause).clamp(PANIC_PAUSE_MIN, PANIC_PAUSE_MAX);
+        tracing::error!("scheduling pass failed, next try in {} s: {panic}", pause.as_secs());
+        let cooldown = Cooldown { until: now + pause, at_most_until: now + pause, free_version };
+        *self = Self { planned: None, cooldown: Some(cooldown), first: None, panic_pause: pause };
+    }
+
     /// Starts jobs from the head of the queue if only the free resources have changed since the
     /// last full pass. The next full pass still covers all jobs.
     async fn schedule_head<E: Env>(
@@ -135,15 +165,17 @@ impl Scheduler {
         }
         first.version = version;
         let now = controller.env().clock().wall();
-        let (snapshot, usage) = {
+        let seen = contain(|| {
             let replica = controller.replica();
             let cluster = replica.cluster();
             (
                 Snapshot::among(cluster, now, &first.jobs, &first.nodes),
                 LimitUsage::apart(cluster, now),
             )
-        };
-        let (plan, _) = run_plan::<E>(snapshot, usage).await;
+        });
+        // The next full pass deals with a panic.
+        let Ok((snapshot, usage)) = seen else { return Ok(()) };
+        let (Ok((plan, _)), _) = run_plan::<E>(snapshot, usage).await else { return Ok(()) };
         if plan.starts.is_empty() {
             return Ok(());
         }
@@ -181,16 +213,31 @@ impl Cooldown {
     }
 }
 
-/// Runs the scheduler in a blocking thread. Also returns the head of the queue.
+/// Holds the jobs on which a pass panicked.
+async fn quarantine<E: Env>(
+    controller: &Controller<E>,
+    culprits: &[Culprit],
+) -> Result<(), ProposeFailure> {
+    for Culprit { job, attempt, panic } in culprits {
+        flurm_base::sometimes!("a job that makes the scheduler panic was held");
+        tracing::error!("holding JobId={job}, on which the scheduler failed: {panic}");
+        let at = controller.env().clock().wall();
+        controller.propose(&Command::Quarantine { at, job: *job, attempt: *attempt }).await?;
+    }
+    Ok(())
+}
+
+/// Runs the scheduler in a blocking thread. Returns the plan with the head of the queue, and the
+/// jobs that were left out because they make it panic.
 async fn run_plan<E: Env>(
-    snapshot: Snapshot,
+    mut snapshot: Snapshot,
     usage: Option<LimitUsage<'static>>,
-) -> (Plan, Vec<JobId>) {
+) -> (Result<(Plan, Vec<JobId>), Panic>, Vec<Culprit>) {
     let work = move || {
-        let first = flurm_sched::first_in_line(&snapshot, FIRST_MAX.get());
-        (flurm_sched::plan_within(&snapshot, usage), first)
+        let (plan, culprits) = flurm_sched::plan_isolating(&mut snapshot, &usage);
+        let first = || flurm_sched::first_in_line(&snapshot, FIRST_MAX.get());
+        (plan.and_then(|plan| Ok((plan, contain(first)?))), culprits)
     };
-    // Propagate a panic: a leader that cannot schedule must fail over.
     let planned = E::Rt::spawn_blocking(work).await;
     planned.unwrap_or_else(|error| panic!("scheduler thread failed: {error}"))
 }
@@ -207,28 +254,45 @@ struct PassResult {
     starts: bool,
 }
 
-async fn pass<E: Env>(controller: &Controller<E>) -> PassResult {
+/// Runs a full pass. Also returns the jobs that make it panic.
+async fn pass<E: Env>(controller: &Controller<E>) -> (Result<PassResult, Panic>, Vec<Culprit>) {
     let now = controller.env().clock().wall();
-    let (queue, plans_ahead, seen) = {
+    let (queue, seen) = {
         let replica = controller.replica();
         let cluster = replica.cluster();
         let queue = cluster.pending_count();
         // The queue is usually empty; skip the snapshot then.
-        let seen =
-            (queue > 0).then(|| (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now)));
-        (queue, cluster.settings().jobs_planned_max > 0, seen)
+        let copy = || (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now));
+        match contain(|| (queue > 0).then(copy)) {
+            Ok(seen) => (queue, seen),
+            Err(panic) => return (Err(panic), flurm_sched::snapshot_culprits(cluster, now)),
+        }
     };
     let begun = controller.env().clock().monotonic();
-    let (plan, first) = match seen {
+    let (planned, culprits) = match seen {
         Some((snapshot, usage)) => run_plan::<E>(snapshot, usage).await,
-        None => (Plan::default(), Vec::new()),
+        None => (Ok((Plan::default(), Vec::new())), Vec::new()),
     };
+    let took = controller.env().clock().monotonic() - begun;
+    let conclude = |planned| contain(|| conclude(controller, planned, now, took, queue));
+    (planned.and_then(conclude), culprits)
+}
+
+/// Records a pass over `queue` jobs and turns its plan into commands.
+fn conclude<E: Env>(
+    controller: &Controller<E>,
+    (plan, first): (Plan, Vec<JobId>),
+    now: Time,
+    took: Span,
+    queue: usize,
+) -> PassResult {
+    let plans_ahead = controller.replica().cluster().settings().jobs_planned_max > 0;
     let places = first.iter().filter_map(|job| plan.planned.get(job));
     let nodes = places.flat_map(|planned| planned.nodes.iter().cloned()).collect();
     let starts = !plan.starts.is_empty();
     let counted = SchedulerPass {
         at: now,
-        took: controller.env().clock().monotonic() - begun,
+        took,
         queue,
         backfilled: backfilled(&plan, &first),
         plans_ahead,

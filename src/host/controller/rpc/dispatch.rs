@@ -1,8 +1,12 @@
 //! Handles an authenticated request, either locally or as the leader.
 //!
 //! The leader decodes it, performs the lookups, lets [`flurm_ctld::decide`] choose an action,
-//! commits any commands, and replies.
+//! commits any commands, and replies. A panic while deciding or replying fails only that request:
+//! these steps hold read locks on the state, which a panic does not poison.
 
+use std::borrow::Cow;
+
+use flurm_base::panics::{Panic, contain, contain_future};
 use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request};
 use flurm_model::{Command, Reply};
 use flurm_rt::{Clock, Env};
@@ -35,7 +39,9 @@ pub(crate) async fn locally<E: Env>(
         }
         Message::RequestPing => Some(code(Errno::SLURM_SUCCESS)),
         Message::RequestConfig(query) => Some(controller.setup().config_files(query.flags).await),
-        Message::RequestBuildInfo(_) => Some(build_info(controller, release)),
+        Message::RequestBuildInfo(_) => {
+            Some(contain(|| build_info(controller, release)).unwrap_or_else(internal_error))
+        }
         Message::RequestControlStatus => Some(control_status(controller)),
         Message::RequestShutdown(order) => Some(shutdown::handle(controller, caller, *order).await),
         Message::RequestTakeover => Some(code(Errno::ESLURM_NOT_SUPPORTED)),
@@ -74,12 +80,13 @@ pub(crate) async fn as_leader<E: Env>(
     let begun = controller.env().clock().monotonic();
     let counters = controller.replica().diagnostics().clone();
     let _in_progress = InProgress::begin(&counters);
-    let reply = match Message::decode(request.msg_type, release, &request.body) {
-        Ok(message) => {
+    let reply = match contain(|| Message::decode(request.msg_type, release, &request.body)) {
+        Err(panic) => Ok(internal_error(panic)),
+        Ok(Ok(message)) => {
             let reply = answer(controller, request, &message).await;
             reply.inspect(|reply| log_refusal(request.identity(), &message, reply))
         }
-        Err(error) => {
+        Ok(Err(error)) => {
             tracing::warn!("could not decode a forwarded message: {error}");
             Ok(code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET))
         }
@@ -88,7 +95,8 @@ pub(crate) async fn as_leader<E: Env>(
     match reply {
         Ok(message) => {
             counters.lock().message(request.msg_type, request.uid, took);
-            ForwardedAnswer::Reply { msg_type: message.msg_type(), body: message.to_bytes(release) }
+            contain(|| encode(&message, release))
+                .unwrap_or_else(|panic| encode(&internal_error(panic), release))
         }
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => ForwardedAnswer::NotLeader,
         Err(ProposeFailure::Busy) => reply_code(release, Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
@@ -124,8 +132,19 @@ fn statistics<E: Env>(controller: &Controller<E>, reset: bool) -> Message {
 }
 
 fn reply_code(release: Release, errno: Errno) -> ForwardedAnswer {
-    let message = code(errno);
+    encode(&code(errno), release)
+}
+
+fn encode(message: &Message, release: Release) -> ForwardedAnswer {
     ForwardedAnswer::Reply { msg_type: message.msg_type(), body: message.to_bytes(release) }
+}
+
+/// The reply to a request whose handler panicked.
+fn internal_error(panic: Panic) -> Message {
+    flurm_base::sometimes!("a panic failed one request");
+    tracing::error!("could not answer a request: {panic}");
+    let text = "internal error in the controller; its log has the details";
+    Refused::because(Errno::SLURM_ERROR.0, text).message()
 }
 
 /// Handles a decoded request: look up, decide, commit, reply.
@@ -135,24 +154,34 @@ async fn answer<E: Env>(
     message: &Message,
 ) -> Result<Message, ProposeFailure> {
     confirm_leadership(controller, message).await?;
-    let resolved = match lookup::resolve(controller, request, message).await {
-        Ok(resolved) => resolved,
-        Err(failure) => return Ok(Refused::from(failure).message()),
-    };
-    let filtered =
-        job_submit::run_plugins(controller, request, &resolved.group_names, message).await;
-    let (message, user_message) = match filtered {
-        Ok(filtered) => filtered,
-        Err(refusal) => return Ok(refusal),
+    let prepared = contain_future(prepare(controller, request, message)).await;
+    let (resolved, message, user_message) = match prepared.map_err(internal_error) {
+        Ok(Ok(prepared)) => prepared,
+        Ok(Err(reply)) | Err(reply) => return Ok(reply),
     };
     let _serialized = match flurm_ctld::changes_association(&message) {
         true => Some(controller.association_updates().lock().await),
         false => None,
     };
-    let action = decide(controller, request, &message, resolved);
+    let action = contain(|| decide(controller, request, &message, resolved));
+    let action = action.unwrap_or_else(|panic| Action::Reply(internal_error(panic)));
     let reply = execute(controller, action, request.release).await?;
     let reply = allocations::with_groups(controller, request.release, reply).await;
     Ok(flurm_ctld::say(reply, user_message))
+}
+
+/// Performs the lookups and runs the job_submit plugins. Returns the lookup results, the filtered
+/// request and the plugins' message for the user, or else the refusal.
+async fn prepare<'a, E: Env>(
+    controller: &Controller<E>,
+    request: &Forwarded,
+    message: &'a Message,
+) -> Result<(Resolved, Cow<'a, Message>, Option<String>), Message> {
+    let resolved = lookup::resolve(controller, request, message).await;
+    let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
+    let (message, user_message) =
+        job_submit::run_plugins(controller, request, &resolved.group_names, message).await?;
+    Ok((resolved, message, user_message))
 }
 
 /// Fails unless this replica leads, is up to date and has a configuration.
@@ -195,7 +224,9 @@ async fn execute<E: Env>(
             flurm_ctld::committed_many(&gather, &replies)
         }
         Action::Reconfigure => reconfigure_cluster(controller).await,
-        Action::Statistics { reset } => statistics(controller, reset),
+        Action::Statistics { reset } => {
+            contain(|| statistics(controller, reset)).unwrap_or_else(internal_error)
+        }
         Action::SignSbcast(body) => allocations::sign_sbcast(controller, *body, release).await,
         Action::BurstBufferStatus(arguments) => {
             let status_resp = Some(burst_buffer::status(controller, &arguments).await);
@@ -231,6 +262,17 @@ async fn commit<E: Env>(
 
 /// Builds the reply for a committed command.
 async fn reply_for<E: Env>(
+    controller: &Controller<E>,
+    kind: &ReplyKind,
+    reply: &Reply,
+) -> Result<Message, ProposeFailure> {
+    contain_future(build_reply(controller, kind, reply)).await.unwrap_or_else(|panic| {
+        let note = String::from("the request was committed, but its reply could not be built");
+        Ok(flurm_ctld::say(internal_error(panic), Some(note)))
+    })
+}
+
+async fn build_reply<E: Env>(
     controller: &Controller<E>,
     kind: &ReplyKind,
     reply: &Reply,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::iter;
 
 use flurm_base::JobId;
+use flurm_base::panics::{Place, fault_point};
 use flurm_model::{Hold, Ranks};
 
 use crate::{JobView, PartitionView, Snapshot};
@@ -23,6 +24,7 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
         Vec::with_capacity(snapshot.pending.len());
     let views = snapshot.pending.iter().flat_map(|job| iter::once(job).chain(&job.elsewhere));
     for job in views {
+        fault_point(Place::Queue, &job.spec.name);
         for (nth, name) in job.partitions.iter().enumerate() {
             let Some(partition) = by_name.get(name.as_str()) else { continue };
             let priority = job.priorities.get(nth).copied().unwrap_or(job.priority);

@@ -1,0 +1,32 @@
+//! The hold on a pending job that makes the scheduler panic.
+
+use flurm_base::{AttemptId, JobId, Time};
+
+use crate::cluster::apply::Events;
+use crate::job::lifecycle::hold_for;
+use crate::{Cluster, Event, Hold, Job, Reason, Reply};
+
+impl Job {
+    /// Whether it is held because the scheduler panicked on it. The scheduler does not read such a
+    /// job until an operator releases it.
+    pub fn is_quarantined(&self) -> bool {
+        self.hold == Hold::Admin && self.reason == Reason::System
+    }
+}
+
+impl Cluster {
+    pub(crate) fn quarantine(
+        &mut self,
+        at: Time,
+        id: JobId,
+        attempt: AttemptId,
+        events: &mut Events,
+    ) -> Reply {
+        if !self.jobs.get(&id).is_some_and(|job| job.attempt == attempt && job.is_startable()) {
+            return Reply::Stale;
+        }
+        self.change_job(at, id, |job, _| hold_for(job, Reason::System, "scheduler failure held"));
+        events.push(Event::JobChanged(id));
+        Reply::Done
+    }
+}

@@ -334,10 +334,15 @@ impl Subject<'_> {
         }
     }
 
-    /// Describes cluster-level commands that affect jobs indirectly.
+    /// Describes the leader's own commands and cluster-level ones that affect jobs indirectly.
     fn describe_cluster_change(&self, command: &Command, about: &mut CommandView) {
         match command {
             Command::Configure { .. } => about.kind = "configure",
+            Command::Quarantine { job, attempt, .. } => {
+                about.kind = "update";
+                about.named = *job == self.id && self.is_current(*attempt);
+                about.marks.insert("hold");
+            }
             Command::Purge { .. } => about.kind = "purge",
             Command::ReservationOver { name, .. } | Command::DeleteReservation { name, .. } => {
                 about.kind = "unreserve";

@@ -112,6 +112,14 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
         self.log.reaches(peer)
     }
 
+    fn relocate(&self, peer: u64, addr: std::net::SocketAddr) {
+        self.log.relocate(peer, addr);
+    }
+
+    fn transfer_leadership(&self, to: u64) -> Pending<'_, ()> {
+        self.log.transfer_leadership(to)
+    }
+
     fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
         self.log.may_become(wanted)
     }

@@ -9,6 +9,9 @@ use crate::job::submit::owner_uid;
 use crate::job::update;
 use crate::refused::Refused;
 
+/// Makes sbatch and srun retry.
+const EAGAIN: u32 = 11;
+
 /// The lookups that must precede the decision on a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lookups<'a> {
@@ -34,6 +37,8 @@ pub enum LookupFailure<'a> {
     GroupUnavailable(&'a str, String),
     /// The program is missing, or the caller may not execute it.
     NotExecutable,
+    /// The name service failed; the text names the entry and the error.
+    Unavailable(String),
 }
 
 impl From<LookupFailure<'_>> for Refused {
@@ -46,6 +51,9 @@ impl From<LookupFailure<'_>> for Refused {
             }
             LookupFailure::GroupUnavailable(name, error) => {
                 Self::because(group, format!("could not look up group {name}: {error}"))
+            }
+            LookupFailure::Unavailable(text) => {
+                Self::because(EAGAIN, format!("could not look up {text}"))
             }
             LookupFailure::NotExecutable => Self::plain(Errno::ESLURM_ACCESS_DENIED.0),
         }

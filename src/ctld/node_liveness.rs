@@ -1,19 +1,34 @@
-//! Detects unresponsive nodes from their reply times. The host sends the pings.
+//! Detects unresponsive nodes from the outcome of pings, which the host sends.
 //!
-//! Only the time since the current leader's election counts, because it cannot know whether a node
-//! responded before that.
+//! Silence counts from the first ping that was sent and went unanswered. Time in which the leader
+//! did not or could not ask does not count, and neither does the time before its election.
 
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName};
 
-/// The time of each node's last response, on one leader's monotonic clock.
+/// Unanswered pings in a row that a verdict needs. A single one may have timed out because the
+/// leader itself was stalled.
+const PINGS_MIN: u32 = 2;
+
+/// The unanswered pings since a node's last response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Unanswered {
+    pings: u32,
+    /// The time that they span.
+    silence: Span,
+    /// When the last one failed; `None` if a later one could not be sent.
+    until: Option<Span>,
+}
+
+/// Each node's last response and unanswered pings, on one leader's monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeLiveness {
     term: u64,
     began: Span,
     heard: BTreeMap<NodeName, Span>,
+    unanswered: BTreeMap<NodeName, Unanswered>,
 }
 
 impl NodeLiveness {
@@ -21,7 +36,7 @@ impl NodeLiveness {
     pub fn new(term: u64, now: Span) -> Self {
         let others = flurm_base::planted::is("ctld_counts_the_time_of_others");
         let began = if others { Span(0) } else { now };
-        Self { term, began, heard: BTreeMap::new() }
+        Self { term, began, heard: BTreeMap::new(), unanswered: BTreeMap::new() }
     }
 
     /// The term that this record belongs to.
@@ -32,6 +47,30 @@ impl NodeLiveness {
     /// Records a response from `node`.
     pub fn heard(&mut self, now: Span, node: &NodeName) {
         self.heard.insert(node.clone(), now);
+        self.unanswered.remove(node);
+    }
+
+    /// Records that a ping sent at `sent` has failed at `now`.
+    pub fn unanswered(&mut self, sent: Span, now: Span, node: &NodeName) {
+        if self.heard.get(node).is_some_and(|heard| sent < *heard) {
+            return;
+        }
+        let record = self.unanswered.entry(node.clone()).or_default();
+        record.pings = record.pings.saturating_add(1);
+        record.silence = record.silence + (now - record.until.unwrap_or(sent));
+        record.until = Some(now);
+    }
+
+    /// Records that the leader could not send a ping. The node's silence does not grow until it can.
+    pub fn not_sent(&mut self, node: &NodeName) {
+        if let Some(record) = self.unanswered.get_mut(node) {
+            record.until = None;
+        }
+    }
+
+    /// Whether a ping has gone unanswered since the node's last response.
+    pub fn is_silent(&self, node: &NodeName) -> bool {
+        self.unanswered.contains_key(node)
     }
 
     /// Returns the time since the node's last response, or since the election.
@@ -39,25 +78,73 @@ impl NodeLiveness {
         now - self.heard.get(node).copied().unwrap_or(self.began)
     }
 
-    /// Returns commands that mark nodes `NOT_RESPONDING` after half of `timeout` (`SlurmdTimeout`)
-    /// and `DOWN` after all of it. Zero disables both. `now` is monotonic time and `at` is wall
-    /// time.
+    /// Returns the command that marks `node` `NOT_RESPONDING` once its unanswered pings span half
+    /// of `timeout` (`SlurmdTimeout`), or `DOWN` once they span all of it. Zero disables both. `now`
+    /// is monotonic time and `at` is wall time.
+    pub fn verdict(&self, node: &Node, now: Span, timeout: Span, at: Time) -> Option<Command> {
+        let name = &node.conf.name;
+        let record = self.unanswered.get(name).filter(|record| PINGS_MIN <= record.pings)?;
+        verdict_after(node, record.silence.min(self.of(name, now)), timeout, at)
+    }
+
+    /// Returns the verdicts that would be due if every node had been pinged without pause since its
+    /// last response. [`Self::verdict`] is never earlier.
     pub fn judge(&self, cluster: &Cluster, now: Span, timeout: Span, at: Time) -> Vec<Command> {
-        if timeout == Span(0) {
-            return Vec::new();
-        }
-        let check = |node: &Node| {
-            if node.is_away() {
-                return None;
-            }
-            let elapsed = self.of(&node.conf.name, now);
-            let name = node.conf.name.clone();
-            if node.base == NodeBase::Up && elapsed >= timeout {
-                return Some(Command::NodeDown { at, node: name, cause: DownCause::Silence });
-            }
-            let marked = node.is_responding() && elapsed.0 >= timeout.0 / 2;
-            marked.then_some(Command::NodeNotResponding { at, node: name })
-        };
+        let check = |node: &Node| verdict_after(node, self.of(&node.conf.name, now), timeout, at);
         cluster.nodes().filter_map(check).collect()
+    }
+}
+
+fn verdict_after(node: &Node, silence: Span, timeout: Span, at: Time) -> Option<Command> {
+    if timeout == Span(0) || node.is_away() {
+        return None;
+    }
+    let name = node.conf.name.clone();
+    if node.base == NodeBase::Up && silence >= timeout {
+        return Some(Command::NodeDown { at, node: name, cause: DownCause::Silence });
+    }
+    let marked = node.is_responding() && silence.0 >= timeout.0 / 2;
+    marked.then_some(Command::NodeNotResponding { at, node: name })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn silence_after(record: impl FnOnce(&mut NodeLiveness, &NodeName)) -> Option<(u32, Span)> {
+        let (mut liveness, node) = (NodeLiveness::new(1, Span(0)), NodeName::from("n1"));
+        record(&mut liveness, &node);
+        liveness.unanswered.get(&node).map(|record| (record.pings, record.silence))
+    }
+
+    #[test]
+    fn silence_counts_from_the_first_unanswered_ping() {
+        let silence = silence_after(|liveness, node| {
+            liveness.heard(Span(1), node);
+            liveness.unanswered(Span(500), Span(510), node);
+            liveness.unanswered(Span(520), Span(530), node);
+        });
+        assert_eq!(silence, Some((2, Span(30))));
+    }
+
+    #[test]
+    fn time_in_which_nothing_could_be_sent_does_not_count() {
+        let silence = silence_after(|liveness, node| {
+            liveness.unanswered(Span(0), Span(10), node);
+            liveness.not_sent(node);
+            liveness.unanswered(Span(900), Span(910), node);
+        });
+        assert_eq!(silence, Some((2, Span(20))));
+        assert_eq!(silence_after(NodeLiveness::not_sent), None);
+    }
+
+    #[test]
+    fn a_response_cancels_earlier_pings() {
+        let silence = silence_after(|liveness, node| {
+            liveness.unanswered(Span(0), Span(10), node);
+            liveness.heard(Span(25), node);
+            liveness.unanswered(Span(20), Span(30), node);
+        });
+        assert_eq!(silence, None);
     }
 }

@@ -11,6 +11,7 @@ pub mod configless;
 pub mod controller;
 mod log_control;
 pub mod log_target;
+mod lookup;
 mod net;
 pub mod node;
 mod notify;

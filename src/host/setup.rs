@@ -1,13 +1,11 @@
 //! The configuration, identities, keys and addresses that every daemon loads at startup.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::{Span, Time, fnv1a};
-use flurm_conf::associations::Associations;
+use flurm_base::{Span, Time, codec, fnv1a};
 use flurm_conf::{CgroupConf, Conf, FILE_BYTES_MAX, FlurmConf};
 use flurm_ctld::BuildFacts;
 use flurm_model::Tuning;
@@ -15,6 +13,7 @@ use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Fs, Ident};
 use flurm_wire::messages::{ConfigFile, ConfigResponse};
 use flurm_wire::{Message, Release};
+use sha2::{Digest, Sha256};
 
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
@@ -22,7 +21,8 @@ use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
 };
-use crate::net::addresses::{Places, resolve};
+use crate::lookup::{Resolver, Users};
+use crate::net::addresses;
 use crate::net::rpc::{Controllers, Rpc};
 
 /// Files served to configless clients and nodes, in addition to slurm.conf and its includes.
@@ -48,41 +48,39 @@ const ZONE_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Files {
     pub(crate) conf: Arc<Conf>,
     pub(crate) flurm: Arc<FlurmConf>,
-    places: Places,
+    /// Host and port of each controller.
+    endpoints: Vec<(String, u16)>,
+    /// Resolved on controllers only.
+    members: Vec<Member>,
     /// Read on controllers only, for `scontrol show config`.
     cgroup: Arc<CgroupConf>,
 }
 
 impl Files {
-    /// Reads slurm.conf and its companion files. Reuses the resolved addresses in `before` if the
-    /// controller list is unchanged.
+    /// Reads slurm.conf and its companion files.
     async fn read<E: Env>(
         env: &E,
         conf_path: &Path,
         role: Role,
-        before: Option<&Self>,
+        resolver: &Resolver<E>,
     ) -> Result<Self, String> {
         let conf = read_conf(env, conf_path).await?;
         let flurm = read_flurm_conf(env, conf_path, &conf).await?;
-        let unchanged = |before: &&Self| {
-            before.conf.controllers == conf.controllers
-                && before.conf.slurmctld_ports == conf.slurmctld_ports
-                && before.flurm.peers == flurm.peers
-        };
-        let places = match before.filter(unchanged) {
-            Some(before) => before.places.clone(),
-            None => Places::find(env, &conf, &flurm, role).await?,
-        };
         let cgroup = match role {
             Role::Controller => read_cgroup_conf(env, conf_path).await?,
             Role::Node => Arc::default(),
         };
-        Ok(Self { conf, flurm, places, cgroup })
+        let endpoints = addresses::client_endpoints(resolver, &conf).await;
+        let members = match role {
+            Role::Controller => addresses::members(resolver, &flurm).await,
+            Role::Node => Vec::new(),
+        };
+        Ok(Self { conf, flurm, endpoints, members, cgroup })
     }
 
     /// The controllers as Raft members.
     pub(crate) fn members(&self) -> &[Member] {
-        &self.places.members
+        &self.members
     }
 }
 
@@ -93,6 +91,7 @@ pub struct Setup<E: Env> {
     conf_path: PathBuf,
     read: Arc<RwLock<Arc<Files>>>,
     auth: AuthCell<E>,
+    resolver: Resolver<E>,
     /// Earliest next read by [`Setup::other_keys`], in monotonic microseconds.
     next_key_check: Arc<AtomicU64>,
     own: Own,
@@ -107,7 +106,8 @@ impl<E: Env> Setup<E> {
     /// Loads slurm.conf, flurm.conf and the keys. A controller also validates associations.conf,
     /// which it needs if it becomes leader.
     pub async fn load(env: E, conf_path: &Path, own: &Own, role: Role) -> Result<Self, String> {
-        let read = Files::read(&env, conf_path, role, None).await?;
+        let resolver = Resolver::new(env.clone());
+        let read = Files::read(&env, conf_path, role, &resolver).await?;
         let conf = &read.conf;
         if role == Role::Controller {
             read_associations(&env, conf_path).await?;
@@ -118,13 +118,15 @@ impl<E: Env> Setup<E> {
         let auth = AuthCell::new(Auth::load(env.clone(), settings).await?);
         let rpc = Rpc::new(env.clone(), auth.clone());
         let wait = conf.times.message_timeout.duration();
-        let controllers = Controllers::new(rpc, read.places.clients.clone(), slurm_uid, wait);
+        let controllers =
+            Controllers::new(rpc, resolver.clone(), read.endpoints.clone(), slurm_uid, wait);
         let started = env.clock().wall();
         Ok(Self {
             env,
             conf_path: conf_path.to_path_buf(),
             read: Arc::new(RwLock::new(Arc::new(read))),
             auth,
+            resolver,
             next_key_check: Arc::default(),
             own: own.clone(),
             role,
@@ -167,6 +169,22 @@ impl<E: Env> Setup<E> {
     /// A handle to the authenticator that follows key reloads.
     pub(crate) fn auth_cell(&self) -> &AuthCell<E> {
         &self.auth
+    }
+
+    /// Cached user and group lookups.
+    pub(crate) fn users(&self) -> Users<E> {
+        self.auth().users().clone()
+    }
+
+    /// Cached host name lookups.
+    pub(crate) fn resolver(&self) -> &Resolver<E> {
+        &self.resolver
+    }
+
+    /// Makes the next use of every host, user and group look it up again.
+    pub(crate) fn expire_lookups(&self) {
+        self.resolver.expire_all();
+        self.users().expire_all();
     }
 
     /// Returns an RPC client for other daemons.
@@ -278,6 +296,7 @@ impl<E: Env> Setup<E> {
     /// Reloads slurm.conf, flurm.conf and the keys, for `scontrol reconfigure` and SIGHUP. On error
     /// nothing changes.
     pub async fn reload(&self) -> Result<(), String> {
+        self.expire_lookups();
         let read = self.read_again().await?;
         if self.role == Role::Controller {
             read_associations(&self.env, &self.conf_path).await?;
@@ -296,31 +315,28 @@ impl<E: Env> Setup<E> {
 
     /// Reads slurm.conf and flurm.conf again, for [`Setup::adopt`].
     pub(crate) async fn read_again(&self) -> Result<Files, String> {
-        Files::read(&self.env, &self.conf_path, self.role, Some(&self.files())).await
+        Files::read(&self.env, &self.conf_path, self.role, &self.resolver).await
     }
 
     /// Makes `read` the current configuration and loads its keys.
     pub(crate) async fn adopt(&self, read: Files) -> Result<(), String> {
         self.reload_keys(&read.conf).await?;
-        self.controllers.move_to(read.places.clients.clone());
+        self.controllers.move_to(read.endpoints.clone());
         *self.read.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
         Ok(())
     }
 
     /// Reloads only the controller addresses.
     pub(crate) async fn find_controllers(&self) -> Result<(), String> {
-        self.controllers.move_to(self.read_again().await?.places.clients);
+        self.controllers.move_to(self.read_again().await?.endpoints);
         Ok(())
     }
 
-    /// Builds the replicated part of the configuration. The leader fills in the controller list.
+    /// Builds the replicated part of the configuration from the files alone, with their digest. The
+    /// leader adds what depends on its machine: uids, gids, the time zone and the controller list.
     pub(crate) async fn cluster_config(&self, read: &Files) -> Result<flurm_model::Config, String> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
         flurm_ctld::add_flurm_settings(&mut config.settings, &read.flurm);
-        config.settings.zone = self.zone().await;
-        if let flurm_model::McsLabels::Group(groups) = &mut config.settings.mcs.labels {
-            self.resolve_groups(groups).await;
-        }
         config.settings.topology = read_topology(&self.env, &self.conf_path, &read.conf).await?;
         config.misplaced().iter().for_each(|wrong| tracing::error!("{wrong}"));
         if let Some(rules) = &mut config.settings.burst {
@@ -328,10 +344,12 @@ impl<E: Env> Setup<E> {
         }
         let mut associations = read_associations(&self.env, &self.conf_path).await?;
         let accounting = &mut config.settings.accounting;
-        accounting.uids = self.uids_of(&associations).await;
         config.settings.licenses.extend(associations.resources.iter().cloned());
         accounting.rights = std::mem::take(&mut associations.rights);
         accounting.associations = associations;
+        let digest = Sha256::digest(codec::encode(&config));
+        config.settings.files.digest =
+            digest.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         Ok(config)
     }
 
@@ -340,33 +358,6 @@ impl<E: Env> Setup<E> {
         let file = self.env.fs().read(Path::new("/etc/localtime"), ZONE_BYTES_MAX).await;
         let zone = file.ok().and_then(|bytes| flurm_base::Zone::parse(&bytes));
         zone.unwrap_or_default()
-    }
-
-    /// Resolves the gids of the MCS groups and drops unknown groups.
-    async fn resolve_groups(&self, groups: &mut Vec<(String, u32)>) {
-        for (name, gid) in groups.iter_mut() {
-            match self.env.ident().group_id(name).await {
-                Ok(Some(known)) => *gid = known,
-                Ok(None) => tracing::warn!("MCSParameters: unknown group {name}"),
-                Err(error) => tracing::warn!("could not look up group {name}: {error}"),
-            }
-        }
-        groups.retain(|(_, gid)| *gid != u32::MAX);
-    }
-
-    /// Resolves the uids of users with associations. Users unknown on this host cannot submit.
-    async fn uids_of(&self, associations: &Associations) -> BTreeMap<String, u32> {
-        let names = associations.list.iter().map(|one| &one.user).filter(|name| !name.is_empty());
-        let names: BTreeSet<&String> = names.collect();
-        let mut uids = BTreeMap::new();
-        for name in names {
-            match self.env.ident().user_by_name(name).await {
-                Ok(Some(user)) => drop(uids.insert(name.clone(), user.uid)),
-                Ok(None) => tracing::warn!("associations.conf: unknown user {name}"),
-                Err(error) => tracing::warn!("could not look up user {name}: {error}"),
-            }
-        }
-        uids
     }
 
     /// Reloads only the keys.
@@ -423,7 +414,7 @@ impl<E: Env> Setup<E> {
 
     /// Returns the Raft member at a `SlurmctldHost` index.
     pub(crate) fn member(&self, position: usize) -> Member {
-        self.files().places.members[position].clone()
+        self.files().members[position].clone()
     }
 
     /// Returns the `SlurmctldHost` index of a Raft member.
@@ -433,7 +424,7 @@ impl<E: Env> Setup<E> {
 
     /// Resolves a host, preferring IPv4 as Slurm does unless IPv6 is enabled.
     pub async fn resolve(&self, host: &str, port: u16) -> Result<SocketAddr, String> {
-        resolve(&self.env, host, port).await
+        self.resolver.resolve(host, port).await.map_err(|error| error.to_string())
     }
 
     /// The configuration files for a configless client or node.
@@ -482,8 +473,8 @@ pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32
         // root is always uid 0; this saves every step daemon a lookup.
         return Ok(0);
     }
-    match env.ident().user_by_name(name).await {
-        Ok(Some(user)) => Ok(user.uid),
+    match env.ident().user_ids(name).await {
+        Ok(Some((uid, _))) => Ok(uid),
         Ok(None) => Err(format!("{key}={name}: no such user")),
         Err(error) => Err(format!("{key}={name}: user lookup failed: {error}")),
     }

@@ -39,6 +39,7 @@ pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
 pub use config::admission::AdmissionLimits;
 pub use config::job_defaults::JobDefaults;
+pub use config::origin::FilesStamp;
 pub use config::partition::{OverSubscribe, Partition, PartitionConf, PartitionState};
 pub use config::settings::{
     BurstRules, Config, ControllerConf, EnforcePartLimits, KeepPartitions, ReturnToService, Select,

@@ -17,6 +17,20 @@ pub struct Member {
     pub addr: SocketAddr,
 }
 
+impl Member {
+    /// Returns a member whose address is not known yet. Nothing connects to it until
+    /// [`crate::Node::relocate`] or the log provides one.
+    pub fn unresolved(id: u64, name: String) -> Self {
+        // Port 0 marks the placeholder, and the ID keeps it distinct from others.
+        Self { id, name, addr: (std::net::Ipv6Addr::from(u128::from(id)), 0).into() }
+    }
+
+    /// Whether the address is known.
+    pub fn is_resolved(&self) -> bool {
+        self.addr.port() != 0
+    }
+}
+
 /// Size and concurrency limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {

@@ -279,6 +279,17 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         self.inner.links.reaches(peer)
     }
 
+    /// Connects to a new address of another member. The membership in the log is unchanged.
+    pub fn relocate(&self, peer: u64, addr: std::net::SocketAddr) {
+        self.inner.links.relocate(peer, addr);
+    }
+
+    /// Asks voter `to` to take over from this leader. If it does not, an election follows.
+    pub async fn transfer_leadership(&self, to: u64) {
+        // Fails only if the node has stopped.
+        drop(self.inner.raft.trigger().transfer_leader(to).await);
+    }
+
     fn membership_driver(&self) -> MembershipDriver<'_, E, S> {
         let Inner { raft, links, guard, .. } = &*self.inner;
         MembershipDriver { raft, links, guard }

@@ -4,6 +4,7 @@
 //! any implementation with the guarantees listed in [`crate`].
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, RwLock};
 
@@ -58,6 +59,14 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
 
     /// Whether another member is connected at the moment.
     fn reaches(&self, peer: u64) -> bool;
+
+    /// Connects to a new address of another member. Does nothing by default.
+    fn relocate(&self, _peer: u64, _addr: SocketAddr) {}
+
+    /// Asks voter `to` to take over from this leader. Does nothing by default.
+    fn transfer_leadership(&self, _to: u64) -> Pending<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// Validates a change of the membership to `wanted`, using this member's view.
     fn may_become(&self, wanted: &[Member]) -> Result<(), String>;
@@ -141,6 +150,14 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
 
     fn reaches(&self, peer: u64) -> bool {
         Node::reaches(self, peer)
+    }
+
+    fn relocate(&self, peer: u64, addr: SocketAddr) {
+        Node::relocate(self, peer, addr);
+    }
+
+    fn transfer_leadership(&self, to: u64) -> Pending<'_, ()> {
+        Box::pin(Node::transfer_leadership(self, to))
     }
 
     fn may_become(&self, wanted: &[Member]) -> Result<(), String> {

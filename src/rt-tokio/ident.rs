@@ -11,8 +11,6 @@ use std::ptr;
 use flurm_rt::{Ident, User};
 use libc::{c_char, c_int, gid_t};
 
-use crate::disk::blocking;
-
 /// Initial size of the entry buffer.
 const ENTRY_BYTES_MIN: usize = 1 << 10;
 /// Largest entry accepted: a group with very many members.
@@ -65,6 +63,18 @@ impl Ident for Users {
         .await
     }
 
+    async fn user_ids(&self, name: &str) -> io::Result<Option<(u32, u32)>> {
+        let Ok(name) = CString::new(name) else { return Ok(None) };
+        blocking(move || {
+            // SAFETY: as in `user_by_name`.
+            let call = |entry, buffer, len, found| unsafe {
+                libc::getpwnam_r(name.as_ptr(), entry, buffer, len, found)
+            };
+            entry(call, |passwd: &libc::passwd| (passwd.pw_uid, passwd.pw_gid))
+        })
+        .await
+    }
+
     async fn group_name(&self, gid: u32) -> io::Result<Option<String>> {
         blocking(move || {
             // SAFETY: the four pointers come from `entry`, live through the call, and the buffer
@@ -88,6 +98,13 @@ impl Ident for Users {
         })
         .await
     }
+}
+
+/// Runs a lookup on another thread, even in a single-threaded runtime, so that it can time out.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 fn user(

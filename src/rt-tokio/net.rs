@@ -67,6 +67,17 @@ pub enum SocketListener {
     Local(UnixListener, PathBuf),
 }
 
+/// Gives `EAI_NONAME` the kind `NotFound`. The standard library reports only its message, which is
+/// untranslated because no daemon sets a locale; the texts are those of glibc and musl.
+fn name_error(error: io::Error) -> io::Error {
+    let text = error.to_string();
+    match ["Name or service not known", "Name does not resolve"].iter().any(|it| text.ends_with(it))
+    {
+        true => io::Error::new(io::ErrorKind::NotFound, text),
+        false => error,
+    }
+}
+
 impl Net for Network {
     type Stream = Stream;
     type Listener = SocketListener;
@@ -104,7 +115,7 @@ impl Net for Network {
 
     async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let mut addrs: Vec<SocketAddr> = Vec::new();
-        for addr in tokio::net::lookup_host((host, port)).await? {
+        for addr in tokio::net::lookup_host((host, port)).await.map_err(name_error)? {
             if !addrs.contains(&addr) {
                 addrs.push(addr);
             }

@@ -338,6 +338,10 @@ pub trait Ident: Send + Sync + 'static {
     }
     /// Looks a user up by name. `Ok(None)` when there is none.
     fn user_by_name(&self, name: &str) -> impl Future<Output = io::Result<Option<User>>> + Send;
+    /// Looks up a user's uid and primary gid, and may skip the slow lookup of other groups.
+    fn user_ids(&self, name: &str) -> impl Future<Output = io::Result<Option<(u32, u32)>>> + Send {
+        async move { Ok(self.user_by_name(name).await?.map(|user| (user.uid, user.gid))) }
+    }
     /// The name of a group. `Ok(None)` when there is none.
     fn group_name(&self, gid: u32) -> impl Future<Output = io::Result<Option<String>>> + Send;
     /// Looks up a GID by group name. `Ok(None)` when there is none.

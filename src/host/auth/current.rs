@@ -48,7 +48,8 @@ impl<E: Env> AuthCell<E> {
                 "a changed AuthType, AuthAltTypes or CredType takes effect after a restart"
             );
         }
-        let auth = Auth::load(env.clone(), settings).await?;
+        let mut auth = Auth::load(env.clone(), settings).await?;
+        auth.users = before.users.clone();
         if !auth.has_keys_of(&before) {
             flurm_base::sometimes!("a daemon took other keys");
             tracing::info!("loaded new authentication keys: {auth:?}");

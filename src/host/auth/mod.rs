@@ -20,7 +20,7 @@ mod tests;
 
 use flurm_base::{RequestKey, Span};
 use flurm_ctld::Identity;
-use flurm_rt::{Clock, Env, Ident, PeerCredential};
+use flurm_rt::{Clock, Env, PeerCredential};
 use flurm_wire::hash::{Coverage, HashKind, check_hash, hash_block};
 use flurm_wire::records::{
     Credential, CredentialBody, FAKE_SIGNATURE, SbcastBody, SbcastCredential, Signature,
@@ -37,6 +37,8 @@ use crate::auth::settings::{AuthSettings, CredentialKind, Kind};
 use crate::auth::slurm_token::{
     ClientUser, Context, Grant, LIFESPAN_DEFAULT, SlurmTokens, user_claim,
 };
+use crate::lookup::Users;
+use crate::net::rpc::TRY_AGAIN;
 
 /// Contexts of tokens that may come with messages.
 const MESSAGES: [Context; 2] = [Context::Auth, Context::Sack];
@@ -71,6 +73,11 @@ impl Unverified {
         Self { errno: Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR, text: text.into() }
     }
 
+    /// A service on this machine failed, so the credential may well be valid.
+    fn unavailable(text: impl Into<String>) -> Self {
+        Self { errno: TRY_AGAIN, text: text.into() }
+    }
+
     /// The credential does not cover this message.
     fn unfit(text: impl Into<String>) -> Self {
         Self { errno: Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET, text: text.into() }
@@ -91,7 +98,10 @@ impl From<TokenError> for Unverified {
 
 impl From<MungeError> for Unverified {
     fn from(error: MungeError) -> Self {
-        Self::refused(error.to_string())
+        match error {
+            MungeError::Daemon(_) => Self::unavailable(error.to_string()),
+            _ => Self::refused(error.to_string()),
+        }
     }
 }
 
@@ -101,6 +111,7 @@ pub struct Auth<E: Env> {
     env: E,
     settings: AuthSettings,
     munge: Munge<E>,
+    users: Users<E>,
     jwt: Option<JwtKeys>,
     slurm: Option<SlurmTokens>,
 }
@@ -133,7 +144,12 @@ impl<E: Env> Auth<E> {
             }),
             false => None,
         };
-        Ok(Self { env, settings, munge, jwt, slurm })
+        Ok(Self { users: Users::new(env.clone()), env, settings, munge, jwt, slurm })
+    }
+
+    /// The daemon's user and group lookups.
+    pub(crate) fn users(&self) -> &Users<E> {
+        &self.users
     }
 
     /// Verifies the sender of a message.
@@ -531,18 +547,18 @@ impl<E: Env> Auth<E> {
     }
 
     async fn user(&self, name: &str) -> Result<Identity, Unverified> {
-        match self.env.ident().user_by_name(name).await {
-            Ok(Some(user)) => Ok(Identity { uid: user.uid, gid: user.gid }),
+        match self.users.user_ids(name).await {
+            Ok(Some((uid, gid))) => Ok(Identity { uid, gid }),
             Ok(None) => Err(Unverified::refused(format!("no user {name}"))),
             Err(error) => {
-                Err(Unverified::refused(format!("could not look up user {name}: {error}")))
+                Err(Unverified::unavailable(format!("could not look up user {name}: {error}")))
             }
         }
     }
 
     /// A user's name and groups as a claim; `None` for a user that this machine does not know.
     async fn describe(&self, uid: u32) -> Option<Value> {
-        let user = match self.env.ident().user_by_id(uid).await {
+        let user = match self.users.user_by_id(uid).await {
             Ok(user) => user?,
             Err(error) => {
                 tracing::warn!("could not look up uid {uid}: {error}");
@@ -551,7 +567,7 @@ impl<E: Env> Auth<E> {
         };
         let mut names = Vec::with_capacity(user.groups.len());
         for gid in &user.groups {
-            if let Ok(Some(name)) = self.env.ident().group_name(*gid).await {
+            if let Ok(Some(name)) = self.users.group_name(*gid).await {
                 names.push((*gid, name));
             }
         }

@@ -7,8 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_rt::{Addr, AsyncRuntime, Env, Net};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Net};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Where munged listens unless `AuthInfo=socket=…` says otherwise.
@@ -34,7 +35,11 @@ static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     Duration::from_millis(500),
     Duration::from_secs(10),
 );
-/// Maximum attempts; munged refuses connections under load.
+/// How long a munged that refuses connections is retried, which covers its restart.
+const RETRY_FOR: Span = Span::secs(2);
+/// Upper bound of the growing pause between attempts.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Maximum attempts that fail after munged has accepted the connection.
 static TRIES_MAX: Knob<u32> = Knob::new("host.munge.tries_max", 6, 1, 10);
 static TRY_PAUSE: Knob<Duration> = Knob::new(
     "host.munge.try_pause",
@@ -149,19 +154,28 @@ impl<E: Env> Munge<E> {
     }
 
     async fn exchange(&self, kind: u8, expected: u8, body: &[u8]) -> Result<Vec<u8>, MungeError> {
-        let mut last = None;
-        for attempt in 0..TRIES_MAX.get() {
-            if attempt > 0 {
-                E::Rt::sleep(TRY_PAUSE.get() * attempt).await;
-            }
-            let once = self.exchange_once(kind, expected, body, attempt > 0);
-            match E::Rt::timeout(EXCHANGE_MAX.get(), once).await {
+        use io::ErrorKind::{ConnectionRefused, NotFound, WouldBlock};
+        let (mut attempts, mut broken, mut refused_since) = (0, 0, None);
+        loop {
+            let once = self.exchange_once(kind, expected, body, broken > 0);
+            let error = match E::Rt::timeout(EXCHANGE_MAX.get(), once).await {
                 Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => last = Some(error),
-                Err(_) => last = Some(io::Error::from(io::ErrorKind::TimedOut)),
+                Ok(Err(error)) => error,
+                Err(_) => io::ErrorKind::TimedOut.into(),
+            };
+            let gives_up = if matches!(error.kind(), ConnectionRefused | NotFound | WouldBlock) {
+                let now = self.env.clock().monotonic();
+                *refused_since.get_or_insert(now) + RETRY_FOR <= now
+            } else {
+                broken += 1;
+                TRIES_MAX.get() <= broken
+            };
+            if gives_up {
+                return Err(MungeError::Daemon(error));
             }
+            attempts += 1;
+            E::Rt::sleep((TRY_PAUSE.get() * attempts).min(PAUSE_MAX)).await;
         }
-        Err(MungeError::Daemon(last.unwrap_or_else(|| io::ErrorKind::NotConnected.into())))
     }
 
     async fn exchange_once(

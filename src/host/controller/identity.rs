@@ -41,7 +41,8 @@ impl RaftIdentity {
     pub(crate) async fn find<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<Self, String> {
         let unnamed = match setup.controller_position(name) {
             Ok(position) => {
-                return Ok(Self { position: Some(position), member: setup.member(position) });
+                let member = with_address(setup, setup.member(position)).await?;
+                return Ok(Self { position: Some(position), member });
             }
             Err(text) => text,
         };
@@ -77,10 +78,11 @@ impl RaftIdentity {
                     addrs.push(setup.resolve(host, port).await?);
                 }
             } else if conf.communication_parameters.has("NoCtldInAddrAny") {
-                addrs.push(match self.position {
-                    Some(at) => setup.resolve(&conf.controllers[at].addr, port).await?,
-                    None => SocketAddr::new(self.member.addr.ip(), port),
-                });
+                let named = match self.position {
+                    Some(at) => setup.resolve(&conf.controllers[at].addr, port).await.ok(),
+                    None => None,
+                };
+                addrs.push(named.unwrap_or(SocketAddr::new(self.member.addr.ip(), port)));
             } else {
                 addrs.push(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), port));
             }
@@ -93,8 +95,9 @@ impl RaftIdentity {
         let read = setup.files();
         let flurm = &read.flurm;
         let mut members = read.members().to_vec();
-        if self.position.is_none() {
-            members.push(self.member.clone());
+        match self.position {
+            Some(at) => members[at] = self.member.clone(),
+            None => members.push(self.member.clone()),
         }
         let folder = setup.controller_data_dir(&self.member.name);
         let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, folder);
@@ -119,6 +122,20 @@ impl RaftIdentity {
         let kept = env.fs().replace(&path, text.as_bytes(), 0o600).await;
         kept.map_err(|error| format!("could not write {}: {error}", path.display()))
     }
+}
+
+/// Gives this controller the address from its identity file if its own name does not resolve.
+async fn with_address<E: Env>(setup: &Setup<E>, member: Member) -> Result<Member, String> {
+    if member.is_resolved() {
+        return Ok(member);
+    }
+    let path = setup.controller_data_dir(&member.name).join(IDENTITY_FILE);
+    let bytes = setup.env().fs().read(&path, IDENTITY_BYTES_MAX).await.ok();
+    let last = bytes.and_then(|bytes| decode(&member.name, &bytes)).ok_or_else(|| {
+        format!("could not resolve the address of {}, which it must listen on", member.name)
+    })?;
+    tracing::warn!("could not resolve this controller's address; using {}", last.addr);
+    Ok(Member { addr: last.addr, ..member })
 }
 
 /// On a follower, polls whether the configuration still lists this controller. If not, starts

@@ -14,6 +14,7 @@ use flurm_raft::{Member, Steered};
 use flurm_rt::{AsyncRuntime, Env};
 
 use crate::controller::state::Controller;
+use crate::lookup::is_literal;
 use crate::task::detach;
 
 /// Delay before a blocked membership step is retried.
@@ -23,14 +24,18 @@ static STEP_PAUSE: Knob<Duration> = Knob::new(
     Duration::from_millis(10),
     Duration::from_secs(2),
 );
+/// Interval between lookups of the name of a controller that is not connected.
+const ADDRESS_PAUSE: Duration = Duration::from_secs(2);
 /// Number of removed controllers whose IDs stay reserved.
 const REMOVED_MAX: usize = 100;
 
 /// The reason a leader reads its configuration files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReloadCause {
-    /// It was elected.
-    Election,
+    /// The cluster has no configuration yet.
+    FirstStart,
+    /// The controllers restarted with the files `digest` under configuration number `replaces`.
+    Restart { replaces: u64, digest: u64 },
     /// `scontrol reconfigure` or SIGHUP.
     Order,
 }
@@ -49,7 +54,7 @@ pub(crate) fn wanted<E: Env>(
         let cluster = replica.cluster();
         (cluster.settings().controllers.clone(), cluster.is_configured())
     };
-    if occasion == ReloadCause::Election && is_configured {
+    if occasion != ReloadCause::Order && is_configured {
         return Ok(known);
     }
     let next = merge(&known, named)?;
@@ -75,10 +80,14 @@ fn merge(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerCon
     let mut left: Vec<_> = left.map(|one| ControllerConf { left: true, ..one.clone() }).collect();
     // The most recently removed come first.
     left.truncate(REMOVED_MAX);
+    let addr = |member: &Member| match known.iter().find(|one| one.id == member.id) {
+        Some(one) if !member.is_resolved() => one.addr.clone(),
+        _ => member.addr.to_string(),
+    };
     let stays = named.iter().map(|member| ControllerConf {
         id: member.id,
         name: member.name.clone(),
-        addr: member.addr.to_string(),
+        addr: addr(member),
         left: false,
     });
     Ok(stays.chain(left).collect())
@@ -132,6 +141,26 @@ async fn steer<E: Env>(controller: &Controller<E>, term: u64) {
     }
 }
 
+/// Looks up the names of unreachable controllers again, and connects to a new address. Returns when
+/// Raft stops.
+pub(crate) async fn follow_addresses<E: Env>(controller: Controller<E>) {
+    let (raft, resolver) = (controller.raft(), controller.setup().resolver());
+    let own_id = raft.status().id;
+    while raft.status().stopped.is_none() {
+        E::Rt::sleep(ADDRESS_PAUSE).await;
+        let flurm = controller.setup().flurm();
+        for peer in &flurm.peers {
+            if peer.id == own_id || is_literal(&peer.addr) || raft.reaches(peer.id) {
+                continue;
+            }
+            resolver.expire(&peer.addr);
+            if let Ok(addr) = resolver.resolve(&peer.addr, peer.port).await {
+                raft.relocate(peer.id, addr);
+            }
+        }
+    }
+}
+
 fn present(controllers: &[ControllerConf]) -> Vec<Member> {
     let member = |one: &ControllerConf| {
         let addr = one.addr.parse().ok()?;
@@ -161,6 +190,12 @@ mod tests {
         let refused = merge(&two, &[member(1, "a"), member(2, "b"), member(3, "d")]).unwrap_err();
         assert_eq!(refused, "Id 3 belonged to c: give d its own Id in flurm.conf");
         assert_eq!(merge(&two, &[member(1, "a"), member(2, "b"), member(3, "c")]).unwrap(), all);
+    }
+
+    #[test]
+    fn unresolved_controller_keeps_its_last_address() {
+        let all = merge(&[], &[member(1, "a"), member(2, "b")]).unwrap();
+        assert_eq!(merge(&all, &[member(1, "a"), Member::unresolved(2, "b".into())]).unwrap(), all);
     }
 
     #[test]

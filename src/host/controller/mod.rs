@@ -1,6 +1,7 @@
 //! The controller daemon. Every replica accepts requests (`rpc`); the Raft leader decides them and
 //! runs the background work (`leader`).
 
+pub(crate) mod fan_out;
 pub(crate) mod identity;
 pub(crate) mod leader;
 pub(crate) mod members;
@@ -8,10 +9,12 @@ pub(crate) mod orders;
 pub(crate) mod peers;
 pub(crate) mod reconfigure;
 pub(crate) mod replica;
+pub(crate) mod restart;
 pub(crate) mod rpc;
 pub(crate) mod shutdown;
 pub(crate) mod sighup;
 pub(crate) mod state;
+pub(crate) mod survey;
 
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
@@ -66,6 +69,7 @@ pub async fn run_over<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
+    let start_files = restart::StartFiles::read(&setup).await;
     let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
     let config = own_identity.raft_config(&setup);
     let folder = config.folder.clone();
@@ -76,7 +80,8 @@ pub async fn run_over<E: Env>(
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
     let raft = raft.map_err(|error| error.to_string())?;
-    let controller = Controller::new(setup, raft, replica, folder, options.lua, options.dial);
+    let controller =
+        Controller::new(setup, raft, replica, folder, options.lua, options.dial, start_files);
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
     session::serve_forwarded(&controller);
@@ -97,6 +102,8 @@ pub async fn run_over<E: Env>(
         controller.raft().doubt_membership();
     }
     detach::<E>(identity::watch(controller.clone()));
+    detach::<E>(members::follow_addresses(controller.clone()));
+    detach::<E>(restart::note_start(controller.clone()));
     detach::<E>(leader::run(controller.clone()));
     detach::<E>(sighup::run(controller.clone(), options.bell));
     let outcome = run_until(&controller, stop).await;

@@ -31,6 +31,8 @@ pub(crate) enum OrderError {
     #[error("node {0} no longer exists")]
     UnknownNode(NodeName),
     #[error(transparent)]
+    Unresolved(std::io::Error),
+    #[error(transparent)]
     Rpc(#[from] RpcError),
     #[error("could not sign the credential: {0}")]
     Sign(#[from] MungeError),
@@ -97,9 +99,11 @@ pub(crate) async fn call_node_with<E: Env>(
         found.map(|conf| (conf.address.clone(), conf.port))
     };
     let (host, port) = endpoint.ok_or_else(|| OrderError::UnknownNode(node.clone()))?;
-    let addr = controller.setup().resolve(&host, port).await.map_err(RpcError::NotSent)?;
+    let resolver = controller.setup().resolver();
+    let addr = resolver.resolve(&host, port).await.map_err(OrderError::Unresolved)?;
     let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call(addr, message, reader, RPC_TIMEOUT.get()).await?;
+    let reply = rpc.call(addr, message, reader, RPC_TIMEOUT.get()).await;
+    let reply = reply.inspect_err(|_| resolver.expire(&host))?;
     record_response(controller, node);
     Ok(reply)
 }

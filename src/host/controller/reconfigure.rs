@@ -11,18 +11,21 @@
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_model::{Command, NodeBase, NodeName};
+use flurm_model::{Command, McsLabels, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
+use futures_util::future::join_all;
 
 use crate::auth::current::AuthCell;
+use crate::controller::fan_out::fan_out;
+use crate::controller::leader::uids;
 use crate::controller::members::{self, ReloadCause};
 use crate::controller::orders;
 use crate::controller::state::{ConfigLock, Controller, ProposeFailure};
 use crate::net::rpc::Rpc;
 use crate::task::detach;
 
-/// Maximum number of concurrent RPCs.
+/// Width of the sliding window.
 static FANOUT_MAX: Knob<usize> = Knob::new("host.reconfigure.told_max", 64, 1, 256);
 /// Tries per node. A node that is down reads its files when it starts.
 static TRIES_MAX: Knob<u32> = Knob::new("host.reconfigure.tries_max", 3, 1, 10);
@@ -44,21 +47,14 @@ pub(crate) async fn reconfigure<E: Env>(controller: &Controller<E>) -> Result<()
     let nodes: Vec<NodeName> = {
         let replica = controller.replica();
         let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
-        nodes.map(|node| node.conf.name.clone()).collect()
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_by_key(|node| !node.is_responding());
+        nodes.into_iter().map(|node| node.conf.name.clone()).collect()
     };
     let controller = controller.clone();
     detach::<E>(async move {
-        for group in nodes.chunks(FANOUT_MAX.get()) {
-            let sent: Vec<_> = group
-                .iter()
-                .map(|node| {
-                    E::Rt::spawn(reconfigure_node(controller.clone(), before.clone(), node.clone()))
-                })
-                .collect();
-            for task in sent {
-                let _ = task.await;
-            }
-        }
+        let tell = |node| reconfigure_node(controller.clone(), before.clone(), node);
+        fan_out::<E, _, _>(FANOUT_MAX.get(), nodes, tell).await;
     });
     Ok(())
 }
@@ -87,18 +83,59 @@ pub(crate) async fn follow<E: Env>(controller: &Controller<E>, seen: &mut u64) {
     controller.setup().reload_or_log().await;
 }
 
+/// Resolves the gids of the MCS groups and drops unknown groups.
+///
+/// # Errors
+/// The lookup of a new group failed. Jobs would lose their label without it.
+async fn resolve_groups<E: Env>(
+    controller: &Controller<E>,
+    groups: &mut Vec<(String, u32)>,
+) -> Result<(), String> {
+    let before = match &controller.replica().cluster().settings().mcs.labels {
+        McsLabels::Group(groups) => groups.clone(),
+        _ => Vec::new(),
+    };
+    let users = controller.setup().users();
+    let lookups: Vec<_> = groups.iter().map(|(name, _)| users.group_id(name)).collect();
+    let found = join_all(lookups).await;
+    for ((name, _), gid) in std::mem::take(groups).into_iter().zip(found) {
+        match (gid, before.iter().find(|(known, _)| *known == name)) {
+            (Ok(Some(gid)), _) | (Err(_), Some(&(_, gid))) => groups.push((name, gid)),
+            (Ok(None), _) => tracing::warn!("MCSParameters: unknown group {name}"),
+            (Err(error), None) => {
+                return Err(format!("MCSParameters: could not look up group {name}: {error}"));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Reads the configuration files, adopts them and proposes them to the cluster.
 pub(crate) async fn configure<E: Env>(
     controller: &Controller<E>,
     occasion: ReloadCause,
 ) -> Result<(), String> {
-    // Without the lock, a new leader's proposal could undo the membership change of a concurrent
-    // `scontrol reconfigure`.
+    // Without the lock, a proposal after a restart could undo the membership change of a
+    // concurrent `scontrol reconfigure`.
     let _lock = ConfigLock::take(controller).await;
     let setup = controller.setup();
+    setup.expire_lookups();
     let read = setup.read_again().await?;
     let mut config = Box::new(setup.cluster_config(&read).await?);
-    config.settings.controllers = members::wanted(controller, read.members(), occasion)?;
+    let settings = &mut config.settings;
+    settings.zone = setup.zone().await;
+    uids::resolve(controller, &mut settings.accounting).await;
+    if let McsLabels::Group(groups) = &mut settings.mcs.labels {
+        resolve_groups(controller, groups).await?;
+    }
+    let serial = controller.replica().cluster().settings().files.serial;
+    if let ReloadCause::Restart { replaces, digest } = occasion
+        && (replaces, digest) != (serial, settings.files.digest)
+    {
+        return Err("the configuration or the files have changed again".into());
+    }
+    settings.files.serial = serial + 1;
+    settings.controllers = members::wanted(controller, read.members(), occasion)?;
     config.by_order = occasion == ReloadCause::Order;
     setup.adopt(read).await?;
     if let Some(rules) = &mut config.settings.burst {

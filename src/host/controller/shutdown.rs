@@ -11,12 +11,13 @@ use flurm_rt::{AsyncRuntime, Env, Select2};
 use flurm_wire::messages::{ReturnCode, Shutdown};
 use flurm_wire::{Errno, Message};
 
+use crate::controller::fan_out::fan_out;
 use crate::controller::orders;
 use crate::controller::state::Controller;
 
 /// Controllers and node daemons (`SLURMCTLD_SHUTDOWN_ALL` in slurm.h).
 const ALL: u16 = 0;
-/// Maximum number of concurrent RPCs.
+/// Width of the sliding window.
 const FANOUT_MAX: usize = 64;
 /// Overall timeout for stopping the nodes, so that an unreachable one cannot block the reply.
 const NODES_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,22 +52,20 @@ async fn stop_nodes<E: Env>(controller: &Controller<E>) {
     let nodes: Vec<NodeName> = {
         let replica = controller.replica();
         let nodes = replica.cluster().nodes().filter(|node| node.base != NodeBase::Future);
-        nodes.map(|node| node.conf.name.clone()).collect()
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_by_key(|node| !node.is_responding());
+        nodes.into_iter().map(|node| node.conf.name.clone()).collect()
     };
-    for group in nodes.chunks(FANOUT_MAX) {
-        let requests = group.iter().map(|node| {
-            let (controller, node) = (controller.clone(), node.clone());
-            E::Rt::spawn(async move {
-                let order = Message::RequestShutdown(Shutdown { options: ALL });
-                if let Err(text) = orders::call_node(&controller, &node, &order).await {
-                    tracing::debug!("shutdown request to {node} failed: {text}");
-                }
-            })
-        });
-        for task in requests.collect::<Vec<_>>() {
-            let _ = task.await;
+    let stop = |node: NodeName| {
+        let controller = controller.clone();
+        async move {
+            let order = Message::RequestShutdown(Shutdown { options: ALL });
+            if let Err(text) = orders::call_node(&controller, &node, &order).await {
+                tracing::debug!("shutdown request to {node} failed: {text}");
+            }
         }
-    }
+    };
+    fan_out::<E, _, _>(FANOUT_MAX, nodes, stop).await;
 }
 
 fn code(errno: Errno) -> Message {

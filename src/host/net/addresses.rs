@@ -1,48 +1,39 @@
-//! Resolves the controllers' client and Raft addresses.
-
-use std::net::SocketAddr;
+//! Resolves the controllers' addresses.
+//!
+//! A name that does not resolve is no error: the other controllers may form a quorum, and it is
+//! looked up again later.
 
 use flurm_conf::{Conf, FlurmConf};
 use flurm_raft::Member;
-use flurm_rt::{Env, Net};
+use flurm_rt::Env;
+use futures_util::future::join_all;
 
-use crate::auth::settings::Role;
+use crate::lookup::Resolver;
 
-/// Resolved controller addresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Places {
-    /// Address of each controller's first client port, in configuration order.
-    pub(crate) clients: Vec<SocketAddr>,
-    /// Raft addresses; resolved only on controllers.
-    pub(crate) members: Vec<Member>,
-}
-
-impl Places {
-    /// Looks up every address.
-    pub(crate) async fn find<E: Env>(
-        env: &E,
-        conf: &Conf,
-        flurm: &FlurmConf,
-        role: Role,
-    ) -> Result<Self, String> {
-        let mut places = Self::default();
-        for host in &conf.controllers {
-            places.clients.push(resolve(env, &host.addr, conf.slurmctld_ports.first).await?);
-        }
-        if role == Role::Controller {
-            for peer in &flurm.peers {
-                let addr = resolve(env, &peer.addr, peer.port).await?;
-                places.members.push(Member { id: peer.id, name: peer.name.clone(), addr });
-            }
-        }
-        Ok(places)
+/// Returns the host and first client port of each controller, in configuration order. Resolves the
+/// names once, so that there is a last good address if the resolver fails later.
+pub(crate) async fn client_endpoints<E: Env>(
+    resolver: &Resolver<E>,
+    conf: &Conf,
+) -> Vec<(String, u16)> {
+    let port = conf.slurmctld_ports.first;
+    let lookups: Vec<_> =
+        conf.controllers.iter().map(|host| resolver.resolve(&host.addr, port)).collect();
+    for error in join_all(lookups).await.into_iter().filter_map(Result::err) {
+        flurm_base::sometimes!("a daemon went on without the address of a controller");
+        tracing::warn!("SlurmctldHost: {error}; trying again later");
     }
+    conf.controllers.iter().map(|host| (host.addr.clone(), port)).collect()
 }
 
-/// Resolves a host, preferring IPv4 as Slurm does unless IPv6 is enabled.
-pub(crate) async fn resolve<E: Env>(env: &E, host: &str, port: u16) -> Result<SocketAddr, String> {
-    let found = env.net().resolve(host, port).await;
-    let found = found.map_err(|error| format!("could not resolve {host}: {error}"))?;
-    let first = found.iter().find(|addr| addr.is_ipv4()).or(found.first());
-    first.copied().ok_or_else(|| format!("{host} has no address"))
+/// Returns the controllers as Raft members, [`Member::unresolved`] where a name does not resolve.
+pub(crate) async fn members<E: Env>(resolver: &Resolver<E>, flurm: &FlurmConf) -> Vec<Member> {
+    let lookups: Vec<_> =
+        flurm.peers.iter().map(|peer| resolver.resolve(&peer.addr, peer.port)).collect();
+    let found = flurm.peers.iter().zip(join_all(lookups).await);
+    let members = found.map(|(peer, addr)| match addr {
+        Ok(addr) => Member { id: peer.id, name: peer.name.clone(), addr },
+        Err(_) => Member::unresolved(peer.id, peer.name.clone()),
+    });
+    members.collect()
 }

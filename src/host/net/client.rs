@@ -15,7 +15,7 @@ use crate::auth::Auth;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::read_conf;
-use crate::net::addresses::resolve;
+use crate::lookup::Resolver;
 use crate::net::rpc::{exchange, is_standby};
 use crate::setup::uid_of;
 
@@ -53,11 +53,12 @@ pub async fn ask<E: Env>(
     let own = &caller.own;
     let settings = AuthSettings::of(&env, &conf, conf_path, slurm_uid, own, Role::Node).await?;
     let mut last = String::from("slurm.conf names no controller");
+    let resolver = Resolver::new(env.clone());
     for host in &conf.controllers {
-        let addr = match resolve(&env, &host.addr, conf.slurmctld_ports.first).await {
+        let addr = match resolver.resolve(&host.addr, conf.slurmctld_ports.first).await {
             Ok(addr) => addr,
-            Err(text) => {
-                last = text;
+            Err(error) => {
+                last = error.to_string();
                 continue;
             }
         };

@@ -11,6 +11,7 @@ use flurm_wire::{Errno, Header, Message, Release, frame};
 
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
+use crate::lookup::Resolver;
 use crate::net::frame_io::{read_frame, write_frame};
 
 /// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
@@ -23,6 +24,10 @@ static CONNECT_MAX: Knob<Duration> = Knob::new(
     Duration::from_millis(500),
     Duration::from_secs(5),
 );
+
+/// `ENOMEM`, `ENFILE`, `EMFILE`, `EADDRNOTAVAIL`, `ENETDOWN` and `ENOBUFS`: errors of `connect`
+/// that say nothing about the peer.
+const LOCAL_ERRNOS: [i32; 6] = [12, 23, 24, 99, 100, 105];
 
 /// Failure of an RPC.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +42,10 @@ pub enum RpcError {
     /// The request was sent, and no reply came: the peer may have acted on it.
     #[error("no reply: {0}")]
     NoReply(String),
+    /// The request was never sent because of a failure on this machine, such as an unreachable
+    /// munged. This says nothing about the peer.
+    #[error("not sent: {0}")]
+    Local(String),
 }
 
 /// Signs and sends RPCs.
@@ -89,6 +98,11 @@ impl<E: Env> Rpc<E> {
         Ok((read(addr, &reply)?, stream))
     }
 
+    /// Builds the frame that [`Self::call`] would send.
+    pub(crate) async fn sign(&self, message: &Message, reader: u32) -> Result<Vec<u8>, RpcError> {
+        self.signed(Release::NEWEST, message, reader).await
+    }
+
     async fn signed(
         &self,
         release: Release,
@@ -99,7 +113,7 @@ impl<E: Env> Rpc<E> {
         let msg_type = message.msg_type();
         let auth = self.auth.now().sign(release, msg_type, &body, reader).await;
         flurm_base::sometimes!(auth.is_err(), "a daemon could not sign a request");
-        let auth = auth.map_err(|error| RpcError::NotSent(error.to_string()))?;
+        let auth = auth.map_err(|error| RpcError::Local(error.to_string()))?;
         Ok(frame::build(Header::new(release, msg_type), Some(&auth), &body))
     }
 }
@@ -144,6 +158,9 @@ async fn open_with_frame<E: Env>(
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             return Err(RpcError::NobodyListens(format!("{addr}: {error}")));
         }
+        Ok(Err(error)) if error.raw_os_error().is_some_and(|it| LOCAL_ERRNOS.contains(&it)) => {
+            return Err(RpcError::Local(format!("{addr}: {error}")));
+        }
         Ok(Err(error)) => return Err(RpcError::NotSent(format!("{addr}: {error}"))),
         Err(_) => return Err(RpcError::NotSent(format!("{addr}: connection timed out"))),
     };
@@ -166,7 +183,9 @@ pub(crate) fn return_code(reply: &Message) -> Result<Errno, RpcError> {
 #[derive(Clone)]
 pub struct Controllers<E: Env> {
     rpc: Rpc<E>,
-    addrs: Arc<RwLock<Vec<SocketAddr>>>,
+    resolver: Resolver<E>,
+    /// Host and port of each controller.
+    addrs: Arc<RwLock<Vec<(String, u16)>>>,
     /// uid allowed to decode the request credentials.
     reader: u32,
     wait: Duration,
@@ -174,13 +193,19 @@ pub struct Controllers<E: Env> {
 
 impl<E: Env> Controllers<E> {
     /// Controllers in the configuration's order.
-    pub fn new(rpc: Rpc<E>, addrs: Vec<SocketAddr>, reader: u32, wait: Duration) -> Self {
+    pub(crate) fn new(
+        rpc: Rpc<E>,
+        resolver: Resolver<E>,
+        addrs: Vec<(String, u16)>,
+        reader: u32,
+        wait: Duration,
+    ) -> Self {
         assert!(!addrs.is_empty(), "a cluster has at least one controller");
-        Self { rpc, addrs: Arc::new(RwLock::new(addrs)), reader, wait }
+        Self { rpc, resolver, addrs: Arc::new(RwLock::new(addrs)), reader, wait }
     }
 
     /// Replaces the controller addresses.
-    pub(crate) fn move_to(&self, addrs: Vec<SocketAddr>) {
+    pub(crate) fn move_to(&self, addrs: Vec<(String, u16)>) {
         assert!(!addrs.is_empty(), "a cluster has at least one controller");
         *self.addrs.write().unwrap_or_else(PoisonError::into_inner) = addrs;
     }
@@ -192,7 +217,12 @@ impl<E: Env> Controllers<E> {
         let addrs = self.addrs.read().unwrap_or_else(PoisonError::into_inner).clone();
         for step in 0..addrs.len() {
             let at = (*first + step) % addrs.len();
-            match self.rpc.call(addrs[at], message, self.reader, self.wait).await {
+            let (host, port) = &addrs[at];
+            let reply = match self.resolver.resolve(host, *port).await {
+                Ok(addr) => self.rpc.call(addr, message, self.reader, self.wait).await,
+                Err(error) => Err(RpcError::Local(error.to_string())),
+            };
+            match reply {
                 Ok(reply) if is_standby(&reply) => {
                     last = Some(RpcError::NotSent("controller in standby".into()));
                 }
@@ -200,7 +230,11 @@ impl<E: Env> Controllers<E> {
                     *first = at;
                     return Ok(reply);
                 }
-                Err(error) => last = Some(error),
+                Err(error @ RpcError::Local(_)) => last = Some(error),
+                Err(error) => {
+                    self.resolver.expire(host);
+                    last = Some(error);
+                }
             }
         }
         Err(last.unwrap_or_else(|| RpcError::NotSent("no controller".into())))

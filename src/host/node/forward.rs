@@ -99,7 +99,7 @@ async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Ret
     let Some((first, rest)) = names.split_first() else { return Vec::new() };
     match request.call(first, rest).await {
         Ok(answers) => answers,
-        Err(RpcError::NotSent(text) | RpcError::NobodyListens(text)) => {
+        Err(RpcError::NotSent(text) | RpcError::NobodyListens(text) | RpcError::Local(text)) => {
             tracing::info!("could not forward a request to {first}: {text}");
             let others: Vec<Task<E>> = rest
                 .iter()

@@ -14,8 +14,8 @@ use flurm_node::attach::RunningTask;
 use flurm_node::batch::BatchOrder;
 use flurm_node::step::StepOrder;
 use flurm_rt::{
-    Addr, AsyncRuntime, Container, Env, Fs, Ident, Mutex as AsyncMutex, Net, Peer, PeerCredential,
-    Proc, User,
+    Addr, AsyncRuntime, Container, Env, Fs, Mutex as AsyncMutex, Net, Peer, PeerCredential, Proc,
+    User,
 };
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Release};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -221,7 +221,7 @@ impl<E: Env> StepdApi<E> {
     }
 
     async fn user(&self) -> Option<User> {
-        self.env().ident().user_by_id(self.inner.facts.uid).await.ok().flatten()
+        self.inner.setup.users().user_by_id(self.inner.facts.uid).await.ok().flatten()
     }
 
     /// Returns the names and GIDs of the job's groups.
@@ -236,7 +236,7 @@ impl<E: Env> StepdApi<E> {
         }
         let mut named = Vec::new();
         for gid in numbers {
-            let name = self.env().ident().group_name(gid).await.ok().flatten();
+            let name = self.inner.setup.users().group_name(gid).await.ok().flatten();
             named.extend(name.map(|name| (name, gid)));
         }
         named

@@ -1,21 +1,39 @@
-//! Resolves the identity that a job's processes run as.
+//! Determines the identity that a job's processes run as.
 
-use flurm_rt::{Env, Ident, User};
+use std::path::PathBuf;
 
-/// Looks up the job's user. Uses the `groups` that the controllers sent, or resolves them locally
-/// if the site sends none.
+use flurm_rt::{Env, User};
+
+use crate::lookup::Users;
+
+/// Returns the job's user, as far as starting a process needs it. If the launch credential has
+/// `groups`, the name service is not asked, and the result has no login name, home or shell.
 ///
 /// # Errors
-/// The lookup failed or the UID is unknown.
+/// As for [`look_up`].
 pub(crate) async fn find<E: Env>(
     env: &E,
     (uid, gid): (u32, u32),
     groups: &[u32],
 ) -> Result<User, String> {
-    let found = match groups {
-        [] => env.ident().user_by_id(uid).await,
-        _ => env.ident().user_alone(uid).await,
-    };
+    if groups.is_empty() {
+        return look_up(env, (uid, gid), groups).await;
+    }
+    let (name, gecos) = (uid.to_string(), String::new());
+    let (home, shell) = (PathBuf::new(), PathBuf::new());
+    Ok(User { uid, gid, name, gecos, home, shell, groups: groups.to_vec() })
+}
+
+/// Returns the passwd entry of the job's user, with the credential's `groups` if it has any.
+///
+/// # Errors
+/// The lookup failed or timed out, or the UID is unknown.
+pub(crate) async fn look_up<E: Env>(
+    env: &E,
+    (uid, gid): (u32, u32),
+    groups: &[u32],
+) -> Result<User, String> {
+    let found = Users::new(env.clone()).user_by_id(uid).await;
     let found = found.map_err(|error| format!("uid {uid}: {error}"))?;
     let mut user = found.ok_or_else(|| format!("no user has uid {uid}"))?;
     user.gid = gid;

@@ -50,6 +50,7 @@ impl Cluster {
     fn dispatch(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             Command::Configure { at, config } => self.configure(*at, config, events),
+            Command::UsersFound { at, uids } => Ok(self.users_found(*at, uids, events)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { at, job, by, changes } => {
                 self.update_job(*at, *job, *by, changes, events)

@@ -700,6 +700,13 @@ pub enum Command {
         /// The pending attempt.
         attempt: AttemptId,
     },
+    /// Lookups of users with associations succeeded after the configuration was applied.
+    UsersFound {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// UIDs by user name.
+        uids: std::collections::BTreeMap<String, u32>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod configure;
 pub(crate) mod job_defaults;
+pub(crate) mod origin;
 pub(crate) mod partition;
 pub(crate) mod settings;
 pub(crate) mod tuning;

@@ -104,8 +104,21 @@ impl<E: Env> Links<E> {
         if held.get(&peer).is_some_and(|held| held.addr == addr) {
             return;
         }
+        // An unresolved member counts as a peer, but has no links and displaces no address.
+        if addr.port() == 0 {
+            held.entry(peer).or_insert(Held { addr, lanes: BTreeMap::new() });
+            return;
+        }
         let start = |lane| (lane, (self.shared.start)(peer, addr, lane));
         held.insert(peer, Held { addr, lanes: LANES.into_iter().map(start).collect() });
+    }
+
+    /// Connects to another address of `peer`, if it is a peer.
+    pub(crate) fn relocate(&self, peer: u64, addr: SocketAddr) {
+        let is_peer = self.held().contains_key(&peer);
+        if is_peer {
+            self.reach(peer, addr);
+        }
     }
 
     /// Starts links to `peer` unless it already has some.

@@ -2,8 +2,10 @@
 //!
 //! Orders derive from the replicated state. Each is retried until the node confirms it and the
 //! confirmation is committed. At most one task works on an order at a time.
+//!
+//! Orders to nodes that do not respond have their own limit, so they cannot hold up the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_base::knob::Knob;
@@ -24,8 +26,12 @@ use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::task::detach;
 
-/// Maximum number of orders in flight.
+/// Maximum number of orders in flight to silent nodes, and of other orders that are not yet slow.
 static ORDERS_MAX: Knob<usize> = Knob::new("host.launcher.orders_max", 256, 1, 1024);
+/// Time after which an order in flight counts as slow.
+const SLOW_AFTER: Span = Span::secs(1);
+/// Maximum number of orders in flight, slow ones included, as a multiple of [`ORDERS_MAX`].
+const SLOW_PER_SLOT: usize = 8;
 /// Initial retry delay; doubles up to [`RETRY_MAX`].
 static RETRY_MIN: Knob<Span> =
     Knob::new("host.launcher.retry_min", Span::millis(100), Span::millis(1), Span::secs(2));
@@ -36,8 +42,8 @@ static RETRY_MAX: Knob<Span> =
 /// Delivery state of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delivery {
-    /// In flight.
-    Sent,
+    /// In flight since this monotonic time, and whether to a node that was silent then.
+    Sent(Span, bool),
     /// Backing off: the monotonic time of the next try, and the number of failures so far.
     Backoff(Span, u32),
 }
@@ -58,20 +64,25 @@ impl Orders {
         let now = controller.env().clock().monotonic();
         let outstanding: Vec<Order> = controller.replica().cluster().outstanding().collect();
         let mut deliveries = lock(&self.deliveries);
-        deliveries.retain(|order, at| *at == Delivery::Sent || outstanding.contains(order));
-        let mut sent = deliveries.values().filter(|at| **at == Delivery::Sent).count();
+        let open: BTreeSet<&Order> = outstanding.iter().collect();
+        deliveries.retain(|order, at| matches!(at, Delivery::Sent(..)) || open.contains(order));
+        let mut in_flight = InFlight::count(deliveries.values(), now);
         for order in outstanding {
             let failures = match deliveries.get(&order) {
-                Some(Delivery::Sent) => continue,
+                Some(Delivery::Sent(..)) => continue,
                 Some(Delivery::Backoff(at, _)) if *at > now => continue,
                 Some(Delivery::Backoff(_, failures)) => *failures,
                 None => 0,
             };
-            if sent >= ORDERS_MAX.get() {
+            if !in_flight.has_room(false) && !in_flight.has_room(true) {
                 break;
             }
-            sent += 1;
-            deliveries.insert(order.clone(), Delivery::Sent);
+            let is_silent = targets_silent_node(controller, &order);
+            if !in_flight.has_room(is_silent) {
+                continue;
+            }
+            in_flight.add(now, is_silent, now);
+            deliveries.insert(order.clone(), Delivery::Sent(now, is_silent));
             let task = execute(controller.clone(), self.term, order, failures);
             let deliveries = self.deliveries.clone();
             detach::<E>(async move {
@@ -90,10 +101,61 @@ impl Orders {
         let deliveries = lock(&self.deliveries);
         let retries = deliveries.values().filter_map(|at| match at {
             Delivery::Backoff(at, _) => Some(*at - now),
-            Delivery::Sent => None,
+            Delivery::Sent(..) => None,
         });
         retries.min()
     }
+}
+
+/// Numbers of orders in flight.
+#[derive(Default)]
+struct InFlight {
+    to_silent: usize,
+    recent: usize,
+    slow: usize,
+}
+
+impl InFlight {
+    fn count<'a>(deliveries: impl Iterator<Item = &'a Delivery>, now: Span) -> Self {
+        let mut counts = Self::default();
+        for delivery in deliveries {
+            if let Delivery::Sent(since, is_silent) = delivery {
+                counts.add(*since, *is_silent, now);
+            }
+        }
+        counts
+    }
+
+    fn add(&mut self, since: Span, is_silent: bool, now: Span) {
+        match is_silent {
+            true => self.to_silent += 1,
+            false if now < since + SLOW_AFTER => self.recent += 1,
+            false => self.slow += 1,
+        }
+    }
+
+    fn has_room(&self, is_silent: bool) -> bool {
+        let max = ORDERS_MAX.get();
+        match is_silent {
+            true => self.to_silent < max,
+            false => self.recent < max && self.recent + self.slow < max * SLOW_PER_SLOT,
+        }
+    }
+}
+
+/// Whether an order goes to a node that did not answer its last ping.
+fn targets_silent_node<E: Env>(controller: &Controller<E>, order: &Order) -> bool {
+    let nodes = match order {
+        Order::Launch { node, .. }
+        | Order::Prepare { node, .. }
+        | Order::Terminate { node, .. }
+        | Order::EndOrphan { node, .. }
+        | Order::Suspend { node, .. } => std::slice::from_ref(node),
+        Order::Signal { nodes, .. } | Order::SignalStep { nodes, .. } => nodes,
+        _ => return false,
+    };
+    let liveness = lock(controller.health());
+    nodes.iter().any(|node| liveness.is_silent(node))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -118,7 +180,7 @@ async fn execute<E: Env>(
     };
     tracing::debug!(target: AGENT, failures, "{order:?}: {failed}");
     if flurm_base::planted::is("host_never_repeats_an_order") {
-        return (order, Some(Delivery::Sent));
+        return (order, Some(Delivery::Sent(Span(0), false)));
     }
     let pause = Span(RETRY_MIN.get().0.saturating_mul(1 << failures.min(10))).min(RETRY_MAX.get());
     let at = controller.env().clock().monotonic() + pause;
@@ -349,4 +411,18 @@ async fn end_orphan<E: Env>(
     let now = controller.env().clock().wall();
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
     end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_to_hung_nodes_leave_room_for_others() {
+        let sent = |is_silent| vec![Delivery::Sent(Span(0), is_silent); ORDERS_MAX.get()];
+        let to_silent = InFlight::count(sent(true).iter(), Span(0));
+        assert!(to_silent.has_room(false) && !to_silent.has_room(true));
+        assert!(!InFlight::count(sent(false).iter(), Span(0)).has_room(false));
+        assert!(InFlight::count(sent(false).iter(), SLOW_AFTER).has_room(false));
+    }
 }

@@ -5,15 +5,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use flurm_base::Span;
 use flurm_model::{Command, NodeBase, NodeName, PowerUse};
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{Clock, Env};
 use flurm_wire::Message;
 
+use crate::controller::fan_out::fan_out;
 use crate::controller::orders::call_node;
 use crate::controller::state::Controller;
 use crate::task::detach;
 
-/// Maximum number of concurrent RPCs.
+/// Width of the sliding window.
 const FANOUT_MAX: usize = 64;
+/// Maximum number of readings per command.
+const READINGS_MAX: usize = 1024;
 
 /// Time of the last poll, and whether it is still running.
 #[derive(Default)]
@@ -49,18 +52,14 @@ async fn poll_all<E: Env>(controller: &Controller<E>, term: u64) {
         let there = nodes.filter(|node| node.base != NodeBase::Future && node.is_responding());
         there.filter(|node| !node.is_away()).map(|node| node.conf.name.clone()).collect()
     };
-    for group in nodes.chunks(FANOUT_MAX) {
-        let asked: Vec<_> = group
-            .iter()
-            .map(|node| E::Rt::spawn(poll_node(controller.clone(), node.clone())))
-            .collect();
-        let mut readings = Vec::new();
-        for task in asked {
-            readings.extend(task.await.ok().flatten());
-        }
-        if controller.leading() != Some(term) || readings.is_empty() {
+    let poll = |node| poll_node(controller.clone(), node);
+    let all: Vec<_> =
+        fan_out::<E, _, _>(FANOUT_MAX, nodes, poll).await.into_iter().flatten().collect();
+    for readings in all.chunks(READINGS_MAX) {
+        if controller.leading() != Some(term) {
             return;
         }
+        let readings = readings.to_vec();
         let at = controller.env().clock().wall();
         if let Err(error) = controller.propose(&Command::EnergyUsed { at, readings }).await {
             tracing::debug!("could not commit node energy readings: {error}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::{Command, JobProgram};
-use flurm_rt::{Clock, Env, Ident};
+use flurm_rt::{Clock, Env};
 
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
@@ -35,7 +35,7 @@ pub(crate) async fn run<E: Env>(
     let Some((mut environment, gid)) = context() else {
         return Err(OrderError::Obsolete);
     };
-    if let Ok(Some(group)) = controller.env().ident().group_name(gid).await {
+    if let Ok(Some(group)) = controller.setup().users().group_name(gid).await {
         environment.push(format!("SLURM_JOB_GROUP={group}"));
     }
     let conf = controller.setup().conf();

@@ -6,6 +6,7 @@
 pub(crate) mod agent;
 pub(crate) mod burst_buffer;
 pub(crate) mod energy;
+pub(crate) mod fitness;
 pub(crate) mod health_check;
 pub(crate) mod job_programs;
 pub(crate) mod mail;
@@ -15,6 +16,7 @@ pub(crate) mod power;
 pub(crate) mod scheduler;
 pub(crate) mod srun_ping;
 pub(crate) mod trigger;
+pub(crate) mod uids;
 
 use std::time::Duration;
 
@@ -28,8 +30,8 @@ use crate::controller::leader::energy::EnergyPoller;
 use crate::controller::leader::peer_liveness::PeerLiveness;
 use crate::controller::leader::scheduler::Scheduler;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
-use crate::controller::reconfigure;
 use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::{reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -63,6 +65,9 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         // The test harness finds the leader by this message and its counterpart below.
         tracing::info!(term, "this controller leads");
         run_primary_program(&controller, "SlurmctldPrimaryOnProg", term);
+        // The reload for a configuration that was applied just before the election.
+        let follower = controller.clone();
+        detach::<E>(async move { reconfigure::follow(&follower, &mut configured).await });
         lead(&controller, term).await;
         configured = controller.replica().configured();
         tracing::info!(term, "this controller no longer leads");
@@ -97,7 +102,12 @@ fn run_primary_program<E: Env>(controller: &Controller<E>, key: &'static str, te
 }
 
 async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
-    configure_after_election(controller).await;
+    if !configure_first(controller, term).await {
+        return;
+    }
+    restart::begin(controller, term);
+    uids::begin(controller, term);
+    fitness::begin(controller, term);
     node_ping::begin(controller, term);
     health_check::begin(controller, term);
     srun_ping::begin(controller, term);
@@ -110,10 +120,6 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
         let _ = watch.current();
-        if !controller.replica().cluster().is_configured() {
-            E::Rt::sleep(RETRY_DELAY.get()).await;
-            configure_after_election(controller).await;
-        }
         let duties = async {
             enforce(controller, began).await?;
             evaluate_triggers(controller, &mut peers).await?;
@@ -135,12 +141,20 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     }
 }
 
-/// Commits a new leader's configuration. If it is invalid or unreadable, the previous one stays in
-/// effect; if there is none, the loop retries.
-async fn configure_after_election<E: Env>(controller: &Controller<E>) {
-    if let Err(text) = reconfigure::configure(controller, ReloadCause::Election).await {
-        tracing::error!("could not commit the configuration: {text}");
+/// Commits the configuration of a new cluster, retrying while the files are unusable. An election
+/// in an existing cluster changes nothing. Returns false if `term` ended first.
+async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool {
+    let mut is_due = flurm_base::planted::is("host_reconfigures_at_elections");
+    while std::mem::take(&mut is_due) || !controller.replica().cluster().is_configured() {
+        if controller.leading() != Some(term) {
+            return false;
+        }
+        if let Err(text) = reconfigure::configure(controller, ReloadCause::FirstStart).await {
+            tracing::error!("could not commit the configuration: {text}");
+            E::Rt::sleep(RETRY_DELAY.get()).await;
+        }
     }
+    true
 }
 
 /// Proposes the timed transitions that are due: time limits and their warnings, node resumes,

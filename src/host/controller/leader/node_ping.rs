@@ -1,23 +1,29 @@
-//! Pings nodes and marks those that do not respond. Only the time since this leader's election
-//! counts towards `SlurmdTimeout`.
+//! Pings nodes and marks those that do not respond.
+//!
+//! Only pings that were sent and went unanswered count towards `SlurmdTimeout`. Nodes that answer,
+//! nodes that have stopped answering and nodes that are out of service are pinged independently, so
+//! that none wait for the others.
 
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use flurm_base::Span;
 use flurm_base::knob::Knob;
+use flurm_base::{Span, planted};
 use flurm_ctld::NodeLiveness;
-use flurm_model::{Command, NodeBase, NodeName};
+use flurm_model::{Command, Node, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use flurm_wire::messages::PingSlurmd;
 
-use crate::controller::orders::{call_node, clock_now};
+use crate::controller::fan_out::fan_out;
+use crate::controller::orders::{OrderError, call_node, clock_now};
 use crate::controller::state::Controller;
 use crate::log_target::NODE_PING;
+use crate::lookup::is_literal;
+use crate::net::rpc::RpcError;
 use crate::task::detach;
 
-/// Maximum number of concurrent pings.
+/// Width of the sliding window of each [`Lane`].
 static FANOUT_MAX: Knob<usize> = Knob::new("host.health.asked_max", 64, 1, 256);
 /// Minimum interval between ping rounds.
 static ROUND_MIN: Knob<Span> =
@@ -27,102 +33,209 @@ static REGISTER_EVERY: Knob<u64> = Knob::new("host.health.whole_every", 10, 1, 4
 /// Maximum interval between ping rounds.
 static ROUND_MAX: Knob<Span> =
     Knob::new("host.health.round_max", Span::secs(100), Span::secs(2), Span::secs(300));
+/// Pings per round of a node in [`Lane::Suspect`].
+const SUSPECT_PINGS: u64 = 4;
+/// Longest sleep before `SlurmdTimeout` is read again.
+const SLEEP_MAX: Span = Span::secs(5);
+
+/// A group of nodes with its own window and pace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lane {
+    /// The node answered the last request.
+    Responsive,
+    /// It is in service and did not answer.
+    Suspect,
+    /// It is out of service and does not answer.
+    Absent,
+}
+
+impl Lane {
+    fn of(node: &Node, liveness: &NodeLiveness) -> Self {
+        match node.base {
+            _ if node.is_responding() && !liveness.is_silent(&node.conf.name) => Self::Responsive,
+            NodeBase::Up => Self::Suspect,
+            _ => Self::Absent,
+        }
+    }
+}
+
+/// The state of one term's pings. Clones share it.
+#[derive(Clone)]
+struct Pinger<E: Env> {
+    controller: Controller<E>,
+    term: u64,
+    /// For each node that is addressed by name, whether the name resolved for its last ping.
+    resolved: Arc<Mutex<BTreeMap<NodeName, bool>>>,
+}
 
 /// Monitors the nodes in the background until `term` ends.
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
-    let controller = controller.clone();
-    detach::<E>(async move { monitor(&controller, term).await });
+    let pinger = Pinger { controller: controller.clone(), term, resolved: Arc::default() };
+    for lane in [Lane::Responsive, Lane::Suspect, Lane::Absent] {
+        detach::<E>(pinger.clone().monitor(lane));
+    }
 }
 
-async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
-    let timeout = controller.setup().slurmd_timeout();
-    let round = Span(timeout.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
-    if flurm_base::planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
-        *lock(controller.health()) = NodeLiveness::new(term, Span(0));
-        mark_unresponsive(controller, term, timeout).await;
-        *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
+impl<E: Env> Pinger<E> {
+    fn leads(&self) -> bool {
+        self.controller.leading() == Some(self.term)
     }
-    let mut rounds: u64 = 0;
-    while controller.leading() == Some(term) {
-        let nodes: Vec<(NodeName, bool)> = {
-            let replica = controller.replica();
-            let nodes = replica.cluster().nodes();
-            let nodes = nodes.filter(|node| node.base != NodeBase::Future && !node.is_away());
-            nodes.map(|node| (node.conf.name.clone(), node.is_responding())).collect()
+
+    async fn monitor(self, lane: Lane) {
+        let (controller, term) = (&self.controller, self.term);
+        if lane == Lane::Responsive && planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
+            *lock(controller.health()) = NodeLiveness::new(term, Span(0));
+            self.planted_verdicts().await;
+            *lock(controller.health()) = NodeLiveness::new(term, clock_now(controller));
+        }
+        let in_batches = planted::is("host_pings_in_batches");
+        let mut rounds: u64 = 0;
+        while self.leads() {
+            let is_whole = rounds.is_multiple_of(REGISTER_EVERY.get());
+            let ping = |(node, responding): (NodeName, bool)| {
+                self.clone().ping(node, is_whole || !responding)
+            };
+            if !in_batches {
+                fan_out::<E, _, _>(FANOUT_MAX.get(), self.nodes(|own| own == lane), ping).await;
+            } else if lane == Lane::Responsive {
+                for batch in self.nodes(|_| true).chunks(FANOUT_MAX.get()) {
+                    fan_out::<E, _, _>(batch.len(), batch.to_vec(), ping).await;
+                }
+            }
+            let by_last_reply = in_batches || planted::is("host_judges_silence_by_the_wall_clock");
+            if lane == Lane::Responsive && by_last_reply {
+                self.planted_verdicts().await;
+            }
+            rounds += 1;
+            self.pause(lane).await;
+        }
+    }
+
+    /// Returns the nodes of the selected lanes, and whether each is marked as responding.
+    fn nodes(&self, select: impl Fn(Lane) -> bool) -> Vec<(NodeName, bool)> {
+        let liveness = lock(self.controller.health());
+        let replica = self.controller.replica();
+        let nodes = replica.cluster().nodes();
+        let nodes = nodes.filter(|node| node.base != NodeBase::Future && !node.is_away());
+        let nodes = nodes.filter(|node| select(Lane::of(node, &liveness)));
+        nodes.map(|node| (node.conf.name.clone(), node.is_responding())).collect()
+    }
+
+    /// Sleeps until the lane's next round. A reconfiguration may change its time meanwhile.
+    async fn pause(&self, lane: Lane) {
+        let mut slept = Span(0);
+        while self.leads() {
+            let timeout = self.controller.setup().slurmd_timeout();
+            let round = Span(timeout.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
+            let interval =
+                if lane == Lane::Suspect { Span(round.0 / SUSPECT_PINGS) } else { round };
+            if interval <= slept {
+                return;
+            }
+            let step = (interval - slept).min(SLEEP_MAX);
+            E::Rt::sleep(step.duration()).await;
+            slept = slept + step;
+        }
+    }
+
+    /// Pings a node. With `register`, as after an election or an outage, requests a full
+    /// registration.
+    async fn ping(self, node: NodeName, register: bool) {
+        if !self.leads() {
+            return;
+        }
+        let request =
+            if register { Message::RequestNodeRegistrationStatus } else { Message::RequestPing };
+        let began = clock_now(&self.controller);
+        let result = call_node(&self.controller, &node, &request).await;
+        self.note_resolution(&node, !matches!(result, Err(OrderError::Unresolved(_))));
+        let command = match result {
+            Ok(Message::ResponsePingSlurmd(ping)) => self.change(node, &ping),
+            Ok(_) => None,
+            Err(error) => {
+                tracing::debug!(target: NODE_PING, "could not ping {node}: {error}");
+                self.verdict(&node, &error, began)
+            }
         };
-        for group in nodes.chunks(FANOUT_MAX.get()) {
-            let asked: Vec<_> = group
-                .iter()
-                .map(|(node, responding)| {
-                    let register = rounds.is_multiple_of(REGISTER_EVERY.get()) || !responding;
-                    E::Rt::spawn(ping_node(controller.clone(), term, node.clone(), register))
-                })
-                .collect();
-            for task in asked {
-                let _ = task.await;
+        let Some(command) = command.filter(|_| self.leads()) else { return };
+        if let Err(error) = self.controller.propose(&command).await {
+            tracing::debug!(target: NODE_PING, "could not commit the result of a ping: {error}");
+        }
+    }
+
+    fn note_resolution(&self, name: &NodeName, resolved: bool) {
+        let replica = self.controller.replica();
+        if replica.cluster().node(name).is_some_and(|node| !is_literal(&node.conf.address)) {
+            lock(&self.resolved).insert(name.clone(), resolved);
+        }
+    }
+
+    /// Whether most node names resolve here. A name that does not exist is then the node's fault,
+    /// and not that of this controller's resolver.
+    fn resolver_works(&self) -> bool {
+        let resolved = lock(&self.resolved);
+        resolved.len() < 2 * resolved.values().filter(|resolved| **resolved).count()
+    }
+
+    /// Returns the command that records a ping reply. An unchanged node costs no commit.
+    fn change(&self, node: NodeName, ping: &PingSlurmd) -> Option<Command> {
+        let replica = self.controller.replica();
+        let known = replica.cluster().node(&node)?;
+        let before = known.facts.as_ref().map(|facts| (facts.cpu_load, facts.free_memory_mb));
+        let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
+        let has_changed = !known.is_responding() || before != Some((cpu_load, free_memory_mb));
+        let at = self.controller.env().clock().wall();
+        has_changed.then_some(Command::NodeResponding { at, node, cpu_load, free_memory_mb })
+    }
+
+    /// Records a failed ping that started at `began`. Returns the command that marks the node
+    /// `NOT_RESPONDING` or `DOWN` if it has timed out.
+    fn verdict(&self, name: &NodeName, error: &OrderError, began: Span) -> Option<Command> {
+        let counts = match error {
+            OrderError::Unresolved(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                self.resolver_works()
+            }
+            OrderError::Rpc(RpcError::Local(_)) | OrderError::Unresolved(_) => false,
+            OrderError::Rpc(_) => true,
+            _ => false,
+        };
+        let controller = &self.controller;
+        let (now, at) = (clock_now(controller), controller.env().clock().wall());
+        let timeout = controller.setup().slurmd_timeout();
+        let mut liveness = lock(controller.health());
+        if liveness.term() != self.term {
+            return None;
+        }
+        if !counts && !planted::is("host_blames_nodes_for_local_failures") {
+            flurm_base::sometimes!("a ping could not be sent and did not count");
+            liveness.not_sent(name);
+            return None;
+        }
+        liveness.unanswered(began, now, name);
+        let verdict =
+            liveness.verdict(controller.replica().cluster().node(name)?, now, timeout, at);
+        flurm_base::sometimes!(verdict.is_some(), "a node was judged for its silence");
+        verdict
+    }
+
+    /// Planted bugs: judges all nodes by the time since their last reply.
+    async fn planted_verdicts(&self) {
+        let controller = &self.controller;
+        let (now, at) = (clock_now(controller), controller.env().clock().wall());
+        let timeout = controller.setup().slurmd_timeout();
+        let verdicts = {
+            let liveness = lock(controller.health());
+            liveness.judge(controller.replica().cluster(), now, timeout, at)
+        };
+        for command in verdicts {
+            if !self.leads() || controller.propose(&command).await.is_err() {
+                return;
             }
         }
-        mark_unresponsive(controller, term, timeout).await;
-        rounds += 1;
-        E::Rt::sleep(pause(round)).await;
     }
 }
 
-fn pause(round: Span) -> Duration {
-    round.duration()
-}
-
-/// Pings a node. With `register`, as after an election or an outage, requests a full registration.
-async fn ping_node<E: Env>(controller: Controller<E>, term: u64, node: NodeName, register: bool) {
-    let request =
-        if register { Message::RequestNodeRegistrationStatus } else { Message::RequestPing };
-    let Ok(reply) = call_node(&controller, &node, &request).await else { return };
-    let Message::ResponsePingSlurmd(ping) = reply else { return };
-    if controller.leading() != Some(term) {
-        return;
-    }
-    if !has_changed(&controller, &node, &ping) {
-        return;
-    }
-    let at = controller.env().clock().wall();
-    let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
-    let command = Command::NodeResponding { at, node, cpu_load, free_memory_mb };
-    if let Err(error) = controller.propose(&command).await {
-        tracing::debug!(target: NODE_PING, "could not commit a ping reply: {error}");
-    }
-}
-
-/// Returns whether a ping reply differs from the replicated state. An unchanged node costs no
-/// commit.
-fn has_changed<E: Env>(controller: &Controller<E>, node: &NodeName, ping: &PingSlurmd) -> bool {
-    let replica = controller.replica();
-    let Some(known) = replica.cluster().node(node.as_str()) else { return false };
-    let facts = known.facts.as_ref();
-    let load = facts.and_then(|facts| facts.cpu_load);
-    let memory = facts.and_then(|facts| facts.free_memory_mb);
-    !known.is_responding() || load != Some(ping.cpu_load) || memory != Some(ping.free_mem)
-}
-
-/// Commits `NOT_RESPONDING` or `DOWN` for nodes that have timed out.
-async fn mark_unresponsive<E: Env>(controller: &Controller<E>, term: u64, timeout: Span) {
-    let now = clock_now(controller);
-    let suspects: Vec<Command> = {
-        let at = controller.env().clock().wall();
-        let health = lock(controller.health());
-        if health.term() != term {
-            return;
-        }
-        health.judge(controller.replica().cluster(), now, timeout, at)
-    };
-    for command in suspects {
-        flurm_base::sometimes!("a node was judged for its silence");
-        if controller.leading() != Some(term) || controller.propose(&command).await.is_err() {
-            return;
-        }
-    }
-}
-
-fn lock(health: &Mutex<NodeLiveness>) -> std::sync::MutexGuard<'_, NodeLiveness> {
-    health.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,8 @@
 //! Pings salloc and srun, and ends allocations whose client has not responded for `InactiveLimit`
 //! (slurm.conf(5)). Also warns clients of an approaching time limit.
 //!
-//! As with nodes, only the time since this leader's election counts.
+//! As with nodes, only the time since this leader's election counts, and a ping that the leader
+//! could not send does not count against the client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +15,13 @@ use flurm_wire::messages::SrunTimeout;
 use flurm_wire::{Message, Release, StepId, UnixTime};
 
 use crate::auth::munge::UID_ANY;
+use crate::controller::fan_out::fan_out;
 use crate::controller::rpc::allocations::send;
 use crate::controller::state::Controller;
+use crate::net::rpc::RpcError;
 use crate::task::detach;
 
-/// Maximum number of concurrent pings.
+/// Width of the sliding window.
 static FANOUT_MAX: Knob<usize> = Knob::new("host.clients.asked_max", 64, 1, 256);
 /// Loop interval while `InactiveLimit` is unset, and its upper bound otherwise.
 static IDLE_PAUSE: Knob<Duration> = Knob::new(
@@ -58,9 +61,12 @@ async fn monitor<E: Env>(controller: &Controller<E>, term: u64) {
             last_seen.entry(*key).or_insert(now);
         }
         let third = Duration::from_micros(limit.0 / 3).clamp(TIMEOUT_RANGE.0, TIMEOUT_RANGE.1);
-        for group in clients.chunks(FANOUT_MAX.get()) {
-            ping_all(controller, group, third, (&mut last_seen, now)).await;
-        }
+        let ping = |(key, client)| {
+            let is_silent = is_silent(controller.clone(), client, third);
+            async move { (!is_silent.await).then_some(key) }
+        };
+        let seen = fan_out::<E, _, _>(FANOUT_MAX.get(), clients, ping).await;
+        last_seen.extend(seen.into_iter().flatten().map(|key| (key, now)));
         end_inactive(controller, &last_seen, now, limit).await;
         E::Rt::sleep(third.min(IDLE_PAUSE.get())).await;
     }
@@ -119,35 +125,15 @@ fn clients<E: Env>(controller: &Controller<E>) -> Vec<((JobId, AttemptId), Alloc
     jobs.filter_map(|job| Some(((job.id, job.attempt), client(job.id).filter(listens)?))).collect()
 }
 
-/// Pings a batch of clients. Replies are recorded with the start time of the round.
-async fn ping_all<E: Env>(
-    controller: &Controller<E>,
-    group: &[((JobId, AttemptId), AllocClient)],
-    wait: Duration,
-    (last_seen, now): (&mut LastSeen, Span),
-) {
-    let asked: Vec<_> = group
-        .iter()
-        .map(|(key, client)| {
-            let task = responds(controller.clone(), client.clone(), wait);
-            (*key, E::Rt::spawn(task))
-        })
-        .collect();
-    for (key, answer) in asked {
-        if matches!(answer.await, Ok(true)) {
-            last_seen.insert(key, now);
-        }
-    }
-}
-
-/// Returns whether a client replies. Connecting is not enough: a child process may have inherited
-/// its socket.
-async fn responds<E: Env>(controller: Controller<E>, client: AllocClient, wait: Duration) -> bool {
+/// Returns whether a ping was sent and got no reply. Connecting is not enough: a child process may
+/// have inherited the client's socket.
+async fn is_silent<E: Env>(controller: Controller<E>, client: AllocClient, wait: Duration) -> bool {
     let release = Release::from_version(client.release).unwrap_or(Release::NEWEST);
     let addr = controller.setup().resolve(&client.host, client.message_port).await;
     let Ok(addr) = addr else { return false };
     let rpc = controller.setup().rpc();
-    rpc.call_in(release, addr, &Message::SrunPing, UID_ANY, wait).await.is_ok()
+    let reply = rpc.call_in(release, addr, &Message::SrunPing, UID_ANY, wait).await;
+    !matches!(reply, Ok(_) | Err(RpcError::Local(_)))
 }
 
 async fn end_inactive<E: Env>(

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use flurm_model::{Command, TriggerAct};
-use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Ident, Proc, Spawn, User};
+use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Proc, Spawn, User};
 
 use crate::controller::orders::{OrderError, commit};
 use crate::controller::state::Controller;
@@ -43,7 +43,7 @@ async fn start<E: Env>(
     call: flurm_ctld::TriggerCall,
 ) -> Result<(), String> {
     let flurm_ctld::TriggerCall { program, argv, uid, gid } = call;
-    let user = controller.env().ident().user_by_id(uid).await;
+    let user = controller.setup().users().user_by_id(uid).await;
     let user = user.map_err(|error| format!("could not look up uid {uid}: {error}"))?;
     let user = user.ok_or_else(|| format!("unknown uid {uid}"))?;
     let gid = if gid == flurm_model::OWN_GROUP { user.gid } else { gid };

@@ -9,7 +9,7 @@ use flurm_ctld::Refused;
 use flurm_model::{
     AllocClient, AllocationNotice, Cluster, Command, JobBase, NodeName, Reason, StepSpec,
 };
-use flurm_rt::{AsyncRuntime, Clock, Env, Ident, Select2};
+use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_wire::messages::{JobNotify, JobStepKill, ReturnCode, SignalTasks, SrunUserMsg};
 use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, JobRef, Message, Release, StepId};
@@ -70,7 +70,7 @@ pub(crate) async fn with_groups<E: Env>(
     };
     for allocation in granted {
         // An unknown group is sent as a gid only.
-        let name = controller.env().ident().group_name(allocation.gid).await;
+        let name = controller.setup().users().group_name(allocation.gid).await;
         allocation.group_name = name.ok().flatten();
     }
     message

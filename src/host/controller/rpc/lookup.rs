@@ -1,15 +1,19 @@
 //! Performs the user, group and file lookups that [`flurm_ctld::lookups()`] selects.
+//!
+//! A request is refused if a lookup fails, because policies depend on the results.
 
 use std::path::Path;
 
+use flurm_base::RequestKey;
 use flurm_ctld::{Identity, LookupFailure};
-use flurm_rt::{Env, Fs, Ident};
+use flurm_rt::{Env, Fs};
 use flurm_wire::Message;
+use futures_util::future::join_all;
 
 use crate::auth::Verified;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
-use crate::log_target::{CONTROLLER_RPC, TRIGGER};
+use crate::log_target::TRIGGER;
 
 /// Lookup results for the fields of the same names in [`flurm_ctld::Request`].
 pub(super) struct Resolved {
@@ -23,19 +27,25 @@ pub(super) async fn user_of<E: Env>(
     controller: &Controller<E>,
     message: &Message,
     sender: &Verified,
-) -> Option<(String, Vec<u32>)> {
-    let uid =
-        flurm_ctld::lookups(message, sender.identity.uid, controller.replica().cluster()).uid?;
-    if let Some(user) = sender.user.as_ref().filter(|_| uid == sender.identity.uid) {
-        return Some((user.name.clone(), user.groups.clone()));
+) -> Result<Option<(String, Vec<u32>)>, String> {
+    let caller = sender.identity.uid;
+    let uid = flurm_ctld::lookups(message, caller, controller.replica().cluster()).uid;
+    let Some(uid) = uid else { return Ok(None) };
+    if let Some(user) = sender.user.as_ref().filter(|_| uid == caller) {
+        return Ok(Some((user.name.clone(), user.groups.clone())));
     }
-    match controller.env().ident().user_by_id(uid).await {
-        Ok(user) => user.map(|user| (user.name, user.groups)),
-        Err(error) => {
-            tracing::warn!(target: CONTROLLER_RPC, "could not look up uid {uid}: {error}");
-            None
-        }
+    match controller.setup().users().user_by_id(uid).await {
+        Ok(user) => Ok(user.map(|user| (user.name, user.groups))),
+        Err(_) if needs_no_lookup(controller, uid, sender.key) => Ok(None),
+        Err(error) => Err(format!("could not look up uid {uid}: {error}")),
     }
+}
+
+/// Whether a request can be decided without the name service. No policy restricts root and
+/// SlurmUser, as which nodes report, and the retry of an accepted submission is not checked again.
+fn needs_no_lookup<E: Env>(controller: &Controller<E>, uid: u32, key: Option<RequestKey>) -> bool {
+    controller.setup().auth().is_slurm_user(uid)
+        || flurm_ctld::is_accepted(key, controller.replica().cluster())
 }
 
 /// Performs the remaining lookups, on the leader.
@@ -44,13 +54,13 @@ pub(super) async fn resolve<'a, E: Env>(
     request: &Forwarded,
     message: &'a Message,
 ) -> Result<Resolved, LookupFailure<'a>> {
-    let env = controller.env();
+    let (env, users) = (controller.env(), controller.setup().users());
     let lookups = flurm_ctld::lookups(message, request.uid, controller.replica().cluster());
     for name in lookups.users {
-        match env.ident().user_by_name(name).await {
+        match users.user_ids(name).await {
             Ok(Some(_)) => {}
             Ok(None) => return Err(LookupFailure::UnknownUser(name)),
-            Err(error) => tracing::warn!("could not look up user {name}: {error}"),
+            Err(error) => return Err(LookupFailure::Unavailable(format!("user {name}: {error}"))),
         }
     }
     if let Some(program) = lookups.program
@@ -60,13 +70,13 @@ pub(super) async fn resolve<'a, E: Env>(
     }
     let mut named_groups = Vec::new();
     for name in lookups.groups {
-        match env.ident().group_id(name).await {
+        match users.group_id(name).await {
             Ok(Some(gid)) => named_groups.push((name.to_owned(), gid)),
             Ok(None) => return Err(LookupFailure::UnknownGroup(name)),
             Err(error) => return Err(LookupFailure::GroupUnavailable(name, error.to_string())),
         }
     }
-    Ok(Resolved { group_names: group_names(controller, request, message).await, named_groups })
+    Ok(Resolved { group_names: group_names(controller, request, message).await?, named_groups })
 }
 
 async fn is_executable<E: Env>(env: &E, caller: Identity, program: &str) -> bool {
@@ -84,17 +94,21 @@ async fn group_names<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &Message,
-) -> Vec<String> {
+) -> Result<Vec<String>, LookupFailure<'static>> {
     let groups = {
         let replica = controller.replica();
         flurm_ctld::groups_to_name(message, request.user.as_ref(), replica.cluster())
     };
+    let users = controller.setup().users();
+    let lookups: Vec<_> = groups.iter().map(|gid| users.group_name(*gid)).collect();
     let mut names = Vec::with_capacity(groups.len());
-    for gid in groups {
-        match controller.env().ident().group_name(gid).await {
+    for (found, gid) in join_all(lookups).await.into_iter().zip(groups) {
+        match found {
             Ok(name) => names.extend(name),
-            Err(error) => tracing::warn!("could not look up gid {gid}: {error}"),
+            // A missing name grants nothing.
+            Err(_) if needs_no_lookup(controller, request.uid, request.key()) => {}
+            Err(error) => return Err(LookupFailure::Unavailable(format!("gid {gid}: {error}"))),
         }
     }
-    names
+    Ok(names)
 }

@@ -23,8 +23,10 @@ use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
+use crate::controller::survey;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, read_frame, write_frame};
+use crate::net::rpc::TRY_AGAIN;
 use crate::task::detach;
 
 /// Maximum number of concurrent connections; further ones wait in the listen backlog.
@@ -176,8 +178,20 @@ async fn verify<E: Env>(
     let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
     verified.map_err(|unverified| {
         tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
-        Refused::plain(unverified.errno.0)
+        match unverified.errno {
+            TRY_AGAIN => unavailable(controller, unverified.text),
+            errno => Refused::plain(errno.0),
+        }
     })
+}
+
+/// Refuses a request because munged or the name service failed on this machine. The sender is sent
+/// on to the next controller, if there is one.
+fn unavailable<E: Env>(controller: &Controller<E>, text: String) -> Refused {
+    match controller.setup().conf().controllers.len() {
+        1 => Refused::because(TRY_AGAIN.0, text),
+        _ => Refused::plain(Errno::ESLURM_IN_STANDBY_MODE.0),
+    }
 }
 
 /// Returns the reply's message type and body; `None` if the client disconnected.
@@ -206,11 +220,21 @@ async fn respond<E: Env>(
     if let Some(reply) = dispatch::locally(controller, &message, release, verified.identity).await {
         return plain(reply);
     }
+    let user = match lookup::user_of(controller, &message, &verified).await {
+        Ok(user) => user,
+        Err(text) => {
+            flurm_base::sometimes!(
+                "a request was turned away because its user was not found in time"
+            );
+            tracing::warn!(target: CONTROLLER_RPC, "refused {}: {text}", message.name());
+            return plain(unavailable(controller, text).message());
+        }
+    };
     let forwarded = Forwarded {
         uid: verified.identity.uid,
         gid: verified.identity.gid,
         key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
-        user: lookup::user_of(controller, &message, &verified).await,
+        user,
         peer: match &peer.addr {
             Addr::Ip(addr) => addr.ip().to_string(),
             Addr::Local(_) => String::new(),
@@ -330,6 +354,9 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
         let controller = answering.upgrade();
         Box::pin(async move {
             let answer = match (controller, Forwarded::decode(&bytes)) {
+                (Some(controller), Ok(request)) if request.release == survey::RELEASE => {
+                    survey::serve(&controller, &request.body).await
+                }
                 (Some(controller), Ok(request)) => dispatch::as_leader(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,
                 (Some(_), Err(error)) => {

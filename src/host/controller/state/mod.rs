@@ -16,6 +16,7 @@ use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::replica::Replica;
+use crate::controller::restart::StartFiles;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
 use crate::controller::state::script::Script;
 use crate::log_control::{LogControl, LogLevels};
@@ -44,6 +45,7 @@ struct Inner<E: Env> {
     replica: Arc<RwLock<Replica>>,
     /// Data directory.
     data_dir: PathBuf,
+    start_files: StartFiles,
     health: Mutex<NodeLiveness>,
     waiters: Waiters,
     answers: AllocationReplies,
@@ -135,6 +137,7 @@ impl<E: Env> Controller<E> {
         data_dir: PathBuf,
         lua: PathBuf,
         log_control: LogControl,
+        start_files: StartFiles,
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -142,6 +145,7 @@ impl<E: Env> Controller<E> {
                 raft,
                 replica,
                 data_dir,
+                start_files,
                 health: Mutex::default(),
                 waiters: Waiters::default(),
                 answers: AllocationReplies::default(),
@@ -206,6 +210,11 @@ impl<E: Env> Controller<E> {
     /// This controller's data directory.
     pub(crate) fn data_dir(&self) -> &Path {
         &self.inner.data_dir
+    }
+
+    /// The files that this controller started with.
+    pub(crate) fn start_files(&self) -> &StartFiles {
+        &self.inner.start_files
     }
 
     /// The replicated log.

@@ -36,7 +36,7 @@ pub(crate) async fn allow<E: Env>(
     let host = env.hostname();
     let bytes = flurm_base::hex::decode(cookie).ok_or("the cookie is not hexadecimal")?;
     if setup.conf().text("X11Parameters").to_ascii_lowercase().contains(IN_HOME) {
-        let user = job_user::find(env, (order.uid, order.gid), &order.groups).await?;
+        let user = job_user::look_up(env, (order.uid, order.gid), &order.groups).await?;
         let path = user.home.join(".Xauthority");
         let added = format!("add {host}/unix:{display} {COOKIE_KIND} {cookie}\n");
         change(env, &path, user, &added).await?;
@@ -69,7 +69,7 @@ pub(crate) async fn forbid<E: Env>(
         return Ok(());
     }
     let removed = format!("remove {}/unix:{display}\n", env.hostname());
-    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await?;
+    let user = job_user::look_up(env, (order.uid, order.gid), &order.groups).await?;
     change(env, file, user, &removed).await
 }
 

@@ -1,0 +1,80 @@
+//! Hands leadership over if this controller cannot send requests to nodes and another can.
+//!
+//! Raft's connections need munged and the resolver only when they open, so a leader that has lost
+//! either would otherwise stay in office.
+
+use std::time::Duration;
+
+use flurm_rt::{AsyncRuntime, Env};
+use flurm_wire::Message;
+use futures_util::future::join_all;
+
+use crate::controller::state::Controller;
+use crate::controller::survey::{self, Answer, Question};
+use crate::lookup::is_literal;
+use crate::task::detach;
+
+/// Interval between checks.
+const CHECK_PAUSE: Duration = Duration::from_secs(5);
+/// Number of node names that a check tries to resolve.
+const SAMPLE_MAX: usize = 8;
+
+/// Checks this controller in the background until `term` ends.
+pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
+    let controller = controller.clone();
+    detach::<E>(async move {
+        let mut is_logged = false;
+        loop {
+            E::Rt::sleep(CHECK_PAUSE).await;
+            if controller.leading() != Some(term) {
+                return;
+            }
+            let hosts = sample(&controller);
+            let Err(reason) = check(&controller, &hosts).await else {
+                is_logged = false;
+                continue;
+            };
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::error!("this controller cannot send requests to nodes: {reason}");
+            }
+            hand_over(&controller, term, hosts).await;
+        }
+    });
+}
+
+/// Returns the host names of a few responding nodes.
+fn sample<E: Env>(controller: &Controller<E>) -> Vec<String> {
+    let replica = controller.replica();
+    let nodes = replica.cluster().nodes().filter(|node| node.is_responding() && !node.is_away());
+    let hosts = nodes.take(SAMPLE_MAX).map(|node| &node.conf.address);
+    hosts.filter(|host| !is_literal(host)).cloned().collect()
+}
+
+/// Checks that this controller can sign a request, and has an address for one of `hosts`.
+pub(crate) async fn check<E: Env>(
+    controller: &Controller<E>,
+    hosts: &[String],
+) -> Result<(), String> {
+    let setup = controller.setup();
+    let signed = setup.rpc().sign(&Message::RequestPing, setup.slurmd_uid()).await;
+    signed.map_err(|error| error.to_string())?;
+    let lookups: Vec<_> = hosts.iter().map(|host| setup.resolve(host, 0)).collect();
+    let found = join_all(lookups).await.into_iter().reduce(Result::or);
+    found.transpose().map(drop)
+}
+
+async fn hand_over<E: Env>(controller: &Controller<E>, term: u64, hosts: Vec<String>) {
+    let status = controller.raft().status();
+    let others: Vec<u64> = status.voters.into_iter().filter(|id| *id != status.id).collect();
+    let question = Question::Fitness(hosts.clone());
+    let answers = survey::ask_each(controller, &others, &question).await;
+    let fit = answers.iter().position(|answer| *answer == Some(Answer::Fitness(true)));
+    let Some(successor) = fit.map(|at| others[at]) else { return };
+    // A shared service may have come back for everybody meanwhile.
+    if check(controller, &hosts).await.is_ok() || controller.leading() != Some(term) {
+        return;
+    }
+    flurm_base::sometimes!("a leader that could not send requests handed over");
+    tracing::warn!("transferring leadership to the controller with Id {successor}");
+    controller.raft().transfer_leadership(successor).await;
+}

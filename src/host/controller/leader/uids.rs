@@ -1,0 +1,123 @@
+//! Keeps the replicated uids of users with associations up to date.
+//!
+//! A reconfiguration waits only briefly for the name service, and keeps the previous uid of a user
+//! whose lookup does not succeed in time. The leader repeats lookups in the background.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use flurm_base::Span;
+use flurm_model::{Accounting, Command};
+use flurm_rt::{AsyncRuntime, Clock, Env};
+
+use crate::controller::fan_out::fan_out;
+use crate::controller::state::Controller;
+use crate::task::detach;
+
+/// Number of concurrent lookups; leaves room for those of requests.
+const FANOUT_MAX: usize = 8;
+/// How long a reconfiguration waits for all lookups.
+const CONFIGURE_MAX: Duration = Duration::from_secs(2);
+/// First and maximum interval between background lookups of the same user.
+const RETRY: (Span, Span) = (Span::secs(1), Span::secs(60));
+
+fn names(accounting: &Accounting) -> BTreeSet<String> {
+    let names = accounting.associations.list.iter().map(|one| &one.user);
+    names.filter(|name| !name.is_empty()).cloned().collect()
+}
+
+/// Looks up users. A name is absent from the result if its lookup failed or `limit` ran out, and
+/// maps to `None` if there is no such user.
+async fn look_up<E: Env>(
+    controller: &Controller<E>,
+    names: BTreeSet<String>,
+    limit: Option<Duration>,
+) -> BTreeMap<String, Option<u32>> {
+    let deadline = limit.map(|limit| (controller.env().clock().monotonic(), limit));
+    let one = |name: String| {
+        let controller = controller.clone();
+        async move {
+            let users = controller.setup().users();
+            let found = match deadline {
+                None => users.user_ids(&name).await,
+                Some((began, limit)) => {
+                    let spent = controller.env().clock().monotonic() - began;
+                    let left = limit.checked_sub(spent.duration())?;
+                    E::Rt::timeout(left, users.user_ids(&name)).await.ok()?
+                }
+            };
+            Some((name, found.ok()?.map(|(uid, _)| uid)))
+        }
+    };
+    let found = fan_out::<E, _, _>(FANOUT_MAX, names.into_iter().collect(), one).await;
+    found.into_iter().flatten().collect()
+}
+
+/// Fills in the uids of a new configuration. Users unknown on this host cannot submit.
+pub(crate) async fn resolve<E: Env>(controller: &Controller<E>, accounting: &mut Accounting) {
+    let names = names(accounting);
+    let found = look_up(controller, names.clone(), Some(CONFIGURE_MAX)).await;
+    if found.len() < names.len() {
+        let count = names.len() - found.len();
+        tracing::warn!("could not look up {count} users; keeping their uids and retrying");
+    }
+    let replica = controller.replica();
+    let before = &replica.cluster().settings().accounting.uids;
+    for name in names {
+        let uid = found.get(&name).copied().unwrap_or_else(|| before.get(&name).copied());
+        if found.get(&name) == Some(&None) {
+            tracing::warn!("associations.conf: unknown user {name}");
+        }
+        accounting.uids.extend(uid.map(|uid| (name, uid)));
+    }
+}
+
+/// Looks up users in the background until `term` ends: those without a uid, and after a
+/// reconfiguration all, because it may have kept old uids.
+pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
+    let controller = controller.clone();
+    detach::<E>(async move {
+        let (mut seen, mut pending) = {
+            let replica = controller.replica();
+            let accounting = &replica.cluster().settings().accounting;
+            let mut missing = names(accounting);
+            missing.retain(|name| !accounting.uids.contains_key(name));
+            (replica.configured(), missing)
+        };
+        let (mut pause, mut due) = (RETRY.0, Span(0));
+        while controller.leading() == Some(term) {
+            let configured = controller.replica().configured();
+            if std::mem::replace(&mut seen, configured) != configured {
+                pending = names(&controller.replica().cluster().settings().accounting);
+                (pause, due) = (RETRY.0, Span(0));
+            }
+            if !pending.is_empty() && due <= controller.env().clock().monotonic() {
+                retry(&controller, &mut pending).await;
+                due = controller.env().clock().monotonic() + pause;
+                pause = (pause + pause).min(RETRY.1);
+            }
+            E::Rt::sleep(RETRY.0.duration()).await;
+        }
+    });
+}
+
+/// Commits the uids that can be found now, and removes their users from `pending`.
+async fn retry<E: Env>(controller: &Controller<E>, pending: &mut BTreeSet<String>) {
+    let found = look_up(controller, pending.clone(), None).await;
+    let found: BTreeMap<String, u32> =
+        found.into_iter().filter_map(|(name, uid)| Some((name, uid?))).collect();
+    let mut uids = found.clone();
+    {
+        let replica = controller.replica();
+        let known = &replica.cluster().settings().accounting.uids;
+        uids.retain(|name, uid| known.get(name) != Some(&*uid));
+    }
+    if !uids.is_empty() {
+        flurm_base::sometimes!("a user was found by a later lookup");
+        let at = controller.env().clock().wall();
+        if controller.propose(&Command::UsersFound { at, uids }).await.is_err() {
+            return;
+        }
+    }
+    pending.retain(|name| !found.contains_key(name));
+}

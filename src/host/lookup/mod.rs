@@ -1,0 +1,8 @@
+//! Cached and time-limited lookups of host names, users and groups.
+
+mod cache;
+mod hosts;
+mod users;
+
+pub(crate) use hosts::{Resolver, is_literal};
+pub(crate) use users::Users;

@@ -62,6 +62,8 @@ pub enum Act {
     Drift(MachineId, i64),
     /// A machine's disk, process table or resolver misbehaves.
     Trouble(MachineId, Trouble),
+    /// Something around healthy nodes fails.
+    Sick(super::Sickness),
     /// A machine loses power and everything it had stored.
     Wipe(MachineId),
     /// A bit flips in a controller's synced files, and its daemon is killed.
@@ -157,6 +159,7 @@ impl Act {
                 let end = move || world::with(|w| w.machine_mut(machine).troubles.end(number));
                 cluster.begin(lasts, end);
             }
+            Self::Sick(sickness) => sickness.happen(cluster, lasts),
             Self::Wipe(machine) => {
                 take_down(cluster, *machine, CONTROLLER, true, lasts);
                 world::with(|w| {
@@ -204,6 +207,7 @@ impl Act {
             Self::Trouble(machine, trouble) => {
                 format!("trouble of {}: {}", name(*machine), trouble.words())
             }
+            Self::Sick(sickness) => sickness.words(name),
             Self::Wipe(machine) => format!("loss of the disk of {}", name(*machine)),
             Self::Rot { machine, .. } => format!("a bit on the disk of {} rots", name(*machine)),
             Self::KillProcess { machine, only, .. } => {

@@ -10,6 +10,7 @@ mod clocks;
 mod core;
 mod disks;
 mod dump;
+mod environment;
 mod links;
 mod plan;
 mod processes;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub use self::core::leave_broken;
 pub use act::Act;
 pub use dump::{from_tables, to_tables};
+pub use environment::Sickness;
 pub use plan::{Planned, Planner, plan, schedule};
 
 use crate::scenario::kinds::{self, Kind};
@@ -60,6 +62,10 @@ kinds! {
     "half_open" => links::HalfOpen,
     "full_buffers" => links::FullBuffers,
     "names_fail" => links::NamesFail,
+    "black_hole" => environment::BlackHole,
+    "sick_service" => environment::SickService,
+    "stale_files" => environment::StaleFiles,
+    "edited_files" => environment::EditedFiles,
     "clock_jump" => clocks::ClockJump,
     "clock_drift" => clocks::ClockDrift,
     "disk_errors" => disks::DiskErrors,

@@ -3,6 +3,9 @@
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, SeenJob};
 
+/// Observation by which a fault declares that a node is no longer healthy.
+pub const SICK: &str = "sick";
+
 /// A violation found by an oracle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -55,6 +58,7 @@ oracles! {
     time_limits_hold::TimeLimitsHold,
     holds_are_kept::HoldsAreKept,
     nothing_is_disturbed::NothingIsDisturbed,
+    healthy_nodes_are_spared::HealthyNodesAreSpared,
     output_is_whole::OutputIsWhole,
     exit_code_is_told::ExitCodeIsTold,
     arrays_are_whole::ArraysAreWhole,

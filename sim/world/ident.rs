@@ -6,6 +6,9 @@ use std::path::PathBuf;
 
 use flurm_rt::{Ident, User};
 
+/// IDs of ordinary users and their groups.
+const ORDINARY: std::ops::Range<u32> = 1000..60_000;
+
 /// Users and groups.
 #[derive(Clone, Debug)]
 pub struct Users {
@@ -38,7 +41,7 @@ impl Users {
 
     /// Ids of ordinary users.
     pub fn ordinary(&self) -> Vec<u32> {
-        self.by_id.keys().copied().filter(|uid| (1000..60_000).contains(uid)).collect()
+        self.by_id.keys().copied().filter(|uid| ORDINARY.contains(uid)).collect()
     }
 
     /// One user.
@@ -51,23 +54,40 @@ impl Users {
 #[derive(Clone, Debug)]
 pub struct SimIdent;
 
+/// Returns an entry with this ID. Ordinary users come from a directory, which may be slow or down;
+/// root and SlurmUser are in the machine's own files.
+async fn answer<T>(id: Option<u32>, entry: Option<T>) -> io::Result<Option<T>> {
+    let is_local = id.is_some_and(|id| !ORDINARY.contains(&id));
+    let Some(place) = super::current().filter(|_| !is_local) else { return Ok(entry) };
+    let trouble = super::with(|w| w.machine(place.machine).troubles.sum());
+    if trouble.users_slower > 0 {
+        super::wait(trouble.users_slower).await;
+    }
+    if trouble.users_fail {
+        return Err(io::Error::other("the directory does not answer"));
+    }
+    Ok(entry)
+}
+
 impl Ident for SimIdent {
     async fn user_by_id(&self, uid: u32) -> io::Result<Option<User>> {
-        Ok(super::with(|w| w.users.by_id.get(&uid).cloned()))
+        answer(Some(uid), super::with(|w| w.users.by_id.get(&uid).cloned())).await
     }
 
     async fn user_by_name(&self, name: &str) -> io::Result<Option<User>> {
-        Ok(super::with(|w| w.users.by_id.values().find(|user| user.name == name).cloned()))
+        let user = super::with(|w| w.users.by_id.values().find(|user| user.name == name).cloned());
+        answer(user.as_ref().map(|user| user.uid), user).await
     }
 
     async fn group_name(&self, gid: u32) -> io::Result<Option<String>> {
-        Ok(super::with(|w| w.users.groups.get(&gid).cloned()))
+        answer(Some(gid), super::with(|w| w.users.groups.get(&gid).cloned())).await
     }
 
     async fn group_id(&self, name: &str) -> io::Result<Option<u32>> {
-        Ok(super::with(|w| {
+        let gid = super::with(|w| {
             let found = w.users.groups.iter().find(|(_, known)| *known == name);
             found.map(|(gid, _)| *gid)
-        }))
+        });
+        answer(gid, gid).await
     }
 }

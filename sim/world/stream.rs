@@ -138,7 +138,11 @@ impl Net for SimNet {
         if host == "localhost" {
             return Ok(vec![SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port)]);
         }
-        if super::with(|w| w.machine(self.0.machine).troubles.sum().names_fail) {
+        let trouble = super::with(|w| w.machine(self.0.machine).troubles.sum());
+        if trouble.names_slower > 0 {
+            wait(trouble.names_slower).await;
+        }
+        if trouble.names_fail {
             flurm_base::sometimes!("a name did not resolve");
             wait(NAMES_WAIT).await;
             let text = format!("could not ask for {host}: no name server answers");

@@ -1,4 +1,4 @@
-//! Machine-local faults of the disk, `fork`, the resolver and socket buffers. Overlapping faults
+//! Machine-local faults of the disk, `fork`, name services and socket buffers. Overlapping faults
 //! combine to the worst value of each setting.
 
 use std::io;
@@ -30,6 +30,12 @@ pub struct Trouble {
     pub fork_slower: Nanos,
     /// No name resolves.
     pub names_fail: bool,
+    /// Added to every lookup of a host name, nanoseconds.
+    pub names_slower: Nanos,
+    /// Lookups of ordinary users and their groups fail.
+    pub users_fail: bool,
+    /// Added to every lookup of an ordinary user or group, nanoseconds.
+    pub users_slower: Nanos,
     /// Reduced receive buffer size.
     pub buffer_bytes: Option<usize>,
 }
@@ -45,6 +51,9 @@ impl Trouble {
             fork_percent: self.fork_percent.max(other.fork_percent),
             fork_slower: self.fork_slower.max(other.fork_slower),
             names_fail: self.names_fail || other.names_fail,
+            names_slower: self.names_slower.max(other.names_slower),
+            users_fail: self.users_fail || other.users_fail,
+            users_slower: self.users_slower.max(other.users_slower),
             buffer_bytes: self.buffer_bytes.into_iter().chain(other.buffer_bytes).min(),
         }
     }
@@ -75,6 +84,14 @@ impl Trouble {
         }
         if self.names_fail {
             words.push("no name resolves".to_owned());
+        }
+        if self.users_fail {
+            words.push("user lookups fail".to_owned());
+        }
+        for (slower, what) in [(self.names_slower, "host"), (self.users_slower, "user")] {
+            if slower > 0 {
+                words.push(format!("{what} lookups take {} ms longer", slower / super::MILLI));
+            }
         }
         words.extend(self.buffer_bytes.map(|bytes| format!("sockets hold {bytes} bytes")));
         words.join(", ")

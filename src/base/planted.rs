@@ -20,6 +20,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ),
     ("host_judges_silence_by_the_wall_clock", "a clock jump makes nodes appear unresponsive"),
     ("host_blames_nodes_for_local_failures", "a ping that could not be sent counts as unanswered"),
+    ("host_looks_up_the_user_of_every_launch", "launches fail while a node's directory is down"),
     ("host_pings_in_batches", "pings wait for hung nodes, and silence counts from the last reply"),
     ("host_reconfigures_at_elections", "a new leader applies its own configuration files"),
     ("host_kills_once", "processes that outlive one SIGKILL count as gone"),

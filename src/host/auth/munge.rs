@@ -270,3 +270,19 @@ impl<'a> Fields<'a> {
         Ok((number, String::from_utf8_lossy(text).into_owned()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use flurm_rt_tokio::Tokio;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_absent_munged_is_retried_for_two_seconds() {
+        let env = Tokio::new();
+        let began = env.clock().monotonic();
+        let munge = Munge::new(env.clone(), Path::new("/nonexistent/munge.socket"));
+        assert!(matches!(munge.make(b"x", UID_ANY, 0).await, Err(MungeError::Daemon(_))));
+        assert!(began + Span::secs(2) <= env.clock().monotonic());
+    }
+}

@@ -16,7 +16,7 @@ pub(crate) async fn find<E: Env>(
     (uid, gid): (u32, u32),
     groups: &[u32],
 ) -> Result<User, String> {
-    if groups.is_empty() {
+    if groups.is_empty() || flurm_base::planted::is("host_looks_up_the_user_of_every_launch") {
         return look_up(env, (uid, gid), groups).await;
     }
     let (name, gecos) = (uid.to_string(), String::new());

@@ -5,6 +5,7 @@ pub(crate) mod burst;
 pub(crate) mod controller_programs;
 pub(crate) mod diagnostics;
 pub(crate) mod dynamic;
+pub(crate) mod environment;
 pub(crate) mod failover;
 pub(crate) mod isolation;
 pub(crate) mod job_submit;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 use flurm_ctld::NodeLiveness;
 use flurm_model::{
-    Actor, Command, JobSpec, Memory, Node, NodeBase, NodeChanges, NodeName, NodeStateChange, Reply,
-    ReturnToService, Size,
+    Actor, Command, FenceKind, JobSpec, Memory, Node, NodeBase, NodeChanges, NodeName,
+    NodeStateChange, Reply, RequeueFlags, ReturnToService, Size,
 };
 use flurm_node::ledger::{Ledger, Phase};
 use tla_eval::{State, Value};
@@ -34,8 +34,19 @@ pub(crate) struct Bounds {
     silence: u64,
     operators: bool,
     honest: bool,
+    fencing: Fencing,
     returns: String,
     bugs: Vec<String>,
+}
+
+/// The constant `Fencing`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Fencing {
+    Off,
+    Operator,
+    Program,
+    Timeout,
 }
 
 /// Actual state of a node, as opposed to the controllers' view.
@@ -79,6 +90,7 @@ type Steps = Vec<(&'static str, Fence)>;
 const ROOT: Actor = Actor { uid: 0, privileged: true };
 const OPERATORS_REASON: &str = "operator";
 const CPUS: u32 = 8;
+const SIGKILL: u16 = 9;
 /// Actions left out here because JobLife covers them.
 const LAUNCHES_OF_JOB_LIFE: [&str; 2] = ["LaunchFails", "LaunchIsStale"];
 /// Longer than a registration can be in flight.
@@ -101,6 +113,7 @@ impl Fence {
         };
         let mut site = Site::new(&bounds.machines, CPUS, |config| {
             config.settings.return_to_service = returns;
+            config.settings.requeue_on_timeout = bounds.fencing == Fencing::Timeout;
         })?;
         for number in 1..=bounds.job_count {
             let size = Size {
@@ -200,6 +213,37 @@ impl Fence {
                 }
                 // Nodes outside `Failing` always respond.
                 _ => {}
+            }
+        }
+    }
+
+    /// The loss and fencing of nodes, and the requests that can race with them.
+    fn fencing_steps(&self, steps: &mut Steps) {
+        let (cluster, at) = (&self.site.cluster, NOW);
+        let (Leader { silence, now, .. }, timeout) = (&self.leader, Span(self.bounds.silence));
+        for command in flurm_ctld::losses_due(cluster, silence, *now, timeout, at) {
+            if matches!(&command, Command::NodeLost { node, .. } if self.reg.contains_key(node)) {
+                self.apply("Lose", &command, steps);
+            }
+        }
+        for (node, since) in flurm_ctld::fences_needed(cluster) {
+            let runs = self.site.alive.iter().any(|process| process.node == node);
+            if self.bounds.fencing == Fencing::Program && !self.machines[&node].on && !runs {
+                let fenced = Command::NodeFenced { at, node, since, fence: FenceKind::Program };
+                self.apply("FenceSucceeds", &fenced, steps);
+            }
+        }
+        for job in cluster.jobs().filter(|job| job.allocation.is_some()) {
+            let kill = Command::Kill { at, job: job.id, by: USER, signal: SIGKILL, flags: 0 };
+            self.apply("Cancel", &kill, steps);
+            let attempt = self.site.attempts.number(job.id, job.attempt);
+            if job.is_finished() && attempt <= self.bounds.max_attempts {
+                let flags = RequeueFlags::default();
+                self.apply(
+                    "Requeue",
+                    &Command::Requeue { at, job: job.id, by: USER, flags },
+                    steps,
+                );
             }
         }
     }
@@ -352,7 +396,13 @@ impl Fence {
             "Node unexpectedly rebooted" => "rebooted",
             other => other,
         };
+        let is_unfenced =
+            |job: &&flurm_model::Job| job.unfenced_nodes().any(|it| *it == node.conf.name);
+        let unfenced = self.site.cluster.jobs().filter(is_unfenced);
         record([
+            ("lost", Value::Bool(node.loss.is_some())),
+            ("fenced", Value::Bool(node.is_fenced())),
+            ("unfenced", Value::set(unfenced.map(|job| self.attempt_view(&(job.id, job.attempt))))),
             ("base", Value::string(base)),
             ("resp", Value::Bool(node.is_responding())),
             ("word", Value::Bool(node.operator_down)),
@@ -443,6 +493,9 @@ impl World for Fence {
         self.leader_steps(&mut steps);
         if self.leader.on {
             self.job_steps(&mut steps);
+            if self.bounds.fencing != Fencing::Off {
+                self.fencing_steps(&mut steps);
+            }
             self.reg.keys().for_each(|node| self.node_steps(node, &mut steps));
         }
         self.reg.keys().for_each(|node| self.machine_steps(node, &mut steps));

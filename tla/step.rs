@@ -109,7 +109,7 @@ impl<N: AsRef<str>> Step<N> {
 }
 
 /// The `Step.tla` action for each command kind.
-pub(crate) const ACTIONS: [(&str, &str); 21] = [
+pub(crate) const ACTIONS: [(&str, &str); 22] = [
     ("submit", "Submit"),
     ("divide", "Submit"),
     ("schedule", "Start"),
@@ -130,6 +130,7 @@ pub(crate) const ACTIONS: [(&str, &str); 21] = [
     ("epilog", "EpilogDone"),
     ("registered", "Registered"),
     ("silent", "Silent"),
+    ("lost", "Released"),
     ("down", "Down"),
 ];
 

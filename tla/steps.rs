@@ -56,6 +56,15 @@ impl Known {
     }
 }
 
+/// Whether a command about a lost node has grounds to release jobs that will run again.
+fn is_fence(command: &Command, cluster: &Cluster) -> bool {
+    let (Command::NodeLost { node, .. } | Command::NodeFenced { node, .. }) = command else {
+        return false;
+    };
+    // A completed power-down ends the outage, and a removed node goes with its last job.
+    cluster.node(node).is_none_or(|node| node.loss.is_none() || cluster.allows_requeue_from(node))
+}
+
 fn leader_of(job: &Job) -> Option<JobId> {
     job.het.as_ref().map(|het| het.leader)
 }
@@ -257,6 +266,7 @@ impl Steps {
                 .marks
                 .extend(down.then_some("down").into_iter().chain(booted.then_some("booted")));
         }
+        about.marks.extend(is_fence(command, cluster).then_some("fenced"));
         subject.describe(command, &mut about);
         about
     }
@@ -388,6 +398,9 @@ impl Subject<'_> {
                 ("registered", None, None, node)
             }
             Command::NodeNotResponding { node, .. } => ("silent", None, None, node),
+            Command::NodeLost { node, .. } | Command::NodeFenced { node, .. } => {
+                ("lost", None, None, node)
+            }
             Command::NodeDown { node, .. } => {
                 about.marks.insert("down");
                 ("down", None, None, node)

@@ -41,6 +41,8 @@ pub enum Act {
         /// Cut the power instead of killing the daemon.
         power: bool,
     },
+    /// A node loses power for good.
+    NodeDies(MachineId),
     /// Another service is killed.
     Service {
         /// The target.
@@ -134,6 +136,7 @@ impl Act {
                 }
             }
             Self::Node { machine, power } => take_down(cluster, *machine, NODE, *power, lasts),
+            Self::NodeDies(machine) => cluster.power_off(*machine),
             Self::Service { machine, service } => hold(cluster, *machine, service, lasts),
             Self::Links(links) => break_links(cluster, links, lasts),
             Self::IsolateLeader => {
@@ -192,6 +195,7 @@ impl Act {
             }
             Self::Node { machine, power: true } => format!("power loss of {}", name(*machine)),
             Self::Node { machine, power: false } => format!("kill of flurmd on {}", name(*machine)),
+            Self::NodeDies(machine) => format!("death of {}", name(*machine)),
             Self::Service { machine, service } => {
                 format!("kill of {service} on {}", name(*machine))
             }

@@ -12,6 +12,7 @@ mod disks;
 mod dump;
 mod environment;
 mod links;
+mod node_death;
 mod plan;
 mod processes;
 mod services;
@@ -52,6 +53,7 @@ kinds! {
     "crash_loop" => services::CrashLoop,
     "kill_node_daemon" => services::KillNodeDaemon,
     "power_loss_node" => services::PowerLossNode,
+    "node_dies" => node_death::NodeDies,
     "swizzle" => services::Swizzle,
     "upgrade" => services::Upgrade,
     "munge_down" => services::MungeDown,

@@ -246,6 +246,7 @@ mod test_support {
             exit: 0,
             lasts_s: 0,
             notice_s: None,
+            unconfirmed: Vec::new(),
         }
     }
 }

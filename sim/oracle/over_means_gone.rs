@@ -7,8 +7,8 @@ use crate::world::history::{Effect, History, JobProcess, Order};
 use crate::world::{MachineId, Nanos};
 
 /// Once a job is listed as finished and not COMPLETING, none of its processes is alive, including
-/// background ones. Nodes that an operator set DOWN are exempt. Source: COMPLETING in
-/// slurm.conf(5).
+/// background ones. Exempt are nodes that an operator set DOWN, and lost nodes that the job's record
+/// names as unconfirmed. Source: COMPLETING and SlurmdTimeout in slurm.conf(5).
 pub(super) struct OverMeansGone;
 
 impl Oracle for OverMeansGone {
@@ -36,7 +36,9 @@ impl Oracle for OverMeansGone {
                 Effect::Listed { jobs, .. } => {
                     for job in jobs.iter().filter(|job| state::is_over(job.state)) {
                         let here = live.get(&job.job).into_iter().flatten();
-                        let left = here.into_iter().find(|p| !answered.contains(&p.machine));
+                        let disclosed = |on| job.unconfirmed.iter().any(|n| n == history.machine_name(on));
+                        let mut left = here.into_iter().filter(|p| !answered.contains(&p.machine));
+                        let left = left.find(|p| !disclosed(p.machine));
                         let Some(left) = left else { continue };
                         let (id, state) = (job.job, state::name(job.state));
                         let machine = history.machine_name(left.machine);
@@ -72,6 +74,16 @@ mod tests {
         let history = HistoryBuilder::new().starts(&on(1, 7, "a")).starts(&child).ends(&on(1, 7, "a"), 0);
         let text = "job 7 is COMPLETED and process 900 still runs on n1";
         assert_eq!(history.listed(1, &[seen(7, 3)]).verdict::<OverMeansGone>(), text);
+    }
+
+    #[test]
+    fn only_the_nodes_listed_as_unconfirmed_are_exempt() {
+        let verdict = |node: &str| {
+            let job = crate::world::history::SeenJob { unconfirmed: vec![node.into()], ..seen(7, 4) };
+            HistoryBuilder::new().starts(&on(1, 7, "a")).listed(1, &[job]).verdict::<OverMeansGone>()
+        };
+        assert_eq!(verdict("n1"), "fine");
+        assert_eq!(verdict("n2"), "job 7 is CANCELLED and process 107 still runs on n1");
     }
 
     #[test]

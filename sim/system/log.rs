@@ -288,6 +288,7 @@ impl<E: Env> Client<E> {
             exit: 0,
             lasts_s: 0,
             notice_s: None,
+            unconfirmed: Vec::new(),
         };
         Response::Answer(keys.split_whitespace().enumerate().map(seen).collect())
     }

@@ -1,5 +1,6 @@
 //! Systems under test: the daemons of a world and their clients.
 
+mod fence;
 mod flurm;
 pub mod log;
 mod power;

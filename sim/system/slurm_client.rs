@@ -457,5 +457,12 @@ fn seen(job: &flurm_wire::records::JobInfo) -> SeenJob {
         exit: job.exit_code,
         lasts_s: between(job.start_time.0, job.end_time.0),
         notice_s: preempted.map(|preempted| between(preempted, job.end_time.0)),
+        unconfirmed: unconfirmed_nodes(job).unwrap_or_default(),
     }
+}
+
+fn unconfirmed_nodes(job: &flurm_wire::records::JobInfo) -> Option<Vec<String>> {
+    let list = job.system_comment.as_ref()?.as_str().strip_prefix(flurm_ctld::END_UNCONFIRMED)?;
+    let hosts = flurm_base::Hostlist::parse(list).ok()?;
+    Some(hosts.iter().map(|host| host.to_string()).collect())
 }

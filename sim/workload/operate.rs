@@ -24,6 +24,8 @@ enum Operation {
     Hold,
     /// Requeues a running job.
     Requeue,
+    /// Requeues a cancelled job.
+    RequeueCancelled,
     /// Changes a pending job's priority.
     Priority,
     /// Changes a job's time limit.
@@ -77,6 +79,7 @@ pub(super) struct Operate {
 /// Base states of Slurm's protocol.
 const PENDING: u32 = 0;
 const RUNNING: u32 = 1;
+const CANCELLED: u32 = 4;
 /// Node state flag for "not responding".
 const NO_RESPOND: u32 = 1 << 11;
 /// Longest time limit that is set, minutes.
@@ -199,6 +202,9 @@ impl Operator {
                 (Order::Hold(job), Some(Order::Release(job)))
             }
             Operation::Requeue => (Order::Requeue(self.job_in(RUNNING).await?.job), None),
+            Operation::RequeueCancelled => {
+                (Order::Requeue(self.job_in(CANCELLED).await?.job), None)
+            }
             Operation::Priority => {
                 let job = self.job_in(PENDING).await?.job;
                 let priority = self.ctx.rng.range(1..=1_000_000) as u32;

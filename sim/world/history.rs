@@ -78,6 +78,8 @@ pub struct SeenJob {
     pub lasts_s: u64,
     /// Seconds from the listed preemption time to the end time.
     pub notice_s: Option<u64>,
+    /// Lost nodes on which the listing says that the job's end is not confirmed.
+    pub unconfirmed: Vec<String>,
 }
 
 /// A node in a listing.

@@ -379,7 +379,8 @@ fn job_states(
     };
     let named = |job: &Job| wanted.is_empty() || wanted.iter().any(|msg| asked(msg, job));
     let listed = |job: &&Job| named(job) && visibility.job(job);
-    let jobs = cluster.jobs().filter(listed).map(crate::view::array::state).collect();
+    let state = |job| crate::view::array::state(cluster, job);
+    let jobs = cluster.jobs().filter(listed).map(state).collect();
     Decision::Reply(Message::ResponseJobState(JobStateResponse { jobs }))
 }
 

@@ -42,6 +42,7 @@ pub use job::suspend::SuspendOrder;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
 pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};
+pub use node::fence::{END_UNCONFIRMED, fences_needed, losses_due};
 pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, nodes_to_check, takes_turns};
 pub use node::power::{ResumedFor, is_for_run};

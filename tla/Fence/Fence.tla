@@ -4,7 +4,8 @@
    The controllers know a node from its registration: the machine's boot, the daemon's run and the live
    attempts. The leader detects unresponsive nodes by its own clock. A job on a lost node fails
    immediately, but its node allocation ("share") is held until the node confirms that no process
-   remains, or an operator sets the unresponsive node DOWN (`word`).
+   remains, or an operator sets the unresponsive node DOWN (`word`). Once the node is `lost`, a job that
+   will not run again is released without either, and any other job once the node is `fenced`.
 
    As in JobLife, a command is one atomic step of `flurm_model::Cluster::apply` and a node action is one
    verdict of `flurm_node::ledger::Ledger`. Failure detection follows `flurm_ctld::NodeLiveness`.
@@ -29,6 +30,8 @@ CONSTANTS
     Silence,      \* SlurmdTimeout in ticks of the leader's clock; 0 disables failure detection
     Operators,    \* whether an operator sets nodes DOWN and resumes them
     Honest,       \* the operator sets an unresponsive node DOWN only if it is really dead
+    Fencing,      \* "off": nodes are never declared lost. Otherwise users also cancel and requeue, and the
+                  \* fence is "operator" only, a "program" too, or the "timeout" itself
     Returns       \* ReturnToService: "always", "silence" or "hand"
 
 VARIABLES
@@ -66,6 +69,8 @@ TypeOK ==
     /\ nodes \in [Machines -> [base : {"up", "down"}, resp : BOOLEAN, word : BOOLEAN,
                                why : {None, "silent", "rebooted", "operator"},
                                orphans : SUBSET [job : Numbers, att : Attempts],
+                               lost : BOOLEAN, fenced : BOOLEAN,
+                               unfenced : SUBSET [job : Numbers, att : Attempts],
                                boot : 1 .. MaxBoots, run : Stamps]]
     /\ leader \in [on : BOOLEAN, term : 1 .. MaxTerms, led : 0 .. Silence]
     /\ silence \in [Failing -> 0 .. Silence]
@@ -79,7 +84,7 @@ TypeOK ==
 Init ==
     /\ jobs = [j \in Numbers |-> Submitted(MayRequeue, Kill, TRUE, FALSE)]
     /\ nodes = [n \in Machines |-> [base |-> "up", resp |-> TRUE, word |-> FALSE, why |-> None,
-                                    orphans |-> {},
+                                    orphans |-> {}, lost |-> FALSE, fenced |-> FALSE, unfenced |-> {},
                                     boot |-> 1, run |-> 1]]
     /\ leader = [on |-> TRUE, term |-> 1, led |-> 0]
     /\ silence = [n \in Failing |-> 0]
@@ -194,7 +199,9 @@ OrphanIsGone(p) ==
     /\ leader.on
     /\ Attempt(p.job, p.att) \in nodes[p.node].orphans
     /\ nodes' = [nodes EXCEPT ![p.node].orphans =
-                    nodes[p.node].orphans \ {Attempt(p.job, p.att)}]
+                    nodes[p.node].orphans \ {Attempt(p.job, p.att)},
+                              ![p.node].unfenced =
+                    nodes[p.node].unfenced \ {Attempt(p.job, p.att)}]
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
 
 ------------------------------------------------------------------------------
@@ -234,7 +241,7 @@ Answer(n) ==
 Responds(n) ==
     /\ leader.on
     /\ ~nodes[n].resp
-    /\ nodes' = [nodes EXCEPT ![n].resp = TRUE,
+    /\ nodes' = [nodes EXCEPT ![n].resp = TRUE, ![n].lost = FALSE, ![n].fenced = FALSE,
                               ![n].word = nodes[n].word /\ "word-for-what-answers" \in Bugs]
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
 
@@ -275,7 +282,9 @@ OperatorDown(n) ==
     /\ leader.on
     /\ (Honest /\ ~nodes[n].resp) => (~machine[n].on /\ \A p \in alive : p.node # n)
     /\ LET word == ~nodes[n].resp \/ "word-for-what-answers" \in Bugs
-       IN \E ns \in {[nodes EXCEPT ![n].base = "down", ![n].word = word, ![n].why = "operator"]} :
+       IN \E ns \in {[nodes EXCEPT ![n].base = "down", ![n].word = word, ![n].why = "operator",
+                                   ![n].fenced = nodes[n].lost,
+                                   ![n].unfenced = IF nodes[n].resp THEN nodes[n].unfenced ELSE {}]} :
         /\ jobs' = FreedHere(FailedHere(jobs, n, Answered(ns)), n, Answered(ns))
         /\ nodes' = Doubted(ns, jobs')
     /\ <<nodes', jobs'>> # <<nodes, jobs>>
@@ -289,6 +298,64 @@ Resume(n) ==
     /\ nodes' = [nodes EXCEPT ![n].base = "up", ![n].why = None,
                               ![n].word = nodes[n].word /\ "keep-word" \in Bugs]
     /\ UNCHANGED <<jobs, leader, silence, machine, reg, ledger, alive, msgs>>
+
+EndsOn(job, n) == n \in Nodes(job) /\ job.shares[n] = "ending"
+
+\* flurm_model::Cluster::nodes_unconfirmed
+Unconfirmed(n) == nodes[n].orphans # {} \/ \E j \in Numbers : EndsOn(jobs[j], n)
+
+\* flurm_model::Cluster::allows_requeue_from
+AllowsRequeue(fenced) == fenced \/ Fencing = "timeout"
+
+\* flurm_model::Cluster::releasable
+Releasable(n, fenced) ==
+    {j \in Numbers :
+        /\ EndsOn(jobs[j], n)
+        /\ IsTerminal(jobs[j]) \/ AllowsRequeue(fenced) \/ "requeue-lost" \in Bugs}
+
+\* flurm_model::Cluster::release_lost
+Release(n, fenced) ==
+    \E freed \in {Releasable(n, fenced)} :
+    \E attempts \in {{Attempt(j, jobs[j].att) : j \in freed}} :
+        /\ jobs' = [j \in Numbers |-> IF j \in freed THEN WithFreed(jobs[j], n) ELSE jobs[j]]
+        /\ nodes' = [nodes EXCEPT
+                ![n].lost = TRUE,
+                ![n].fenced = fenced,
+                ![n].orphans = nodes[n].orphans \union attempts,
+                ![n].unfenced = IF AllowsRequeue(fenced) THEN {} ELSE nodes[n].unfenced \union attempts]
+        /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
+
+\* A DOWN node has not confirmed an end within SlurmdTimeout. Command::NodeLost
+Lose(n) ==
+    /\ Fencing # "off"
+    /\ leader.on
+    /\ Unconfirmed(n)
+    /\ IF nodes[n].lost THEN Releasable(n, nodes[n].fenced) # {}
+       ELSE nodes[n].base = "down" /\ ~nodes[n].resp /\ silence[n] >= Silence
+    /\ Release(n, nodes[n].fenced \/ (~nodes[n].lost /\ n \in Answered(nodes)))
+
+\* FenceProgram or a power-down succeeded, so the machine is off. Command::NodeFenced
+FenceSucceeds(n) ==
+    /\ Fencing = "program"
+    /\ leader.on
+    /\ nodes[n].lost /\ ~nodes[n].fenced /\ Unconfirmed(n)
+    /\ (~machine[n].on /\ \A p \in alive : p.node # n) \/ "false-fence" \in Bugs
+    /\ Release(n, TRUE)
+
+\* scancel. Command::Kill
+Cancel(j) ==
+    /\ Fencing # "off"
+    /\ jobs[j].base \in Live
+    /\ Nodes(jobs[j]) # {}
+    /\ Becomes(j, Cancelled(jobs[j], Answered(nodes)))
+
+\* scontrol requeue of an ended job. flurm_model::Cluster::check_fenced
+Requeue(j) ==
+    /\ Fencing # "off"
+    /\ IsFinished(jobs[j]) /\ MayBeRequeued(jobs[j]) /\ jobs[j].att <= MaxAttempts
+    /\ \/ \A n \in Machines : Attempt(j, jobs[j].att) \notin nodes[n].unfenced
+       \/ "requeue-unfenced" \in Bugs
+    /\ Becomes(j, Requeued(jobs[j], Answered(nodes)))
 
 \* Registration delay is bounded, so a late registration is accurate. Only those that omit a confirmed
 \* attempt are modelled.
@@ -313,7 +380,8 @@ Register(n, late) ==
            anew == rebooted \/ was.run < r.run
            back == \/ Returns = "always"
                    \/ Returns = "silence" /\ was.why = "silent" /\ ~rebooted
-           known == [was EXCEPT !.resp = TRUE, !.word = FALSE, !.boot = r.boot, !.run = r.run]
+           known == [was EXCEPT !.resp = TRUE, !.word = FALSE, !.boot = r.boot, !.run = r.run,
+                                !.lost = FALSE, !.fenced = FALSE]
            now == IF was.base = "down" /\ back
                   THEN [known EXCEPT !.base = "up", !.why = None]
                   ELSE IF rebooted /\ Returns # "always"
@@ -485,6 +553,8 @@ Next ==
         \/ \E n \in Machines : CleanUp(n, j) \/ SendTerminate(j, n)
         \/ \E n \in Failing : ReportLost(n, j)
         \/ SendLaunch(j)
+        \/ Cancel(j)
+        \/ Requeue(j)
     \/ \E p \in Places :
         \/ Confirmed(p)
         \/ Completed(p)
@@ -501,6 +571,8 @@ Next ==
         \/ Responds(n)
         \/ Suspect(n)
         \/ TakeDown(n)
+        \/ Lose(n)
+        \/ FenceSucceeds(n)
         \/ OperatorDown(n)
         \/ Resume(n)
         \/ \E late \in BOOLEAN : Register(n, late)
@@ -545,6 +617,9 @@ LeadersWatch ==
 
 FairSpec == Spec /\ JobsGoOn /\ NodesComeBack /\ LeadersWatch
 
+\* Nodes need not come back. Late replies may interrupt an outage any number of times.
+DeadNodesSpec == Spec /\ JobsGoOn /\ LeadersWatch /\ \A n \in Failing : SF_vars(Lose(n))
+
 ------------------------------------------------------------------------------
 (* Properties. *)
 
@@ -552,11 +627,13 @@ FairSpec == Spec /\ JobsGoOn /\ NodesComeBack /\ LeadersWatch
 NoDoubleRun ==
     \A j \in Numbers : Cardinality({p \in alive : p.job = j}) <= 1
 
-\* Every process belongs to the current attempt and runs on an allocated or completing node.
+\* Every process belongs to the current attempt and runs on an allocated or completing node, or on a
+\* lost node that the job records as unfenced.
 RunsWhereItIsHeld ==
     \A p \in alive :
         /\ jobs[p.job].att = p.att
-        /\ IsOpenOn(jobs[p.job], p.node)
+        /\ \/ IsOpenOn(jobs[p.job], p.node)
+           \/ Attempt(p.job, p.att) \in nodes[p.node].unfenced
 
 \* A job gets a new attempt only when no process of the previous one remains.
 FencedBeforeRequeue ==
@@ -598,6 +675,10 @@ WordIsForSilent == \A n \in Machines : nodes[n].word => ~nodes[n].resp
 \* Every job finishes despite node failures.
 EveryJobEnds ==
     \A j \in Numbers : TRUE ~> (IsFinished(jobs[j]) \/ jobs[j].att > MaxAttempts)
+
+\* A job that will not run again finishes, even if its node never returns.
+EndedJobsFinish ==
+    \A j \in Numbers : IsTerminal(jobs[j]) ~> (IsFinished(jobs[j]) \/ ~IsTerminal(jobs[j]))
 
 \* A node that stays offline is eventually marked not responding.
 SilenceIsNoticed ==

@@ -13,16 +13,23 @@ VARIABLES
     alive,    \* processes of the script
     ordered,  \* every launch that the state ever required
     began,    \* every launch ever executed
+    unfenced, \* launches whose lost node was released without a fence
     refused   \* name of the rule that the next event violates, or "none"
 
-vars == <<job, which, at, alive, ordered, began, refused>>
+vars == <<job, which, at, alive, ordered, began, unfenced, refused>>
 
 Event == Told[which][at + 1]
 Place(e) == [att |-> e.att, node |-> e.node]
 Demands(j) == IF j.launch = "needed" THEN {[att |-> j.att, node |-> j.host]} ELSE {}
 
+\* `unfenced` after the next event.
+Unfenced ==
+    IF Event.kind = "command" /\ Event.cmd.kind = "lost" /\ ~Has(Event.cmd, "fenced")
+    THEN unfenced \union {[att |-> job.att, node |-> Event.cmd.node]}
+    ELSE unfenced
+
 \* Invariants of JobLife and Fence: RunsWhereItIsHeld for one process, and NoDoubleRun before it starts.
-RunsWhereItIsHeld(j, p) == j.att = p.att /\ IsOpenOn(j, p.node)
+RunsWhereItIsHeld(j, p) == j.att = p.att /\ (IsOpenOn(j, p.node) \/ p \in Unfenced)
 NoDoubleRun == alive = {}
 
 \* A script starts once per attempt and only where ordered. Only a running script exits.
@@ -52,6 +59,7 @@ HistoryInit ==
     /\ alive = {}
     /\ ordered = {}
     /\ began = {}
+    /\ unfenced = {}
     /\ refused = None
 
 \* Consumes the next event.
@@ -66,6 +74,7 @@ Happens ==
                 ELSE alive
     /\ began' = IF Event.kind = "begins" THEN began \union {Place(Event)} ELSE began
     /\ ordered' = IF Event.kind = "command" THEN ordered \union Demands(Event.job) ELSE ordered
+    /\ unfenced' = Unfenced
     /\ at' = at + 1
     /\ at' = Len(Told[which]) => PrintT(<<"accepted", which>>)
     /\ UNCHANGED <<which, refused>>
@@ -79,7 +88,7 @@ Refuses ==
        IN /\ ~permitted \/ Broken(Event) # None
           /\ refused' = IF permitted THEN Broken(Event) ELSE Action(Event)
     /\ PrintT(<<"refused", which, at + 1, refused'>>)
-    /\ UNCHANGED <<which, at, alive, ordered, began>>
+    /\ UNCHANGED <<which, at, alive, ordered, began, unfenced>>
 
 HistoryNext == Happens \/ Refuses
 HistorySpec == HistoryInit /\ [][HistoryNext]_vars

@@ -37,6 +37,7 @@ Marks == {
     "listed",      \* the node's registration lists the attempt
     "booted",      \* the node reports a later boot than at its last registration
     "down",        \* the node is DOWN now
+    "fenced",      \* the lost node is fenced, or RequeueOnTimeout is set
     "well",        \* the script exited with status 0
     "badly",       \* the script exited with another status, or on a signal
     "oom",
@@ -240,6 +241,14 @@ Down(c) ==
     /\ LET failed == IF Has(c, "down") THEN FailedOn(job, c.node, c.answered) ELSE job
        IN Becomes(c, WithAnswer(failed, c.node, c.answered))
 
+\* Command::NodeLost, Command::NodeFenced. Cluster::release_lost
+Released(c) ==
+    /\ c.kind = "lost"
+    /\ IsOpenOn(job, c.node)
+    /\ job.shares[c.node] = "ending"
+    /\ IsTerminal(job) \/ Has(c, "fenced")
+    /\ Becomes(c, WithFreed(job, c.node))
+
 \* A heterogeneous job component ends with the other components, and is requeued with its leader.
 \* Cluster::end_components, Cluster::cancel_components, Cluster::requeue_component
 WithOthers(c) ==
@@ -304,6 +313,7 @@ OfNodes(c) ==
     \/ Registered(c)
     \/ Silent(c)
     \/ Down(c)
+    \/ Released(c)
 
 \* A command either leaves a job unchanged or performs one of these actions.
 Permits(c) == OfPeople(c) \/ OfLeader(c) \/ OfNodes(c)
@@ -349,6 +359,7 @@ Next ==
     \/ \E c \in Reports("registered", {{}, {"listed"}}) : Registered(c) /\ Bounded
     \/ \E c \in Reports("silent", {{}}) : Silent(c) /\ Bounded
     \/ \E c \in Reports("down", {{}, {"down"}}) : Down(c) /\ Bounded
+    \/ \E c \in Reports("lost", {{}, {"fenced"}}) : Released(c) /\ Bounded
     \/ \E n \in Machines : Configure(Cmd("configure", FALSE, None, {n}, {}, {})) /\ Bounded
     \/ \E c \in Plain({"unreserve"}, {{}}) : Unreserve(c) /\ Bounded
     \/ \E c \in Plain({"purge"}, {{}}) : Purge(c) /\ Bounded

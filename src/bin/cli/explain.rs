@@ -70,11 +70,11 @@ fn render(info: &JobInfo, now: i64) -> String {
         |text: &Option<flurm_wire::Text>| text.as_ref().map_or("", |text| text.as_str()).to_owned();
     let (name, partition) = (text(&info.name), text(&info.partition));
     let id = info.step_id.job_id;
-    if info.job_state & STATE_BASE != PENDING {
+    let found = text(&info.state_desc);
+    if info.job_state & STATE_BASE != PENDING && !found.starts_with(OBSTACLE) {
         return format!("Job {id} ({name}) in partition {partition} does not wait.\n");
     }
     let mut lines = vec![format!("Job {id} ({name}) waits in partition {partition}:")];
-    let found = text(&info.state_desc);
     let of = |mark: &str| -> Vec<String> {
         found.lines().filter_map(|line| line.strip_prefix(mark)).map(str::to_owned).collect()
     };

@@ -1,6 +1,7 @@
 //! Node registration, reports and administration.
 
 pub(crate) mod dynamic;
+pub(crate) mod fence;
 pub(crate) mod gres;
 pub(crate) mod health_check;
 pub(crate) mod power;

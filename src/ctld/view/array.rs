@@ -16,8 +16,9 @@ pub(crate) fn put_array(job: &Job, info: &mut JobInfo) {
 }
 
 /// Builds a job's entry in a `REQUEST_JOB_STATE` reply.
-pub(crate) fn state(job: &Job) -> JobState {
-    let mut state = JobState { job_id: job.id.0, state: job.state_number(), ..JobState::default() };
+pub(crate) fn state(cluster: &flurm_model::Cluster, job: &Job) -> JobState {
+    let state = crate::node::fence::shown_state(cluster, job);
+    let mut state = JobState { job_id: job.id.0, state, ..JobState::default() };
     state.het_job_id = job.het.as_ref().map_or(0, |het| het.leader.0);
     if let Some(array) = &job.array {
         state.array_job_id = array.job.0;

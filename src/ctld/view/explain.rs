@@ -20,6 +20,10 @@ impl ViewContext<'_> {
     /// Builds a job record whose `state_desc` lists all obstacles instead of Slurm's single reason.
     pub(crate) fn explained(&self, job: &Job) -> JobInfo {
         let mut info = self.job(job);
+        if let Some(obstacle) = self.fence_obstacle(job) {
+            info.state_desc = Some(obstacle.into());
+            return info;
+        }
         let waits = job.base == JobBase::Pending;
         let found = waits.then(|| flurm_sched::findings(self.cluster, self.now, job.id)).flatten();
         let Some(found) = found else { return info };

@@ -64,6 +64,7 @@ impl ViewContext<'_> {
         crate::view::array::put_array(job, &mut info);
         crate::node::gres::put_total(self.cluster, job, &mut info);
         crate::job::het::put(job, &mut info);
+        self.put_fences(job, &mut info);
         info
     }
 

@@ -70,6 +70,8 @@ impl Cluster {
             | Command::BatchComplete { .. }
             | Command::EpilogComplete { .. }
             | Command::NodeNotResponding { .. }
+            | Command::NodeLost { .. }
+            | Command::NodeFenced { .. }
             | Command::NodeDown { .. } => self.dispatch_reports(command, events),
             Command::Purge { at } => Ok(self.purge(*at, events)),
             Command::UpdateNode { .. }
@@ -137,6 +139,10 @@ impl Cluster {
             }
             Command::NodeNotResponding { at, node } => self.node_not_responding(*at, node, events),
             Command::NodeDown { at, node, cause } => self.node_down(*at, node, *cause, events),
+            Command::NodeLost { at, node } => Ok(self.node_lost(*at, node, events)),
+            Command::NodeFenced { at, node, since, fence } => {
+                Ok(self.node_fenced(*at, node, (*since, *fence), events))
+            }
             _ => unreachable!("not a node report"),
         }
     }

@@ -707,6 +707,24 @@ pub enum Command {
         /// UIDs by user name.
         uids: std::collections::BTreeMap<String, u32>,
     },
+    /// A DOWN node has not responded for `SlurmdTimeout`. Releases the jobs that need not wait for it.
+    NodeLost {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// Node name.
+        node: NodeName,
+    },
+    /// A lost node was fenced.
+    NodeFenced {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// Node name.
+        node: NodeName,
+        /// The start of the outage, as it was before fencing began.
+        since: Time,
+        /// The evidence.
+        fence: crate::FenceKind,
+    },
 }
 
 /// An action on array tasks or hetjob components.

@@ -353,6 +353,7 @@ pub(crate) fn new_node(at: Time, conf: &NodeConf, index: u32) -> Node {
         resume_at: None,
         instance: Default::default(),
         energy: None,
+        loss: None,
     }
 }
 

@@ -225,7 +225,7 @@ impl Cluster {
         if job.base == JobBase::Pending {
             return Err(Refusal::from(Errno::JobPending));
         }
-        Ok(())
+        self.check_fenced(job)
     }
 }
 

@@ -1,8 +1,7 @@
 //! Lifecycle of a started attempt: launch, termination, cleanup and requeue.
 //!
-//! Invariant: a node's resources are freed only after the node confirms that the attempt is gone,
-//! or an operator sets the node DOWN while it is not responding. A job gets a new attempt only once
-//! all its nodes are freed, so at most one attempt is alive.
+//! Invariant: a job gets a new attempt only once each of its nodes has confirmed that the previous
+//! one is gone or has been fenced, so at most one attempt is alive. See `node::fence` for lost nodes.
 
 use flurm_base::{AttemptId, JobId, Time};
 

@@ -147,6 +147,9 @@ pub struct NodeAllocation {
     /// Oversubscription factor: jobs allowed per core. Below 2 if the cores are not shared.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub rows: u16,
+    /// Freed on a lost node without confirmation or fence, so the attempt may be alive there.
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub unfenced: bool,
 }
 
 impl NodeAllocation {

@@ -376,6 +376,7 @@ impl Cluster {
             gres: chosen.gres,
             cores: chosen.cores,
             rows: if part.shared { rows } else { 0 },
+            unfenced: false,
         }
     }
 

@@ -62,7 +62,8 @@ impl Cluster {
             return Err(Refusal::new(Errno::InvalidNodeName, text));
         }
         let reserved = self.reservations.values().any(|all| all.nodes.contains(name));
-        if !self.is_vacant(name) || !node.orphans.is_empty() || reserved {
+        let terminates = !node.orphans.is_empty() && node.loss.is_none();
+        if !self.is_vacant(name) || terminates || reserved {
             return Err(Refusal::from(Errno::NodesBusy));
         }
         self.nodes.remove(name);

@@ -49,6 +49,7 @@ impl Cluster {
             node.registered = Some(at);
             node.flags.set(NodeFlags::NO_RESPOND, false);
             node.operator_down = false;
+            node.loss = None;
             node.flags.set(NodeFlags::INVALID_REG, !shortage.is_empty());
             if node.removed {
                 return;
@@ -100,6 +101,7 @@ impl Cluster {
         let known = self.nodes.get(name).is_some_and(|node| node.orphans.contains(&orphan));
         if known {
             self.change_node(at, name, events, |node| node.orphans.remove(&orphan));
+            self.confirm_orphan(at, name, orphan, events);
         }
         known
     }
@@ -254,6 +256,8 @@ impl Cluster {
         self.change_node(at, name, events, |node| {
             node.flags.set(NodeFlags::NO_RESPOND, false);
             node.operator_down = false;
+            // A reply that was in flight does not end the outage of a node that is powering down.
+            node.loss = node.loss.filter(|_| node.is_away());
             let Some(facts) = &mut node.facts else { return };
             facts.cpu_load = cpu_load.or(facts.cpu_load);
             facts.free_memory_mb = free_memory_mb.or(facts.free_memory_mb);
@@ -321,6 +325,7 @@ impl Cluster {
         if !self.nodes.get(name).is_some_and(Node::is_answered_for) {
             return;
         }
+        self.confirm_orphans(at, name, events);
         let ending = |job: &&crate::Job| {
             let share = job.allocation.as_ref().and_then(|all| all.share(name));
             share.is_some_and(|share| share.state != NodeAllocationState::Held)
@@ -376,6 +381,9 @@ impl Cluster {
         if changes.state.is_some_and(|state| ends.contains(&state)) {
             self.fail_jobs_on(at, name, events);
         }
+        if self.nodes.get(name).is_some_and(Node::is_fenced) {
+            self.confirm_orphans(at, name, events);
+        }
         self.free_on_operator_down(at, name, events);
         self.note_reconfiguration(at);
         Ok(Reply::Done)
@@ -409,7 +417,9 @@ impl Cluster {
             NodeStateChange::Idle => !invalid && (node.base == NodeBase::Down || idle),
             NodeStateChange::Future => node.base == NodeBase::Down || idle,
         };
-        if allowed && !node.removed { Ok(()) } else { Err(Refusal::from(Errno::InvalidNodeState)) }
+        // A removed node stays until its jobs are released, so it can still be fenced.
+        let known = !node.removed || state == NodeStateChange::Down && node.loss.is_some();
+        if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::InvalidNodeState)) }
     }
 }
 
@@ -547,6 +557,13 @@ fn down_confirms_termination(node: &Node) -> bool {
         || flurm_base::planted::is("model_frees_on_nodes_that_answer")
 }
 
+fn record_operator_down(node: &mut Node) {
+    node.operator_down = down_confirms_termination(node);
+    if let Some(loss) = &mut node.loss {
+        loss.fence = Some(crate::FenceKind::Operator);
+    }
+}
+
 fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle: bool) {
     match state {
         NodeStateChange::RebootCancel
@@ -556,7 +573,7 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
         | NodeStateChange::PowerDownForce => change_power(at, node, by, state),
         NodeStateChange::Down => {
             node.base = NodeBase::Down;
-            node.operator_down = down_confirms_termination(node);
+            record_operator_down(node);
         }
         NodeStateChange::Drain => {
             node.flags.set(NodeFlags::FAIL, false);
@@ -586,7 +603,7 @@ fn change_state(at: Time, node: &mut Node, by: u32, state: NodeStateChange, idle
         NodeStateChange::Future => {
             assert!(idle || node.base == NodeBase::Down, "checked before");
             node.base = NodeBase::Future;
-            node.operator_down = down_confirms_termination(node);
+            record_operator_down(node);
             node.flags = NodeFlags(node.flags.0 & NodeFlags::DYNAMIC_NORM);
         }
     }

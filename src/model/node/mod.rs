@@ -1,6 +1,7 @@
 //! The node record: configuration, reported hardware and state.
 
 pub(crate) mod dynamic;
+pub(crate) mod fence;
 pub(crate) mod lifecycle;
 pub(crate) mod power;
 pub(crate) mod resume;
@@ -303,8 +304,8 @@ pub struct Node {
     /// `Extra`, set with `scontrol update`; overrides the reported value.
     #[serde(deserialize_with = "crate::codec::since::<5, _, _>")]
     pub extra: Option<String>,
-    /// Attempts that may be alive here without an allocation: freed by an operator's DOWN, or
-    /// reported at registration. Each stays until the node confirms its termination.
+    /// Attempts that may be alive here without an allocation: freed while the node was not
+    /// responding, or reported at registration. Each stays until the node confirms its termination.
     #[serde(deserialize_with = "crate::codec::since::<11, _, _>")]
     pub orphans: BTreeSet<(JobId, AttemptId)>,
     /// Power saving and reboot state.
@@ -319,6 +320,9 @@ pub struct Node {
     /// The latest energy reading, if any.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub energy: Option<PowerUse>,
+    /// The current outage, if the node is lost.
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub loss: Option<crate::NodeLoss>,
 }
 
 impl Node {

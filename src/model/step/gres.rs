@@ -127,6 +127,7 @@ mod tests {
         let count = devices.len() as u64;
         let held = GresHeld { name: "gpu".into(), kind: None, count, devices: devices.into() };
         NodeAllocation {
+            unfenced: false,
             node: NodeName::from(node),
             cpus: 4,
             memory_mb: 0,

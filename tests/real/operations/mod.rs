@@ -7,6 +7,7 @@ pub(crate) mod diagnostics;
 pub(crate) mod dynamic;
 pub(crate) mod environment;
 pub(crate) mod failover;
+pub(crate) mod fencing;
 pub(crate) mod isolation;
 pub(crate) mod job_submit;
 pub(crate) mod members;

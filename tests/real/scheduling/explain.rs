@@ -10,7 +10,7 @@ use crate::{ALICE, UNTIL_FINISHED, alice, each_release_on, finish, reaches};
 
 /// Runs `flurm explain` from a copy that any user can execute.
 #[track_caller]
-fn explain(cluster: &Cluster, client: &Client, job: u32) -> String {
+pub(crate) fn explain(cluster: &Cluster, client: &Client, job: u32) -> String {
     let program = cluster.work().join("flurm");
     if !program.exists() {
         fs::copy(binary("flurm"), &program).expect("copy flurm to where users may run it");

@@ -6,6 +6,7 @@
 pub(crate) mod agent;
 pub(crate) mod burst_buffer;
 pub(crate) mod energy;
+pub(crate) mod fencing;
 pub(crate) mod fitness;
 pub(crate) mod health_check;
 pub(crate) mod job_programs;
@@ -109,6 +110,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     uids::begin(controller, term);
     fitness::begin(controller, term);
     node_ping::begin(controller, term);
+    fencing::begin(controller, term);
     health_check::begin(controller, term);
     srun_ping::begin(controller, term);
     let mut orders = agent::Orders::new(term);

@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use flurm_base::{Time, hostlist};
-use flurm_model::{Command, NodeName, PowerProgram};
+use flurm_model::{Command, FenceKind, NodeName, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
+use crate::controller::leader::fencing;
 use crate::controller::orders::{OrderError, call_node, commit};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::POWER;
@@ -67,8 +68,17 @@ pub(crate) async fn run<E: Env>(
         environment,
         limit: longest.duration().max(Duration::from_secs(1)),
     };
-    if let Err(text) = site_program::run(controller.env(), site).await {
-        tracing::error!(target: POWER, "{key}: {text}");
+    let powers_down = nodes.iter().filter(|_| program == PowerProgram::Suspend);
+    let outages: Vec<_> = powers_down.filter_map(|it| fencing::outage_of(controller, it)).collect();
+    match site_program::run(controller.env(), site).await {
+        // An empty command runs nothing, so it is no evidence.
+        Ok(()) if conf.text(key).trim().is_empty() => {}
+        Ok(()) => {
+            for outage in outages {
+                fencing::record(controller, outage, FenceKind::PowerDown).await?;
+            }
+        }
+        Err(text) => tracing::error!(target: POWER, "{key}: {text}"),
     }
     if let Some(path) = file
         && let Err(error) = controller.env().fs().remove(&path).await

@@ -118,10 +118,26 @@ impl Cluster {
         own.map_or(self.settings.power.suspend_timeout, |seconds| Span::secs(u64::from(seconds)))
     }
 
-    /// Whether a node has no jobs, orphans or power transition, and so can power down.
+    /// Whether a job needs a node to be up. A lost node cannot terminate its jobs, so those do not
+    /// count.
+    fn is_needed(&self, node: &Node) -> bool {
+        let name = &node.conf.name;
+        let holds = |job: &crate::Job| {
+            let share = job.allocation.as_ref().and_then(|all| all.share(name));
+            share.is_some_and(|share| share.state == crate::NodeAllocationState::Held)
+        };
+        if node.loss.is_some() { self.jobs_on(name).any(holds) } else { !self.is_vacant(name) }
+    }
+
+    /// Whether a node has jobs or orphans to finish before it powers down.
+    fn is_busy(&self, node: &Node) -> bool {
+        self.is_needed(node) || !node.orphans.is_empty() && node.loss.is_none()
+    }
+
+    /// Whether a node is neither busy nor in a power transition, and so can power down.
     fn may_power_down(&self, node: &Node) -> bool {
         let known = matches!(node.base, NodeBase::Up | NodeBase::Down);
-        let busy = !self.is_vacant(&node.conf.name) || !node.orphans.is_empty();
+        let busy = self.is_busy(node);
         let blind = flurm_base::planted::is("model_powers_down_busy_nodes");
         let changes = node.is_away() || node.flags.has(NodeFlags::REBOOT_REQUESTED);
         known && (!busy || blind) && !changes && !node.removed
@@ -141,9 +157,9 @@ impl Cluster {
             off.then_some(PowerStep::Asleep)
         } else if flags.has(NodeFlags::POWERED_DOWN) {
             if flags.has(NodeFlags::POWER_DOWN) {
-                return vacant.then_some(PowerStep::Suspend);
+                return (!self.is_busy(node)).then_some(PowerStep::Suspend);
             }
-            let wanted = flags.has(NodeFlags::POWER_UP) || !self.is_vacant(name);
+            let wanted = flags.has(NodeFlags::POWER_UP) || self.is_needed(node);
             wanted.then_some(PowerStep::Resume)
         } else if flags.has(NodeFlags::REBOOT_REQUESTED) {
             let down = node.base == NodeBase::Down;

@@ -221,7 +221,7 @@ impl Fence {
     fn fencing_steps(&self, steps: &mut Steps) {
         let (cluster, at) = (&self.site.cluster, NOW);
         let (Leader { silence, now, .. }, timeout) = (&self.leader, Span(self.bounds.silence));
-        for command in flurm_ctld::losses_due(cluster, silence, *now, timeout, at) {
+        for command in flurm_ctld::losses_due(cluster, |node| silence.of(node, *now), timeout, at) {
             if matches!(&command, Command::NodeLost { node, .. } if self.reg.contains_key(node)) {
                 self.apply("Lose", &command, steps);
             }

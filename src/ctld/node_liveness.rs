@@ -82,9 +82,13 @@ impl NodeLiveness {
     /// of `timeout` (`SlurmdTimeout`), or `DOWN` once they span all of it. Zero disables both. `now`
     /// is monotonic time and `at` is wall time.
     pub fn verdict(&self, node: &Node, now: Span, timeout: Span, at: Time) -> Option<Command> {
-        let name = &node.conf.name;
-        let record = self.unanswered.get(name).filter(|record| PINGS_MIN <= record.pings)?;
-        verdict_after(node, record.silence.min(self.of(name, now)), timeout, at)
+        verdict_after(node, self.silence(&node.conf.name, now)?, timeout, at)
+    }
+
+    /// Returns the time that a node's unanswered pings span; `None` if they are too few to count.
+    pub fn silence(&self, node: &NodeName, now: Span) -> Option<Span> {
+        let record = self.unanswered.get(node).filter(|record| PINGS_MIN <= record.pings)?;
+        Some(record.silence.min(self.of(node, now)))
     }
 
     /// Returns the verdicts that would be due if every node had been pinged without pause since its

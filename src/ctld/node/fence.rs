@@ -6,7 +6,6 @@ use flurm_base::{Span, Time};
 use flurm_model::{Cluster, Command, Job, JobBase, JobFlags, Node, NodeName};
 use flurm_wire::records::JobInfo;
 
-use crate::NodeLiveness;
 use crate::view::context::ViewContext;
 use crate::view::explain::OBSTACLE;
 
@@ -15,16 +14,15 @@ const WAITING_FOR_FENCE: &str = "WaitingForFence";
 /// Start of the `SystemComment` of a finished job that may be alive on the nodes that follow.
 pub const END_UNCONFIRMED: &str = "end not confirmed on ";
 
-/// Returns the [`Command::NodeLost`] commands that are due. `now` is monotonic time, `timeout` is
-/// `SlurmdTimeout` (zero: never) and `at` is wall time.
+/// Returns the [`Command::NodeLost`] commands that are due. `silence` gives the time for which a
+/// node has not responded, and `timeout` is `SlurmdTimeout` (zero: never).
 pub fn losses_due(
     cluster: &Cluster,
-    liveness: &NodeLiveness,
-    now: Span,
+    silence: impl Fn(&NodeName) -> Span,
     timeout: Span,
     at: Time,
 ) -> Vec<Command> {
-    let timed_out = |node: &Node| timeout > Span(0) && liveness.of(&node.conf.name, now) >= timeout;
+    let timed_out = |node: &Node| timeout > Span(0) && silence(&node.conf.name) >= timeout;
     let due = cluster.nodes_unconfirmed().filter(|node| cluster.is_loss_due(node, timed_out(node)));
     due.map(|node| Command::NodeLost { at, node: node.conf.name.clone() }).collect()
 }

@@ -62,7 +62,8 @@ async fn release_lost_nodes<E: Env>(
         if liveness.term() != term {
             return Ok(());
         }
-        flurm_ctld::losses_due(controller.replica().cluster(), &liveness, now, timeout, at)
+        let silence = |node: &NodeName| liveness.silence(node, now).unwrap_or_default();
+        flurm_ctld::losses_due(controller.replica().cluster(), silence, timeout, at)
     };
     for command in due {
         if controller.leading() != Some(term) {

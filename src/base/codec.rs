@@ -14,6 +14,20 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
         .expect("writing to memory cannot fail and stored types are serialisable")
 }
 
+/// Appends the output of [`encode`] to `bytes`.
+pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
+    bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
+        .expect("writing to memory cannot fail and stored types are serialisable");
+}
+
+/// The length of the output of [`encode`], computed without producing it.
+pub fn encoded_len<T: Serialize>(value: &T) -> usize {
+    let mut size = bincode::enc::write::SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, bincode::config::standard())
+        .expect("counting cannot fail and stored types are serialisable");
+    size.bytes_written
+}
+
 /// Deserializes the output of [`encode`]. Fails on corrupt input or trailing bytes.
 ///
 /// `String` and `Vec<u8>` allocate their claimed length before validating it, so types received
@@ -72,6 +86,9 @@ mod tests {
         let value = (1u32, 300u64, Some("ab".to_owned()), vec![-1i32]);
         let bytes = encode(&value);
         assert_eq!(bytes, [1, 251, 44, 1, 1, 2, 97, 98, 1, 1]);
+        let mut appended = vec![9];
+        encode_into(&value, &mut appended);
+        assert_eq!((&appended[1..], encoded_len(&value)), (&bytes[..], bytes.len()));
         assert_eq!(decode::<(u32, u64, Option<String>, Vec<i32>)>(&bytes), Ok(value));
     }
 

@@ -12,7 +12,7 @@ use flurm_wire::records::SbcastBody;
 use crate::access::identity::Identity;
 use crate::access::job::{job_to_notify, sbcast_credential};
 use crate::dispatch::answer;
-use crate::job::{admission, will_run};
+use crate::job::{admission, data_budget, will_run};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, Request};
 use crate::view::context::ViewContext;
@@ -51,7 +51,7 @@ pub enum Action {
 /// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
 pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     let view = ViewContext::new(cluster, now);
-    match answer(request, cluster, now) {
+    match data_budget::enforce(answer(request, cluster, now), cluster) {
         Decision::Reply(reply) => match admission::accepted_before(request, cluster) {
             Some((kind, earlier)) => Action::Replay(kind, earlier),
             None => Action::Reply(reply),

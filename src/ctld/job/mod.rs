@@ -5,6 +5,7 @@ pub(crate) mod allocate;
 pub(crate) mod association_update;
 pub(crate) mod constraint;
 pub(crate) mod cron;
+pub(crate) mod data_budget;
 pub(crate) mod het;
 pub(crate) mod kill;
 pub(crate) mod step_response;

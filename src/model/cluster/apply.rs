@@ -302,11 +302,13 @@ impl Cluster {
         let job = self.jobs.get_mut(&id).expect("the job to change exists");
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
         self.index.remove(job, over);
+        let spec = std::sync::Arc::clone(&job.spec);
         let result = change(job, &self.nodes);
         update_completing(job);
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
         self.index.insert(job, over);
+        self.jobs.reshare(&id, &spec);
         self.updated.jobs = self.updated.jobs.max(at);
         result
     }
@@ -328,7 +330,7 @@ impl Cluster {
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);
         self.index.remove(&job, over);
         if let Some(steps) = self.steps.remove(&id) {
-            self.index.update_steps(id, &steps, false);
+            self.index.update_steps(id, job.spec.uid, &steps, false);
         }
         self.updated.jobs = self.updated.jobs.max(at);
     }

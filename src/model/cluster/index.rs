@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, RequestKey, Span, Time};
 
+use crate::cluster::data;
 use crate::job::dependency::dependents::Dependents;
 use crate::resources::cores::CoreUse;
 use crate::{
@@ -85,6 +86,8 @@ pub(crate) struct Index {
     pub(crate) node_marks: BTreeMap<NodeName, u32>,
     /// Number of jobs, counting every task of an array meta record.
     pub(crate) jobs_with_tasks: u64,
+    /// Size of the job data outside of specs.
+    pub(crate) data: data::Totals,
 }
 
 impl Index {
@@ -99,7 +102,7 @@ impl Index {
             index.insert(job, over);
         }
         for (id, steps) in &cluster.steps {
-            index.update_steps(*id, steps, true);
+            index.update_steps(*id, cluster.owner_of(*id), steps, true);
         }
         for (key, accepted) in &cluster.requests {
             index.requests_by_age.insert((accepted.at, *key));
@@ -191,7 +194,8 @@ impl Index {
     }
 
     /// Adds or removes the entries for a job's steps.
-    pub(crate) fn update_steps(&mut self, id: JobId, steps: &JobSteps, add: bool) {
+    pub(crate) fn update_steps(&mut self, id: JobId, uid: u32, steps: &JobSteps, add: bool) {
+        self.data.count(uid, data::steps_bytes(steps), add);
         if steps.has_orders() {
             put(&mut self.step_orders, id, add);
         }
@@ -268,6 +272,7 @@ impl Index {
     }
 
     fn count(&mut self, job: &Job, add: bool) {
+        self.data.count(job.spec.uid, data::record_bytes(job), add);
         let user = self.users.entry(job.spec.uid).or_default();
         match job.base {
             JobBase::Pending => step(&mut user.pending, 1, add),

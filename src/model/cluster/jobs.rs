@@ -1,60 +1,133 @@
-//! The job table. Jobs are boxed because a `BTreeMap` leaves nearly half of its leaf slots empty.
+//! The job table.
+//!
+//! Records are copy-on-write, so that a snapshot can be encoded while commands are applied. Specs
+//! are deduplicated by the [`Pool`].
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Index;
+use std::sync::Arc;
 
 use flurm_base::JobId;
-use serde::{Deserialize, Serialize};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::Job;
+use crate::cluster::pool::Pool;
+use crate::{Job, JobSpec};
 
 /// Jobs by ID. Serialized as a map.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Jobs(BTreeMap<JobId, Box<Job>>);
+#[derive(Clone, Default)]
+pub(crate) struct Jobs {
+    records: BTreeMap<JobId, Arc<Job>>,
+    pool: Pool,
+}
 
 impl Jobs {
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.records.len()
     }
 
     pub(crate) fn contains_key(&self, id: &JobId) -> bool {
-        self.0.contains_key(id)
+        self.records.contains_key(id)
     }
 
     pub(crate) fn get(&self, id: &JobId) -> Option<&Job> {
-        self.0.get(id).map(|job| &**job)
+        self.records.get(id).map(|job| &**job)
     }
 
+    /// A caller that changes the spec must call [`Self::reshare`] afterwards.
     pub(crate) fn get_mut(&mut self, id: &JobId) -> Option<&mut Job> {
-        self.0.get_mut(id).map(|job| &mut **job)
+        self.records.get_mut(id).map(Arc::make_mut)
+    }
+
+    /// Deduplicates the spec of a job that had the spec `before`.
+    pub(crate) fn reshare(&mut self, id: &JobId, before: &Arc<JobSpec>) {
+        let job = self.records.get_mut(id).filter(|job| !Arc::ptr_eq(&job.spec, before));
+        let Some(job) = job.map(Arc::make_mut) else { return };
+        job.spec = self.pool.acquire(Arc::clone(&job.spec));
+        self.pool.release(before);
     }
 
     pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &Job> + Clone {
-        self.0.values().map(|job| &**job)
+        self.records.values().map(|job| &**job)
     }
 
+    /// The caller must not change a spec.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Job> {
-        self.0.values_mut().map(|job| &mut **job)
+        self.records.values_mut().map(Arc::make_mut)
+    }
+
+    /// All records as they are now, ordered by ID.
+    pub(crate) fn frozen(&self) -> Vec<Arc<Job>> {
+        self.records.values().cloned().collect()
+    }
+
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.pool
     }
 
     pub(crate) fn last(&self) -> Option<JobId> {
-        self.0.last_key_value().map(|(id, _)| *id)
+        self.records.last_key_value().map(|(id, _)| *id)
     }
 
     /// Inserts a job and returns the previous one with the same ID.
-    pub(crate) fn insert(&mut self, job: Job) -> Option<Box<Job>> {
-        self.0.insert(job.id, Box::new(job))
+    pub(crate) fn insert(&mut self, mut job: Job) -> Option<Arc<Job>> {
+        job.spec = self.pool.acquire(job.spec);
+        self.records.insert(job.id, Arc::new(job)).inspect(|old| self.pool.release(&old.spec))
     }
 
-    pub(crate) fn remove(&mut self, id: &JobId) -> Option<Box<Job>> {
-        self.0.remove(id)
+    pub(crate) fn remove(&mut self, id: &JobId) -> Option<Arc<Job>> {
+        self.records.remove(id).inspect(|old| self.pool.release(&old.spec))
     }
 }
 
 impl Index<&JobId> for Jobs {
     type Output = Job;
     fn index(&self, id: &JobId) -> &Job {
-        &self.0[id]
+        &self.records[id]
+    }
+}
+
+impl PartialEq for Jobs {
+    fn eq(&self, other: &Self) -> bool {
+        self.records == other.records
+    }
+}
+
+impl fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.records.fmt(f)
+    }
+}
+
+impl Serialize for Jobs {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.records.serialize(serializer)
+    }
+}
+
+/// Deduplicates each job as it is read: snapshots before format 13 repeat the spec in every record.
+impl<'de> Deserialize<'de> for Jobs {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Records;
+
+        impl<'de> Visitor<'de> for Records {
+            type Value = Jobs;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("jobs by ID")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Jobs, A::Error> {
+                let mut jobs = Jobs::default();
+                while let Some((_, job)) = map.next_entry::<JobId, Job>()? {
+                    jobs.insert(job);
+                }
+                Ok(jobs)
+            }
+        }
+
+        deserializer.deserialize_map(Records)
     }
 }
 

@@ -2,21 +2,22 @@
 
 pub(crate) mod apply;
 pub(crate) mod check;
+pub(crate) mod data;
 pub(crate) mod index;
 pub(crate) mod jobs;
 pub(crate) mod orders;
 pub(crate) mod pool;
+pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::index::Index;
-use crate::codec::{self, CodecError, KIND_COMMAND, KIND_SNAPSHOT};
+use crate::codec::{self, CodecError, KIND_COMMAND};
 use crate::{
     Command, EndCause, Job, JobBase, JobSteps, Launch, Node, NodeAllocationState, NodeBase,
     NodeFlags, NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
@@ -78,8 +79,6 @@ pub struct Cluster {
     pub(crate) tuning: crate::Tuning,
     #[serde(skip)]
     pub(crate) index: Index,
-    #[serde(skip)]
-    pub(crate) pool: crate::cluster::pool::Pool,
     #[serde(skip)]
     pub(crate) touched: crate::cluster::jobs::Touched,
 }
@@ -458,22 +457,6 @@ impl Cluster {
             sequence: request.sequence,
         };
         job.signals.iter().map(order).collect()
-    }
-
-    /// Serializes the state as a snapshot.
-    pub fn snapshot(&self) -> Vec<u8> {
-        codec::encode(KIND_SNAPSHOT, self)
-    }
-
-    /// Restores the state from a snapshot and rebuilds the indexes.
-    pub fn restore(bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut cluster: Self = codec::decode(KIND_SNAPSHOT, bytes)?;
-        cluster.apply_planted_bugs();
-        for job in cluster.jobs.values_mut() {
-            cluster.pool.share(Arc::make_mut(&mut job.spec));
-        }
-        cluster.reindex();
-        Ok(cluster)
     }
 
     /// Applies the planted bugs that affect snapshot restore.

@@ -1,58 +1,276 @@
-//! In-memory deduplication of job spec data.
+//! Stores each distinct part of a user's job specs once.
 //!
-//! Consecutive submissions usually have the same environment and requests, and often the same
-//! script. The log and snapshots still store one copy per job.
+//! Within one user's jobs, equal parts are the same allocation. An address therefore identifies a
+//! value, which lets a snapshot find repeated parts without comparing them. The pool holds a
+//! reference to every part, so a part is never modified in place. Addresses and digests affect only
+//! speed and memory use, never a result.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
 
-use flurm_base::Shared;
+use flurm_base::{Shared, codec, kangaroo_twelve};
 
+use crate::cluster::data::{LIST_ITEM_BYTES, Totals};
 use crate::{Batch, JobSpec, Mail, Requests, Streams};
 
-/// Distinct values cached of each kind.
-const REMEMBERED_MAX: usize = 16;
+/// A spec with nothing set, whose parts stand in for parts that are stored elsewhere.
+pub(crate) static BLANK: LazyLock<Arc<JobSpec>> = LazyLock::new(Arc::default);
 
-/// Values from recent submissions. Not part of the replicated state: it affects only memory use.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pool {
-    requests: VecDeque<Shared<Requests>>,
-    streams: VecDeque<Shared<Streams>>,
-    mail: VecDeque<Shared<Mail>>,
-    environments: VecDeque<Shared<Vec<String>>>,
-    batches: VecDeque<Arc<Batch>>,
+type Digest = [u8; 32];
+/// The owner's UID and the address of a part.
+pub(crate) type Key = (u32, usize);
+
+/// A reference-counted part of a job spec.
+#[derive(Clone, Debug)]
+pub(crate) enum Part {
+    Spec(Arc<JobSpec>),
+    Batch(Arc<Batch>),
+    Environment(Shared<Vec<String>>),
+    Requests(Shared<Requests>),
+    Streams(Shared<Streams>),
+    Mail(Shared<Mail>),
 }
 
-impl PartialEq for Pool {
-    fn eq(&self, _: &Self) -> bool {
-        true
+/// A copy of `spec` without its shared parts.
+pub(crate) fn without_parts(spec: &JobSpec) -> JobSpec {
+    JobSpec {
+        batch: None,
+        requests: BLANK.requests.clone(),
+        streams: BLANK.streams.clone(),
+        mail: BLANK.mail.clone(),
+        ..spec.clone()
     }
+}
+
+impl Part {
+    pub(crate) fn key(&self, uid: u32) -> Key {
+        let address = match self {
+            Self::Spec(spec) => Arc::as_ptr(spec).addr(),
+            Self::Batch(batch) => Arc::as_ptr(batch).addr(),
+            Self::Environment(entries) => std::ptr::from_ref(&**entries).addr(),
+            Self::Requests(requests) => std::ptr::from_ref(&**requests).addr(),
+            Self::Streams(streams) => std::ptr::from_ref(&**streams).addr(),
+            Self::Mail(mail) => std::ptr::from_ref(&**mail).addr(),
+        };
+        (uid, address)
+    }
+
+    /// The parts that this one refers to.
+    pub(crate) fn children(&self) -> Vec<Self> {
+        match self {
+            Self::Spec(spec) => {
+                let mut parts = vec![
+                    Self::Requests(spec.requests.clone()),
+                    Self::Streams(spec.streams.clone()),
+                    Self::Mail(spec.mail.clone()),
+                ];
+                parts.extend(spec.batch.clone().map(Self::Batch));
+                parts
+            }
+            Self::Batch(batch) => vec![Self::Environment(batch.environment.clone())],
+            Self::Environment(_) | Self::Requests(_) | Self::Streams(_) | Self::Mail(_) => {
+                Vec::new()
+            }
+        }
+    }
+
+    /// Replaces a child with the equal `child`, copying this part if it is shared.
+    fn adopt(&mut self, child: Self) {
+        match (self, child) {
+            (Self::Spec(spec), Self::Requests(it)) => Arc::make_mut(spec).requests = it,
+            (Self::Spec(spec), Self::Streams(it)) => Arc::make_mut(spec).streams = it,
+            (Self::Spec(spec), Self::Mail(it)) => Arc::make_mut(spec).mail = it,
+            (Self::Spec(spec), Self::Batch(it)) => Arc::make_mut(spec).batch = Some(it),
+            (Self::Batch(batch), Self::Environment(it)) => Arc::make_mut(batch).environment = it,
+            _ => unreachable!("a part adopts only its own kinds of children"),
+        }
+    }
+
+    /// The size without children: the encoded length, plus the memory that list items occupy.
+    pub(crate) fn bytes(&self) -> u64 {
+        let (encoded, items) = match self {
+            Self::Spec(spec) => {
+                let nodes = spec.nodes_required.len() + spec.nodes_excluded.len();
+                (codec::encoded_len(&without_parts(spec)), nodes + spec.partitions.len())
+            }
+            Self::Batch(batch) => {
+                let Batch { script, argv, environment: _, spank_environment } = &**batch;
+                let encoded = codec::encoded_len(&(script, argv, spank_environment));
+                (encoded, argv.len() + spank_environment.len())
+            }
+            Self::Environment(entries) => (codec::encoded_len(entries), entries.len()),
+            Self::Requests(it) => (codec::encoded_len(it), it.reservations_any.len()),
+            Self::Streams(streams) => (codec::encoded_len(streams), 0),
+            Self::Mail(mail) => (codec::encoded_len(mail), 0),
+        };
+        encoded as u64 + items as u64 * LIST_ITEM_BYTES
+    }
+
+    /// Hashes the value, given the digests of its children.
+    fn digest(&self, children: &[Digest]) -> Digest {
+        let bytes = match self {
+            Self::Spec(spec) => codec::encode(&(0u8, children, without_parts(spec))),
+            Self::Batch(batch) => {
+                let Batch { script, argv, environment: _, spank_environment } = &**batch;
+                codec::encode(&(1u8, children, script, argv, spank_environment))
+            }
+            Self::Environment(entries) => codec::encode(&(2u8, entries)),
+            Self::Requests(requests) => codec::encode(&(3u8, requests)),
+            Self::Streams(streams) => codec::encode(&(4u8, streams)),
+            Self::Mail(mail) => codec::encode(&(5u8, mail)),
+        };
+        kangaroo_twelve(&bytes, b"")
+    }
+
+    /// Whether the values are equal.
+    pub(crate) fn equals(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Spec(one), Self::Spec(other)) => one == other,
+            (Self::Batch(one), Self::Batch(other)) => one == other,
+            (Self::Environment(one), Self::Environment(other)) => one == other,
+            (Self::Requests(one), Self::Requests(other)) => one == other,
+            (Self::Streams(one), Self::Streams(other)) => one == other,
+            (Self::Mail(one), Self::Mail(other)) => one == other,
+            _ => false,
+        }
+    }
+
+    const fn kind(&self) -> usize {
+        match self {
+            Self::Spec(_) => 0,
+            Self::Batch(_) => 1,
+            Self::Environment(_) => 2,
+            Self::Requests(_) => 3,
+            Self::Streams(_) => 4,
+            Self::Mail(_) => 5,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    part: Part,
+    digest: Digest,
+    bytes: u64,
+    /// Number of jobs and other parts that refer to it.
+    references: u64,
+}
+
+/// The parts of all stored specs. Derived from the jobs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pool {
+    entries: BTreeMap<Key, Box<Entry>>,
+    addresses: BTreeMap<(u32, Digest), usize>,
+    /// The last address stored, by kind. Successive values are often equal, and comparing them is
+    /// much faster than hashing.
+    recent: [usize; 6],
+    totals: Totals,
 }
 
 impl Pool {
-    /// Replaces parts of `spec` with references to equal cached values.
-    pub(crate) fn share(&mut self, spec: &mut JobSpec) {
-        join(&mut self.requests, &mut spec.requests);
-        join(&mut self.streams, &mut spec.streams);
-        join(&mut self.mail, &mut spec.mail);
-        let Some(batch) = &mut spec.batch else { return };
-        if let Some(known) = self.batches.iter().find(|known| *known == batch) {
-            *batch = Arc::clone(known);
+    /// The size of the distinct parts.
+    pub(crate) fn totals(&self) -> &Totals {
+        &self.totals
+    }
+
+    /// Adds a reference to the stored spec that equals `spec`, storing it if it is new.
+    pub(crate) fn acquire(&mut self, spec: Arc<JobSpec>) -> Arc<JobSpec> {
+        match self.acquire_part(spec.uid, Part::Spec(spec)).0 {
+            Part::Spec(stored) => stored,
+            _ => unreachable!("a digest covers the kind of its part"),
+        }
+    }
+
+    /// Removes a reference that [`Self::acquire`] added.
+    pub(crate) fn release(&mut self, spec: &Arc<JobSpec>) {
+        self.release_part(spec.uid, &Part::Spec(Arc::clone(spec)));
+    }
+
+    fn acquire_part(&mut self, uid: u32, mut part: Part) -> (Part, Digest) {
+        let (kind, key) = (part.kind(), part.key(uid));
+        let recent = (uid, self.recent[kind]);
+        let is_recent = || self.entries.get(&recent).is_some_and(|it| it.part.equals(&part));
+        if self.entries.contains_key(&key) {
+            return self.refer(key);
+        } else if is_recent() {
+            return self.refer(recent);
+        }
+        let mut digests = Vec::new();
+        for child in part.children() {
+            let before = child.key(uid);
+            let (stored, digest) = self.acquire_part(uid, child);
+            digests.push(digest);
+            if stored.key(uid) != before {
+                part.adopt(stored);
+            }
+        }
+        let digest = part.digest(&digests);
+        if let Some(address) = self.addresses.get(&(uid, digest)).copied() {
+            part.children().iter().for_each(|child| self.release_part(uid, child));
+            return self.refer((uid, address));
+        }
+        let (key, bytes) = (part.key(uid), part.bytes());
+        self.totals.count(uid, bytes, true);
+        self.addresses.insert((uid, digest), key.1);
+        self.entries.insert(key, Box::new(Entry { part, digest, bytes, references: 0 }));
+        self.refer(key)
+    }
+
+    fn refer(&mut self, key: Key) -> (Part, Digest) {
+        let entry = self.entries.get_mut(&key).expect("the part is stored");
+        entry.references += 1;
+        self.recent[entry.part.kind()] = key.1;
+        (entry.part.clone(), entry.digest)
+    }
+
+    fn release_part(&mut self, uid: u32, part: &Part) {
+        let key = part.key(uid);
+        let entry = self.entries.get_mut(&key).expect("a job's spec is in the pool");
+        entry.references -= 1;
+        if entry.references > 0 {
             return;
         }
-        join(&mut self.environments, &mut Arc::make_mut(batch).environment);
-        remember(&mut self.batches, batch);
+        self.addresses.remove(&(uid, entry.digest));
+        self.totals.count(uid, entry.bytes, false);
+        self.entries.remove(&key);
+        part.children().iter().for_each(|child| self.release_part(uid, child));
     }
-}
 
-fn join<T: PartialEq + Clone>(known: &mut VecDeque<Shared<T>>, value: &mut Shared<T>) {
-    if known.iter().any(|other| value.join(other)) {
-        return;
+    /// The size of a stored part and its number of references; zeros if it is not stored.
+    pub(crate) fn usage(&self, uid: u32, part: &Part) -> (u64, u64) {
+        self.entries.get(&part.key(uid)).map_or((0, 0), |entry| (entry.bytes, entry.references))
     }
-    remember(known, value);
-}
 
-fn remember<T: Clone>(known: &mut VecDeque<T>, value: &T) {
-    known.truncate(REMEMBERED_MAX - 1);
-    known.push_front(value.clone());
+    /// The digest of `part`, and the size of what is neither stored nor in `seen`. Adds that to
+    /// `seen`.
+    pub(crate) fn missing(
+        &self,
+        uid: u32,
+        part: &Part,
+        seen: &mut BTreeSet<(u32, Digest)>,
+    ) -> (Digest, u64) {
+        let children = part.children();
+        let (digests, sizes): (Vec<Digest>, Vec<u64>) =
+            children.iter().map(|child| self.missing(uid, child, seen)).unzip();
+        let digest = part.digest(&digests);
+        let is_new = !self.addresses.contains_key(&(uid, digest)) && seen.insert((uid, digest));
+        (digest, sizes.iter().sum::<u64>() + if is_new { part.bytes() } else { 0 })
+    }
+
+    /// Whether the pool holds exactly the parts of `specs`, with the right counts.
+    pub(crate) fn matches<'a>(&self, specs: impl Iterator<Item = &'a Arc<JobSpec>>) -> bool {
+        let (mut references, mut totals) = (BTreeMap::<Key, u64>::new(), Totals::default());
+        for spec in specs {
+            *references.entry((spec.uid, Arc::as_ptr(spec).addr())).or_default() += 1;
+        }
+        for ((uid, _), entry) in &self.entries {
+            totals.count(*uid, entry.bytes, true);
+            for child in entry.part.children() {
+                *references.entry(child.key(*uid)).or_default() += 1;
+            }
+        }
+        let stored = self.entries.iter().map(|(key, entry)| (*key, entry.references));
+        let is_distinct = self.addresses.len() == self.entries.len();
+        is_distinct && totals == self.totals && stored.eq(references)
+    }
 }

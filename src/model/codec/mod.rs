@@ -1,5 +1,5 @@
 //! Serialization of commands and snapshots: a kind byte, a format version, then the value in the
-//! encoding of `flurm_base::codec`.
+//! encoding of `flurm_base::codec`. A snapshot has a sequence of values; see `cluster::snapshot`.
 //!
 //! Every released format stays readable. Increment `FORMAT_VERSION` whenever a stored type changes.
 //! Append new variants and fields, and mark a new field with [`since`].
@@ -33,6 +33,8 @@ where
     if READING.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
 }
 
+/// Length of the kind byte and the format version.
+pub(crate) const HEADER_BYTES: usize = 2;
 /// First byte of a command.
 pub(crate) const KIND_COMMAND: u8 = 0xC1;
 /// First byte of a snapshot.
@@ -74,8 +76,13 @@ pub(crate) fn encode<T: Serialize>(kind: u8, value: &T) -> Vec<u8> {
 
 /// The inverse of [`encode`]; trailing bytes are an error.
 pub(crate) fn decode<T: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Result<T, CodecError> {
-    let (found, version, body) = match bytes {
-        [found, version, body @ ..] => (*found, *version, body),
+    decode_value(version_of(kind, bytes)?, &bytes[HEADER_BYTES..])
+}
+
+/// Checks the header at the start of `bytes` and returns its format version.
+pub(crate) fn version_of(kind: u8, bytes: &[u8]) -> Result<u8, CodecError> {
+    let (found, version) = match bytes {
+        [found, version, ..] => (*found, *version),
         short => return Err(CodecError::Kind { found: short.first().copied() }),
     };
     if found != kind {
@@ -84,6 +91,11 @@ pub(crate) fn decode<T: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Result<T, C
     if !(FORMAT_OLDEST..=FORMAT_VERSION).contains(&version) {
         return Err(CodecError::Version { found: version });
     }
+    Ok(version)
+}
+
+/// Decodes a value that was written in format `version`.
+pub(crate) fn decode_value<T: DeserializeOwned>(version: u8, body: &[u8]) -> Result<T, CodecError> {
     READING.set(version);
     let decoded = codec::decode(body).map_err(CodecError::Content);
     READING.set(FORMAT_VERSION);

@@ -103,10 +103,9 @@ impl Cluster {
         at: Time,
         id: JobId,
         by: Actor,
-        mut spec: JobSpec,
+        spec: JobSpec,
         partitions: Vec<PartitionName>,
     ) -> Job {
-        self.pool.share(&mut spec);
         let held = spec.priority == Some(0);
         let fixed = spec.priority.filter(|priority| by.privileged && *priority > 0);
         let priority = match fixed {

@@ -86,10 +86,11 @@ impl Cluster {
         change: impl FnOnce(&mut JobSteps) -> R,
     ) -> R {
         let mut steps = self.steps.remove(&id).unwrap_or_default();
-        self.index.update_steps(id, &steps, false);
+        let uid = self.owner_of(id);
+        self.index.update_steps(id, uid, &steps, false);
         let result = change(&mut steps);
         if !steps.is_empty() {
-            self.index.update_steps(id, &steps, true);
+            self.index.update_steps(id, uid, &steps, true);
             self.steps.insert(id, steps);
         }
         self.updated.jobs = self.updated.jobs.max(at);

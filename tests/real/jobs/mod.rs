@@ -3,6 +3,7 @@
 pub(crate) mod arrays;
 pub(crate) mod control;
 pub(crate) mod crontabs;
+pub(crate) mod data;
 pub(crate) mod defaults;
 pub(crate) mod dependencies;
 pub(crate) mod environment;

@@ -1,0 +1,190 @@
+//! Refuses requests that would exceed `MaxJobDataMB` or `MaxUserJobDataMB`.
+//!
+//! Every controller holds all job data in memory. The check precedes the proposal, so requests that
+//! are decided at the same time can exceed a limit by their own size.
+
+use flurm_model::{Cluster, Command, DataGrowth, Errno};
+
+use crate::job::cron;
+use crate::refused::Refused;
+use crate::request::Decision;
+
+const MB: u64 = 1 << 20;
+/// Default of `MaxJobDataMB`, in bytes.
+const CLUSTER_DEFAULT: u64 = 4096 * MB;
+/// Default of `MaxUserJobDataMB`, in bytes.
+const USER_DEFAULT: u64 = 2048 * MB;
+
+/// Replaces a proposal that would exceed a limit with its refusal.
+pub(crate) fn enforce(decision: Decision, cluster: &Cluster) -> Decision {
+    let commands = match &decision {
+        Decision::Propose(command, _) => std::slice::from_ref(command),
+        Decision::ProposeMany(commands, _) => commands.as_slice(),
+        Decision::Reply(_) | Decision::WillRun(_) | Decision::Elsewhere => return decision,
+    };
+    let mut budget = Budget { cluster, earlier: 0 };
+    let refusal = commands.iter().find_map(|command| {
+        let refused = budget.charge(command).err()?;
+        Some(match **command {
+            Command::SetCrontab { .. } => cron::refused((0, 0), &refused),
+            _ => refused.message(),
+        })
+    });
+    refusal.map_or(decision, Decision::Reply)
+}
+
+struct Budget<'a> {
+    cluster: &'a Cluster,
+    /// Bytes that the request's earlier commands add.
+    earlier: u64,
+}
+
+impl Budget<'_> {
+    /// Bytes in use and allowed: for the user, and for the cluster.
+    fn usage(&self, uid: u32) -> [(u64, u64); 2] {
+        let limits = self.cluster.settings().admission;
+        [
+            (self.cluster.user_data_bytes(uid), limits.user_job_data_bytes.unwrap_or(USER_DEFAULT)),
+            (self.cluster.data_bytes(), limits.job_data_bytes.unwrap_or(CLUSTER_DEFAULT)),
+        ]
+    }
+
+    fn charge(&mut self, command: &Command) -> Result<(), Refused> {
+        let left =
+            |(used, most): (u64, u64)| most.saturating_sub(used).saturating_sub(self.earlier);
+        let room = |uid| self.usage(uid).into_iter().map(left).min().unwrap_or(0);
+        let Some(DataGrowth { uid, bytes }) = self.cluster.data_growth(command, room) else {
+            return Ok(());
+        };
+        let refuse = |errno: Errno, whose: &str, key: &str, (used, most): (u64, u64)| {
+            let text = format!(
+                "job data of {whose} would exceed {key} ({}): {} KB are stored and the request adds \
+                 {} KB; a job's data is freed MinJobAge after its end",
+                most / MB,
+                used.div_ceil(1024),
+                bytes.saturating_add(self.earlier).div_ceil(1024),
+            );
+            Err(Refused::because(errno.number(), text))
+        };
+        let [user, all] = self.usage(uid);
+        // The errors of Slurm's MaxSubmitJobs and MaxJobCount; sbatch retries only the second.
+        if bytes > left(user) {
+            return refuse(
+                Errno::AccountingPolicy,
+                &format!("UID {uid}"),
+                "MaxUserJobDataMB",
+                user,
+            );
+        }
+        if bytes > left(all) {
+            return refuse(Errno::MaxJobCount, "all users", "MaxJobDataMB", all);
+        }
+        self.earlier += bytes;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use flurm_base::{JobId, RequestKey, Time};
+    use flurm_model::{Actor, Batch, JobChanges, JobSpec, PriorityChange};
+    use flurm_wire::Message;
+
+    use super::*;
+    use crate::request::{Gather, ReplyKind};
+
+    const AT: Time = Time(1_000_000);
+    const BY: Actor = Actor { uid: 1, privileged: false };
+
+    /// A cluster that allows 1 MB for each user and 2 MB in all.
+    fn cluster() -> Cluster {
+        let text = "ClusterName=c\nSlurmctldHost=c\nNodeName=n1\n\
+                    PartitionName=main Nodes=n1 Default=YES\n";
+        let load = |_: &str| Ok(text.to_owned());
+        let mut config = crate::cluster_config(&flurm_conf::parse(&load, "slurm.conf").unwrap(), 0);
+        config.settings.admission.user_job_data_bytes = Some(MB);
+        config.settings.admission.job_data_bytes = Some(2 * MB);
+        let mut cluster = Cluster::default();
+        cluster.apply(&Command::Configure { at: AT, config: Box::new(config) });
+        cluster
+    }
+
+    /// A job with a script of 800 KB.
+    fn spec(uid: u32, letter: &str) -> JobSpec {
+        let batch = Batch { script: letter.repeat(800 << 10), ..Batch::default() };
+        JobSpec { uid, batch: Some(Arc::new(batch)), ..JobSpec::default() }
+    }
+
+    fn submit(uid: u32, letter: &str, key: u8) -> Command {
+        let (key, spec) = (Some(RequestKey([key; 16])), Box::new(spec(uid, letter)));
+        Command::Submit { at: AT, key, by: BY, spec }
+    }
+
+    fn update(changes: JobChanges) -> Command {
+        Command::Update { at: AT, job: JobId(1), by: BY, changes: Box::new(changes) }
+    }
+
+    fn comment(bytes: usize) -> Command {
+        update(JobChanges { comment: Some("c".repeat(bytes)), ..JobChanges::default() })
+    }
+
+    /// Applies the command, or returns the text of its refusal.
+    fn request(cluster: &mut Cluster, command: Command) -> Result<(), String> {
+        match enforce(Decision::Propose(Box::new(command), ReplyKind::Code), cluster) {
+            Decision::Propose(command, _) => {
+                cluster.apply(&command);
+                Ok(())
+            }
+            Decision::Reply(Message::ResponseSlurmRcMsg(reply)) => Err(reply.err_msg.unwrap()),
+            Decision::Reply(Message::ResponseUpdateCrontab(reply)) => Err(reply.err_msg.unwrap()),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn each_limit_is_named_and_stored_data_is_free() {
+        let mut cluster = cluster();
+        assert_eq!(request(&mut cluster, submit(1, "a", 1)), Ok(()));
+        let text = request(&mut cluster, submit(1, "b", 2)).unwrap_err();
+        assert!(text.contains("UID 1 would exceed MaxUserJobDataMB (1)"), "{text}");
+        assert_eq!(request(&mut cluster, submit(1, "a", 3)), Ok(()));
+        assert_eq!(request(&mut cluster, submit(2, "b", 4)), Ok(()));
+        let text = request(&mut cluster, submit(3, "c", 5)).unwrap_err();
+        assert!(text.contains("would exceed MaxJobDataMB (2)"), "{text}");
+        assert_eq!(cluster.jobs_count(), 3);
+    }
+
+    #[test]
+    fn hetjobs_crontabs_and_updates_are_limited() {
+        let mut cluster = cluster();
+        cluster.apply(&submit(1, "a", 1));
+        let specs = vec![spec(1, "b")];
+        let het = Command::SubmitHet { at: AT, key: None, by: BY, specs, client: None };
+        let text = Some("#".repeat(300 << 10));
+        let crontab = Command::SetCrontab { at: AT, by: BY, uid: 1, text, specs: Vec::new() };
+        for command in [het, crontab, comment(300 << 10)] {
+            assert!(request(&mut cluster, command).unwrap_err().contains("MaxUserJobDataMB"));
+        }
+        let many = |count| {
+            let commands = vec![Box::new(comment(150 << 10)); count];
+            enforce(Decision::ProposeMany(commands, Gather::FirstRefusal), &cluster)
+        };
+        assert!(matches!((many(1), many(2)), (Decision::ProposeMany(..), Decision::Reply(_))));
+    }
+
+    #[test]
+    fn a_user_over_the_limit_can_retry_hold_and_shrink() {
+        let mut cluster = cluster();
+        for command in [submit(1, "a", 1), submit(1, "b", 2), comment(9_000)] {
+            cluster.apply(&command);
+        }
+        let priority = Some(PriorityChange::Hold { as_user: true });
+        let hold = update(JobChanges { priority, nice: Some(9_999), ..JobChanges::default() });
+        for command in [submit(1, "b", 2), hold, comment(5_000)] {
+            assert_eq!(request(&mut cluster, command), Ok(()));
+        }
+        assert!(request(&mut cluster, submit(1, "b", 3)).is_err());
+    }
+}

@@ -1,0 +1,185 @@
+//! Encodes a frozen copy of the state in chunks.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, btree_map};
+use std::sync::Arc;
+
+use flurm_base::{JobId, codec};
+
+use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
+use crate::cluster::pool::{BLANK, Key, Part, without_parts};
+use crate::codec::KIND_SNAPSHOT;
+use crate::{Batch, Cluster, Crontab, FORMAT_VERSION, Job, JobSteps};
+
+/// Size at which a chunk is closed. The last job in it may add the size of one request.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The chunks of a snapshot. Later changes of the [`Cluster`] do not affect them.
+pub struct SnapshotEncoder {
+    head: Option<Box<Cluster>>,
+    /// Held to the end, so that the addresses in `parts` and `specs` stay valid.
+    jobs: Vec<Arc<Job>>,
+    jobs_done: usize,
+    steps: btree_map::IntoIter<JobId, JobSteps>,
+    crontabs: btree_map::IntoIter<u32, Crontab>,
+    has_ended: bool,
+    parts: BTreeMap<Key, PartNumber>,
+    specs: BTreeMap<Key, JobId>,
+    scripts: BTreeMap<ByScript, PartNumber>,
+}
+
+/// Orders batches by their script alone.
+struct ByScript(Arc<Batch>);
+
+impl Ord for ByScript {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let (one, other) = (&self.0.script, &other.0.script);
+        one.len().cmp(&other.len()).then_with(|| one.cmp(other))
+    }
+}
+
+impl PartialOrd for ByScript {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ByScript {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.script == other.0.script
+    }
+}
+
+impl Eq for ByScript {}
+
+impl SnapshotEncoder {
+    /// Freezes the state. Job records are shared, not copied, and nothing is encoded yet.
+    pub fn new(cluster: &Cluster) -> Self {
+        // No `..`: a new field must not be left out silently.
+        let head = Cluster {
+            settings: cluster.settings.clone(),
+            cluster_id: cluster.cluster_id,
+            jobs: Default::default(),
+            nodes: cluster.nodes.clone(),
+            partitions: cluster.partitions.clone(),
+            requests: cluster.requests.clone(),
+            job_id_next: cluster.job_id_next,
+            attempt_last: cluster.attempt_last,
+            priority_next: cluster.priority_next,
+            updated: cluster.updated,
+            starts_refused: cluster.starts_refused,
+            steps: BTreeMap::new(),
+            reservations: cluster.reservations.clone(),
+            usage: cluster.usage.clone(),
+            crontabs: BTreeMap::new(),
+            triggers: cluster.triggers.clone(),
+            qos_usage: cluster.qos_usage.clone(),
+            tuning: Clone::clone(&cluster.tuning),
+            index: Default::default(),
+            touched: Default::default(),
+        };
+        Self {
+            head: Some(Box::new(head)),
+            jobs: cluster.jobs.frozen(),
+            jobs_done: 0,
+            steps: cluster.steps.clone().into_iter(),
+            crontabs: cluster.crontabs.clone().into_iter(),
+            has_ended: false,
+            parts: BTreeMap::new(),
+            specs: BTreeMap::new(),
+            scripts: BTreeMap::new(),
+        }
+    }
+
+    /// Appends the next record, after any parts that it needs.
+    fn put_next(&mut self, chunk: &mut Vec<u8>) {
+        let record = if let Some(head) = self.head.take() {
+            chunk.extend([KIND_SNAPSHOT, FORMAT_VERSION]);
+            Record::Head(head)
+        } else if let Some(job) = self.jobs.get(self.jobs_done).cloned() {
+            self.jobs_done += 1;
+            self.job_record(&job, chunk)
+        } else if let Some((id, steps)) = self.steps.next() {
+            Record::Steps(id, steps)
+        } else if let Some((uid, crontab)) = self.crontabs.next() {
+            Record::Crontab(uid, crontab)
+        } else {
+            self.has_ended = true;
+            Record::End
+        };
+        put(&record, chunk);
+    }
+
+    fn job_record(&mut self, job: &Job, chunk: &mut Vec<u8>) -> Record {
+        let (spec, uid) = (&job.spec, job.spec.uid);
+        let with = |spec| Box::new(Job { spec, ..job.clone() });
+        let first = *self.specs.entry(Part::Spec(Arc::clone(spec)).key(uid)).or_insert(job.id);
+        if first != job.id {
+            return Record::Job(with(Arc::clone(&BLANK)), Spec::SameAs(first));
+        }
+        let parts = Spec::Parts {
+            requests: self.number_of(uid, Part::Requests(spec.requests.clone()), chunk),
+            streams: self.number_of(uid, Part::Streams(spec.streams.clone()), chunk),
+            mail: self.number_of(uid, Part::Mail(spec.mail.clone()), chunk),
+            batch: spec.batch.clone().map(|batch| self.number_of(uid, Part::Batch(batch), chunk)),
+        };
+        Record::Job(with(Arc::new(without_parts(spec))), parts)
+    }
+
+    /// The number of a part. Appends the part if this is its first use.
+    fn number_of(&mut self, uid: u32, part: Part, chunk: &mut Vec<u8>) -> PartNumber {
+        let key = part.key(uid);
+        if let Some(number) = self.parts.get(&key) {
+            return *number;
+        }
+        let record = match part {
+            Part::Requests(requests) => Record::Requests(requests),
+            Part::Streams(streams) => Record::Streams(streams),
+            Part::Mail(mail) => Record::Mail(mail),
+            Part::Environment(entries) => Record::Environment(entries),
+            Part::Batch(batch) => self.batch_record(uid, &batch, chunk),
+            Part::Spec(_) => unreachable!("a spec is stored in its first job"),
+        };
+        put(&record, chunk);
+        let number = self.parts.len() as PartNumber;
+        self.parts.insert(key, number);
+        number
+    }
+
+    fn batch_record(&mut self, uid: u32, batch: &Arc<Batch>, chunk: &mut Vec<u8>) -> Record {
+        let Batch { script, argv, environment, spank_environment } = &**batch;
+        let environment = self.number_of(uid, Part::Environment(environment.clone()), chunk);
+        let number = self.parts.len() as PartNumber;
+        let first = *self.scripts.entry(ByScript(Arc::clone(batch))).or_insert(number);
+        Record::Batch {
+            script: match first == number {
+                true => Script::Text(script.clone()),
+                false => Script::SameAs(first),
+            },
+            argv: argv.clone(),
+            environment,
+            spank_environment: spank_environment.clone(),
+        }
+    }
+}
+
+impl Iterator for SnapshotEncoder {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let mut chunk = Vec::new();
+        while !self.has_ended && chunk.len() < CHUNK_BYTES {
+            self.put_next(&mut chunk);
+        }
+        (!chunk.is_empty()).then_some(chunk)
+    }
+}
+
+/// Appends a record with its length.
+fn put(record: &Record, chunk: &mut Vec<u8>) {
+    let start = chunk.len() + LENGTH_BYTES;
+    chunk.resize(start, 0);
+    codec::encode_into(record, chunk);
+    let length = (chunk.len() - start) as u64;
+    chunk[start - LENGTH_BYTES..start].copy_from_slice(&length.to_le_bytes());
+}

@@ -1,0 +1,130 @@
+//! Tests of sharing, determinism and streaming in snapshots.
+
+use std::sync::Arc;
+
+use flurm_base::JobId;
+
+use super::{SnapshotDecoder, SnapshotEncoder};
+use crate::codec::{self, KIND_SNAPSHOT};
+use crate::test_support::{ALICE, Kit, spec};
+use crate::{ArrayRequest, Batch, Cluster, Command, JobChanges, JobSpec, TaskAct, TaskSet};
+
+const LARGE: usize = 100_000;
+
+/// A job with four large parts: script, environment, command line and `--extra`.
+fn large(argument: &str) -> JobSpec {
+    let batch = Batch {
+        script: "s".repeat(LARGE),
+        argv: vec![argument.to_owned()],
+        environment: vec!["e".repeat(LARGE)].into(),
+        ..Batch::default()
+    };
+    let submit_line = Some("l".repeat(LARGE));
+    let mut spec = JobSpec { batch: Some(Arc::new(batch)), submit_line, ..spec() };
+    spec.requests.extra = Some("x".repeat(LARGE));
+    spec
+}
+
+/// An array of large jobs in which 50 tasks have been updated individually.
+fn divided_array() -> Kit {
+    let mut kit = Kit::new(1);
+    let tasks = |text| TaskSet::parse(text, 1001).unwrap();
+    let array = ArrayRequest { tasks: tasks("0-50"), running_max: None, step: 1 };
+    let array = kit.try_submit(JobSpec { array: Some(Box::new(array)), ..large("") }).unwrap();
+    let act = TaskAct::Update(Box::new(JobChanges { nice: Some(1), ..JobChanges::default() }));
+    kit.apply(&Command::OfTasks { at: kit.now, by: ALICE, array, tasks: Some(tasks("1-50")), act });
+    assert_eq!(kit.cluster.jobs_count(), 51);
+    kit
+}
+
+fn batch_of(cluster: &Cluster, id: u32) -> &Arc<Batch> {
+    cluster.job(JobId(id)).unwrap().spec.batch.as_ref().unwrap()
+}
+
+fn assert_tasks_share(cluster: &Cluster) {
+    let spec = |id| &cluster.job(JobId(id)).unwrap().spec;
+    assert!((2..=51).all(|id| Arc::ptr_eq(spec(id), spec(2))));
+    assert!(Arc::ptr_eq(batch_of(cluster, 1), batch_of(cluster, 2)));
+    assert!(std::ptr::eq(&*spec(1).requests, &*spec(2).requests));
+    assert_eq!(cluster.check(), Ok(()));
+}
+
+#[test]
+fn divided_tasks_share_their_spec_in_memory_and_in_a_snapshot() {
+    let kit = divided_array();
+    let bytes = kit.cluster.snapshot();
+    // Four parts, and the command line again in the updated spec.
+    assert_eq!(bytes.len() / LARGE, 5);
+    let restored = Cluster::restore(&bytes).unwrap();
+    assert!(restored == kit.cluster);
+    assert_eq!(restored.data_bytes(), kit.cluster.data_bytes());
+    assert_tasks_share(&kit.cluster);
+    assert_tasks_share(&restored);
+}
+
+#[test]
+fn a_snapshot_that_repeats_specs_is_shared_when_read() {
+    let kit = divided_array();
+    // The layout before format 13.
+    let bytes = codec::encode(KIND_SNAPSHOT, &kit.cluster);
+    assert!(bytes.len() > 200 * LARGE);
+    let mut restored: Cluster = codec::decode(KIND_SNAPSHOT, &bytes).unwrap();
+    restored.reindex();
+    assert_tasks_share(&restored);
+    assert!(restored.snapshot() == kit.cluster.snapshot());
+}
+
+#[test]
+fn separate_submissions_share_however_far_apart() {
+    let mut kit = Kit::new(1);
+    let mut submit = |spec| kit.try_submit(spec).unwrap().0;
+    let first = submit(large("a"));
+    for other in 0..40 {
+        let batch = Batch { script: format!("#!/bin/sh\n#{other}"), ..Batch::default() };
+        submit(JobSpec { batch: Some(Arc::new(batch)), ..spec() });
+    }
+    let again = submit(large("a"));
+    let other_argument = submit(JobSpec { submit_line: None, ..large("b") });
+    let bytes = kit.cluster.snapshot();
+    assert_eq!(bytes.len() / LARGE, 4);
+    for cluster in [&kit.cluster, &Cluster::restore(&bytes).unwrap()] {
+        assert!(Arc::ptr_eq(batch_of(cluster, first), batch_of(cluster, again)));
+        let environment = |id| std::ptr::from_ref(&*batch_of(cluster, id).environment);
+        assert_eq!(environment(first), environment(other_argument));
+        assert!(cluster.snapshot() == bytes);
+    }
+}
+
+#[test]
+fn chunks_are_bounded_and_unaffected_by_later_commands() {
+    let mut kit = Kit::new(1);
+    for number in 0..20 {
+        kit.try_submit(JobSpec { name: number.to_string(), ..large("") }).unwrap();
+    }
+    let (before, mut encoder) = (kit.cluster.snapshot(), SnapshotEncoder::new(&kit.cluster));
+    let mut chunks = vec![encoder.next().unwrap()];
+    kit.updates(JobId(19), ALICE, JobChanges { nice: Some(5), ..JobChanges::default() });
+    kit.cancels(JobId(20), ALICE);
+    kit.submits();
+    chunks.extend(encoder);
+    assert!(chunks.iter().all(|chunk| chunk.len() < 5 * LARGE) && chunks.len() > 5);
+    assert!(chunks.concat() == before);
+}
+
+#[test]
+fn a_snapshot_decodes_from_any_split_and_only_when_whole() {
+    let mut kit = Kit::new(1);
+    kit.runs("n1");
+    kit.submits();
+    let text = Some(String::from("# nothing"));
+    kit.apply(&Command::SetCrontab { at: kit.now, by: ALICE, uid: 7, text, specs: Vec::new() });
+    let bytes = kit.cluster.snapshot();
+    for size in [1, 7, 100] {
+        let mut decoder = SnapshotDecoder::default();
+        bytes.chunks(size).for_each(|chunk| decoder.push(chunk).unwrap());
+        assert!(decoder.finish().unwrap() == kit.cluster);
+    }
+    assert!((0..bytes.len()).all(|length| Cluster::restore(&bytes[..length]).is_err()));
+    assert!(Cluster::restore(&[&bytes[..], &[0]].concat()).is_err());
+    assert!(Cluster::restore(&[&bytes[..], &bytes[2..]].concat()).is_err());
+}

@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use flurm_base::Rng;
 use flurm_rt::{Entry, OpenMode};
 
+use super::process::ProcKey;
 use super::{MICRO, Nanos};
 
 /// Size of an atomic write.
@@ -76,6 +77,8 @@ pub struct Disk {
     /// Capacity in bytes; exceeding it gives `ENOSPC`.
     pub capacity: u64,
     used: u64,
+    /// The last process to lock each directory, and whether it still has the lock.
+    locks: BTreeMap<Inode, (ProcKey, Weak<()>)>,
 }
 
 impl Default for Disk {
@@ -83,7 +86,7 @@ impl Default for Disk {
         let root = Inode(0);
         let item = Item { body: Body::Directory(Directory::default()), owner: (0, 0) };
         let items = BTreeMap::from([(root, item)]);
-        Self { items, root, next: 1, capacity: u64::MAX, used: 0 }
+        Self { items, root, next: 1, capacity: u64::MAX, used: 0, locks: BTreeMap::new() }
     }
 }
 
@@ -328,6 +331,24 @@ impl Disk {
             };
         }
         Ok(())
+    }
+
+    /// Locks a directory until the returned value is dropped or `by` is no longer alive.
+    pub fn lock(
+        &mut self,
+        path: &Path,
+        by: ProcKey,
+        is_alive: impl Fn(ProcKey) -> bool,
+    ) -> io::Result<Arc<()>> {
+        let inode = self.find(path)?;
+        let holds =
+            |(holder, held): &(ProcKey, Weak<()>)| held.strong_count() > 0 && is_alive(*holder);
+        if self.locks.get(&inode).is_some_and(holds) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let held = Arc::new(());
+        self.locks.insert(inode, (by, Arc::downgrade(&held)));
+        Ok(held)
     }
 
     /// Lists a directory.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use flurm_rt::{Access, Entry, File, Fs, OpenMode};
+use flurm_rt::{Access, Entry, File, FolderLock, Fs, OpenMode};
 
 use super::disk::{self, Disk, Inode};
 use super::env::ProcessRef;
@@ -119,6 +119,14 @@ impl Fs for SimFs {
 
     async fn create_folder(&self, path: &Path, _unix_mode: u32) -> io::Result<()> {
         self.change(path, "create folder", |disk| disk.create_folder(path))
+    }
+
+    async fn lock_folder(&self, path: &Path) -> io::Result<FolderLock> {
+        let ProcessRef { machine, process } = self.0;
+        super::with(|w| {
+            let is_alive = |key| w.processes.get(key).is_some_and(|it| it.ended.is_none());
+            w.machines[machine.0 as usize].disk.lock(path, process, is_alive).map(FolderLock::new)
+        })
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {

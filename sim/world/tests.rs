@@ -316,3 +316,26 @@ fn a_fast_machine_wakes_early_and_its_wall_clock_is_wrong() {
     });
     assert_eq!(log, ["100 s, 0 s"]);
 }
+
+#[test]
+fn a_directory_lock_excludes_others_until_its_process_dies() {
+    let (log, _) = simulate(1, |log| async move {
+        let contender = || {
+            let log = Arc::clone(&log);
+            start(0, "contender", |env| async move {
+                env.fs().create_folder(Path::new("/data"), 0o700).await.unwrap();
+                let lock = env.fs().lock_folder(Path::new("/data")).await;
+                record(&log, format!("{:?}", lock.as_ref().err().map(io::Error::kind)));
+                wait(100 * SECOND).await;
+            })
+        };
+        let first = contender();
+        wait(SECOND).await;
+        contender();
+        wait(SECOND).await;
+        process::kill(first);
+        contender();
+        wait(SECOND).await;
+    });
+    assert_eq!(log, ["None", "Some(WouldBlock)", "None"]);
+}

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use flurm_rt::{Access, Entry, File, Fs, OpenMode};
+use flurm_rt::{Access, Entry, File, FolderLock, Fs, OpenMode};
+use rustix::fs::FlockOperation;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Suffix of the temporary files of [`Fs::replace`]. A crash may leave one behind, so listings skip
@@ -121,6 +122,17 @@ impl Fs for Disk {
     async fn create_folder(&self, path: &Path, unix_mode: u32) -> io::Result<()> {
         let path = path.to_path_buf();
         self.brief(move || create_folder(&path, unix_mode)).await
+    }
+
+    /// `flock(2)` on the directory itself, so there is no lock file that could be deleted.
+    async fn lock_folder(&self, path: &Path) -> io::Result<FolderLock> {
+        let path = path.to_path_buf();
+        self.brief(move || {
+            let folder = std::fs::File::open(path)?;
+            rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive)?;
+            Ok(FolderLock::new(folder))
+        })
+        .await
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {

@@ -38,6 +38,18 @@ pub struct Access {
     pub unix_mode: u32,
 }
 
+/// An exclusive lock on a directory. It ends when it is dropped or its process dies.
+pub struct FolderLock {
+    _held: Box<dyn Send + Sync>,
+}
+
+impl FolderLock {
+    /// Wraps a value that holds the lock until it is dropped.
+    pub fn new(held: impl Send + Sync + 'static) -> Self {
+        Self { _held: Box::new(held) }
+    }
+}
+
 /// The file system of one machine.
 pub trait Fs: Send + Sync + 'static {
     /// An open file.
@@ -81,6 +93,11 @@ pub trait Fs: Send + Sync + 'static {
         path: &Path,
         unix_mode: u32,
     ) -> impl Future<Output = io::Result<()>> + Send;
+    /// Takes an advisory lock on a directory, without waiting or writing anything. Fails with
+    /// `WouldBlock` if it is locked, and with `Unsupported` if the implementation has no locks.
+    fn lock_folder(&self, _path: &Path) -> impl Future<Output = io::Result<FolderLock>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// Lists a directory, sorted by name.
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<Entry>>> + Send;
     /// Makes the entries of a directory durable.

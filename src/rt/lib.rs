@@ -12,7 +12,7 @@ mod net;
 mod pmix;
 mod process;
 
-pub use disk::{Access, Entry, File, Fs, OpenMode};
+pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
     AsyncRuntime, Instant, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Mutex, Oneshot,

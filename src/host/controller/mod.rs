@@ -16,11 +16,12 @@ pub(crate) mod sighup;
 pub(crate) mod state;
 pub(crate) mod survey;
 
-use std::path::PathBuf;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use flurm_raft::{Consensus, Replicated};
-use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Select2};
+use flurm_rt::{AsyncRuntime, Clock, Env, FolderLock, Fs, Select2};
 
 use crate::auth::sack;
 use crate::auth::settings::{Own, Role};
@@ -73,8 +74,7 @@ pub async fn run_over<E: Env>(
     let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
     let config = own_identity.raft_config(&setup);
     let folder = config.folder.clone();
-    let created = env.fs().create_folder(&config.folder, 0o700).await;
-    created.map_err(|error| format!("could not create {}: {error}", config.folder.display()))?;
+    let _lock = lock_data_dir(&env, &folder).await?;
     own_identity.save(&env, &folder).await?;
     let replica = Arc::new(RwLock::new(Replica::default()));
     let proof = PeerProof::new(setup.clone());
@@ -109,6 +109,25 @@ pub async fn run_over<E: Env>(
     let outcome = run_until(&controller, stop).await;
     controller.raft().shutdown().await;
     outcome
+}
+
+/// Creates the data directory and locks it. A second process would mistake a write in progress for
+/// a torn one, and cut the log there.
+async fn lock_data_dir<E: Env>(env: &E, folder: &Path) -> Result<Option<FolderLock>, String> {
+    let name = folder.display();
+    let created = env.fs().create_folder(folder, 0o700).await;
+    created.map_err(|error| format!("could not create {name}: {error}"))?;
+    match env.fs().lock_folder(folder).await {
+        Ok(lock) => Ok(Some(lock)),
+        Err(error) if error.kind() == ErrorKind::WouldBlock => {
+            Err(format!("the data directory {name} is locked: another flurmctld is using it"))
+        }
+        Err(error) if error.kind() == ErrorKind::Unsupported => {
+            tracing::warn!("{name} cannot be locked; never start a second flurmctld on it");
+            Ok(None)
+        }
+        Err(error) => Err(format!("could not lock the data directory {name}: {error}")),
+    }
 }
 
 /// Waits for a shutdown request, removal from the cluster, or a replication failure.

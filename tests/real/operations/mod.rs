@@ -3,6 +3,7 @@
 pub(crate) mod administration;
 pub(crate) mod burst;
 pub(crate) mod controller_programs;
+pub(crate) mod data_dir;
 pub(crate) mod diagnostics;
 pub(crate) mod dynamic;
 pub(crate) mod environment;

@@ -1,24 +1,26 @@
 //! Adapts the host's [`StateMachine`] to openraft and persists its snapshots.
 
 use std::io;
-use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use bytes::Bytes;
-use flurm_rt::{AsyncRuntime, Env, Mutex};
+use flurm_rt::{AsyncRuntime, Env, Fs, Mutex};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::config::Config;
-use crate::machine::StateMachine;
+use crate::machine::{SnapshotChunks, StateMachine};
 use crate::storage::observer::{self, Visible};
-use crate::storage::snapshot::{self, Snapshot};
+use crate::storage::snapshot::SNAPSHOT_FILE;
+use crate::storage::snapshot_file::{self, CHUNK_BYTES, Draft, FileOf, SnapshotFile};
 use crate::storage::stored::StoredLogId;
 use crate::types::{Answer, CommittedLeader, LogId, Payload, SnapshotMeta, StoredMembership, TC};
 
-type OpenraftSnapshot = openraft::Snapshot<CommittedLeader, u64, crate::types::PeerInfo, Bytes>;
+/// The data of a snapshot; `None` from a builder, whose data openraft does not use.
+pub(crate) type SnapshotData<E> = Option<SnapshotFile<FileOf<E>>>;
+pub(crate) type OpenraftSnapshot<E> =
+    openraft::Snapshot<CommittedLeader, u64, crate::types::PeerInfo, SnapshotData<E>>;
 
 /// Apply progress, shared with the node's other tasks.
 #[derive(Default)]
@@ -27,9 +29,11 @@ pub(crate) struct Progress {
     pub(crate) applied: AtomicU64,
     /// Total size of the commands applied since the last snapshot started.
     pub(crate) bytes: AtomicU64,
+    /// Whether a snapshot is being built.
+    pub(crate) is_building: AtomicBool,
 }
 
-/// Index of the snapshot on disk. Locked during a write, so that a locally built snapshot cannot
+/// Index of the snapshot on disk. Locked while it is replaced, so that a locally built snapshot cannot
 /// replace a newer one received from the leader.
 type Saved<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Option<u64>>;
 
@@ -64,19 +68,23 @@ impl<E: Env, S: StateMachine> Applier<E, S> {
     }
 }
 
-/// Saves `snapshot` if it is newer than the one on disk.
-async fn save_newer<E: Env>(
+/// Makes a finished draft the member's snapshot if it is newer than that, or else removes it.
+async fn keep_newer<E: Env>(
     env: &E,
-    folder: &Path,
+    config: &Config,
     saved: &Saved<E>,
-    snapshot: &Snapshot,
+    snapshot: &SnapshotFile<FileOf<E>>,
 ) -> io::Result<()> {
-    let index = snapshot.meta.last.map(|id| id.index);
+    let Some(draft) = &snapshot.draft else { return Ok(()) };
+    let index = snapshot.header.meta.last.map(|id| id.index);
     let mut saved = saved.lock().await;
-    if *saved < index {
-        snapshot::save(env.fs(), folder, snapshot).await?;
-        *saved = index;
+    if index <= *saved {
+        snapshot_file::discard(env.fs(), draft).await;
+        return Ok(());
     }
+    env.fs().rename(draft, &config.folder.join(SNAPSHOT_FILE)).await?;
+    env.fs().sync_dir(&config.folder).await?;
+    *saved = index;
     Ok(())
 }
 
@@ -89,7 +97,7 @@ fn damaged(text: String) -> io::Error {
 }
 
 impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
-    type SnapshotData = Bytes;
+    type SnapshotData = SnapshotData<E>;
     type SnapshotBuilder = Builder<E>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -130,70 +138,113 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
+        self.progress.is_building.store(true, Ordering::Release);
         self.progress.bytes.store(0, Ordering::Release);
         // A panic in `apply` leaves the state unfit for a snapshot.
-        let data = self.machine.read().ok().map(|machine| Bytes::from(machine.snapshot()));
+        let chunks = self.machine.read().ok().map(|machine| machine.snapshot_chunks());
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
         Builder {
             env: self.env.clone(),
             config: Arc::clone(&self.config),
             saved: Arc::clone(&self.saved),
+            progress: Arc::clone(&self.progress),
             meta,
-            data,
+            chunks,
         }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
-        let snapshot = Snapshot { meta: meta.into(), data };
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        data: SnapshotData<E>,
+    ) -> io::Result<()> {
+        let snapshot = data.ok_or_else(|| io::Error::other("the snapshot has no file"))?;
+        let failed = |text| damaged(format!("could not restore the snapshot: {text}"));
         // Restore first, so that an undecodable snapshot never replaces a valid one.
-        self.machine
-            .write()
-            .map_err(|_| panicked())?
-            .restore(&snapshot.data)
-            .map_err(|text| damaged(format!("could not restore the snapshot: {text}")))?;
-        save_newer(&self.env, &self.config.folder, &self.saved, &snapshot).await?;
+        let (mut reader, mut restorer) = (snapshot.reader(), S::restorer());
+        while !reader.is_done() {
+            let chunk = reader.next(CHUNK_BYTES).await?;
+            restorer.push(&chunk).map_err(failed)?;
+        }
+        if self.machine.is_poisoned() {
+            return Err(panicked());
+        }
+        restorer.finish(&self.machine).map_err(failed)?;
+        keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
         self.set_applied(meta.last_log_id);
         self.members = meta.last_membership.clone();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<OpenraftSnapshot>> {
-        let max = self.config.limits.snapshot_bytes_max;
-        let folder = &self.config.folder;
-        let Some(found) = snapshot::load(self.env.fs(), folder, max).await? else {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<OpenraftSnapshot<E>>> {
+        let mut saved = self.saved.lock().await;
+        let Some(found) = SnapshotFile::open(self.env.fs(), &self.config.folder).await? else {
             return Ok(None);
         };
-        let index = found.meta.last.map(|id| id.index);
-        let mut saved = self.saved.lock().await;
-        *saved = (*saved).max(index);
-        drop(saved);
-        let meta = found.meta.try_into().map_err(damaged)?;
-        Ok(Some(OpenraftSnapshot { meta, snapshot: found.data }))
+        *saved = (*saved).max(found.header.meta.last.map(|id| id.index));
+        let meta = found.header.meta.clone().try_into().map_err(damaged)?;
+        Ok(Some(openraft::Snapshot { meta, snapshot: Some(found) }))
     }
 }
 
-/// Persists a snapshot whose data has already been captured.
+/// Writes a snapshot of a frozen state, while commands continue to be applied.
 pub(crate) struct Builder<E: Env> {
     env: E,
     config: Arc<Config>,
     saved: Arc<Saved<E>>,
+    progress: Arc<Progress>,
     meta: SnapshotMeta,
-    data: Option<Bytes>,
+    chunks: Option<SnapshotChunks>,
+}
+
+impl<E: Env> Builder<E> {
+    /// Writes a durable draft. Leaves no file behind if it fails.
+    async fn write(&self, chunks: SnapshotChunks) -> io::Result<SnapshotFile<FileOf<E>>> {
+        let (fs, number) = (self.env.fs(), snapshot_file::draft_number(&self.env));
+        let mut draft = Draft::create(fs, &self.config.folder, number, (&self.meta).into()).await?;
+        let (path, max) = (draft.path.clone(), self.config.limits.snapshot_bytes_max);
+        let writing = async move {
+            // Waiting for each write lets other tasks run between chunks.
+            for chunk in chunks {
+                if (max as u64) < draft.header.data_len + chunk.len() as u64 {
+                    return Err(io::Error::other(format!("it has more than {max} bytes")));
+                }
+                draft.append(&chunk).await?;
+            }
+            draft.finish().await
+        };
+        let written = writing.await;
+        if written.is_err() {
+            snapshot_file::discard(fs, &path).await;
+        }
+        written
+    }
 }
 
 impl<E: Env> RaftSnapshotBuilder<TC<E::Rt>> for Builder<E> {
-    type SnapshotData = Bytes;
+    type SnapshotData = SnapshotData<E>;
 
-    async fn build_snapshot(&mut self) -> io::Result<OpenraftSnapshot> {
-        let data = self.data.clone().ok_or_else(panicked)?;
-        let max = self.config.limits.snapshot_bytes_max;
-        if max < data.len() {
-            let text = format!("the snapshot has {} bytes, more than {max}", data.len());
-            return Err(io::Error::other(text));
-        }
-        let snapshot = Snapshot { meta: (&self.meta).into(), data };
-        save_newer(&self.env, &self.config.folder, &self.saved, &snapshot).await?;
-        Ok(OpenraftSnapshot { meta: self.meta.clone(), snapshot: snapshot.data })
+    async fn build_snapshot(&mut self) -> io::Result<OpenraftSnapshot<E>> {
+        let chunks = self.chunks.take().ok_or_else(panicked)?;
+        let meta = match self.write(chunks).await {
+            // A failure from here on is fatal: it leaves unknown which snapshot is durable.
+            Ok(snapshot) => {
+                keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
+                self.meta.clone()
+            }
+            // An error would stop the member. openraft ignores a snapshot without entries instead,
+            // and the log still holds everything after the last snapshot.
+            Err(error) => {
+                tracing::error!(
+                    "could not write a snapshot in {}: {error}; keeping the log until the next one \
+                     is due",
+                    self.config.folder.display()
+                );
+                SnapshotMeta::default()
+            }
+        };
+        self.progress.is_building.store(false, Ordering::Release);
+        Ok(openraft::Snapshot { meta, snapshot: None })
     }
 }

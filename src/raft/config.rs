@@ -38,7 +38,8 @@ pub struct Limits {
     pub command_bytes_max: usize,
     /// Maximum size of a forwarded request or its reply.
     pub forward_bytes_max: usize,
-    /// Maximum size of a snapshot.
+    /// Maximum size of a snapshot; unlimited by default. A larger one is neither written nor
+    /// accepted from a leader, so the log keeps growing.
     pub snapshot_bytes_max: usize,
     /// Maximum number of pending proposals.
     pub proposals_max: usize,
@@ -46,8 +47,8 @@ pub struct Limits {
     pub requests_max: usize,
     /// Maximum number of authenticated inbound connections. As many again may be in the handshake.
     pub connections_max: usize,
-    /// Triggers a snapshot once the commands since the last one reach this size, which bounds the
-    /// in-memory log.
+    /// Triggers a snapshot once the commands since the last one reach this size. At most as much
+    /// is kept behind a snapshot. Together, this bounds the in-memory log.
     pub snapshot_after_bytes: u64,
     /// Size above which a log segment is rotated.
     pub segment_bytes: u64,
@@ -58,7 +59,7 @@ impl Default for Limits {
         Self {
             command_bytes_max: 8 << 20,
             forward_bytes_max: 128 << 20,
-            snapshot_bytes_max: 2 << 30,
+            snapshot_bytes_max: usize::MAX,
             proposals_max: PROPOSALS_MAX.get(),
             requests_max: REQUESTS_MAX.get(),
             connections_max: 64,
@@ -95,7 +96,7 @@ pub struct Config {
     /// Entries between two snapshots.
     pub snapshot_every: u64,
     /// Entries retained before the snapshot index, so that a briefly absent member can catch up
-    /// from the log.
+    /// from the log. Fewer if they exceed [`Limits::snapshot_after_bytes`].
     pub keep_behind_snapshot: u64,
     /// Size and concurrency limits.
     pub limits: Limits,
@@ -143,8 +144,8 @@ impl Config {
             // Replicate from the log for as long as a lagging follower's entries are retained.
             replication_lag_threshold: self.snapshot_every.saturating_add(keep).saturating_mul(4),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: keep,
-            purge_batch_size: (keep / 4).max(1),
+            // openraft counts only entries. The status task purges instead, and counts bytes too.
+            max_in_snapshot_log_to_keep: u64::MAX,
             enable_elect: !joining,
             enable_pre_vote: Some(true),
             // A member that lost its disk restarts with an empty log; `rejoin_guard` makes that

@@ -25,7 +25,7 @@ mod types;
 
 pub use config::{Config, ConfigError, Limits, Member};
 pub use error::{ForwardError, ProposeError, ReadError, StartError};
-pub use machine::StateMachine;
+pub use machine::{Restorer, SnapshotChunks, StateMachine};
 pub use membership::plan::Steered;
 pub use node::{Node, Reply};
 pub use ordered::{Consensus, OrderedLog, Pending, Replicated};

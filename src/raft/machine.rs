@@ -1,5 +1,10 @@
 //! The interface of the replicated state machine.
 
+use std::sync::{PoisonError, RwLock};
+
+/// The pieces of a snapshot, in order.
+pub type SnapshotChunks = Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>;
+
 /// The state every member builds by applying the same commands in the same order.
 ///
 /// Shared with its reader as `Arc<RwLock<S>>`: the log applies under the write lock, one command at
@@ -17,4 +22,43 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Replaces the whole state with a snapshot. A decoding error stops this member.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String>;
+
+    /// Returns the bytes of [`StateMachine::snapshot`] in pieces. Runs under the read lock, but the
+    /// pieces are drawn after it is released, so later commands must not affect them.
+    ///
+    /// A large state should take a cheap copy here and encode it in the iterator.
+    fn snapshot_chunks(&self) -> SnapshotChunks {
+        Box::new(std::iter::once(self.snapshot()))
+    }
+
+    /// Starts restoring a snapshot piece by piece. The default collects the pieces for
+    /// [`StateMachine::restore`].
+    fn restorer() -> Box<dyn Restorer<Self>>
+    where
+        Self: Sized,
+    {
+        Box::new(Collected(Vec::new()))
+    }
+}
+
+/// Builds a new state from a snapshot while the old one stays readable. An error stops the member.
+pub trait Restorer<S>: Send {
+    /// Consumes the next bytes. The snapshot may be split anywhere.
+    fn push(&mut self, bytes: &[u8]) -> Result<(), String>;
+
+    /// Replaces the whole state of `machine`, after the last bytes.
+    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), String>;
+}
+
+struct Collected(Vec<u8>);
+
+impl<S: StateMachine> Restorer<S> for Collected {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), String> {
+        machine.write().unwrap_or_else(PoisonError::into_inner).restore(&self.0)
+    }
 }

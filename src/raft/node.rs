@@ -26,7 +26,7 @@ use crate::reader::{self, Reads};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
-use crate::storage::snapshot;
+use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
 use crate::transport::handshake::{Handshake, Lane};
 use crate::transport::link::CallError;
@@ -84,6 +84,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     /// The cluster is bootstrapped once, when every configured member reports empty state, and
     /// never by a restart. A member that lost its data directory cannot vote until it has caught up
     /// with the leader.
+    ///
+    /// The caller must keep other processes out of the data directory, with [`Fs::lock_folder`].
     pub async fn start<H: Handshake>(
         env: E,
         config: Config,
@@ -114,7 +116,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let watched = Watched {
             raft: raft.clone(),
             progress: Arc::clone(&progress),
-            snapshot_after_bytes: config.limits.snapshot_after_bytes,
+            config: Arc::clone(&config),
+            store: store.clone(),
             links: links.clone(),
             guard: Arc::clone(&guard),
         };
@@ -349,6 +352,7 @@ async fn open_data_dir<E: Env>(
             Err(error) => return Err(failed(&error)),
         }
     }
+    snapshot_file::discard_all(fs, folder).await.map_err(|error| failed(&error))?;
     let joining = join::begin(fs, config).await.map_err(|error| failed(&error))?;
     let log_config = LogConfig {
         folder: folder.clone(),
@@ -367,9 +371,12 @@ async fn open_data_dir<E: Env>(
     if let Some(cut) = cut {
         tracing::warn!("Raft log: {cut}");
     }
-    let max = config.limits.snapshot_bytes_max;
-    let snapshot = snapshot::load(fs, folder, max).await.map_err(|error| failed(&error))?;
-    let covered = snapshot.and_then(|snapshot| snapshot.meta.last);
+    let snapshot = SnapshotFile::open(fs, folder).await.map_err(|error| failed(&error))?;
+    // Before it is restored, so that the state machine never decodes damaged bytes.
+    if let Some(snapshot) = &snapshot {
+        snapshot.verify().await.map_err(|error| failed(&error))?;
+    }
+    let covered = snapshot.and_then(|snapshot| snapshot.header.meta.last);
     match (contents.previous, covered) {
         (Some(previous), None) => Err(failed(&format!(
             "the log starts after entry {}, and there is no snapshot",

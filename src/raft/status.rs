@@ -7,8 +7,10 @@ use flurm_rt::{AsyncRuntime, Env, Watch, WatchReceiver, WatchSender};
 use openraft::{RaftMetrics, ServerState};
 
 use crate::applier::Progress;
+use crate::config::Config;
 use crate::machine::StateMachine;
 use crate::membership::rejoin_guard::RejoinGuard;
+use crate::storage::store::Store;
 use crate::transport::link::StopWatch;
 use crate::transport::links::Links;
 use crate::transport::server::Raft;
@@ -205,7 +207,8 @@ fn status_of<E: Env>(metrics: &Metrics<E>) -> Status {
 pub(crate) struct Watched<E: Env, S: StateMachine> {
     pub(crate) raft: Raft<E, S>,
     pub(crate) progress: Arc<Progress>,
-    pub(crate) snapshot_after_bytes: u64,
+    pub(crate) config: Arc<Config>,
+    pub(crate) store: Store<E>,
     pub(crate) links: Links<E>,
     pub(crate) guard: Arc<RejoinGuard>,
 }
@@ -213,10 +216,21 @@ pub(crate) struct Watched<E: Env, S: StateMachine> {
 impl<E: Env, S: StateMachine> Watched<E, S> {
     /// Triggers a snapshot once `snapshot_after_bytes` of commands have been applied.
     async fn bound_memory(&self) {
-        if self.snapshot_after_bytes <= self.progress.bytes.load(Ordering::Acquire) {
-            self.progress.bytes.store(0, Ordering::Release);
+        let Progress { bytes, is_building, .. } = &*self.progress;
+        let is_due = self.config.limits.snapshot_after_bytes <= bytes.load(Ordering::Acquire);
+        // openraft drops a trigger during a build.
+        if is_due && !is_building.load(Ordering::Acquire) {
+            bytes.store(0, Ordering::Release);
             // Fails only if the node has stopped, which the next iteration detects.
             drop(self.raft.trigger().snapshot().await);
+        }
+    }
+
+    /// Purges what a durable snapshot covers, except for the entries kept for lagging members.
+    async fn purge_behind(&self, snapshot: u64) {
+        let Config { keep_behind_snapshot: count, limits, .. } = &*self.config;
+        if let Some(upto) = self.store.purge_point(snapshot, *count, limits.snapshot_after_bytes) {
+            drop(self.raft.trigger().purge_log(upto).await);
         }
     }
 }
@@ -234,6 +248,7 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
         let mut metrics = watched.raft.metrics();
         let mut status = Status::initial(id);
         let mut members_at = None;
+        let mut snapshot = None;
         loop {
             let changed = update::<E>(&mut status, &metrics.borrow_and_update());
             status.dismissed = status.stopped.is_some() && watched.guard.is_dismissed();
@@ -252,6 +267,10 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
                 }
                 stop.send_if_different(true);
                 return;
+            }
+            if let Some(newer) = status.snapshot.filter(|index| snapshot < Some(*index)) {
+                snapshot = Some(newer);
+                watched.purge_behind(newer).await;
             }
             watched.bound_memory().await;
             if metrics.changed().await.is_err() {

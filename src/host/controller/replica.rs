@@ -1,11 +1,11 @@
 //! The replicated cluster as Raft's state machine.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use flurm_base::codec;
 use flurm_ctld::Diagnostics;
-use flurm_model::{Cluster, Command, Event, Reply};
-use flurm_raft::StateMachine;
+use flurm_model::{Cluster, Command, Event, Reply, SnapshotDecoder, SnapshotEncoder};
+use flurm_raft::{Restorer, SnapshotChunks, StateMachine};
 
 /// One replica's copy of the cluster.
 #[derive(Default)]
@@ -62,6 +62,14 @@ impl Replica {
         self.configured
     }
 
+    /// Installs a restored state and returns the old one.
+    fn replace(&mut self, cluster: Cluster) -> Cluster {
+        self.plan_version += 1;
+        self.queue_version += 1;
+        self.configured += 1;
+        std::mem::replace(&mut self.cluster, cluster)
+    }
+
     /// Decodes the result of [`StateMachine::apply`].
     pub fn reply(bytes: &[u8]) -> Result<Reply, String> {
         codec::decode(bytes)
@@ -100,10 +108,33 @@ impl StateMachine for Replica {
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.cluster = Cluster::restore(bytes).map_err(|error| error.to_string())?;
-        self.plan_version += 1;
-        self.queue_version += 1;
-        self.configured += 1;
+        self.replace(Cluster::restore(bytes).map_err(|error| error.to_string())?);
+        Ok(())
+    }
+
+    fn snapshot_chunks(&self) -> SnapshotChunks {
+        Box::new(SnapshotEncoder::new(&self.cluster))
+    }
+
+    fn restorer() -> Box<dyn Restorer<Self>> {
+        Box::new(Decoding::default())
+    }
+}
+
+/// A snapshot that is being restored.
+#[derive(Default)]
+struct Decoding(SnapshotDecoder);
+
+impl Restorer<Replica> for Decoding {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.0.push(bytes).map_err(|error| error.to_string())
+    }
+
+    fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), String> {
+        let cluster = self.0.finish().map_err(|error| error.to_string())?;
+        let old = replica.write().unwrap_or_else(PoisonError::into_inner).replace(cluster);
+        // Freeing a large state takes long, so it follows the release of the lock.
+        drop(old);
         Ok(())
     }
 }

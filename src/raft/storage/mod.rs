@@ -8,6 +8,7 @@ pub(crate) mod memory_fs;
 pub mod observer;
 pub(crate) mod segment;
 pub(crate) mod snapshot;
+pub(crate) mod snapshot_file;
 pub(crate) mod store;
 pub(crate) mod stored;
 pub(crate) mod watermark;

@@ -1,17 +1,13 @@
-//! The snapshot file: the whole state machine at one index.
+//! The layout of the snapshot file: the whole state machine at one index.
 //!
 //! ```text
 //! "FLURMSNP"  version u32  head_len u32  head_crc u32  data_crc u32  data_len u64  head  data
 //! ```
 //! `head` is the `codec` encoding of the snapshot metadata; `head_crc` covers everything before
 //! it and the head. There is one file, replaced atomically, so the older one is gone exactly when
-//! the newer one is durable.
-
-use std::io;
-use std::path::{Path, PathBuf};
+//! the newer one is durable. [`super::snapshot_file`] reads and writes it in chunks.
 
 use bytes::Bytes;
-use flurm_rt::Fs;
 
 use crate::codec;
 use crate::storage::stored::StoredSnapshotMeta;
@@ -20,9 +16,9 @@ use crate::storage::stored::StoredSnapshotMeta;
 pub(crate) const SNAPSHOT_FILE: &str = "snapshot";
 const MAGIC: &[u8; 8] = b"FLURMSNP";
 const FORMAT_VERSION: u32 = 1;
-const FIXED: usize = 32;
+/// Size of the fields before `head`.
+pub(crate) const FIXED: usize = 32;
 const HEAD_BYTES_MAX: usize = 1 << 20;
-const UNIX_MODE: u32 = 0o600;
 
 /// Snapshot metadata and the serialized state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,97 +27,102 @@ pub(crate) struct Snapshot {
     pub(crate) data: Bytes,
 }
 
-fn path(folder: &Path) -> PathBuf {
-    folder.join(SNAPSHOT_FILE)
+/// Everything in a snapshot file that precedes the data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub(crate) meta: StoredSnapshotMeta,
+    pub(crate) data_len: u64,
+    pub(crate) data_crc: u32,
 }
 
-/// Encodes a snapshot file.
-pub(crate) fn encode(snapshot: &Snapshot) -> Vec<u8> {
-    let head = codec::encode(&snapshot.meta);
-    assert!(head.len() <= HEAD_BYTES_MAX, "members and their names are bounded");
-    let mut bytes = Vec::with_capacity(FIXED + head.len() + snapshot.data.len());
-    bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
-    bytes.extend_from_slice(&(head.len() as u32).to_le_bytes());
-    bytes.extend_from_slice(&[0; 4]);
-    bytes.extend_from_slice(&crc32c::crc32c(&snapshot.data).to_le_bytes());
-    bytes.extend_from_slice(&(snapshot.data.len() as u64).to_le_bytes());
-    bytes.extend_from_slice(&head);
-    let crc = crc32c::crc32c(&bytes);
-    bytes[16..20].copy_from_slice(&crc.to_le_bytes());
-    bytes.extend_from_slice(&snapshot.data);
-    bytes
+fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
-/// Decodes and validates a snapshot file.
-pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
-    let bytes = Bytes::from(bytes);
-    if bytes.len() < FIXED || &bytes[..8] != MAGIC {
-        return Err("the snapshot has a bad magic number".to_owned());
-    }
-    let u32_at =
-        |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
-    let version = u32_at(8);
-    if FORMAT_VERSION < version {
-        return Err(format!(
-            "snapshot format {version} is newer than {FORMAT_VERSION}, the newest this release \
-             knows"
-        ));
-    }
-    let head_len = u32_at(12) as usize;
-    let data_len = u64::from(u32_at(24)) | (u64::from(u32_at(28)) << 32);
-    if HEAD_BYTES_MAX < head_len || bytes.len() < FIXED + head_len {
-        return Err("the snapshot is truncated".to_owned());
-    }
-    let mut head = bytes[..FIXED + head_len].to_vec();
-    head[16..20].fill(0);
-    if crc32c::crc32c(&head) != u32_at(16) {
-        return Err("the snapshot header has a wrong checksum".to_owned());
-    }
-    let data = bytes.slice(FIXED + head_len..);
-    if data.len() as u64 != data_len {
-        return Err(format!("the snapshot holds {} bytes of {data_len}", data.len()));
-    }
-    let rotten = crc32c::crc32c(&data) != u32_at(20);
-    if rotten && !flurm_base::planted::is("raft_believes_rotten_snapshots") {
-        return Err("the snapshot's checksum is wrong".to_owned());
-    }
-    let meta = codec::decode(&head[FIXED..])
-        .map_err(|error| format!("the snapshot header cannot be read: {error}"))?;
-    Ok(Snapshot { meta, data })
+fn truncated() -> String {
+    "the snapshot is truncated".to_owned()
 }
 
-/// Replaces the snapshot file. Durable when this returns.
-pub(crate) async fn save<F: Fs>(fs: &F, folder: &Path, snapshot: &Snapshot) -> io::Result<()> {
-    fs.replace(&path(folder), &encode(snapshot), UNIX_MODE).await
-}
+impl Header {
+    /// Encodes the header. Its length depends only on `meta`.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let head = codec::encode(&self.meta);
+        assert!(head.len() <= HEAD_BYTES_MAX, "members and their names are bounded");
+        let mut bytes = Vec::with_capacity(FIXED + head.len());
+        bytes.extend_from_slice(MAGIC);
+        bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+        bytes.extend_from_slice(&(head.len() as u32).to_le_bytes());
+        bytes.extend_from_slice(&[0; 4]);
+        bytes.extend_from_slice(&self.data_crc.to_le_bytes());
+        bytes.extend_from_slice(&self.data_len.to_le_bytes());
+        bytes.extend_from_slice(&head);
+        let crc = crc32c::crc32c(&bytes);
+        bytes[16..20].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
 
-/// Reads the snapshot file, `None` when there is none.
-pub(crate) async fn load<F: Fs>(
-    fs: &F,
-    folder: &Path,
-    data_max: usize,
-) -> io::Result<Option<Snapshot>> {
-    let max = data_max.saturating_add(FIXED + HEAD_BYTES_MAX);
-    let bytes = match fs.read(&path(folder), max).await {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    match decode(bytes) {
-        Ok(snapshot) => Ok(Some(snapshot)),
-        Err(text) => {
-            flurm_base::sometimes!("a damaged snapshot was noticed");
-            Err(io::Error::new(io::ErrorKind::InvalidData, text))
+    /// The length of the header, read from the first [`FIXED`] bytes of a file.
+    pub(crate) fn len_in(bytes: &[u8]) -> Result<usize, String> {
+        if bytes.len() < FIXED || &bytes[..8] != MAGIC {
+            return Err("the snapshot has a bad magic number".to_owned());
         }
+        let version = u32_at(bytes, 8);
+        if FORMAT_VERSION < version {
+            return Err(format!(
+                "snapshot format {version} is newer than {FORMAT_VERSION}, the newest this release \
+                 knows"
+            ));
+        }
+        let head_len = u32_at(bytes, 12) as usize;
+        if HEAD_BYTES_MAX < head_len { Err(truncated()) } else { Ok(FIXED + head_len) }
     }
+
+    /// Decodes and validates the header at the start of a file of `file_len` bytes.
+    pub(crate) fn decode(bytes: &[u8], file_len: u64) -> Result<Self, String> {
+        let mut head = bytes.get(..Self::len_in(bytes)?).ok_or_else(truncated)?.to_vec();
+        head[16..20].fill(0);
+        if crc32c::crc32c(&head) != u32_at(bytes, 16) {
+            return Err("the snapshot header has a wrong checksum".to_owned());
+        }
+        let data_len = u64::from(u32_at(bytes, 24)) | (u64::from(u32_at(bytes, 28)) << 32);
+        let held = file_len.saturating_sub(head.len() as u64);
+        if held != data_len {
+            return Err(format!("the snapshot holds {held} bytes of {data_len}"));
+        }
+        let meta = codec::decode(&head[FIXED..])
+            .map_err(|error| format!("the snapshot header cannot be read: {error}"))?;
+        Ok(Self { meta, data_len, data_crc: u32_at(bytes, 20) })
+    }
+
+    /// Compares the checksum of the data that was read.
+    pub(crate) fn check(&self, crc: u32) -> Result<(), String> {
+        if crc != self.data_crc && !flurm_base::planted::is("raft_believes_rotten_snapshots") {
+            return Err("the snapshot's checksum is wrong".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Decodes and validates a snapshot file that is in memory.
+pub(crate) fn decode(bytes: Vec<u8>) -> Result<Snapshot, String> {
+    let header = Header::decode(&bytes, bytes.len() as u64)?;
+    let data_at = Header::len_in(&bytes)?;
+    let data = Bytes::from(bytes).slice(data_at..);
+    header.check(crc32c::crc32c(&data))?;
+    Ok(Snapshot { meta: header.meta, data })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::codec::Text;
+    use crate::storage::memory_fs::{MemoryFs, now};
+    use crate::storage::snapshot_file::{Draft, SnapshotFile};
     use crate::storage::stored::{StoredLogId, StoredMembers};
+
+    const FOLDER: &str = "/data";
 
     fn sample() -> Snapshot {
         let members = StoredMembers {
@@ -136,11 +137,34 @@ mod tests {
         Snapshot { meta, data: Bytes::from_static(b"the state") }
     }
 
+    /// Writes a snapshot in pieces, as a member does.
+    fn encode(snapshot: &Snapshot) -> Vec<u8> {
+        let fs = MemoryFs::default();
+        let mut draft =
+            now(Draft::create(&fs, Path::new(FOLDER), 7, snapshot.meta.clone())).unwrap();
+        snapshot.data.chunks(4).for_each(|chunk| now(draft.append(chunk)).unwrap());
+        now(draft.finish()).unwrap();
+        fs.files().into_iter().next().unwrap().1
+    }
+
+    /// Reads a snapshot in pieces, as a member does.
+    fn stream(bytes: &[u8]) -> std::io::Result<Snapshot> {
+        let fs = MemoryFs::default();
+        fs.put(&Path::new(FOLDER).join(SNAPSHOT_FILE), bytes.to_vec());
+        let file = now(SnapshotFile::open(&fs, Path::new(FOLDER)))?.unwrap();
+        let (mut reader, mut data) = (file.reader(), Vec::new());
+        while !reader.is_done() {
+            data.extend(now(reader.next(4))?);
+        }
+        Ok(Snapshot { meta: file.header.meta.clone(), data: data.into() })
+    }
+
     #[test]
     fn format_1_matches_golden_bytes() {
         let golden = include_bytes!("../golden/snapshot-format-1");
         assert!(encode(&sample()) == golden);
         assert_eq!(decode(golden.to_vec()), Ok(sample()));
+        assert_eq!(stream(golden).unwrap(), sample());
     }
 
     #[test]
@@ -149,11 +173,19 @@ mod tests {
         for bit in 0..bytes.len() * 8 {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(bad).is_err(), "bit {bit}");
+            assert!(stream(&bad).is_err() && decode(bad).is_err(), "bit {bit}");
         }
         for len in 0..bytes.len() {
-            assert!(decode(bytes[..len].to_vec()).is_err(), "length {len}");
+            let short = &bytes[..len];
+            assert!(stream(short).is_err() && decode(short.to_vec()).is_err(), "length {len}");
         }
+    }
+
+    #[test]
+    fn a_header_describes_data_of_any_length() {
+        let header = Header { meta: sample().meta, data_len: 5 << 40, data_crc: 1 };
+        let bytes = header.encode();
+        assert_eq!(Header::decode(&bytes, bytes.len() as u64 + (5 << 40)), Ok(header));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! All records pass through one queue, so votes and entries become durable in the order openraft
 //! issued them, and a vote is durable before it is acknowledged. Every unpurged entry stays in
-//! memory; snapshots bound their number.
+//! memory; snapshots bound their number and size.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -108,6 +108,21 @@ impl<E: Env> Store<E> {
     /// Flushes pending writes and stops the disk task.
     pub(crate) async fn close(&self) {
         self.disk.close().await;
+    }
+
+    /// The last entry to purge so that at most `count` entries and `bytes` of commands remain up to
+    /// the index `snapshot`; `None` if no more remain already.
+    pub(crate) fn purge_point(&self, snapshot: u64, count: u64, bytes: u64) -> Option<u64> {
+        let memory = self.memory();
+        let mut held = 0;
+        let is_excess = |entry: &&Entry| {
+            if let Payload::Normal(command) = &entry.payload {
+                held += command.bytes().len() as u64;
+            }
+            bytes < held || count <= snapshot - entry.log_id.index
+        };
+        let mut covered = memory.entries.range(memory.range(0..=snapshot)).rev();
+        covered.find(is_excess).map(|entry| entry.log_id.index)
     }
 
     /// Appends entries to the in-memory log.

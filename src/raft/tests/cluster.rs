@@ -9,6 +9,7 @@
 
 mod journal;
 mod port;
+mod snapshots;
 #[path = "world/virtual_time.rs"]
 mod virtual_time;
 mod world;

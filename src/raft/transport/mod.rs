@@ -4,6 +4,7 @@ pub(crate) mod cipher;
 pub(crate) mod describe;
 pub(crate) mod frame;
 pub(crate) mod handshake;
+pub(crate) mod incoming;
 pub(crate) mod link;
 pub(crate) mod links;
 pub(crate) mod message;

@@ -3,10 +3,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::Bytes;
 use flurm_base::knob::Knob;
 use flurm_rt::{AsyncRuntime, Env, Select2};
-use openraft::OptionalSend;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -16,14 +14,17 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
+use openraft::{ErrorSubject, ErrorVerb, OptionalSend, StorageError};
 
+use crate::applier::{OpenraftSnapshot, SnapshotData};
 use crate::codec::Blob;
-use crate::storage::stored::{StoredSnapshotMeta, StoredVote};
+use crate::storage::snapshot_file::{FileOf, SnapshotFile};
+use crate::storage::stored::StoredVote;
 use crate::transport::handshake::Lane;
 use crate::transport::link::CallError;
 use crate::transport::links::Links;
 use crate::transport::message::{Ballot, Reply, Request};
-use crate::types::{CommittedLeader, PeerInfo, TC, Vote};
+use crate::types::{PeerInfo, TC, Vote};
 
 /// Size of a snapshot chunk, in bytes.
 static SNAPSHOT_PART: Knob<usize> = Knob::new("raft.network.snapshot_part", 1 << 20, 256, 1 << 20);
@@ -41,6 +42,8 @@ static SNAPSHOT_INSTALL_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(10),
     Duration::from_secs(300),
 );
+/// The installation timeout grows by a second for this many bytes.
+const INSTALL_BYTES_PER_SECOND: u64 = 4 << 20;
 /// Timeout for a follower to sync appended entries. openraft's own is one heartbeat, which a slow
 /// disk may exceed; resending would only add load.
 static APPEND_WAIT: Knob<Duration> = Knob::new(
@@ -133,24 +136,26 @@ impl<E: Env> Client<E> {
         }
     }
 
+    /// Sends the file chunk by chunk. If it proves damaged, the last chunk is not sent.
     async fn send_snapshot(
         &self,
         vote: StoredVote,
-        meta: StoredSnapshotMeta,
-        data: Bytes,
-    ) -> Result<SnapshotResponse<TC<E::Rt>>, Rpc<E>> {
-        let mut offset = 0;
+        snapshot: &SnapshotFile<FileOf<E>>,
+    ) -> Result<SnapshotResponse<TC<E::Rt>>, StreamingError<TC<E::Rt>>> {
+        let (meta, len) = (&snapshot.header.meta, snapshot.header.data_len);
+        let (mut reader, mut offset) = (snapshot.reader(), 0);
         loop {
-            let end = data.len().min(offset + SNAPSHOT_PART.get());
-            let request = Request::Snapshot {
-                vote,
-                meta: meta.clone(),
-                len: data.len() as u64,
-                offset: offset as u64,
-                part: Blob(data.slice(offset..end)),
+            let part = reader.next(SNAPSHOT_PART.get()).await.map_err(unreadable::<E>)?;
+            let (end, part) = (offset + part.len() as u64, Blob(part.into()));
+            let request = Request::Snapshot { vote, meta: meta.clone(), len, offset, part };
+            let last = reader.is_done();
+            let wait = match last {
+                true => {
+                    SNAPSHOT_INSTALL_WAIT.get()
+                        + Duration::from_secs(len / INSTALL_BYTES_PER_SECOND)
+                }
+                false => SNAPSHOT_PART_WAIT.get(),
             };
-            let last = end == data.len();
-            let wait = if last { SNAPSHOT_INSTALL_WAIT.get() } else { SNAPSHOT_PART_WAIT.get() };
             match self.call(RPCTypes::InstallSnapshot, &request, wait).await? {
                 // A peer that knows a higher vote ends the transfer early.
                 Reply::SnapshotDone(vote) => return Ok(SnapshotResponse::new(vote.into())),
@@ -162,16 +167,19 @@ impl<E: Env> Client<E> {
                 | Reply::Survey(_)
                 | Reply::Forward(_)
                 | Reply::Refused(_)
-                | Reply::Dismissed => return self.unexpected_reply(),
+                | Reply::Dismissed => return Ok(self.unexpected_reply()?),
             }
         }
     }
 }
 
-type OpenraftSnapshot = openraft::Snapshot<CommittedLeader, u64, PeerInfo, Bytes>;
+/// A failure to read this member's own snapshot, which stops the member.
+fn unreadable<E: Env>(error: std::io::Error) -> StreamingError<TC<E::Rt>> {
+    StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, error).into()
+}
 
 impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
-    type SnapshotData = Bytes;
+    type SnapshotData = SnapshotData<E>;
 
     async fn append_entries(
         &mut self,
@@ -217,14 +225,16 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: OpenraftSnapshot,
+        snapshot: OpenraftSnapshot<E>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TC<E::Rt>>, StreamingError<TC<E::Rt>>> {
-        let sending = self.send_snapshot(vote.into(), (&snapshot.meta).into(), snapshot.snapshot);
+        let missing = || unreadable::<E>(std::io::ErrorKind::NotFound.into());
+        let file = snapshot.snapshot.ok_or_else(missing)?;
+        let sending = self.send_snapshot(vote.into(), &file);
         match E::Rt::select2(Box::pin(cancel), Box::pin(sending)).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
-            Select2::Second(result) => Ok(result?),
+            Select2::Second(result) => result,
         }
     }
 

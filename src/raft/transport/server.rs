@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use flurm_base::knob::Knob;
 use flurm_rt::{
     AsyncRuntime, Env, Instant, Listener, Mpsc, MpscReceiver, MpscSender, Net, Select2,
@@ -21,10 +20,12 @@ use crate::config::Config;
 use crate::machine::StateMachine;
 use crate::membership::rejoin_guard::{Phase, RejoinGuard};
 use crate::storage::observer::{self, Visible};
-use crate::storage::stored::{StoredSnapshotMeta, StoredVote};
+use crate::storage::snapshot_file::{self, Draft, FileOf};
+use crate::storage::stored::StoredVote;
 use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
 use crate::transport::frame::{self, FrameError, Kind};
 use crate::transport::handshake::{Accepted, Handshake, Hello, Side};
+use crate::transport::incoming::{Incoming, Transfer};
 use crate::transport::link::{self, StopWatch, stopped};
 use crate::transport::message::{self, Reply, Request, Survey};
 use crate::transport::pending::{Pending, Place, Ticket};
@@ -111,14 +112,6 @@ impl Drop for Counted<'_> {
     }
 }
 
-/// A snapshot that is being received.
-struct Incoming {
-    vote: StoredVote,
-    meta: StoredSnapshotMeta,
-    len: u64,
-    data: Vec<u8>,
-}
-
 /// The largest frame that a peer may send.
 pub(crate) fn frame_bytes_max(config: &Config) -> usize {
     config.limits.command_bytes_max.max(config.limits.forward_bytes_max) + FRAME_SLACK
@@ -203,10 +196,13 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         drop(E::Rt::spawn(write_answers::<E>(writer, encryptor, queue)));
         let mut stopping = stop;
         let waiting = Box::pin(stopped::<E>(&mut stopping));
-        let reading = Arc::clone(&self).read_requests(peer, reader, decryptor, answers);
+        let mut incoming = Incoming::new(self.env.clone());
+        let reading =
+            Arc::clone(&self).read_requests(peer, reader, decryptor, answers, &mut incoming);
         if let Select2::Second(reason) = E::Rt::select2(waiting, Box::pin(reading)).await {
             tracing::debug!(peer, ?lane, "peer's connection ended: {reason}");
         }
+        incoming.abandon().await;
     }
 
     async fn authenticate(
@@ -233,11 +229,11 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         reader: ReadHalf<Stream<E>>,
         mut decryptor: Decryptor,
         answers: Answers<E>,
+        incoming: &mut Incoming<E>,
     ) -> String {
         let max = frame_bytes_max(&self.config);
         let mut reader = BufReader::new(reader);
         let serving = Arc::new(AtomicUsize::new(0));
-        let mut incoming = None;
         loop {
             let reading = decryptor.read(&mut reader, max);
             let frame = match E::Rt::timeout(SILENCE_MAX.get(), reading).await {
@@ -265,7 +261,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
                 Ok(request) => request,
                 Err(error) => return format!("malformed request: {error}"),
             };
-            let request = match self.gather(request, &mut incoming) {
+            let request = match self.gather(peer, request, incoming).await {
                 Ok(request) => request,
                 Err(reply) => {
                     if !send::<E>(&answers, frame.id, &reply).await {
@@ -297,42 +293,30 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         error.to_string()
     }
 
-    /// Reassembles snapshot chunks. `Err` is the immediate reply to a non-final or invalid chunk.
-    fn gather(&self, request: Request, incoming: &mut Option<Incoming>) -> Result<Work, Reply> {
+    /// Stores snapshot chunks. `Err` is the immediate reply to a non-final or invalid chunk.
+    async fn gather(
+        &self,
+        peer: u64,
+        request: Request,
+        incoming: &mut Incoming<E>,
+    ) -> Result<Work<E>, Reply> {
         let Request::Snapshot { vote, meta, len, offset, part } = request else {
             return Ok(Work::Plain(request));
         };
-        let refuse = |text: &str| Err(Reply::Refused(Text(text.to_owned())));
-        if (self.config.limits.snapshot_bytes_max as u64) < len {
-            return refuse("the snapshot is larger than this member allows");
-        }
-        if offset == 0 {
-            *incoming = Some(Incoming { vote, meta: meta.clone(), len, data: Vec::new() });
-        }
-        let Some(snapshot) = incoming else {
-            return refuse("the snapshot's start is missing");
-        };
-        let same = snapshot.vote == vote && snapshot.meta == meta && snapshot.len == len;
-        let place = snapshot.data.len() as u64 == offset;
-        if !same || !place || len < offset + part.0.len() as u64 {
-            *incoming = None;
-            return refuse("a part of the snapshot is missing");
-        }
-        snapshot.data.extend_from_slice(&part.0);
-        if (snapshot.data.len() as u64) < len {
-            return if part.0.is_empty() {
-                refuse("a part of the snapshot is empty")
-            } else {
-                Err(Reply::SnapshotMore)
-            };
-        }
-        match incoming.take() {
-            Some(whole) => Ok(Work::Snapshot(whole)),
-            None => refuse("the snapshot's start is missing"),
+        self.check(peer, vote, true).map_err(|text| Reply::Refused(Text(text)))?;
+        let transfer = Transfer { vote, meta, len };
+        match incoming.receive(&self.config, transfer, (offset, &part.0)).await {
+            Ok(Some(draft)) => Ok(Work::Snapshot(vote, draft)),
+            Ok(None) => Err(Reply::SnapshotMore),
+            Err(reason) => {
+                let text = format!("refused a snapshot from member {peer}: {reason}");
+                self.warn(&text);
+                Err(Reply::Refused(Text(text)))
+            }
         }
     }
 
-    async fn answer(self: Arc<Self>, peer: u64, id: u64, work: Work, answers: Answers<E>) {
+    async fn answer(self: Arc<Self>, peer: u64, id: u64, work: Work<E>, answers: Answers<E>) {
         let reply = match self.handle(peer, work).await {
             Ok(reply) => reply,
             Err(text) => Reply::Refused(Text(text)),
@@ -356,10 +340,16 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         Ok(())
     }
 
-    async fn handle(&self, peer: u64, work: Work) -> Result<Reply, String> {
+    async fn handle(&self, peer: u64, work: Work<E>) -> Result<Reply, String> {
         let request = match work {
             Work::Plain(request) => request,
-            Work::Snapshot(incoming) => return self.install(peer, incoming).await,
+            Work::Snapshot(vote, draft) => {
+                let path = draft.path.clone();
+                let reply = self.install(vote, draft).await;
+                // openraft ignores a snapshot that is outdated or comes from a deposed leader.
+                snapshot_file::discard(self.env.fs(), &path).await;
+                return reply;
+            }
         };
         match request {
             Request::Append { vote, previous, entries, committed } => {
@@ -397,13 +387,15 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         }
     }
 
-    async fn install(&self, peer: u64, incoming: Incoming) -> Result<Reply, String> {
-        self.check(peer, incoming.vote, true)?;
-        let meta = SnapshotMeta::try_from(incoming.meta)?;
-        self.check_snapshot(&meta, incoming.vote.term)?;
+    async fn install(&self, vote: StoredVote, draft: Draft<FileOf<E>>) -> Result<Reply, String> {
+        let meta = SnapshotMeta::try_from(draft.header.meta.clone())?;
+        let written = draft.finish().await;
+        let file = written.map_err(|error| format!("could not write a snapshot: {error}"));
+        let file = file.inspect_err(|text| self.warn(text))?;
+        self.check_snapshot(&meta, vote.term)?;
         flurm_base::sometimes!("a snapshot came from a peer");
-        let snapshot = openraft::Snapshot { meta, snapshot: Bytes::from(incoming.data) };
-        let done = self.raft.install_full_snapshot(Vote::from(incoming.vote), snapshot).await;
+        let snapshot = openraft::Snapshot { meta, snapshot: Some(file) };
+        let done = self.raft.install_full_snapshot(Vote::from(vote), snapshot).await;
         Ok(Reply::SnapshotDone(done.map_err(|error| error.to_string())?.vote.into()))
     }
 
@@ -451,9 +443,10 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     }
 }
 
-enum Work {
+enum Work<E: Env> {
     Plain(Request),
-    Snapshot(Incoming),
+    /// A snapshot that has arrived in full, and its leader's vote.
+    Snapshot(StoredVote, Draft<FileOf<E>>),
 }
 
 /// Returns this member's view of the cluster.

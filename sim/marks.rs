@@ -3,6 +3,7 @@
 
 /// Every mark. A test compares the list with the sources.
 pub const KNOWN: &[&str] = &[
+    "FenceProgram failed",
     "a cancelled script told how it ended",
     "a change of controllers was refused",
     "a client could not make its credential",
@@ -19,6 +20,7 @@ pub const KNOWN: &[&str] = &[
     "a damaged snapshot was noticed",
     "a disk had no room",
     "a forwarded request got no answer",
+    "a job ended on a lost node without a fence",
     "a job got its nodes and waits for its turn",
     "a job got time to make room",
     "a job had its turn",
@@ -35,6 +37,7 @@ pub const KNOWN: &[&str] = &[
     "a job was cancelled while its nodes cleaned up",
     "a job was held after too many failed launches",
     "a job was held because its reservation is over",
+    "a job was released by a fence",
     "a job was requeued because its launch failed",
     "a job was requeued because its node failed",
     "a job was requeued because the controller's prolog failed",
@@ -49,6 +52,7 @@ pub const KNOWN: &[&str] = &[
     "a light member lost entries that were not synced",
     "a light member lost its disk",
     "a light member was given a snapshot",
+    "a lost node was fenced by a power-down",
     "a member found that it had left",
     "a member stopped because its disk failed",
     "a member with an empty folder caught up",
@@ -80,6 +84,7 @@ pub const KNOWN: &[&str] = &[
     "a request for a step was repeated and answered with the same",
     "a request was answered after a change of leaders",
     "a request was turned away because its user was not found in time",
+    "a requeue was refused for lack of a fence",
     "a reservation without jobs ended early",
     "a retry was answered",
     "a running controller found that its files name it no more",

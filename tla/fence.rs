@@ -227,10 +227,12 @@ impl Fence {
             }
         }
         for (node, since) in flurm_ctld::fences_needed(cluster) {
-            let runs = self.site.alive.iter().any(|process| process.node == node);
-            if self.bounds.fencing == Fencing::Program && !self.machines[&node].on && !runs {
+            if self.bounds.fencing == Fencing::Program
+                && self.machines[&node].boot < self.bounds.max_boots
+            {
+                let off = self.without_power(&node);
                 let fenced = Command::NodeFenced { at, node, since, fence: FenceKind::Program };
-                self.apply("FenceSucceeds", &fenced, steps);
+                off.apply("FenceSucceeds", &fenced, steps);
             }
         }
         for job in cluster.jobs().filter(|job| job.allocation.is_some()) {
@@ -340,7 +342,7 @@ impl Fence {
             next.reg.insert(node.clone(), Some(self.content(node)));
             steps.push(("WriteRegistration", next));
             steps.extend(self.report_lost_steps(node));
-        } else {
+        } else if machine.run < self.bounds.max_runs {
             let mut next = becomes(Machine { run: machine.run + 1, on: true, ..machine });
             if let Some(ledger) = next.site.ledgers.get_mut(node) {
                 // The wall clock advances even if the disk was lost.
@@ -356,9 +358,7 @@ impl Fence {
             steps.push(("DaemonStops", becomes(Machine { on: false, ..machine })));
         }
         if machine.boot < self.bounds.max_boots {
-            let boot = machine.boot + 1;
-            let mut next = becomes(Machine { boot, on: false, ..machine });
-            next.site.alive.retain(|process| process.node != *node);
+            let next = self.without_power(node);
             if self.bounds.disk_loss {
                 let mut empty = next.clone();
                 empty.site.ledgers.insert(node.clone(), Ledger::default());
@@ -366,6 +366,14 @@ impl Fence {
             }
             steps.push(("PowerFails", next));
         }
+    }
+
+    fn without_power(&self, node: &NodeName) -> Self {
+        let (mut next, machine) = (self.clone(), self.machines[node]);
+        next.machines
+            .insert(node.clone(), Machine { boot: machine.boot + 1, on: false, ..machine });
+        next.site.alive.retain(|process| process.node != *node);
+        next
     }
 
     /// Reports launched attempts that have neither a process nor a completion message.

@@ -262,7 +262,7 @@ fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(super::NODE_POWER) {
         return super::power::program(start);
     }
-    if start.spawn.program.ends_with(super::fence::NODE_FENCE) {
+    if start.spawn.program.ends_with(super::NODE_FENCE) {
         return super::fence::program(start);
     }
     if start.spawn.program.ends_with(super::SITE_PROGRAM) {

@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 use flurm_base::Rng;
 
+pub(crate) use self::fence::NODE_FENCE;
 pub(crate) use self::flurm::{CONF, KEY};
 pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::site_program::SITE_PROGRAM;

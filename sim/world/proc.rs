@@ -150,7 +150,8 @@ impl SimProc {
 
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
-    let components = ["flurmstepd", crate::system::NODE_POWER, crate::system::SITE_PROGRAM];
+    use crate::system::{NODE_FENCE, NODE_POWER, SITE_PROGRAM};
+    let components = ["flurmstepd", NODE_FENCE, NODE_POWER, SITE_PROGRAM];
     program.file_name().is_some_and(|name| components.iter().any(|known| name == *known))
 }
 

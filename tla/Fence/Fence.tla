@@ -323,7 +323,6 @@ Release(n, fenced) ==
                 ![n].fenced = fenced,
                 ![n].orphans = nodes[n].orphans \union attempts,
                 ![n].unfenced = IF AllowsRequeue(fenced) THEN {} ELSE nodes[n].unfenced \union attempts]
-        /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
 \* A DOWN node has not confirmed an end within SlurmdTimeout. Command::NodeLost
 Lose(n) ==
@@ -333,14 +332,18 @@ Lose(n) ==
     /\ IF nodes[n].lost THEN Releasable(n, nodes[n].fenced) # {}
        ELSE nodes[n].base = "down" /\ ~nodes[n].resp /\ silence[n] >= Silence
     /\ Release(n, nodes[n].fenced \/ (~nodes[n].lost /\ n \in Answered(nodes)))
+    /\ UNCHANGED <<leader, silence, machine, reg, ledger, alive, msgs>>
 
-\* FenceProgram or a power-down succeeded, so the machine is off. Command::NodeFenced
+\* FenceProgram or a power-down switches the machine off. Command::NodeFenced
 FenceSucceeds(n) ==
     /\ Fencing = "program"
     /\ leader.on
     /\ nodes[n].lost /\ ~nodes[n].fenced /\ Unconfirmed(n)
-    /\ (~machine[n].on /\ \A p \in alive : p.node # n) \/ "false-fence" \in Bugs
+    /\ machine[n].boot < MaxBoots
+    /\ machine' = [machine EXCEPT ![n].on = FALSE, ![n].boot = machine[n].boot + 1]
+    /\ alive' = {p \in alive : p.node # n \/ "false-fence" \in Bugs}
     /\ Release(n, TRUE)
+    /\ UNCHANGED <<leader, silence, reg, ledger, msgs>>
 
 \* scancel. Command::Kill
 Cancel(j) ==
@@ -525,6 +528,7 @@ DiskIsLost(n) ==
 \* flurm_node::ledger::Ledger::next_start_stamp
 DaemonStarts(n) ==
     /\ ~machine[n].on
+    /\ machine[n].run < MaxRuns
     /\ machine' = [machine EXCEPT ![n].on = TRUE, ![n].run = machine[n].run + 1]
     /\ UNCHANGED <<jobs, nodes, leader, silence, reg, ledger, alive, msgs>>
 
@@ -637,7 +641,7 @@ RunsWhereItIsHeld ==
 
 \* A job gets a new attempt only when no process of the previous one remains.
 FencedBeforeRequeue ==
-    [][\A j \in Numbers : jobs'[j].att # jobs[j].att => \A p \in alive : p.job # j]_vars
+    [][\A j \in Numbers : jobs'[j].att # jobs[j].att => \A p \in alive' : p.job # j]_vars
 
 \* A confirmed launch is in the node's ledger, provided that the daemon's current run has registered.
 KnownIsThere ==

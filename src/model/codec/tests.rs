@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 12] = [
+const GOLDEN: [&str; 13] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -30,6 +30,7 @@ const GOLDEN: [&str; 12] = [
     include_str!("../golden/v10.txt"),
     include_str!("../golden/v11.txt"),
     include_str!("../golden/v12.txt"),
+    include_str!("../golden/v13.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -45,6 +46,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     let (at, job, attempt, node) = (Time(1_234_567), JobId(7), AttemptId(300), name("n1"));
     let mut all = user_commands(at, job);
     all.extend(nodes(at, job, attempt));
+    all.extend(recovery(at, job, attempt));
     let part = Placement {
         node: node.clone(),
         cpus: 2,
@@ -304,6 +306,17 @@ fn nodes(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
             let (program, nodes) = (PowerProgram::Resume, vec![name("n1")]);
             Command::PowerTold { at, program, since: at, nodes }
         }),
+    ]
+}
+
+/// Commands that recover from faults.
+fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
+    let (node, since, fence) = (name("n1"), Time(1_000), crate::FenceKind::PowerDown);
+    vec![
+        ("quarantine", Command::Quarantine { at, job, attempt }),
+        ("users_found", Command::UsersFound { at, uids: [("alice".into(), 1000)].into() }),
+        ("node_lost", Command::NodeLost { at, node: node.clone() }),
+        ("node_fenced", Command::NodeFenced { at, node, since, fence }),
     ]
 }
 

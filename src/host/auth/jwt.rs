@@ -37,21 +37,31 @@ impl std::fmt::Debug for PublicKeys {
 }
 
 impl PublicKeys {
-    /// Parses a JWKS. As in Slurm, keys whose `alg` is missing or not RS256 are ignored.
+    /// Parses a JWKS. As in Slurm, it keeps the keys for RS256 and the RSA keys without `alg`,
+    /// which RFC 7517 section 4.4 makes optional.
     pub fn from_jwks(bytes: &[u8]) -> Result<Self, String> {
         let mut keys = BTreeMap::new();
         for (line, key) in jwk_list(bytes)? {
             let text = |field: &str| key.get(field).and_then(Value::as_str);
             let name = text("kid").ok_or_else(|| format!("line {line}: a key without kid"))?;
-            if !text("alg").is_some_and(|alg| alg.eq_ignore_ascii_case("RS256")) {
+            let is_rsa = text("kty") == Some("RSA");
+            if !text("alg").map_or(is_rsa, |alg| alg.eq_ignore_ascii_case("RS256")) {
                 tracing::info!("ignoring key {name:?}, which is not for RS256");
                 continue;
             }
-            let (Some(modulus), Some(exponent)) = (text("n"), text("e")) else {
-                return Err(format!("line {line}: key {name:?}: no modulus or exponent (n, e)"));
+            let public = match (text("n"), text("e")) {
+                (Some(modulus), Some(exponent)) => RsaKey::from_jwk(modulus, exponent),
+                _ => Err("no modulus or exponent (n, e)".to_owned()),
             };
-            let public = RsaKey::from_jwk(modulus, exponent);
-            let public = public.map_err(|text| format!("line {line}: key {name:?}: {text}"))?;
+            let public = match public {
+                Ok(public) => public,
+                // It may be meant for something else, so it does not invalidate the other keys.
+                Err(reason) if text("alg").is_none() => {
+                    tracing::warn!("ignoring key {name:?}: {reason}");
+                    continue;
+                }
+                Err(reason) => return Err(format!("line {line}: key {name:?}: {reason}")),
+            };
             // The first key with a given ID wins, as in Slurm.
             keys.entry(name.to_owned()).or_insert(public);
         }
@@ -193,9 +203,16 @@ mod tests {
         assert_eq!(user(&issuer(), SECOND), Ok("bob".into()));
         assert_eq!(user(&issuer(), CROSSED), Err(TokenError::Signature));
         assert_eq!(user(&issuer(), NAMELESS), Err(TokenError::Key(String::new())));
-        assert_eq!(user(&issuer(), NO_ALG), Err(TokenError::Key("no-alg".into())));
         let late = issuer().verify(FIRST.trim(), Time::from_secs(2_000_000_001));
         assert_eq!(late, Err(TokenError::Expired));
+    }
+
+    #[test]
+    fn an_rsa_key_without_alg_verifies_tokens() {
+        assert_eq!(user(&issuer(), NO_ALG), Ok("ada".into()));
+        let others = r#"{"keys":[{"kty":"EC","kid":"a"},{"kty":"oct","kid":"b","k":"AQAB"},
+            {"kty":"RSA","alg":"RSA-OAEP","kid":"c"},{"kty":"RSA","kid":"d","e":"AQAB","n":"AQAB"}]}"#;
+        assert_eq!(PublicKeys::from_jwks(others.as_bytes()), Ok(PublicKeys::default()));
     }
 
     #[test]

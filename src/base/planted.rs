@@ -43,6 +43,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ),
     ("host_stops_no_process", "a node acknowledges a suspend but the job keeps running"),
     ("host_tells_srun_of_success", "every task is reported to srun as successful"),
+    ("host_waits_for_broadcasts", "a node launches no step while it receives a file"),
     ("model_counts_the_time_of_suspended_jobs", "suspended time counts against the time limit"),
     ("model_forgets_array_limits", "more tasks of an array run at once than its % allows"),
     ("model_requeues_unfenced_jobs", "a job that may be alive on a lost node can be requeued"),

@@ -10,15 +10,16 @@ use std::ffi::{CStr, CString, NulError};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::ptr;
 
 use crate::cgroup::TargetCgroup;
 use crate::fd_passing;
+use crate::limits::ChildLimits;
 use crate::pipe::Pair;
 use crate::terminal;
 use flurm_base::BitSet;
-use flurm_rt::{Limit, Output, Spawn, SpawnError, SpawnStage, User};
+use flurm_rt::{Output, Spawn, SpawnError, SpawnStage, User};
 use libc::{c_char, c_int, c_void, gid_t, mode_t, uid_t};
 
 /// Exit code after a failed setup. The parent reads the cause from the report pipe instead.
@@ -47,6 +48,8 @@ pub(crate) const REPORT_BYTES: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Plan {
     program: CString,
+    /// Paths to try before `program`.
+    candidates: Vec<CString>,
     argv: Vec<CString>,
     environment: Vec<CString>,
     /// Name of the variable to set to the child's PID.
@@ -54,7 +57,7 @@ pub(crate) struct Plan {
     work_dir: CString,
     identity: Option<Identity>,
     umask: Option<mode_t>,
-    limits: Vec<(Resource, u64)>,
+    limits: ChildLimits,
     /// CPUs to run on.
     cpus: Option<libc::cpu_set_t>,
     streams: [Target; 3],
@@ -78,8 +81,6 @@ pub(crate) struct Plan {
     /// The daemon's end of the channel. Take it before forking.
     pub(crate) own_channel: Option<OwnedFd>,
 }
-
-type Resource = libc::__rlimit_resource_t;
 
 #[derive(Debug)]
 struct Identity {
@@ -162,13 +163,14 @@ impl Plan {
         let own_pid_variable = spawn.own_pid_variable.as_deref().map(CString::new).transpose();
         Ok(Self {
             program: c_path(&spawn.program).map_err(in_exec)?,
+            candidates: Vec::new(),
             argv: c_strings(&spawn.argv).map_err(in_exec)?,
             environment: c_strings(&environment).map_err(in_exec)?,
             own_pid_variable: own_pid_variable.map_err(|error| in_exec(error.into()))?,
             work_dir: c_path(&spawn.work_dir).map_err(at(SpawnStage::WorkDir))?,
             identity: spawn.user.as_ref().map(Identity::of),
             umask: spawn.umask,
-            limits: spawn.limits.iter().map(resource).collect::<Result<_, _>>().map_err(in_exec)?,
+            limits: ChildLimits::new(&spawn.limits).map_err(in_exec)?,
             cpus: cpu_set(&spawn.cpus),
             streams: match &terminal {
                 Some(_) => [Target::Inherited, Target::Inherited, Target::Inherited],
@@ -191,6 +193,12 @@ impl Plan {
             kept: channel.into_iter().chain(given).collect(),
             own_channel,
         })
+    }
+
+    /// Makes the child search `candidates` for its program.
+    pub(crate) fn search(&mut self, candidates: &[PathBuf]) {
+        // A path that contains NUL names no file.
+        self.candidates = candidates.iter().filter_map(|path| c_path(path).ok()).collect();
     }
 }
 
@@ -286,23 +294,6 @@ fn cpu_set(cpus: &BitSet) -> Option<libc::cpu_set_t> {
         known.for_each(|cpu| libc::CPU_SET(cpu, &mut set));
         (libc::CPU_COUNT(&set) > 0).then_some(set)
     }
-}
-
-fn resource(limit: &Limit) -> io::Result<(Resource, u64)> {
-    let resource = match limit.name.as_str() {
-        "CPU" => libc::RLIMIT_CPU,
-        "FSIZE" => libc::RLIMIT_FSIZE,
-        "DATA" => libc::RLIMIT_DATA,
-        "STACK" => libc::RLIMIT_STACK,
-        "CORE" => libc::RLIMIT_CORE,
-        "RSS" => libc::RLIMIT_RSS,
-        "NPROC" => libc::RLIMIT_NPROC,
-        "NOFILE" => libc::RLIMIT_NOFILE,
-        "MEMLOCK" => libc::RLIMIT_MEMLOCK,
-        "AS" => libc::RLIMIT_AS,
-        other => return Err(invalid(&format!("unknown resource limit {other:?}"))),
-    };
-    Ok((resource, limit.soft))
 }
 
 fn c_path(path: &Path) -> io::Result<CString> {
@@ -480,7 +471,10 @@ impl<'a> Prepared<'a> {
                 self.fail(SpawnStage::WorkDir);
             }
             self.open_streams();
-            self.set_limits();
+            // Late, so that the limits cannot break the earlier steps.
+            if !self.plan.limits.apply() {
+                self.fail(SpawnStage::Exec);
+            }
             close_others_at_exec();
             for kept in &self.plan.kept {
                 if libc::fcntl(kept.as_raw_fd(), libc::F_SETFD, 0) == -1 {
@@ -496,7 +490,7 @@ impl<'a> Prepared<'a> {
             if self.plan.stopped && libc::ptrace(libc::PTRACE_TRACEME) == -1 {
                 self.fail(SpawnStage::Exec);
             }
-            libc::execve(self.plan.program.as_ptr(), self.argv.as_ptr(), self.environment.as_ptr());
+            libc::execve(self.program().as_ptr(), self.argv.as_ptr(), self.environment.as_ptr());
             self.fail(SpawnStage::Exec)
         }
     }
@@ -636,21 +630,25 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Sets the rlimits. Runs late so that they cannot break the earlier steps.
-    unsafe fn set_limits(&self) {
-        for (resource, soft) in &self.plan.limits {
-            let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-            // SAFETY: `limit` is a live rlimit.
+    /// Searches for the program, with the user's credentials. As in `execvp(3)`, a file without
+    /// execute permission is chosen only if there is no other, so that the error names the cause.
+    unsafe fn program(&self) -> &CStr {
+        let mut denied = None;
+        for path in &self.plan.candidates {
+            // SAFETY: a C string of the plan; all zero bytes are a valid `stat`.
             unsafe {
-                if libc::getrlimit(*resource, &mut limit) == -1 {
-                    self.fail(SpawnStage::Exec);
+                let mut stat: libc::stat = std::mem::zeroed();
+                let found = libc::stat(path.as_ptr(), &mut stat) == 0;
+                if !found || stat.st_mode & libc::S_IFMT != libc::S_IFREG {
+                    continue;
                 }
-                limit.rlim_cur = if *soft < limit.rlim_max { *soft } else { limit.rlim_max };
-                if libc::setrlimit(*resource, &limit) == -1 {
-                    self.fail(SpawnStage::Exec);
+                if libc::access(path.as_ptr(), libc::X_OK) == 0 {
+                    return path;
                 }
             }
+            denied = denied.or(Some(path));
         }
+        denied.unwrap_or(&self.plan.program)
     }
 
     unsafe fn fail(&self, stage: SpawnStage) -> ! {
@@ -763,13 +761,6 @@ mod tests {
         assert_eq!(environment(&given, None), ["A=1", "B"]);
         let mark = Some((crate::tree::MARK, "inner"));
         assert_eq!(environment(&given, mark), ["A=1", "B", "FLURM_CONTAINER=inner"]);
-    }
-
-    #[test]
-    fn unknown_limits_are_refused() {
-        let limit = |name: &str| resource(&Limit { name: name.to_owned(), soft: 5 });
-        assert_eq!(limit("NOFILE").unwrap(), (libc::RLIMIT_NOFILE, 5));
-        assert_eq!(limit("nofile").unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
 
     #[test]

@@ -110,7 +110,7 @@ async fn start_server(
         channel_variable: Some(CHANNEL.to_owned()),
         ..template.clone()
     };
-    let mut child = processes.start(spawn).await.map_err(io::Error::other)?;
+    let mut child = processes.start(spawn, &[]).await.map_err(io::Error::other)?;
     let Some(SystemPipe::Channel(mut channel)) = child.take_channel() else {
         return Err(io::Error::other("the fork server has no control socket"));
     };

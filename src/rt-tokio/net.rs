@@ -14,7 +14,7 @@ use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use crate::fd_passing;
+use crate::{fd_passing, limits};
 
 /// Listen backlog, sized so that a burst of clients waits instead of failing.
 const BACKLOG: u32 = 4_096;
@@ -94,7 +94,7 @@ impl Net for Network {
     async fn connect(&self, addr: &Addr) -> io::Result<Stream> {
         match addr {
             Addr::Ip(addr) => {
-                let stream = TcpStream::connect(addr).await?;
+                let stream = tcp_socket(*addr)?.connect(*addr).await?;
                 stream.set_nodelay(true)?;
                 Ok(Stream::Tcp(stream))
             }
@@ -106,7 +106,10 @@ impl Net for Network {
                         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                             tokio::time::sleep(FULL_PAUSE).await;
                         }
-                        connected => return connected.map(Stream::Local),
+                        connected => {
+                            let stream = connected?;
+                            return limits::check_socket(&stream).map(|()| Stream::Local(stream));
+                        }
                     }
                 }
             }
@@ -121,6 +124,10 @@ impl Net for Network {
             }
         }
         Ok(addrs)
+    }
+
+    fn connections_max(&self) -> usize {
+        limits::connections_max()
     }
 
     const HANDS_OVER: bool = true;
@@ -178,11 +185,13 @@ impl SocketListener {
         match self {
             Self::Tcp(socket) => {
                 let (stream, addr) = socket.accept().await?;
+                limits::check_socket(&stream)?;
                 stream.set_nodelay(true)?;
                 Ok((Stream::Tcp(stream), Peer { addr: Addr::Ip(addr), credential: None }))
             }
             Self::Local(socket, path) => {
                 let (stream, _) = socket.accept().await?;
+                limits::check_socket(&stream)?;
                 let stream = Stream::Local(stream);
                 let credential = stream.credential()?;
                 Ok((stream, Peer { addr: Addr::Local(path.clone()), credential }))
@@ -217,8 +226,13 @@ fn is_resource_exhaustion(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|errno| scarce.contains(&errno))
 }
 
-fn listen_tcp(addr: SocketAddr) -> io::Result<TcpListener> {
+fn tcp_socket(addr: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    limits::check_socket(&socket).map(|()| socket)
+}
+
+fn listen_tcp(addr: SocketAddr) -> io::Result<TcpListener> {
+    let socket = tcp_socket(addr)?;
     // Lets a restarted daemon bind while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;

@@ -193,7 +193,9 @@ impl Session {
 pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
     let (user, host) = (CString::new(user)?, CString::new(host)?);
     let opened = spawner::run(move || {
-        let session = Session::open(&user, &host)?;
+        // pam_limits sets the job's limits on this process.
+        let session = crate::limits::as_inherited(|| Session::open(&user, &host));
+        let session = session.map_err(|error| format!("open-file limit: {error}"))??;
         *SESSION.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
         Ok::<_, String>(())
     });

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use flurm_rt::{Proc, Spawn, SpawnError, SpawnStage};
@@ -90,23 +91,31 @@ impl Processes {
 
 impl Processes {
     /// Forks and execs a program, bypassing the fork server.
-    pub(crate) async fn start(&self, spawn: Spawn) -> Result<SystemChild, SpawnError> {
+    pub(crate) async fn start(
+        &self,
+        spawn: Spawn,
+        candidates: &[PathBuf],
+    ) -> Result<SystemChild, SpawnError> {
         let in_fork = |source| SpawnError { stage: SpawnStage::Fork, source };
         let mut plan = self.plan(&spawn)?;
+        plan.search(candidates);
         let own_ends = std::mem::take(&mut plan.own_ends);
         let own_terminal = plan.own_terminal.take();
         let own_channel = plan.own_channel.take();
         let mut forked = spawner::fork(plan).await.map_err(in_fork)?;
         let report = forked.report.take().expect("a fork comes with a report");
+        // Before the exec, which a hung file may keep the child from reaching.
+        if let (Some(pid), Backing::Tree, Some(name)) =
+            (forked.pid, self.backing(), &spawn.container)
+        {
+            tree::add_root(name, pid).map_err(in_fork)?;
+        }
         let reported = read_reports(report).await.map_err(in_fork)?;
         let Some(pid) = forked.pid else {
             let pid = reported.map_err(|(stage, source)| SpawnError { stage, source })?;
             let pid = pid.ok_or_else(|| in_fork(io::Error::other("the child reported no PID")))?;
             return Ok(SystemChild::detached(pid));
         };
-        if let (Ok(_), Backing::Tree, Some(name)) = (&reported, self.backing(), &spawn.container) {
-            tree::add_root(name, pid).map_err(in_fork)?;
-        }
         let (usages, name) = (self.usages.clone(), spawn.container);
         forked.handed_over = true;
         let child = SystemChild::collected(pid, forked.pidfd.take(), move |ended| {
@@ -132,8 +141,16 @@ impl Proc for Processes {
         match self.fork_server.start(self, &spawn).await {
             Some(Ok(pid)) => Ok(SystemChild::detached(pid)),
             Some(Err(source)) => Err(SpawnError { stage: SpawnStage::Fork, source }),
-            None => self.start(spawn).await,
+            None => self.start(spawn, &[]).await,
         }
+    }
+
+    async fn spawn_first(
+        &self,
+        spawn: Spawn,
+        candidates: &[PathBuf],
+    ) -> Result<SystemChild, SpawnError> {
+        self.start(spawn, candidates).await
     }
 
     async fn container(&self, name: &str) -> io::Result<SystemContainer> {

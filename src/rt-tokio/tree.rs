@@ -203,6 +203,8 @@ pub(crate) fn members(name: &str) -> Vec<Stat> {
     let awaited = spawner::awaited().clone();
     let belongs = |stat: &Stat| match marks.get(&stat.pid) {
         Some(mark) if mark == name => true,
+        // Until it execs, a root has the environment of the daemon that forked it.
+        Some(mark) if mark == MARK_OUTSIDE => sessions.contains(&stat.pid),
         Some(_) => false,
         None => {
             // An adopted root leads neither a session nor a group, so match its PID too.

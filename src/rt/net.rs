@@ -55,6 +55,11 @@ pub trait Net: Send + Sync + 'static {
         host: &str,
         port: u16,
     ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
+    /// The most connections that one pool may hold, such as the clients of a port or the requests
+    /// of one kind. It keeps a pool from taking the file descriptors that the others need.
+    fn connections_max(&self) -> usize {
+        usize::MAX
+    }
     /// Whether a connection can be passed to a spawned process.
     const HANDS_OVER: bool = false;
     /// Prepares `stream` for passing to a child as [`crate::Spawn::handed`]. Closes it and returns

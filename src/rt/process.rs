@@ -294,6 +294,26 @@ pub trait Proc: Send + Sync + 'static {
 
     /// Starts a process.
     fn spawn(&self, spawn: Spawn) -> impl Future<Output = Result<Self::Child, SpawnError>> + Send;
+    /// Like [`Proc::spawn`], but runs the first of `candidates` that is a file which the process's
+    /// user may execute, as seen from its working directory. Without one, runs [`Spawn::program`].
+    fn spawn_first(
+        &self,
+        spawn: Spawn,
+        candidates: &[PathBuf],
+    ) -> impl Future<Output = Result<Self::Child, SpawnError>> + Send {
+        use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+        async move {
+            for program in candidates.iter().filter(|program| **program != spawn.program) {
+                match self.spawn(Spawn { program: program.clone(), ..spawn.clone() }).await {
+                    Err(SpawnError { stage: SpawnStage::Exec, source })
+                        if matches!(source.kind(), NotFound | NotADirectory | PermissionDenied) => {
+                    }
+                    started => return started,
+                }
+            }
+            self.spawn(spawn).await
+        }
+    }
     /// Creates or opens a container. Names consist of letters, digits, `_`, `.` and `-`, and are
     /// shared by all processes on the machine.
     ///

@@ -168,7 +168,7 @@ impl Cluster {
     }
 
     /// `RunDir` of the node daemons: on tmpfs, like `/run`, and unique to the cluster's full path.
-    fn run_dir(&self) -> PathBuf {
+    pub fn run_dir(&self) -> PathBuf {
         let path = fs::canonicalize(&self.folder).unwrap_or_else(|_| self.folder.clone());
         let hash = stable_hash(path.as_os_str().as_encoded_bytes());
         Path::new("/dev/shm").join(format!("flurm-of-{hash:016x}"))
@@ -236,7 +236,17 @@ impl Cluster {
         port
     }
 
+    /// Starts one of FLURM's daemons with a soft and a hard limit of open files.
+    pub fn start_with_open_files(&self, name: &str, soft: u32, hard: u32) {
+        self.start_under(name, &[], Some(format!("--nofile={soft}:{hard}")));
+    }
+
     fn start_with(&self, name: &str, options: &[&str]) {
+        self.start_under(name, options, None);
+    }
+
+    /// `limit` is an option of prlimit(1).
+    fn start_under(&self, name: &str, options: &[&str], limit: Option<String>) {
         let (program, option, own_name) = match (self.daemons, name.starts_with('c')) {
             (Daemons::Flurm, true) => (binary("flurmctld"), "--host", name),
             (Daemons::Flurm, false) => (binary("flurmd"), "-N", name),
@@ -244,13 +254,18 @@ impl Cluster {
             (Daemons::Slurm(_), false) => (PathBuf::from("slurmd"), "-N", name),
         };
         let root = self.daemons.release().and_then(|release| release.root());
-        let mut command = match root {
-            Some(root) => {
+        let mut command = match (root, limit) {
+            (Some(root), _) => {
                 let mut command = client::in_side_root(&root);
                 command.arg(program);
                 command
             }
-            None => Command::new(program),
+            (None, Some(limit)) => {
+                let mut command = Command::new("prlimit");
+                command.arg(limit).arg(program);
+                command
+            }
+            (None, None) => Command::new(program),
         };
         command.args(["-D", option, own_name]).args(options).current_dir("/");
         command.env("SLURM_CONF", self.slurm_conf());

@@ -27,6 +27,9 @@ const START_WATCH: Duration = Duration::from_millis(300);
 /// Timeout for a graceful shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// The open-file limit below which a daemon serves fewer connections than it could.
+const OPEN_FILES_WANTED: u64 = 8_192;
+
 /// Completes when the daemon receives a termination signal.
 pub type Stop = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -114,6 +117,7 @@ impl Daemon {
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
         let log = Log::start(self.log.clone()).map_err(|error| error.to_string())?;
         startup::set_nice(self.nice.as_deref()).unwrap_or_else(|text| tracing::error!("{text}"));
+        raise_open_files(self.small);
         // Not fatal, as in Slurm: daemons of a test cluster may share one PID file.
         if let Some(Err(text)) = &pid_file {
             tracing::error!("{text}");
@@ -203,6 +207,18 @@ impl Daemon {
         let Some(readiness) = readiness else { return Ok(()) };
         readiness.announce()?;
         silence()
+    }
+}
+
+/// Raises the open-file limit, and warns if it stays too low for a daemon that serves a port.
+fn raise_open_files(is_small: bool) {
+    match flurm_rt_tokio::raise_open_files() {
+        Ok(limit) if limit < OPEN_FILES_WANTED && !is_small => tracing::warn!(
+            "the hard limit of open files is {limit}, so fewer connections are served at a time; \
+             raise it to {OPEN_FILES_WANTED} or more (ulimit -Hn, LimitNOFILE)"
+        ),
+        Ok(_) => {}
+        Err(error) => tracing::error!("could not raise the limit of open files: {error}"),
     }
 }
 

@@ -173,6 +173,8 @@ fn run_fork_server(args: &Args) -> Result<Option<Forked>, String> {
 
 /// Runs the PMIx server for another step daemon.
 fn serve_pmix() -> Result<(), String> {
+    // Every task connects to it.
+    flurm_rt_tokio::raise_open_files().map_err(|error| format!("open-file limit: {error}"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     let (orders, events) = (tokio::io::stdin(), tokio::io::stdout());

@@ -49,7 +49,8 @@ pub(crate) async fn run<E: Env>(env: E, auth: AuthCell<E>, path: PathBuf) {
         match listen(&env, &auth.now(), &path).await {
             Ok(listener) => {
                 tracing::info!("serving tokens on {}", path.display());
-                accept::<E>(auth.clone(), listener).await;
+                let most = SESSIONS_MAX.min(env.net().connections_max());
+                accept::<E>(auth.clone(), listener, most).await;
             }
             Err(error) => {
                 let taken = error.kind() == io::ErrorKind::AddrInUse;
@@ -91,11 +92,11 @@ async fn listen<E: Env>(
 /// Open connections by user.
 type Open = Arc<Mutex<BTreeMap<u32, usize>>>;
 
-/// Acquires a connection slot; false if the user is at the limit.
-fn enter(open: &Open, uid: u32) -> bool {
+/// Acquires a connection slot; false if the user has `most` already.
+fn enter(open: &Open, uid: u32, most: usize) -> bool {
     let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
     let count = open.entry(uid).or_insert(0);
-    if *count >= SESSIONS_OF_USER_MAX {
+    if *count >= most {
         return false;
     }
     *count += 1;
@@ -116,17 +117,18 @@ fn count(open: &Open) -> usize {
     open.lock().unwrap_or_else(PoisonError::into_inner).values().sum()
 }
 
-async fn accept<E: Env>(auth: AuthCell<E>, mut listener: <E::Net as Net>::Listener) {
+async fn accept<E: Env>(auth: AuthCell<E>, mut listener: <E::Net as Net>::Listener, most: usize) {
+    let of_user = SESSIONS_OF_USER_MAX.min(most.div_ceil(2));
     let open = Open::default();
     loop {
-        if count(&open) >= SESSIONS_MAX {
+        if count(&open) >= most {
             E::Rt::sleep(ACCEPT_PAUSE).await;
             continue;
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let Some(who) = peer.credential else { continue };
-                if !enter(&open, who.uid) {
+                if !enter(&open, who.uid, of_user) {
                     tracing::warn!(uid = who.uid, "refused a token: too many connections");
                     continue;
                 }
@@ -186,13 +188,13 @@ mod tests {
     fn connections_are_limited_per_user() {
         let open = Open::default();
         for _ in 0..SESSIONS_OF_USER_MAX {
-            assert!(enter(&open, 1001));
+            assert!(enter(&open, 1001, SESSIONS_OF_USER_MAX));
         }
-        assert!(!enter(&open, 1001));
-        assert!(enter(&open, 1002));
+        assert!(!enter(&open, 1001, SESSIONS_OF_USER_MAX));
+        assert!(enter(&open, 1002, SESSIONS_OF_USER_MAX));
         assert_eq!(count(&open), SESSIONS_OF_USER_MAX + 1);
         leave(&open, 1001);
-        assert!(enter(&open, 1001));
+        assert!(enter(&open, 1001, SESSIONS_OF_USER_MAX));
         leave(&open, 1002);
         assert_eq!(count(&open), SESSIONS_OF_USER_MAX);
     }

@@ -58,8 +58,9 @@ static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
 /// Accepts connections forever.
 pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net as Net>::Listener) {
     let sessions = Arc::new(AtomicUsize::new(0));
+    let most = SESSIONS_MAX.get().min(daemon.env().net().connections_max());
     loop {
-        if sessions.load(Ordering::Relaxed) >= SESSIONS_MAX.get() {
+        if sessions.load(Ordering::Relaxed) >= most {
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
@@ -467,7 +468,11 @@ async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) 
         return Errno::ESLURMD_KILL_TASK_FAILED;
     }
     match verdict {
-        TerminateVerdict::NothingHere => Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE,
+        TerminateVerdict::NothingHere => {
+            // sbcast also reaches nodes where the job has started nothing.
+            daemon.broadcasts().abort(job, attempt);
+            Errno::ESLURMD_KILL_JOB_ALREADY_COMPLETE
+        }
         TerminateVerdict::AlreadyEnding => Errno::SLURM_SUCCESS,
         TerminateVerdict::End => {
             tracing::info!(target: NODE_RPC, job = job.0, "terminating attempt {attempt}");

@@ -16,7 +16,7 @@ use flurm_node::launch::{CgroupRules, LocalNode, NodeGres};
 use flurm_node::ledger::Ledger;
 use flurm_node::pattern::short;
 use flurm_node::replay::ReplayCache;
-use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex, Proc};
+use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
 use crate::auth::keyring::KeyFiles;
 use crate::auth::settings::{Kind, Own, Role};
@@ -53,8 +53,6 @@ pub struct Options {
 /// A daemon that starts within this time of boot counts as started at boot.
 const BOOT_RECENT: Span = Span::secs(300);
 
-type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
-type BroadcastsLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Broadcasts<ChildOf<E>>>;
 type SaveLock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Saved<E>>;
 type Lock<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<()>;
 /// Serializes the prolog of one attempt.
@@ -136,7 +134,7 @@ struct Inner<E: Env> {
     /// Replay cache for user requests.
     seen: Mutex<ReplayCache>,
     /// sbcast state.
-    broadcasts: BroadcastsLock<E>,
+    broadcasts: Mutex<Broadcasts<E>>,
     gres: Mutex<Arc<NodeGres>>,
     rules: Mutex<Arc<CgroupRules>>,
     /// This node's topology address.
@@ -261,7 +259,7 @@ impl<E: Env> NodeDaemon<E> {
                 preparing: Mutex::new(BTreeSet::new()),
                 serial_lock: AsyncMutex::new(()),
                 seen: Mutex::new(ReplayCache::default()),
-                broadcasts: AsyncMutex::new(Broadcasts::default()),
+                broadcasts: Mutex::default(),
                 gres: Mutex::new(Arc::new(gres)),
                 rules: Mutex::new(Arc::new(rules)),
                 address: Mutex::new(address),
@@ -471,9 +469,9 @@ impl<E: Env> NodeDaemon<E> {
         self.inner.seen.lock().unwrap_or_else(PoisonError::into_inner).note(now, key)
     }
 
-    /// sbcast state.
-    pub(crate) fn broadcasts(&self) -> &BroadcastsLock<E> {
-        &self.inner.broadcasts
+    /// sbcast state. Must not be held across an await.
+    pub(crate) fn broadcasts(&self) -> MutexGuard<'_, Broadcasts<E>> {
+        self.inner.broadcasts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The ledger. Must not be held across an await.

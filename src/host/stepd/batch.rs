@@ -191,7 +191,7 @@ async fn start<E: Env>(
         slurm_conf: &conf_path,
         script_path: &script_path,
     };
-    let environment = login::environment(setup, order, &dir.path().join("login")).await;
+    let environment = login::environment(setup, order).await;
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
@@ -235,8 +235,7 @@ async fn launch<E: Env>(
     }
     match started {
         Err(SpawnError { stage: SpawnStage::Exec, source }) => {
-            let program = spawn.program.to_string_lossy().into_owned();
-            let text = exec_error::exec_message(env, &program, &source).await;
+            let text = exec_error::exec_message(env, &spawn, &[], &source).await;
             let number = source.raw_os_error().and_then(|number| u8::try_from(number).ok());
             Err(user_error(env, &mut spawn, text, number.unwrap_or(1)).await)
         }

@@ -1,11 +1,11 @@
 //! Asks a user's login shell for its environment, as slurmd does for `--get-user-env`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use flurm_node::batch::BatchOrder;
 use flurm_node::login;
-use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Output, Proc, Spawn};
+use flurm_rt::{AsyncRuntime, Child, Container, Env, Output, Proc, Spawn, Standard};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::setup::Setup;
 use crate::spool::container_name;
@@ -13,20 +13,18 @@ use crate::spool::container_name;
 /// Timeout of the login shell, as in slurmd.
 const LOGIN_MAX: Duration = Duration::from_secs(120);
 /// Maximum size of its output, bytes.
-const PRINTED_MAX: usize = 4 << 20;
+const PRINTED_MAX: u64 = 4 << 20;
+/// Timeout for the rest of its output after it has exited.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the job's environment, merged with the login environment if that is requested and
 /// available.
-pub(crate) async fn environment<E: Env>(
-    setup: &Setup<E>,
-    order: &BatchOrder,
-    printed: &Path,
-) -> Vec<String> {
+pub(crate) async fn environment<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Vec<String> {
     let passed = &order.environment;
     if !login::is_wanted(passed) {
         return passed.clone();
     }
-    match capture(setup, order, printed).await {
+    match capture(setup, order).await {
         Ok(found) => login::merged(found, passed),
         Err(text) => {
             tracing::error!(
@@ -39,22 +37,21 @@ pub(crate) async fn environment<E: Env>(
     }
 }
 
-async fn capture<E: Env>(
-    setup: &Setup<E>,
-    order: &BatchOrder,
-    printed: &Path,
-) -> Result<Vec<String>, String> {
+async fn capture<E: Env>(setup: &Setup<E>, order: &BatchOrder) -> Result<Vec<String>, String> {
     let env = setup.env();
     let (realm, node) = (setup.cluster_realm(), &order.node_name);
     let name = format!("{}_login", container_name(&realm, node, order.job, order.attempt));
     let container = env.proc().container(&name).await.map_err(|error| error.to_string())?;
     let spawn = Spawn {
         environment: vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()],
-        stdout: Output::File { path: printed.to_path_buf(), append: false },
+        // Never a file: a profile may export secrets.
+        stdout: Output::Pipe,
         container: Some(name),
         ..Spawn::new(login::PROGRAM, login::arguments(&order.user_name))
     };
     let mut child = env.proc().spawn(spawn).await.map_err(|error| error.to_string())?;
+    let pipe = child.take_pipe(Standard::Output).ok_or("the login shell has no output")?;
+    let reading = E::Rt::spawn(read(pipe));
     let waited = E::Rt::timeout(LOGIN_MAX, child.wait()).await;
     // Kill any process that a login script left behind.
     for done in [container.kill().await, container.remove().await.map(|()| true)] {
@@ -67,6 +64,22 @@ async fn capture<E: Env>(
         Ok(Err(error)) => return Err(error.to_string()),
         Err(_) => return Err("the login shell timed out".to_owned()),
     }
-    let bytes = env.fs().read(printed, PRINTED_MAX).await.map_err(|error| error.to_string())?;
-    login::parse(&bytes).ok_or_else(|| "the login shell printed no environment".to_owned())
+    let found = E::Rt::timeout(DRAIN_MAX, reading).await.ok().and_then(Result::ok).flatten();
+    found.ok_or_else(|| "the login shell printed no environment".to_owned())
+}
+
+/// Reads until the environment is complete. A process that the profile started may hold the pipe
+/// open, so this does not wait for its end.
+async fn read(pipe: impl AsyncRead + Unpin + Send) -> Option<Vec<String>> {
+    let (mut pipe, mut printed) = (pipe.take(PRINTED_MAX), Vec::new());
+    loop {
+        let start = printed.len();
+        pipe.read_buf(&mut printed).await.ok().filter(|len| *len > 0)?;
+        // The closing marker ends with NUL, which banners do not contain.
+        if printed[start..].contains(&0)
+            && let Some(found) = login::parse(&printed)
+        {
+            return Some(found);
+        }
+    }
 }

@@ -116,6 +116,8 @@ impl<E: Env> Oci<E> {
             own_pid_variable: None,
             // The step's container may be killed concurrently.
             container: None,
+            // The timeout does not cover entering the task's directory, which may hang.
+            work_dir: PathBuf::from("/"),
             ..spawn
         };
         let (status, _) = task_programs::run(&self.env, spawn).await;

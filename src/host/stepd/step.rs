@@ -64,8 +64,9 @@ static DRAIN_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(5),
     Duration::from_secs(60),
 );
-/// Execute permission bits.
-const EXECUTABLE: u32 = 0o111;
+/// Timeout for opening the files of `--label`. Their writers run outside the step's container,
+/// where a cancellation does not reach them.
+const LABELS_OPEN_MAX: Duration = Duration::from_secs(30);
 /// Maximum size of an exit record, bytes.
 const RECORD_MAX: usize = 4_096;
 
@@ -403,7 +404,6 @@ impl<E: Env> Launcher<'_, E> {
             Ok(_) => return Err(self.failed(local_id, "no command given", 1).await),
             Err(text) => return Err(self.failed(local_id, &text, 1).await),
         };
-        let name = argv[0].clone();
         let mut spawn = self.spawn_of(local_id, argv, user, container);
         let conf = self.srun.setup.conf();
         let programs =
@@ -420,19 +420,22 @@ impl<E: Env> Launcher<'_, E> {
             Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
             Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
         }
-        match &self.oci {
-            None => spawn.program = find_program(env, &spawn.environment, &name).await,
-            Some(oci) => {
-                let argv = spawn.argv.clone();
-                let task = oci.task(task_of(order, local_id, &argv));
-                if let Err(text) = oci.enter(&task, &mut spawn).await {
-                    return Err(self.failed(local_id, &text, 1).await);
-                }
+        if let Some(oci) = &self.oci {
+            let argv = spawn.argv.clone();
+            let task = oci.task(task_of(order, local_id, &argv));
+            if let Err(text) = oci.enter(&task, &mut spawn).await {
+                return Err(self.failed(local_id, &text, 1).await);
             }
         }
-        let labels = match Labels::take(env, order, local_id, &mut spawn).await {
-            Ok(labels) => labels,
-            Err(error) => return Err(self.not_started(env, local_id, error).await),
+        let opening = Box::pin(Labels::take(env, order, local_id, &mut spawn));
+        let labels = match E::Rt::timeout(LABELS_OPEN_MAX, opening).await {
+            Ok(Ok(labels)) => labels,
+            Ok(Err(error)) => return Err(self.not_started(env, local_id, &spawn, error).await),
+            Err(_) => {
+                let text = "timed out opening the output files".to_owned();
+                self.write_error(local_id, &text).await;
+                return Err(StartError::Node(Errno::ESLURMD_IO_ERROR, text));
+            }
         };
         let mut child = self.launch(env, local_id, spawn).await?;
         let writers = labels.follow(&mut child);
@@ -446,31 +449,34 @@ impl<E: Env> Launcher<'_, E> {
         local_id: usize,
         mut spawn: Spawn,
     ) -> Result<<E::Proc as Proc>::Child, StartError> {
-        let order = self.srun.order;
-        match env.proc().spawn(spawn.clone()).await {
+        let candidates = candidates(&spawn);
+        let mut started = env.proc().spawn_first(spawn.clone(), &candidates).await;
+        if let Err(SpawnError { stage: SpawnStage::WorkDir, source }) = &started {
+            let text = exec_error::chdir_message(&self.srun.order.work_dir, source);
+            self.write_error(local_id, &text).await;
+            spawn.work_dir = PathBuf::from(FALLBACK_DIR);
+            started = env.proc().spawn_first(spawn.clone(), &candidates).await;
+        }
+        match started {
             Ok(child) => Ok(child),
-            Err(SpawnError { stage: SpawnStage::WorkDir, source }) => {
-                let text = exec_error::chdir_message(&order.work_dir, &source);
-                self.write_error(local_id, &text).await;
-                spawn.work_dir = PathBuf::from(FALLBACK_DIR);
-                match env.proc().spawn(spawn).await {
-                    Ok(child) => Ok(child),
-                    Err(error) => Err(self.not_started(env, local_id, error).await),
-                }
-            }
-            Err(error) => Err(self.not_started(env, local_id, error).await),
+            Err(error) => Err(self.not_started(env, local_id, &spawn, error).await),
         }
     }
 
     /// Attributes a spawn error to the task or the node, and reports a task's error to the user.
-    async fn not_started(&self, env: &E, local_id: usize, error: SpawnError) -> StartError {
+    async fn not_started(
+        &self,
+        env: &E,
+        local_id: usize,
+        task: &Spawn,
+        error: SpawnError,
+    ) -> StartError {
         let order = self.srun.order;
         let number = error.source.raw_os_error().and_then(|number| u8::try_from(number).ok());
         match error.stage {
             SpawnStage::Exec => {
-                let program = order.argv_of(local_id).ok().and_then(|argv| argv.first().cloned());
-                let program = program.unwrap_or_default();
-                let text = exec_error::exec_message(env, &program, &error.source).await;
+                let text =
+                    exec_error::exec_message(env, task, &candidates(task), &error.source).await;
                 self.failed(local_id, &text, number.unwrap_or(1)).await
             }
             SpawnStage::Stdin | SpawnStage::Stdout | SpawnStage::Stderr => {
@@ -622,18 +628,10 @@ fn narrow_count(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// Resolves a program name with the task's `PATH`.
-async fn find_program<E: Env>(env: &E, environment: &[String], name: &str) -> PathBuf {
-    if !name.contains('/') {
-        for candidate in StepOrder::program_candidates(environment, name) {
-            let path = PathBuf::from(candidate);
-            let found = env.fs().access(&path).await;
-            if found.is_ok_and(|access| access.unix_mode & EXECUTABLE != 0) {
-                return path;
-            }
-        }
-    }
-    PathBuf::from(name)
+/// Returns where a task's `PATH` says to look for its program.
+fn candidates(task: &Spawn) -> Vec<PathBuf> {
+    let name = task.program.to_string_lossy();
+    StepOrder::program_candidates(&task.environment, &name).into_iter().map(PathBuf::from).collect()
 }
 
 /// The srun that a step belongs to.

@@ -13,6 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// Timeout of `--task-epilog`.
 const USER_EPILOG_MAX: Duration = Duration::from_secs(5);
+/// Timeout for appending a message to a job's output file.
+const WRITE_LAST_MAX: Duration = Duration::from_secs(5);
 /// Wait status reported after a timeout.
 const KILLED: ExitStatus = ExitStatus(9);
 /// Variable by which a prolog sets its task's CPU affinity.
@@ -127,7 +129,7 @@ pub(crate) async fn write_first<E: Env>(env: &E, text: &str, task: &mut Spawn) {
 }
 
 /// Appends `text` to the task's stderr file, from outside its container, which may be killed
-/// meanwhile.
+/// meanwhile. Gives up if the file hangs, which must not keep the job from ending.
 pub(crate) async fn write_last<E: Env>(env: &E, text: &str, task: &Spawn) {
     let mut task = Spawn { container: None, ..task.clone() };
     if let Output::File { .. } = &task.stderr {
@@ -136,7 +138,10 @@ pub(crate) async fn write_last<E: Env>(env: &E, text: &str, task: &Spawn) {
     if let Output::File { append, .. } = &mut task.stdout {
         *append = true;
     }
-    write_first(env, text, &mut task).await;
+    // A writer that is still blocked dies with this daemon.
+    if E::Rt::timeout(WRITE_LAST_MAX, Box::pin(write_first(env, text, &mut task))).await.is_err() {
+        tracing::warn!("timed out writing a message to a job's output file");
+    }
 }
 
 /// Returns a helper process with the task's user, directory, environment and container.

@@ -137,7 +137,8 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         stop: StopWatch<E>,
     ) {
         let mut stopping = stop.clone();
-        let mut pending = Pending::new(self.config.limits.connections_max);
+        let most = self.config.limits.connections_max.min(self.env.net().connections_max());
+        let mut pending = Pending::new(most);
         loop {
             let waiting = Box::pin(stopped::<E>(&mut stopping));
             match E::Rt::select2(waiting, listener.accept()).await {

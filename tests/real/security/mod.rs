@@ -4,6 +4,8 @@ pub(crate) mod access;
 mod extreme_requests;
 pub(crate) mod hostile;
 pub(crate) mod keys;
+mod node_files;
+mod open_files;
 pub(crate) mod ownership;
 pub(crate) mod rights;
 pub(crate) mod slurm_auth;

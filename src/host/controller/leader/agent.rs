@@ -13,7 +13,7 @@ use flurm_base::panics::contain_future;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
 use flurm_model::{Command, NodeName, Order};
-use flurm_rt::{Clock, Env};
+use flurm_rt::{Clock, Env, Net};
 use flurm_wire::messages::SignalTasks;
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
@@ -67,6 +67,7 @@ impl Orders {
         let open: BTreeSet<&Order> = outstanding.iter().collect();
         deliveries.retain(|order, at| matches!(at, Delivery::Sent(..)) || open.contains(order));
         let mut in_flight = InFlight::count(deliveries.values(), now);
+        let pool = controller.env().net().connections_max();
         for order in outstanding {
             let failures = match deliveries.get(&order) {
                 Some(Delivery::Sent(..)) => continue,
@@ -74,11 +75,11 @@ impl Orders {
                 Some(Delivery::Backoff(_, failures)) => *failures,
                 None => 0,
             };
-            if !in_flight.has_room(false) && !in_flight.has_room(true) {
+            if !in_flight.has_room(false, pool) && !in_flight.has_room(true, pool) {
                 break;
             }
             let is_silent = targets_silent_node(controller, &order);
-            if !in_flight.has_room(is_silent) {
+            if !in_flight.has_room(is_silent, pool) {
                 continue;
             }
             in_flight.add(now, is_silent, now);
@@ -134,11 +135,13 @@ impl InFlight {
         }
     }
 
-    fn has_room(&self, is_silent: bool) -> bool {
-        let max = ORDERS_MAX.get();
+    /// `pool` is [`Net::connections_max`].
+    fn has_room(&self, is_silent: bool, pool: usize) -> bool {
+        let max = ORDERS_MAX.get().min(pool.div_ceil(2));
+        let with_slow = (max * SLOW_PER_SLOT).min(pool.saturating_mul(2));
         match is_silent {
             true => self.to_silent < max,
-            false => self.recent < max && self.recent + self.slow < max * SLOW_PER_SLOT,
+            false => self.recent < max && self.recent + self.slow < with_slow,
         }
     }
 }
@@ -421,8 +424,8 @@ mod tests {
     fn orders_to_hung_nodes_leave_room_for_others() {
         let sent = |is_silent| vec![Delivery::Sent(Span(0), is_silent); ORDERS_MAX.get()];
         let to_silent = InFlight::count(sent(true).iter(), Span(0));
-        assert!(to_silent.has_room(false) && !to_silent.has_room(true));
-        assert!(!InFlight::count(sent(false).iter(), Span(0)).has_room(false));
-        assert!(InFlight::count(sent(false).iter(), SLOW_AFTER).has_room(false));
+        assert!(to_silent.has_room(false, usize::MAX) && !to_silent.has_room(true, usize::MAX));
+        assert!(!InFlight::count(sent(false).iter(), Span(0)).has_room(false, usize::MAX));
+        assert!(InFlight::count(sent(false).iter(), SLOW_AFTER).has_room(false, usize::MAX));
     }
 }

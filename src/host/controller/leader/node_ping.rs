@@ -11,7 +11,7 @@ use flurm_base::knob::Knob;
 use flurm_base::{Span, planted};
 use flurm_ctld::NodeLiveness;
 use flurm_model::{Command, Node, NodeBase, NodeName};
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::Message;
 use flurm_wire::messages::PingSlurmd;
 
@@ -97,7 +97,14 @@ impl<E: Env> Pinger<E> {
                 self.clone().ping(node, is_whole || !responding)
             };
             if !in_batches {
-                fan_out::<E, _, _>(FANOUT_MAX.get(), self.nodes(|own| own == lane), ping).await;
+                // The lanes divide one pool of file descriptors.
+                let share = self.controller.env().net().connections_max().div_ceil(4);
+                fan_out::<E, _, _>(
+                    FANOUT_MAX.get().min(share),
+                    self.nodes(|own| own == lane),
+                    ping,
+                )
+                .await;
             } else if lane == Lane::Responsive {
                 for batch in self.nodes(|_| true).chunks(FANOUT_MAX.get()) {
                     fan_out::<E, _, _>(batch.len(), batch.to_vec(), ping).await;

@@ -84,8 +84,13 @@ pub(crate) async fn accept<E: Env>(
     mut listener: <E::Net as Net>::Listener,
 ) {
     let sessions = Arc::new(AtomicUsize::new(0));
+    // The listeners divide one pool of file descriptors.
+    let (conf, flurm) = (controller.setup().conf(), controller.setup().flurm());
+    let listeners = conf.slurmctld_ports.iter().count() * flurm.listen_addrs.len().max(1);
+    let pool = controller.env().net().connections_max();
+    let most = SESSIONS_MAX.get().min(pool.div_ceil(listeners.max(1)));
     loop {
-        if sessions.load(Ordering::Relaxed) >= SESSIONS_MAX.get() {
+        if sessions.load(Ordering::Relaxed) >= most {
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }

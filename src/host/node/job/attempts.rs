@@ -557,8 +557,9 @@ async fn clean_up<E: Env>(
     for part in &parts {
         destroy_part(&daemon, (job, attempt), part).await;
     }
+    // Before the epilog, which may remove the files.
+    daemon.broadcasts().abort(job, attempt);
     let return_code = prolog::epilog(&daemon, job, attempt, ended).await;
-    crate::node::job::bcast::abort_transfers(&daemon, job).await;
     daemon.note_ended(job, attempt).await;
     remove_dirs(&daemon, job, attempt).await;
     tracing::info!(target: ATTEMPT, job = job.0, "attempt {attempt} is cleaned up");

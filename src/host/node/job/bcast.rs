@@ -1,31 +1,26 @@
 //! Receives the files that sbcast sends block by block.
 //!
-//! Processes running as the user write each file from a pipe and set its mode and times, so nothing
-//! is written with more than the user's privileges.
+//! Each file has its own [`Writer`], so a destination that hangs blocks only its own transfer.
 //!
 //! As in Slurm, the credential is verified with the first block only, because its signature may
 //! expire during a long transfer. Later blocks must carry the same credential.
 
 use std::borrow::Cow;
-use std::path::Path;
 
-use flurm_base::{JobId, Span, Time};
+use flurm_base::{AttemptId, JobId, Time};
 use flurm_ctld::Identity;
 use flurm_node::access::check_sbcast_credential;
 use flurm_node::launch::with_overrides;
 use flurm_node::step::StepOrder;
-use flurm_rt::{Child, Clock, Env, Fs, Ident, Mutex as AsyncMutex, Output, Proc, Spawn, Standard};
+use flurm_rt::{Clock, Env};
 use flurm_wire::records::{FileBcast, SbcastBody};
-use flurm_wire::{Errno, Release, StepId, UnixTime};
-use tokio::io::AsyncWriteExt;
+use flurm_wire::{Errno, Release, StepId};
 
-use crate::node::job::bcast_state::{Broadcasts, Program, Transfer, Verified};
+use crate::node::job::attempts;
+use crate::node::job::bcast_state::{Key, Program, Transfer, Verified};
+use crate::node::job::bcast_writer::{Attributes, Block, Destination, Writer};
 use crate::node::state::NodeDaemon;
 
-/// Maximum concurrent transfers.
-const TRANSFERS_MAX: usize = 64;
-/// An idle transfer is aborted after this time (Slurm's `FILE_BCAST_TIMEOUT`).
-const IDLE_TIMEOUT: Span = Span::secs(300);
 /// Flag: overwrite an existing file.
 const FORCE: u16 = 1;
 /// Flag: last block of the file.
@@ -38,24 +33,8 @@ const PROGRAM: u16 = 8;
 const LZ4: u16 = 2;
 /// Maximum decompressed block size. sbcast compresses at most ten times its block size at once.
 const UNPACKED_MAX: usize = 1 << 30;
-/// Maximum executables tracked for `--send-libs`; the oldest is evicted.
-const PROGRAMS_MAX: usize = 1_000;
-/// Permission bits that a file may get.
-const MODE_MASK: u16 = 0o777;
-const EEXIST: Errno = Errno(17);
-const EACCES: Errno = Errno(13);
+const EAGAIN: Errno = Errno(11);
 const EINVAL: Errno = Errno(22);
-const EIO: Errno = Errno(5);
-/// Copies stdin to `$1`. [`NEW_WRITER`] also fails if the file exists.
-const WRITER: &str = "umask 077; exec cat > \"$1\"";
-const NEW_WRITER: &str = "umask 077; set -C; exec cat > \"$1\"";
-/// Sets the mode of `$1` to `$2` and, unless `$3` is 0, its atime and mtime to `$3` and `$4`.
-const SET_ATTRIBUTES: &str = "chmod \"$2\" \"$1\" || exit 1; [ \"$3\" = 0 ] && exit 0; \
-    touch -a -d \"@$3\" \"$1\" && touch -m -d \"@$4\" \"$1\"";
-/// Creates the directory `$1` if it is missing.
-const MAKE_DIR: &str = "[ -d \"$1\" ] || exec mkdir -m 700 \"$1\"";
-
-type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
 /// Handles one `REQUEST_FILE_BCAST` block.
 pub(crate) async fn receive_block<E: Env>(
@@ -79,11 +58,14 @@ pub(crate) async fn receive_block<E: Env>(
             return errno;
         }
     };
-    let Some(path) = path(daemon, block, &verified.body).await else { return EINVAL };
-    match write(daemon, block, &content, &path, &verified, caller).await {
-        Ok(()) => Errno::SLURM_SUCCESS,
-        Err(errno) => errno,
+    let Some(path) = path(daemon, block, &verified.body) else { return EINVAL };
+    let key = (JobId(job), caller.uid, path);
+    if block.block_no == 1
+        && let Err(errno) = begin(daemon, block, &key, verified, caller)
+    {
+        return errno;
     }
+    write(daemon, block, content.into_owned(), &key).await.err().unwrap_or(Errno::SLURM_SUCCESS)
 }
 
 /// Verifies a block's credential and authorizes the caller.
@@ -94,7 +76,7 @@ async fn authorize<E: Env>(
     caller: Identity,
 ) -> Result<Verified, String> {
     let known = match block.block_no > 1 || block.flags & LIBRARY != 0 {
-        true => daemon.broadcasts().lock().await.known(&block.cred),
+        true => daemon.broadcasts().known(&block.cred),
         false => None,
     };
     let verified = match known {
@@ -140,11 +122,7 @@ fn decompress(block: &FileBcast) -> Result<Cow<'_, [u8]>, (Errno, String)> {
 }
 
 /// Returns the destination path; `None` if the name is invalid.
-async fn path<E: Env>(
-    daemon: &NodeDaemon<E>,
-    block: &FileBcast,
-    body: &SbcastBody,
-) -> Option<String> {
+fn path<E: Env>(daemon: &NodeDaemon<E>, block: &FileBcast, body: &SbcastBody) -> Option<String> {
     let name = block.fname.as_deref()?;
     let (step, node) = (body.step(), &daemon.conf().name);
     if block.flags & LIBRARY == 0 {
@@ -155,7 +133,7 @@ async fn path<E: Env>(
     }
     // Clients before 24.05 do not name the executable.
     let named = block.exe_fname.as_deref().map(|program| file_in(program, step, node));
-    let broadcasts = daemon.broadcasts().lock().await;
+    let broadcasts = daemon.broadcasts();
     let is_meant = |program: &&Program| named.as_ref().is_none_or(|named| program.path == *named);
     let program = broadcasts.programs(step).filter(is_meant).last()?;
     Some(format!("{}/{name}", program.libraries()))
@@ -169,74 +147,67 @@ fn file_in(path: &str, step: StepId, node: &str) -> String {
     }
 }
 
+/// Starts the transfer that a first block announces.
+fn begin<E: Env>(
+    daemon: &NodeDaemon<E>,
+    block: &FileBcast,
+    key: &Key,
+    verified: Verified,
+    owner: Identity,
+) -> Result<(), Errno> {
+    let (job, _, path) = key.clone();
+    let scope = attempts::own_container(daemon, job, AttemptId(verified.body.step().sluid));
+    let mut broadcasts = daemon.broadcasts();
+    let Some(number) = broadcasts.make_room(key) else {
+        tracing::warn!(job = job.0, "refused a file broadcast: too many are in progress");
+        return Err(EAGAIN);
+    };
+    let mut libraries = None;
+    if block.flags & PROGRAM != 0 {
+        let program = Program { path: path.clone(), verified: verified.clone() };
+        libraries = Some(program.libraries());
+        broadcasts.add_program(program);
+    }
+    let (force, container) = (block.flags & FORCE != 0, format!("{scope}_bcast{number}"));
+    let writer =
+        Writer::start(daemon.setup(), Destination { path, libraries, force, owner, container });
+    broadcasts.transfers.insert(key.clone(), Transfer { writer, blocks: 0, verified });
+    Ok(())
+}
+
+/// Passes a block to its transfer, and waits until it is written.
 async fn write<E: Env>(
     daemon: &NodeDaemon<E>,
     block: &FileBcast,
-    content: &[u8],
-    path: &str,
-    verified: &Verified,
-    caller: Identity,
+    content: Vec<u8>,
+    key: &Key,
 ) -> Result<(), Errno> {
-    let key = (JobId(verified.body.step().job_id), caller.uid, path.to_owned());
-    let now = daemon.env().clock().wall();
-    let mut broadcasts = daemon.broadcasts().lock().await;
-    let Broadcasts { transfers, programs } = &mut *broadcasts;
-    transfers.retain(|_, transfer| now.since(transfer.last_block_at) < IDLE_TIMEOUT);
-    if block.block_no == 1 {
-        if transfers.len() >= TRANSFERS_MAX {
-            return Err(EACCES);
+    let writing = {
+        let mut broadcasts = daemon.broadcasts();
+        let transfer = broadcasts.transfers.get_mut(key).ok_or(Errno::SLURM_ERROR)?;
+        // Blocks arrive in order, so this one is a duplicate.
+        if block.block_no <= transfer.blocks {
+            return Ok(());
         }
-        if block.flags & PROGRAM != 0 {
-            let program = Program { path: path.to_owned(), verified: verified.clone() };
-            let dir = program.libraries();
-            may_write(daemon, block, &dir).await?;
-            run(daemon, caller, MAKE_DIR, &[&dir]).await?;
-            if programs.len() >= PROGRAMS_MAX {
-                programs.remove(0);
-            }
-            programs.push(program);
+        if transfer.blocks + 1 < block.block_no {
+            broadcasts.transfers.remove(key);
+            return Err(EINVAL);
         }
-        let transfer = begin(daemon, block, path, verified, caller).await?;
-        transfers.insert(key.clone(), transfer);
-    }
-    let transfer = transfers.get_mut(&key).ok_or(Errno::SLURM_ERROR)?;
-    // Blocks arrive in order, so this one is a duplicate.
-    if block.block_no <= transfer.blocks {
-        return Ok(());
-    }
-    let expected = transfer.blocks + 1 == block.block_no;
-    let written = match expected {
-        true => transfer.pipe.write_all(content).await.is_ok(),
-        false => false,
+        transfer.blocks = block.block_no;
+        let attributes = Attributes { mode: block.modes, atime: block.atime, mtime: block.mtime };
+        let attributes = (block.flags & LAST_BLOCK != 0).then_some(attributes);
+        transfer.writer.write(Block { content, attributes })
     };
-    transfer.blocks = block.block_no;
-    transfer.last_block_at = now;
-    let last = block.flags & LAST_BLOCK != 0;
-    if written && !last {
-        return Ok(());
-    }
-    let Some(Transfer { mut writer, pipe, .. }) = transfers.remove(&key) else { return Ok(()) };
-    // Closing the pipe ends the writer.
-    drop(pipe);
-    drop(broadcasts);
-    let status = writer.wait().await.map_err(|_| EIO)?;
-    if status.0 != 0 || !written {
-        return Err(EACCES);
-    }
-    set_attributes(daemon, block, path, caller).await
+    writing.await
 }
 
 /// Points a step at its broadcast executable and prepends its libraries to `LD_LIBRARY_PATH`.
-pub(crate) async fn apply_to_step<E: Env>(
-    daemon: &NodeDaemon<E>,
-    step: StepId,
-    order: &mut StepOrder,
-) {
+pub(crate) fn apply_to_step<E: Env>(daemon: &NodeDaemon<E>, step: StepId, order: &mut StepOrder) {
     const NAME: &str = "LD_LIBRARY_PATH=";
     if let Some(program) = order.argv.first_mut() {
         *program = file_in(program, step, &order.node_name);
     }
-    let broadcasts = daemon.broadcasts().lock().await;
+    let broadcasts = daemon.broadcasts();
     let mut dirs: Vec<String> = broadcasts.programs(step).map(Program::libraries).collect();
     if !dirs.is_empty() {
         let given = order.environment.iter().find_map(|entry| entry.strip_prefix(NAME));
@@ -244,93 +215,6 @@ pub(crate) async fn apply_to_step<E: Env>(
         let all = format!("{NAME}{}", dirs.join(":"));
         order.environment = with_overrides(&order.environment, vec![all]);
     }
-}
-
-async fn begin<E: Env>(
-    daemon: &NodeDaemon<E>,
-    block: &FileBcast,
-    path: &str,
-    verified: &Verified,
-    caller: Identity,
-) -> Result<Transfer<ChildOf<E>>, Errno> {
-    may_write(daemon, block, path).await?;
-    let script = if block.flags & FORCE != 0 { WRITER } else { NEW_WRITER };
-    let spawn = shell(daemon, caller, script, &[path], Output::Pipe).await?;
-    let started = daemon.env().proc().spawn(spawn).await;
-    let mut writer = started.map_err(|error| {
-        tracing::warn!("could not write {path}: {error}");
-        EIO
-    })?;
-    let pipe = writer.take_pipe(Standard::Input).ok_or(EIO)?;
-    let last_block_at = daemon.env().clock().wall();
-    tracing::info!("uid {} is broadcasting a file to {path}", caller.uid);
-    Ok(Transfer { writer, pipe, blocks: 0, last_block_at, verified: verified.clone() })
-}
-
-async fn set_attributes<E: Env>(
-    daemon: &NodeDaemon<E>,
-    block: &FileBcast,
-    path: &str,
-    caller: Identity,
-) -> Result<(), Errno> {
-    let mode = format!("{:o}", block.modes & MODE_MASK);
-    let time = |time: UnixTime| time.0.to_string();
-    let (read, changed) = (time(block.atime), time(block.mtime));
-    run(daemon, caller, SET_ATTRIBUTES, &[path, &mode, &read, &changed]).await
-}
-
-/// Fails if the path exists and `--force` was not given.
-async fn may_write<E: Env>(
-    daemon: &NodeDaemon<E>,
-    block: &FileBcast,
-    path: &str,
-) -> Result<(), Errno> {
-    let force = block.flags & FORCE != 0;
-    match force || daemon.env().fs().access(Path::new(path)).await.is_err() {
-        true => Ok(()),
-        false => Err(EEXIST),
-    }
-}
-
-/// Runs a shell script as the caller and waits for it.
-async fn run<E: Env>(
-    daemon: &NodeDaemon<E>,
-    caller: Identity,
-    script: &str,
-    arguments: &[&str],
-) -> Result<(), Errno> {
-    let spawn = shell(daemon, caller, script, arguments, Output::Null).await?;
-    let mut child = daemon.env().proc().spawn(spawn).await.map_err(|_| EIO)?;
-    let status = child.wait().await.map_err(|_| EIO)?;
-    if status.0 == 0 { Ok(()) } else { Err(EACCES) }
-}
-
-/// Builds a shell process that runs as the caller.
-async fn shell<E: Env>(
-    daemon: &NodeDaemon<E>,
-    caller: Identity,
-    script: &str,
-    arguments: &[&str],
-    stdin: Output,
-) -> Result<Spawn, Errno> {
-    let found = daemon.env().ident().user_by_id(caller.uid).await.ok().flatten();
-    let mut user = found.ok_or(Errno::ESLURM_USER_ID_MISSING)?;
-    user.gid = caller.gid;
-    let mut argv = ["sh", "-c", script, "sh"].map(str::to_owned).to_vec();
-    argv.extend(arguments.iter().map(|argument| (*argument).to_owned()));
-    Ok(Spawn {
-        environment: vec!["PATH=/usr/bin:/bin".to_owned()],
-        user: Some(user),
-        stdin,
-        ..Spawn::new("/bin/sh", argv)
-    })
-}
-
-/// Aborts the transfers of a finished job.
-pub(crate) async fn abort_transfers<E: Env>(daemon: &NodeDaemon<E>, job: JobId) {
-    let mut broadcasts = daemon.broadcasts().lock().await;
-    broadcasts.transfers.retain(|(of, ..), _| *of != job);
-    broadcasts.programs.retain(|program| program.verified.body.step().job_id != job.0);
 }
 
 #[cfg(test)]

@@ -75,7 +75,10 @@ pub(crate) async fn launch<E: Env>(
         StepRequest { launch: &launch, credential: &body, release: message_release, caller, srun };
     let now = daemon.env().clock().wall();
     let mut order = daemon.with_local(|local| step_order(local, request, now)).inspect_err(log)?;
-    bcast::apply_to_step(daemon, launch.step_id, &mut order).await;
+    while flurm_base::planted::is("host_waits_for_broadcasts") && daemon.broadcasts().is_busy() {
+        <E::Rt as flurm_rt::AsyncRuntime>::sleep(Span::millis(100).duration()).await;
+    }
+    bcast::apply_to_step(daemon, launch.step_id, &mut order);
     if body.job_x11 != 0 {
         let path = daemon.spool().attempt(order.job, order.attempt).step(EXTERN_STEP).display();
         let record = daemon.env().fs().read(&path, RECORD_MAX).await.unwrap_or_default();

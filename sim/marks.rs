@@ -4,6 +4,7 @@
 /// Every mark. A test compares the list with the sources.
 pub const KNOWN: &[&str] = &[
     "FenceProgram failed",
+    "a broadcast was aborted because its file hung",
     "a cancelled script told how it ended",
     "a change of controllers was refused",
     "a client could not make its credential",
@@ -106,6 +107,7 @@ pub const KNOWN: &[&str] = &[
     "a torn tail of the log was cut",
     "a user was found by a later lookup",
     "a write to a disk failed",
+    "a write to a user's file hung",
     "a writer waited for room in a full buffer",
     "an attempt was ended before its step daemon had started",
     "an attempt was ended while its last step was cleared away",

@@ -109,6 +109,26 @@ impl Fault for DiskSlow {
     }
 }
 
+/// Writes to a node's scratch mount block, as on an unreachable NFS server.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WritesHang {
+    /// Number of occurrences.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// Duration.
+    #[serde(default = "seconds")]
+    lasts: SpanRange,
+}
+
+impl Fault for WritesHang {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        planner.repeat(self.times, self.lasts, |p| {
+            some(p, Group::Nodes, Trouble { writes_hang: true, ..Trouble::default() })
+        });
+    }
+}
+
 /// A controller's disk is replaced by an empty one while it is powered off. A run always picks the
 /// same controller, because the cluster tolerates only one member losing its state.
 #[derive(Clone, Debug, Deserialize)]

@@ -4,6 +4,7 @@ mod fence;
 mod flurm;
 pub mod log;
 mod power;
+mod sbcast;
 mod site_program;
 mod slurm_client;
 mod srun;

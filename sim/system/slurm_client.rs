@@ -426,6 +426,10 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         Box::pin(futures_util::future::join_all(wanted.iter().map(srun)))
     }
 
+    fn broadcast<'a>(&'a mut self, job: u32, path: &'a str) -> ClientFuture<'a, Response<()>> {
+        Box::pin(self.sbcast(job, path))
+    }
+
     fn give_back(&mut self, job: u32, status: u32) -> ClientFuture<'_, Response<()>> {
         let end = CompleteJobAllocation { job: JobRef(StepId::job(job)), job_rc: status };
         Box::pin(async move { self.done(&Message::RequestCompleteJobAllocation(end)).await })

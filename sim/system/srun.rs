@@ -22,7 +22,7 @@ use crate::workload::{Response, StepRequest, StepResult};
 use crate::world::{self, MILLI, Nanos, SECOND};
 
 /// Port of node daemons.
-const SLURMD_PORT: u16 = 6818;
+pub(super) const SLURMD_PORT: u16 = 6818;
 /// Interval for polling task exits and listener shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of step creation requests.

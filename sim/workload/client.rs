@@ -143,6 +143,11 @@ pub trait ClientApi: Send {
         Box::pin(async { vec![Response::Refused(0); wanted.len()] })
     }
 
+    /// Sends a file to the node of a one-node job. A system without allocations refuses.
+    fn broadcast<'a>(&'a mut self, _job: u32, _path: &'a str) -> ClientFuture<'a, Response<()>> {
+        Box::pin(async { Response::Refused(0) })
+    }
+
     /// Releases an allocation. A system without allocations refuses.
     fn give_back(&mut self, _job: u32, _status: u32) -> ClientFuture<'_, Response<()>> {
         Box::pin(async { Response::Refused(0) })

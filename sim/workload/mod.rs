@@ -3,6 +3,7 @@
 //! To add one, implement [`Workload`] for a type that holds its scenario keys and register it in
 //! [`KINDS`].
 
+mod broadcast_files;
 mod change_controllers;
 mod client;
 mod hang_up;
@@ -138,6 +139,7 @@ kinds! {
     "resume_nodes" => resume_nodes::ResumeNodes,
     // Alias of `resume_nodes`.
     "mend_nodes" => resume_nodes::ResumeNodes,
+    "broadcast_files" => broadcast_files::BroadcastFiles,
     "run_steps" => run_steps::RunSteps,
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,

@@ -202,7 +202,7 @@ fn wrong(step: &StepRequest, seen: &StepResult) -> Option<String> {
 
 impl ClientContext {
     /// Waits for an allocation to be granted. Returns false if it is refused or times out.
-    async fn granted(&mut self, job: u32) -> bool {
+    pub(super) async fn granted(&mut self, job: u32) -> bool {
         for _ in 0..TRIES {
             match self.api.is_granted(job).await {
                 Response::Answer(true) => return true,
@@ -215,7 +215,7 @@ impl ClientContext {
         false
     }
 
-    async fn give_back(&mut self, job: u32, status: u32) {
+    pub(super) async fn give_back(&mut self, job: u32, status: u32) {
         for _ in 0..TRIES {
             match self.api.give_back(job, status).await {
                 Response::Answer(()) => return,

@@ -8,6 +8,7 @@ pub mod clock;
 pub mod disk;
 pub mod env;
 mod event_queue;
+pub mod file_writer;
 pub mod fs;
 pub mod history;
 pub mod ident;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::env::ProcessRef;
 use super::process::{self, ProcKey, Start};
 use super::script::{self, Plan};
-use super::{MICRO, MachineId, World, trouble, wait};
+use super::{MICRO, MachineId, World, file_writer, trouble, wait};
 
 /// The errno of a failed fork.
 const EAGAIN: i32 = 11;
@@ -178,6 +178,8 @@ impl Proc for SimProc {
         }
         let (key, pid) = if is_component(&spawn.program) {
             self.start_program(&spawn)?
+        } else if file_writer::target(&spawn).is_some() {
+            file_writer::start(self.0.machine, self.0.process, &spawn)
         } else {
             self.start_script(&spawn)?
         };
@@ -237,9 +239,12 @@ impl AsyncRead for SimPipe {
 impl AsyncWrite for SimPipe {
     fn poll_write(
         self: Pin<&mut Self>,
-        _cx: &mut Context<'_>,
+        cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if super::with(|w| file_writer::blocks(w, self.key, cx.waker())) {
+            return Poll::Pending;
+        }
         Poll::Ready(Ok(bytes.len()))
     }
 

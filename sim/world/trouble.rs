@@ -22,6 +22,8 @@ pub struct Trouble {
     pub write_percent: u8,
     /// The disk is full: files cannot grow or be created.
     pub full: bool,
+    /// Users' processes block in writes to the scratch mount.
+    pub writes_hang: bool,
     /// Added to every sync, nanoseconds.
     pub slower: Nanos,
     /// Percent of forks that fail.
@@ -47,6 +49,7 @@ impl Trouble {
             read_percent: self.read_percent.max(other.read_percent),
             write_percent: self.write_percent.max(other.write_percent),
             full: self.full || other.full,
+            writes_hang: self.writes_hang || other.writes_hang,
             slower: self.slower.max(other.slower),
             fork_percent: self.fork_percent.max(other.fork_percent),
             fork_slower: self.fork_slower.max(other.fork_slower),
@@ -72,6 +75,9 @@ impl Trouble {
         }
         if self.full {
             words.push("the disk is full".to_owned());
+        }
+        if self.writes_hang {
+            words.push("writes to the scratch mount hang".to_owned());
         }
         if self.slower > 0 {
             words.push(format!("syncs take {} ms longer", self.slower / super::MILLI));

@@ -1,5 +1,7 @@
 //! Routes each request to its handler, and builds the replies for committed commands.
 
+use std::collections::BTreeSet;
+
 use flurm_base::{JobId, Time};
 use flurm_model::{
     Cluster, Command, Errno, Job, Node, PriorityChange, Reply, RequeueFlags, TaskAct,
@@ -99,9 +101,9 @@ fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision
         }
         Message::RequestJobInfo(msg) => {
             unless_unchanged(msg.last_update, cluster.updated().jobs)?;
-            let wanted = msg.job_ids.as_deref().filter(|ids| !ids.is_empty());
+            let wanted: BTreeSet<u32> = msg.job_ids.iter().flatten().copied().collect();
             Ok(jobs(&view(), msg.show_flags, |job| {
-                let named = wanted.is_none_or(|ids| ids.iter().any(|id| matches_id(job, *id)));
+                let named = wanted.is_empty() || is_among(job, &wanted);
                 named && visibility.lists_job(job, msg.show_flags)
             }))
         }
@@ -145,11 +147,11 @@ fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision
     }
 }
 
-/// Whether `id` is the job's own ID, its array job ID or its hetjob ID.
-fn matches_id(job: &Job, id: u32) -> bool {
-    let of_array = job.array.as_ref().is_some_and(|array| array.job.0 == id);
-    let of_het = job.het.as_ref().is_some_and(|het| het.leader.0 == id);
-    job.id.0 == id || of_array || of_het
+/// Whether `ids` has the job's own ID, its array job ID or its hetjob ID.
+fn is_among(job: &Job, ids: &BTreeSet<u32>) -> bool {
+    let of_array = job.array.as_ref().is_some_and(|array| ids.contains(&array.job.0));
+    let of_het = job.het.as_ref().is_some_and(|het| ids.contains(&het.leader.0));
+    ids.contains(&job.id.0) || of_array || of_het
 }
 
 /// Continues [`route`] with the less common requests; `None` if none matches.
@@ -371,13 +373,17 @@ fn job_states(
     wanted: &[flurm_wire::messages::SelectedJob],
     visibility: Visibility<'_>,
 ) -> Decision {
-    let asked = |msg: &flurm_wire::messages::SelectedJob, job: &Job| {
-        let Some(array) = &job.array else { return msg.job_id == job.id.0 };
-        let task = msg.array_task_id;
-        let whole = task == NO_VAL || array.task == Some(task) || array.undivided.contains(task);
-        msg.job_id == job.id.0 || (msg.job_id == array.job.0 && whole)
+    let wanted: BTreeSet<_> = wanted.iter().map(|one| (one.job_id, one.array_task_id)).collect();
+    let tasks_of = |id: JobId| wanted.range((id.0, 0)..=(id.0, u32::MAX)).map(|(_, task)| *task);
+    let of_array = |array: &flurm_model::JobArray| {
+        let has = |task: u32| wanted.contains(&(array.job.0, task));
+        let waits = |task| array.undivided.contains(task);
+        has(NO_VAL) || array.task.map_or_else(|| tasks_of(array.job).any(waits), has)
     };
-    let named = |job: &Job| wanted.is_empty() || wanted.iter().any(|msg| asked(msg, job));
+    let named = |job: &Job| {
+        let own = tasks_of(job.id).next().is_some();
+        wanted.is_empty() || own || job.array.as_deref().is_some_and(of_array)
+    };
     let listed = |job: &&Job| named(job) && visibility.job(job);
     let state = |job| crate::view::array::state(cluster, job);
     let jobs = cluster.jobs().filter(listed).map(state).collect();

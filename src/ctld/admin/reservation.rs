@@ -409,7 +409,12 @@ fn put_nodes(
             return Err(Errno::InvalidPartitionName.into());
         }
     }
-    let count = change.node_cnt.iter().filter(|count| **count != NO_VAL).sum::<u32>();
+    let count = change
+        .node_cnt
+        .iter()
+        .copied()
+        .filter(|count| *count != NO_VAL)
+        .fold(0, u32::saturating_add);
     if count > 0 {
         wanted.nodes_wanted = count;
         (wanted.nodes, wanted.parts) = (Vec::new(), Vec::new());

@@ -46,8 +46,7 @@ pub(crate) fn submit(
     }
     exclude_required_nodes(&mut specs);
     for (offset, spec) in specs.iter_mut().enumerate() {
-        let both = spec.nodes_required.iter().find(|name| spec.nodes_excluded.contains(name));
-        if let Some(name) = both {
+        if let Some(name) = spec.required_and_excluded() {
             let text = format!("component {offset}: another component requires {name}");
             return Err(Refused::because(Errno::InvalidNodeName.number(), text));
         }
@@ -87,10 +86,9 @@ fn exclude_required_nodes(specs: &mut [JobSpec]) {
         specs.iter().map(|spec| spec.nodes_required.iter().cloned().collect()).collect();
     for (offset, spec) in specs.iter_mut().enumerate() {
         let others = required.iter().enumerate().filter(|(other, _)| *other != offset);
-        let excluded: BTreeSet<NodeName> = others.flat_map(|(_, names)| names.clone()).collect();
-        let added = excluded.into_iter().filter(|name| !spec.nodes_excluded.contains(name));
-        let added: Vec<NodeName> = added.collect();
-        spec.nodes_excluded.extend(added);
+        let mut added: BTreeSet<&NodeName> = others.flat_map(|(_, names)| names).collect();
+        spec.nodes_excluded.iter().for_each(|name| _ = added.remove(name));
+        spec.nodes_excluded.extend(added.into_iter().cloned());
     }
 }
 

@@ -1,5 +1,7 @@
 //! `scancel`: signals jobs, array tasks and steps.
 
+use std::collections::BTreeSet;
+
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, Reply, TaskAct};
 use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep};
@@ -85,15 +87,13 @@ pub(crate) fn kill_jobs(
     let act = || TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let mut commands = Vec::new();
     let mut ids = Vec::new();
-    let mut records = Vec::new();
+    let (mut records, mut arrays) = (BTreeSet::new(), BTreeSet::new());
     for text in &kill.jobs {
         let (found, job) =
             modifiable_target(caller, cluster, &Target::parse(text, settings.array_size_max())?)?;
         match found {
-            Found::Job(id) | Found::Het(id) | Found::First(id) => records.push(id),
-            Found::Tasks(array, None) => {
-                records.extend(cluster.array(array).iter().flat_map(|known| &known.records));
-            }
+            Found::Job(id) | Found::Het(id) | Found::First(id) => _ = records.insert(id),
+            Found::Tasks(array, None) => _ = arrays.insert(array),
             Found::Tasks(array, tasks) if matches_filters(kill, job) => {
                 ids.push(array);
                 commands.push(Box::new(Found::Tasks(array, tasks).command(now, by, act()).0));
@@ -101,10 +101,11 @@ pub(crate) fn kill_jobs(
             Found::Tasks(..) => {}
         }
     }
+    records.extend(arrays.iter().filter_map(|id| cluster.array(*id)).flat_map(|all| &all.records));
     let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
     let mine = cluster.jobs().filter(listed).filter(|job| matches_filters(kill, job));
     let mine: Vec<&Job> = mine.filter(|job| caller.may_change(job, settings)).collect();
-    let chosen: Vec<JobId> = mine.iter().map(|job| job.id).collect();
+    let chosen: BTreeSet<JobId> = mine.iter().map(|job| job.id).collect();
     for job in mine {
         let found = match &job.het {
             // Signalling the hetjob leader covers all components.

@@ -18,7 +18,7 @@ use crate::job::submit::{limit, memory, number, text};
 use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
-use crate::view::context::{ViewContext, given, seconds, tres, unix};
+use crate::view::context::{ViewContext, clipped, given, seconds, tres, unix};
 
 /// SLURM_DIST_ARBITRARY.
 const DIST_ARBITRARY: u32 = 3;
@@ -324,7 +324,7 @@ impl ViewContext<'_> {
         let spec = &step.spec;
         let nodes = step.parts.iter().map(|part| &part.node);
         let name = if spec.name.is_empty() { &job.spec.name } else { &spec.name };
-        let mb = step.parts.iter().map(|part| part.memory_mb).sum();
+        let mb = step.parts.iter().map(|part| part.memory_mb).fold(0, u64::saturating_add);
         let count = u32::try_from(step.parts.len()).unwrap_or(u32::MAX);
         StepInfo {
             array_task_id: NO_VAL,
@@ -348,16 +348,16 @@ impl ViewContext<'_> {
             partition: Some(job.partition.to_string()),
             srun_host: spec.host.clone(),
             nodes: Some(self.host_list(nodes.clone())),
-            name: Some(name.clone()),
+            name: Some(clipped(name).into_owned()),
             node_inx: self.bits(nodes.map(NodeName::as_str)),
             tres_fmt_alloc_str: Some(step_tres(step.cpus(), mb, count)),
             start_protocol_ver: spec.client_release,
-            job_name: Some(job.spec.name.clone()),
+            job_name: Some(clipped(&job.spec.name).into_owned()),
             cwd: spec.work_dir.clone(),
             std_in: spec.std_streams[0].clone(),
             std_out: spec.std_streams[1].clone(),
             std_err: spec.std_streams[2].clone(),
-            submit_line: spec.submit_line.clone(),
+            submit_line: spec.submit_line.as_deref().map(|line| clipped(line).into_owned()),
             network: spec.network.clone(),
             container: spec.container.clone(),
             resv_ports: crate::job::step_response::ports(step),
@@ -392,8 +392,8 @@ impl ViewContext<'_> {
             node_inx: self.bits([share.node.as_str()]),
             tres_fmt_alloc_str: Some(step_tres(share.cpus, share.memory_mb, 1)),
             start_protocol_ver: job.spec.client_release,
-            job_name: Some(job.spec.name.clone()),
-            submit_line: job.spec.submit_line.clone(),
+            job_name: Some(clipped(&job.spec.name).into_owned()),
+            submit_line: job.spec.submit_line.as_deref().map(|line| clipped(line).into_owned()),
             ..StepInfo::default()
         })
     }

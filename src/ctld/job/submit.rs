@@ -2,6 +2,7 @@
 //!
 //! Every option is either kept or refused with Slurm's error; none is silently dropped.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -93,7 +94,8 @@ fn job(
     let (uid, gid) = owner(desc, submitter)?;
     let nodes_required = nodes(&desc.req_nodes, "--nodelist")?;
     let nodes_excluded = nodes(&desc.exc_nodes, "--exclude")?;
-    if let Some(name) = nodes_required.iter().find(|name| nodes_excluded.contains(name)) {
+    let excluded: BTreeSet<&NodeName> = nodes_excluded.iter().collect();
+    if let Some(name) = nodes_required.iter().find(|name| excluded.contains(name)) {
         let text = format!("{name} is both required and excluded");
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
@@ -290,7 +292,9 @@ fn streams(desc: &JobDesc) -> Streams {
 
 fn partitions(desc: &JobDesc) -> Vec<PartitionName> {
     let list = desc.partition.as_deref().unwrap_or("");
-    list.split(',').filter(|name| !name.is_empty()).map(PartitionName::from).collect()
+    let mut seen = BTreeSet::new();
+    let names = list.split(',').filter(|name| !name.is_empty() && seen.insert(*name));
+    names.map(PartitionName::from).collect()
 }
 
 /// Any user may submit with priority 0 (hold); other values need an operator.
@@ -313,7 +317,7 @@ fn nice(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<i32, Refused> {
     Ok(nice)
 }
 
-/// Expands a host list option.
+/// Expands a host list option, keeping the first occurrence of each name.
 pub(crate) fn nodes(
     value: &Option<impl Deref<Target = str>>,
     option: &str,
@@ -324,7 +328,8 @@ pub(crate) fn nodes(
     let hosts = Hostlist::parse(list).map_err(|error| {
         Refused::because(Errno::InvalidNodeName.number(), format!("{option}={list}: {error}"))
     })?;
-    Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
+    let mut seen = BTreeSet::new();
+    Ok(hosts.iter().map(NodeName::from).filter(|name| seen.insert(name.clone())).collect())
 }
 
 /// `--exclusive` and `--oversubscribe` in Slurm's encoding (slurm.h, `JOB_SHARED_*`).

@@ -1,5 +1,6 @@
 //! The context that all views share, and common wire encodings.
 
+use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,6 +96,18 @@ impl<'a> ViewContext<'a> {
         names.sort_by_key(|name| (self.positions().get(name).copied().unwrap_or(u32::MAX), *name));
         hostlist::compress(names)
     }
+}
+
+/// Longest text in a listing. The tasks of an array store their text once, but each is listed with
+/// a copy.
+pub(crate) const SHOWN_BYTES_MAX: usize = 16 << 10;
+
+/// Shortens a user's text to [`SHOWN_BYTES_MAX`], marking the cut with `...`.
+pub(crate) fn clipped(text: &str) -> Cow<'_, str> {
+    if text.len() <= SHOWN_BYTES_MAX {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(format!("{}...", &text[..text.floor_char_boundary(SHOWN_BYTES_MAX)]))
 }
 
 /// A time that may be missing, as Slurm sends it.

@@ -1,5 +1,7 @@
 //! Jobs as squeue and `scontrol show job` show them.
 
+use std::collections::BTreeSet;
+
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
 use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing};
@@ -7,7 +9,9 @@ use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
-use crate::view::context::{ViewContext, given, limit, memory, seconds, tres, unix};
+use crate::view::context::{
+    SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, memory, seconds, tres, unix,
+};
 use crate::view::estimates::Expected;
 
 /// Slurm shows an unlimited job's end one year after its start.
@@ -15,9 +19,13 @@ const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 /// "Any" on the wire where Slurm prints `*`.
 const ANY: u16 = u16::MAX;
 
+fn shown(text: &str) -> Text {
+    Text::from(&*clipped(text))
+}
+
 /// Fills in the options that are shown verbatim.
 fn asked(requests: &Requests) -> JobInfo {
-    let text = |value: &Option<String>| value.as_deref().map(Text::from);
+    let text = |value: &Option<String>| value.as_deref().map(shown);
     JobInfo {
         cpus_per_tres: text(&requests.cpus_per_tres),
         mem_per_tres: text(&requests.mem_per_tres),
@@ -85,28 +93,28 @@ impl ViewContext<'_> {
         JobInfo {
             step_id: StepId::job(job.id.0).with_sluid(job.attempt.0),
             job_id: job.id.0,
-            account: spec.account.as_deref().map(Text::from),
-            admin_comment: spec.admin_comment.as_deref().map(Text::from),
-            alloc_node: spec.submit_host.as_deref().map(Text::from),
+            account: spec.account.as_deref().map(shown),
+            admin_comment: spec.admin_comment.as_deref().map(shown),
+            alloc_node: spec.submit_host.as_deref().map(shown),
             alloc_sid: spec.alloc_sid,
             batch_flag: u16::from(batch.is_some()),
             cronspec: spec.cron.as_ref().map(|cron| cron.text.as_str().into()),
-            comment: spec.comment.as_deref().map(Text::from),
+            comment: spec.comment.as_deref().map(shown),
             cluster: Some(self.cluster.settings().cluster_name.clone().into()),
             derived_ec: job.derived_exit_status,
             exit_code: job.exit_status,
             failed_node: job.failed_node.as_ref().map(|node| node.to_string()).map(Text::from),
-            features: spec.features.as_deref().map(Text::from),
+            features: spec.features.as_deref().map(shown),
             group_id: spec.gid,
             job_state: job.state_number(),
             mail_type: spec.mail.types,
             resv_name: requests.reservation_text().map(Text::from),
-            licenses: requests.licenses.as_deref().map(Text::from),
-            licenses_allocated: licenses_of(job).as_deref().map(Text::from),
-            mail_user: Some(self.mail_user(job).into()),
-            name: Some(spec.name.clone().into()),
+            licenses: requests.licenses.as_deref().map(shown),
+            licenses_allocated: licenses_of(job).as_deref().map(shown),
+            mail_user: Some(shown(&self.mail_user(job))),
+            name: Some(shown(&spec.name)),
             priority: self.priority(job),
-            qos: spec.qos.as_deref().map(Text::from),
+            qos: spec.qos.as_deref().map(shown),
             req_switch: requests.switches.map_or(0, |(count, _)| count),
             wait4switch: requests.switches.and_then(|(_, wait)| wait).unwrap_or(0),
             restart_cnt: job.restarts,
@@ -115,11 +123,11 @@ impl ViewContext<'_> {
             state_desc: desc.map(Text::from),
             state_reason: job.reason.number(),
             user_id: spec.uid,
-            user_name: spec.user_name.as_deref().map(Text::from),
+            user_name: spec.user_name.as_deref().map(shown),
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
             command: command.map(Text::from),
-            submit_line: spec.submit_line.as_deref().map(Text::from),
-            work_dir: Some(spec.work_dir.clone().into()),
+            submit_line: spec.submit_line.as_deref().map(shown),
+            work_dir: Some(shown(&spec.work_dir)),
             requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
             dependency: job.depends.as_ref().map(|depends| depends.to_string()).map(Text::from),
             reboot: spec.reboot.into(),
@@ -144,7 +152,7 @@ impl ViewContext<'_> {
             return None;
         }
         let partition = self.cluster.partition(&job.partition)?;
-        let named = &job.spec.nodes_required;
+        let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
         let nodes = partition.conf.nodes.iter().filter(|name| {
             let node = self.cluster.node(name);
             let needed = named.is_empty() || named.contains(name);
@@ -287,7 +295,7 @@ impl ViewContext<'_> {
             Some(Sharing::Mcs) => 3,
             Some(Sharing::Topology) => 4,
         };
-        info.burst_buffer = job.spec.requests.burst_buffer.as_deref().map(Text::from);
+        info.burst_buffer = job.spec.requests.burst_buffer.as_deref().map(shown);
         info.burst_buffer_state = crate::plugins::burst_buffer::shown(job).map(Text::from);
         (info.exclusive, info.oversubscribe) = self.split_sharing(job);
         info.mc = Some(MultiCore {
@@ -357,7 +365,8 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
     }
     let streams = &spec.streams;
     let absolute = |path: &str| {
-        if path.starts_with('/') { path.to_owned() } else { format!("{}/{path}", spec.work_dir) }
+        let (path, dir) = (clipped(path), clipped(&spec.work_dir));
+        if path.starts_with('/') { path.into_owned() } else { format!("{dir}/{path}") }
     };
     let numbers = crate::view::array::numbers(job);
     let default = if numbers.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
@@ -374,7 +383,11 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
         let (array, task) = (array.to_string(), task.to_string());
         let named = [("%j", &id), ("%A", &array), ("%a", &task)];
         let short = named.into_iter().chain([("%x", &spec.name), ("%u", &user)]);
-        short.fold(absolute(path), |path, (pattern, text)| path.replace(pattern, text))
+        short.fold(absolute(path), |path, (pattern, text)| {
+            // A pattern stays unexpanded if its repetitions would multiply the size.
+            let added = path.matches(pattern).count().saturating_mul(text.len());
+            if added <= SHOWN_BYTES_MAX { path.replace(pattern, text) } else { path }
+        })
     };
     let shown = expand(out);
     // Clients of 26.05 show what the user gave.
@@ -387,8 +400,13 @@ fn put_files(job: &Job, spec: &JobSpec, reader: Release, info: &mut JobInfo) {
 /// Returns the `Command` field: with arguments for 22.05, only the script's name for later
 /// releases.
 fn command(argv: &[String], reader: Release) -> Option<String> {
-    if argv.is_empty() || Release::V23_02 <= reader {
-        return argv.first().cloned();
+    let mut command = clipped(argv.first()?).into_owned();
+    for argument in argv[1..].iter().take_while(|_| reader < Release::V23_02) {
+        if command.len() > SHOWN_BYTES_MAX {
+            break;
+        }
+        command.push(' ');
+        command.push_str(&clipped(argument));
     }
-    Some(argv.join(" "))
+    Some(clipped(&command).into_owned())
 }

@@ -11,7 +11,7 @@ impl ViewContext<'_> {
         let active = || self.cluster.reservations().filter(|one| one.is_active(self.now));
         let reserved = |name: &str| {
             let kept = active().flat_map(|one| &one.licenses).filter(|(kept, _)| kept == name);
-            kept.map(|(_, count)| *count).sum()
+            kept.map(|(_, count)| *count).fold(0, u32::saturating_add)
         };
         let license = |one: flurm_model::License<'_>| LicenseInfo {
             name: Some(one.name.to_owned()),

@@ -1,5 +1,7 @@
 //! Priority factors of pending jobs, for sprio.
 
+use std::collections::BTreeSet;
+
 use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, priority_flags};
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
 use flurm_wire::{List, Message, StepId};
@@ -23,10 +25,11 @@ impl ViewContext<'_> {
         let mut jobs = Vec::new();
         if let Some(rules) = self.calculator().rules() {
             let shown = self.cluster.jobs().filter(|job| self.has_priority(job, rules));
+            let set = |list: &List<u32>| list.as_deref().map(|all| all.iter().copied().collect());
+            let [ids, users]: [Option<BTreeSet<u32>>; 2] = [&msg.job_ids, &msg.user_ids].map(set);
             let named = |job: &&Job| {
-                let ids = msg.job_ids.as_deref().is_none_or(|ids| ids.contains(&job.id.0));
-                let users = msg.user_ids.as_deref();
-                ids && users.is_none_or(|users| users.contains(&job.spec.uid))
+                ids.as_ref().is_none_or(|ids| ids.contains(&job.id.0))
+                    && users.as_ref().is_none_or(|users| users.contains(&job.spec.uid))
             };
             for job in shown.filter(named).filter(|job| visibility.job(job)) {
                 let partitions = job.partitions.iter().filter(|name| is_named(msg, name));

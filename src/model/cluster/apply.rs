@@ -31,6 +31,7 @@ impl Cluster {
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
         // the effect propagates along dependency chains.
         let mut next = 0;
+        let mut settled = crate::job::dependency::dependents::Settled::default();
         while let Some(event) = events.get(next) {
             next += 1;
             if let Event::JobStarted(id, _)
@@ -38,7 +39,7 @@ impl Cluster {
             | Event::JobRequeued(id, _)
             | Event::BurstOver(id) = *event
             {
-                self.evaluate_dependents(self.updated.jobs, id, &mut events);
+                self.evaluate_dependents(self.updated.jobs, id, &mut settled, &mut events);
             }
         }
         self.note_nodes(&events);

@@ -1,5 +1,6 @@
 //! The job request, independent of the wire format.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::{Shared, Span, Time};
@@ -434,6 +435,13 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
+    /// The first node that is both required and excluded.
+    pub fn required_and_excluded(&self) -> Option<&NodeName> {
+        flurm_base::work::count(self.nodes_required.len() + self.nodes_excluded.len());
+        let excluded: BTreeSet<&NodeName> = self.nodes_excluded.iter().collect();
+        self.nodes_required.iter().find(|name| excluded.contains(name))
+    }
+
     /// Whether this is an `--external` job, for which nothing is launched on the nodes.
     pub fn is_external(&self) -> bool {
         self.requests.bitflags & EXTERNAL != 0

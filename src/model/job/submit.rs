@@ -427,7 +427,7 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
         let text = format!("{required} nodes are required and {most} allowed");
         return Err(Refusal::new(Errno::InvalidNodeCount, text));
     }
-    if let Some(both) = spec.nodes_required.iter().find(|name| spec.nodes_excluded.contains(name)) {
+    if let Some(both) = spec.required_and_excluded() {
         let text = format!("node {both} is both required and excluded");
         return Err(Refusal::new(Errno::InvalidNodeName, text));
     }

@@ -1,5 +1,6 @@
 //! Jobs that list several reservations and run in any one of them (sbatch(1), `--reservation`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::Time;
@@ -9,12 +10,10 @@ use crate::{Cluster, Job, JobBase, Requests, Start};
 impl Requests {
     /// Sets the reservations from a `--reservation` value: `a`, or `a,b` for either.
     pub fn reserve(&mut self, text: Option<&str>) {
-        let mut names: Vec<String> = Vec::new();
-        for name in text.unwrap_or("").split(',').filter(|name| !name.is_empty()) {
-            if !names.iter().any(|known| known == name) {
-                names.push(name.to_owned());
-            }
-        }
+        let mut seen = BTreeSet::new();
+        let listed = text.unwrap_or("").split(',');
+        let distinct = listed.filter(|name| !name.is_empty() && seen.insert(*name));
+        let names: Vec<String> = distinct.map(str::to_owned).collect();
         self.reservation = names.first().cloned();
         self.reservations_any = if names.len() > 1 { names } else { Vec::new() };
     }

@@ -244,6 +244,7 @@ impl Reservation {
         let (mut start, mut end) = self.times(from);
         let mut weekday = self.weekday;
         for _ in 0..PERIODS_MAX {
+            flurm_base::work::tick();
             if start >= until {
                 return false;
             }

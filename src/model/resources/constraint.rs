@@ -3,7 +3,9 @@
 //! The text is parsed on each use. As in Slurm, operators outside brackets associate left to right,
 //! and parentheses do not nest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use flurm_base::work;
 
 /// A feature expression for one node, such as `a&(b|c)`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,58 +141,71 @@ impl Constraint {
     /// Indexes of nodes that satisfy the counts, preferring earlier ones; `None` if there are too
     /// few.
     pub fn count_off(&self, nodes: &[&[String]]) -> Option<BTreeSet<usize>> {
-        let mut taken: Vec<Option<usize>> = vec![None; nodes.len()];
-        let mut slots: Vec<&Features> = Vec::new();
-        for (features, count) in &self.counts {
-            if self.nodes_counted() as usize > nodes.len() {
-                return None;
-            }
-            slots.extend(std::iter::repeat_n(features, *count as usize));
+        if self.nodes_counted() as usize > nodes.len() {
+            return None;
         }
-        for slot in 0..slots.len() {
-            let mut tried = vec![false; nodes.len()];
-            if !augment(slot, &slots, nodes, &mut taken, &mut tried) {
-                return None;
-            }
+        let suiting = |(features, _): &(Features, u32)| {
+            work::count(nodes.len());
+            (0..nodes.len()).filter(|at| features.met_by(nodes[*at])).collect()
+        };
+        let mut matching = Matching {
+            suiting: self.counts.iter().map(suiting).collect(),
+            taken: vec![0; self.counts.len()],
+            owner: vec![None; nodes.len()],
+        };
+        for (group, (_, count)) in self.counts.iter().enumerate() {
+            (0..*count).try_for_each(|_| matching.augment(group))?;
         }
-        let chosen = taken.iter().enumerate().filter(|(_, slot)| slot.is_some());
-        Some(chosen.map(|(at, _)| at).collect())
+        Some((0..nodes.len()).filter(|at| matching.owner[*at].is_some()).collect())
     }
 }
 
-/// Bipartite matching step: assigns a node to `slot` along an augmenting path.
-fn augment(
-    slot: usize,
-    slots: &[&Features],
-    nodes: &[&[String]],
-    taken: &mut [Option<usize>],
-    tried: &mut [bool],
-) -> bool {
-    // An explicit stack, because the path can be as long as the cluster is large.
-    let mut path: Vec<usize> = vec![slot];
-    let mut chosen: Vec<usize> = Vec::new();
-    while let Some(slot) = path.last().copied() {
-        let fits = |at: &usize| !tried[*at] && slots[slot].met_by(nodes[*at]);
-        let free = (0..nodes.len()).find(|at| taken[*at].is_none() && fits(at));
-        let next = free.or_else(|| (0..nodes.len()).find(fits));
-        let Some(at) = next else {
-            path.pop();
-            chosen.pop();
-            continue;
-        };
-        tried[at] = true;
-        chosen.push(at);
-        match taken[at] {
-            Some(other) => path.push(other),
-            None => {
-                for (slot, at) in path.iter().zip(&chosen) {
-                    taken[*at] = Some(*slot);
+/// A bipartite matching of nodes to groups, each group being one counted feature expression.
+struct Matching {
+    /// The nodes that satisfy each group, in order.
+    suiting: Vec<Vec<usize>>,
+    /// How many leading nodes of each group's list are known to have an owner.
+    taken: Vec<usize>,
+    /// The group that each node counts for.
+    owner: Vec<Option<usize>>,
+}
+
+impl Matching {
+    /// Gives `group` one more node, along the shortest augmenting path. Visits each group once.
+    fn augment(&mut self, group: usize) -> Option<()> {
+        // For each visited group: the group that wants one of its nodes, and that node.
+        let mut wanted_by = BTreeMap::from([(group, None)]);
+        let mut queue = VecDeque::from([group]);
+        loop {
+            let group = queue.pop_front()?;
+            if let Some(free) = self.first_free(group) {
+                let mut next = Some((group, free));
+                while let Some((group, node)) = next {
+                    self.owner[node] = Some(group);
+                    next = wanted_by[&group];
                 }
-                return true;
+                return Some(());
+            }
+            work::count(self.suiting[group].len());
+            for node in &self.suiting[group] {
+                let other = self.owner[*node]?;
+                wanted_by.entry(other).or_insert_with(|| {
+                    queue.push_back(other);
+                    Some((group, *node))
+                });
             }
         }
     }
-    false
+
+    fn first_free(&mut self, group: usize) -> Option<usize> {
+        loop {
+            let node = *self.suiting[group].get(self.taken[group])?;
+            if self.owner[node].is_none() {
+                return Some(node);
+            }
+            self.taken[group] += 1;
+        }
+    }
 }
 
 /// Splits into items with their preceding operator (`&` for the first), keeping brackets and
@@ -254,6 +269,15 @@ mod tests {
         let nodes: Vec<Vec<String>> = nodes.split(' ').map(split).collect();
         let views: Vec<&[String]> = nodes.iter().map(Vec::as_slice).collect();
         Constraint::parse(constraint).expect("it is well formed").met_by(&views)
+    }
+
+    #[test]
+    fn counts_are_matched_in_quadratic_time_at_most() {
+        // The first count takes every node with `a`, and has to give each one up.
+        let nodes = format!("{}{}", "a ".repeat(300), "b ".repeat(300));
+        let check = |constraint| work::limit(600 * 600, || met(constraint, nodes.trim_end())).0;
+        assert!(check("[(a|b)*300&a*300]"));
+        assert!(!check("[(a|b)*299&a*301]"));
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl Amounts {
         self.cpus += other.cpus;
         self.memory_mb += other.memory_mb;
         self.nodes += other.nodes;
-        self.billing += other.billing;
+        self.billing = self.billing.saturating_add(other.billing);
         for (name, count) in &other.others {
             match self.others.get_mut(name) {
                 Some(sum) => *sum = sum.saturating_add(*count),

@@ -1,6 +1,7 @@
 //! Lifecycle of allocations and steps: creation, signals, time limits and completion.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
@@ -86,6 +87,7 @@ impl Cluster {
         change: impl FnOnce(&mut JobSteps) -> R,
     ) -> R {
         let mut steps = self.steps.remove(&id).unwrap_or_default();
+        flurm_base::work::count(steps.running.len());
         let uid = self.owner_of(id);
         self.index.update_steps(id, uid, &steps, false);
         let result = change(&mut steps);
@@ -337,41 +339,57 @@ impl Cluster {
         if step.parts[first..=last].iter().all(|part| part.ended) {
             return Reply::Stale;
         }
-        let highest = self.change_steps(at, id, |steps| {
-            let step = steps.running.get_mut(&number).expect("looked up above");
-            step.parts[first..=last].iter_mut().for_each(|part| part.ended = true);
-            step.status = worse(step.status, status);
-            let over = step.parts.iter().all(|part| part.ended);
-            over.then(|| steps.running.remove(&number).map_or(0, |step| step.status))
-        });
-        if let Some(status) = highest {
-            if status > self.jobs[&id].derived_exit_status {
-                self.change_job(at, id, |job, _| job.derived_exit_status = status);
-                events.push(Event::JobChanged(id));
-            }
-            events.push(Event::StepEnded(id, number));
-        }
-        events.push(Event::StepChanged(id, number));
+        self.end_parts(at, id, &[(number, first..=last)], status, events);
         Reply::Done
+    }
+
+    /// Completes ranges of nodes of running steps. Makes one change for all, because each change
+    /// reindexes every step of the job.
+    fn end_parts(
+        &mut self,
+        at: Time,
+        id: JobId,
+        parts: &[(u32, RangeInclusive<usize>)],
+        status: u32,
+        events: &mut Events,
+    ) {
+        let end = |steps: &mut JobSteps, (number, range): &(u32, RangeInclusive<usize>)| {
+            let step = steps.running.get_mut(number).expect("the step is running");
+            step.parts[range.clone()].iter_mut().for_each(|part| part.ended = true);
+            step.status = worse(step.status, status);
+            // From the back: parts mostly end in order, so this stops at once.
+            let over = step.parts.iter().rev().all(|part| part.ended);
+            (*number, over.then(|| steps.running.remove(number).map_or(0, |step| step.status)))
+        };
+        let ended: Vec<(u32, Option<u32>)> =
+            self.change_steps(at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
+        for (number, highest) in ended {
+            if let Some(status) = highest {
+                if status > self.jobs[&id].derived_exit_status {
+                    self.change_job(at, id, |job, _| job.derived_exit_status = status);
+                    events.push(Event::JobChanged(id));
+                }
+                events.push(Event::StepEnded(id, number));
+            }
+            events.push(Event::StepChanged(id, number));
+        }
     }
 
     /// Completes steps on the nodes that the job has freed.
     pub(crate) fn complete_freed_steps(&mut self, at: Time, id: JobId, events: &mut Events) {
-        let Some(steps) = self.steps.get(&id) else { return };
-        let attempt = steps.attempt;
-        let allocation = self.jobs[&id].allocation.as_ref();
-        let held = |node: &NodeName| {
-            allocation.and_then(|all| all.share(node)).is_some_and(crate::NodeAllocation::is_open)
-        };
+        let steps = self.steps.get(&id).filter(|steps| !steps.running.is_empty());
+        let Some(steps) = steps else { return };
+        let shares = self.jobs[&id].allocation.iter().flat_map(|all| all.all());
+        let held: BTreeSet<&NodeName> =
+            shares.filter(|share| share.is_open()).map(|share| &share.node).collect();
         let lost_of = |step: &Step| {
-            let parts = (0u32..).zip(&step.parts);
-            let lost = parts.filter(|(_, part)| !part.ended && !held(&part.node));
-            lost.map(|(part, _)| (step.number, part)).collect::<Vec<_>>()
+            let parts = step.parts.iter().enumerate();
+            let lost = parts.filter(|(_, part)| !part.ended && !held.contains(&part.node));
+            lost.map(|(part, _)| (step.number, part..=part)).collect::<Vec<_>>()
         };
-        let lost: Vec<(u32, u32)> = steps.running.values().flat_map(lost_of).collect();
-        for (number, part) in lost {
-            let killed = u32::from(SIGKILL);
-            self.step_part_ended(at, id, attempt, (number, part, part), killed, events);
+        let lost: Vec<_> = steps.running.values().flat_map(lost_of).collect();
+        if !lost.is_empty() {
+            self.end_parts(at, id, &lost, u32::from(SIGKILL), events);
         }
     }
 
@@ -438,13 +456,17 @@ impl Cluster {
         if chosen.is_empty() && number.is_some() {
             return Err(Refusal::from(Errno::InvalidJobId));
         }
-        for number in chosen {
-            self.change_steps(at, id, |steps| {
-                let step = steps.running.get_mut(&number).expect("looked up above");
-                Arc::make_mut(&mut step.spec).time_limit = Some(limit);
-            });
-            events.push(Event::StepChanged(id, number));
+        if chosen.is_empty() {
+            return Ok(Reply::Done);
         }
+        // One change for all steps, because each change reindexes them all.
+        self.change_steps(at, id, |steps| {
+            for number in &chosen {
+                let step = steps.running.get_mut(number).expect("looked up above");
+                Arc::make_mut(&mut step.spec).time_limit = Some(limit);
+            }
+        });
+        events.extend(chosen.into_iter().map(|number| Event::StepChanged(id, number)));
         Ok(Reply::Done)
     }
 

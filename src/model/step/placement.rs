@@ -3,9 +3,9 @@
 //! Follows `step_mgr.c` and `slurm_step_layout.c`.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::BitSet;
+use flurm_base::{BitSet, work};
 
 use crate::step::step_flags;
 use crate::{
@@ -45,11 +45,12 @@ pub(crate) fn sized<'s>(
     if spec.tasks != 0 || spec.cpus == 0 {
         return Ok(Cow::Borrowed(spec));
     }
+    let (required, excluded) = (set_of(&spec.nodes_required), set_of(&spec.nodes_excluded));
     let is_open = |share: &&NodeAllocation| {
-        let named = spec.nodes_required.is_empty() || spec.nodes_required.contains(&share.node);
+        let named = required.is_empty() || required.contains(&share.node);
         let free = spec.has(step_flags::OVERLAP) || !steps.is_busy(&share.node);
         let stays = share.state == NodeAllocationState::Held && is_up(&share.node);
-        named && free && stays && !spec.nodes_excluded.contains(&share.node)
+        named && free && stays && !excluded.contains(&share.node)
     };
     let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
     let mut cpus: Vec<u32> = shares.iter().filter(is_open).map(|share| share.cpus).collect();
@@ -83,9 +84,10 @@ pub(crate) fn place(
         return Err(Errno::BadTaskCount.into());
     }
     let cpus_per_task = cpus_per_task(spec, &held);
+    let excluded = set_of(&spec.nodes_excluded);
     let candidates: Vec<Candidate<'_>> = held
         .iter()
-        .filter(|share| is_up(&share.node) && !spec.nodes_excluded.contains(&share.node))
+        .filter(|share| is_up(&share.node) && !excluded.contains(&share.node))
         .map(|share| candidate(share, steps, spec))
         .collect();
     let picked = pick(spec, &held, &candidates, cpus_per_task)?;
@@ -100,6 +102,11 @@ pub(crate) fn place(
     crate::step::gres::assign(spec, steps, &picked, &mut parts)?;
     crate::step::cores::assign(spec, steps, &picked, &mut parts, cores)?;
     Ok((parts, u16::try_from(cpus_per_task).unwrap_or(u16::MAX)))
+}
+
+fn set_of(names: &[NodeName]) -> BTreeSet<&NodeName> {
+    work::count(names.len());
+    names.iter().collect()
 }
 
 /// Recovers the CPUs per task from srun's total; 0 if tasks share CPUs.
@@ -219,9 +226,9 @@ fn required<'c, 'a>(
     open: &[&'c Candidate<'a>],
     most: u32,
 ) -> Result<Vec<&'c Candidate<'a>>, Refusal> {
-    let names: BTreeSet<&NodeName> = spec.nodes_required.iter().collect();
-    let strangers = names.iter().any(|name| !held.iter().any(|share| share.node == **name));
-    if strangers || names.iter().any(|name| spec.nodes_excluded.contains(name)) {
+    let names = set_of(&spec.nodes_required);
+    let own: BTreeSet<&NodeName> = held.iter().map(|share| &share.node).collect();
+    if !names.is_subset(&own) || spec.nodes_excluded.iter().any(|name| names.contains(name)) {
         return Err(Errno::RequestedNodeConfigUnavailable.into());
     }
     let found: Vec<&Candidate<'_>> =
@@ -297,6 +304,7 @@ fn spread(
     picked: &[&Candidate<'_>],
     cpus_per_task: u32,
 ) -> Result<Vec<Vec<u32>>, Refusal> {
+    work::count(spec.tasks as usize);
     let mut kind = spec.distribution & DIST_BASE;
     if kind == DIST_UNKNOWN {
         kind = DIST_BLOCK;
@@ -374,8 +382,10 @@ fn arbitrary(spec: &StepSpec, picked: &[&Candidate<'_>]) -> Result<Vec<Vec<u32>>
     if spec.nodes_of_tasks.len() != spec.tasks as usize {
         return Err(Errno::BadTaskCount.into());
     }
+    let places: BTreeMap<&NodeName, usize> =
+        picked.iter().map(|at| &at.share.node).zip(0..).collect();
     for (task, node) in (0..spec.tasks).zip(&spec.nodes_of_tasks) {
-        let at = picked.iter().position(|at| at.share.node == *node);
+        let at = places.get(node).copied();
         lists[at.ok_or_else(|| Refusal::from(Errno::RequestedNodeConfigUnavailable))?].push(task);
     }
     Ok(lists)

@@ -247,3 +247,22 @@ fn task_count_defaults_to_the_available_cpus() {
     let step = creates(&mut kit, job, one).unwrap();
     assert_eq!(tasks(&kit, job, step), [vec![0]]);
 }
+
+#[test]
+fn commands_on_all_steps_of_a_job_take_linear_time() {
+    let mut kit = Kit::new(1);
+    let job = allocation(&mut kit, &["n1"]);
+    for _ in 0..100 {
+        creates(&mut kit, job, wants(1, 1, step_flags::OVERLAP)).unwrap();
+    }
+    let (at, attempt) = (kit.now, kit.attempt(job));
+    for command in [
+        Command::UpdateStep { at, job, step: None, time_limit: Limit::Max(5) },
+        Command::Kill { at, job, by: ALICE, signal: 9, flags: 0 },
+        Command::EpilogComplete { at, job, attempt, node: name("n1"), rc: 0 },
+    ] {
+        let (applied, _) = flurm_base::work::limit(1_000, || kit.cluster.apply(&command));
+        assert_eq!(applied.reply, Reply::Done);
+    }
+    assert_eq!((kit.cluster.step(job, 0), kit.job(job).derived_exit_status), (None, 9));
+}

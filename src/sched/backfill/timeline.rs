@@ -235,6 +235,7 @@ impl Timeline {
         let mut coming = self.changes.range((Included(from + length), Unbounded)).peekable();
         let mut at = from;
         loop {
+            flurm_base::work::tick();
             let is_new = std::mem::take(&mut rooms.grew) || gate.opens_at(at);
             if is_new
                 && rooms.may_suffice(demand)

@@ -98,6 +98,7 @@ pub(crate) fn plan_tracked(
 ) -> Plan {
     let mut pass = Pass::new(snapshot, ledger);
     for (job, partition) in queue(snapshot) {
+        flurm_base::work::tick();
         current.set(Some(job.id));
         if pass.starts.len() >= STARTS_MAX {
             pass.is_cut = true;

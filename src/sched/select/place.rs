@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use flurm_model::Placement;
 
@@ -105,10 +106,12 @@ fn place_alike(
 ) -> Option<Vec<(usize, Placement)>> {
     let mut plain = demand.clone();
     plain.constraint.same = Vec::new();
+    // A constraint can list hundreds of alternatives that select the same nodes.
+    let mut tried = BTreeSet::new();
     demand.constraint.same.iter().find_map(|same| {
         let alike = |at: &&usize| same.met_by(&nodes[**at].features);
         let alike: Vec<usize> = candidates.iter().filter(alike).copied().collect();
-        place_anywhere(&plain, nodes, &alike)
+        tried.insert(alike.clone()).then(|| place_anywhere(&plain, nodes, &alike))?
     })
 }
 

@@ -11,6 +11,7 @@ pub(crate) fn round_robin(
     step: u32,
 ) {
     while rest > 0 {
+        flurm_base::work::count(counts.len());
         let open =
             counts.iter().zip(capacities.clone()).filter(|(count, max)| *count < max).count();
         assert!(open > 0, "the selected nodes have capacity for all units");

@@ -334,3 +334,35 @@ fn what_could_run_is_found_among_few_nodes_or_all() {
         assert_eq!(summary.is_ok(), runs, "{:?}", spec.size);
     }
 }
+
+#[test]
+fn overcommitted_tasks_get_no_more_than_the_node_has() {
+    let mut snapshot = cluster(&[2]);
+    let devices = Vec::new();
+    let net = flurm_model::GresPart {
+        name: "net".into(),
+        kind: None,
+        count: 4,
+        devices,
+        one_at_once: false,
+    };
+    snapshot.nodes[0].gres = Some([net].into());
+    for per_task in [Some("net:1"), None] {
+        add_job(&mut snapshot, 100, |_, spec| {
+            spec.size =
+                Size { overcommit: true, cpus_min: 1, tasks_per_core: Some(1), ..spec.size };
+            spec.requests.tres_per_task = per_task.map(str::to_owned);
+        });
+    }
+    assert_eq!(crate::test_support::line(&snapshot), "1=BadConstraints, 2=n1:1");
+}
+
+#[test]
+fn alternatives_that_select_the_same_nodes_are_tried_once() {
+    let mut snapshot = cluster(&[2, 2]);
+    snapshot.nodes[0].features = vec!["a".into()];
+    let alternatives = format!("[{}]", ["a"; 500].join("|"));
+    add_job(&mut snapshot, 3, |_, spec| spec.features = Some(alternatives));
+    let (line, _) = flurm_base::work::limit(100, || crate::test_support::line(&snapshot));
+    assert_eq!(line, "1=BadConstraints");
+}

@@ -6,6 +6,7 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Events, Outcome};
+use crate::job::dependency::dependents::Settled;
 use crate::signals::SIGKILL;
 use crate::{
     Actor, Cluster, Errno, Event, Job, JobBase, Refusal, Reply, TaskAct, TaskOutcome, TaskSet,
@@ -41,13 +42,20 @@ impl Cluster {
             }
             outcomes.extend(done);
         }
+        let mut unknown = Vec::new();
         for task in left.iter() {
             let own = self.index.arrays.get(&array).and_then(|known| known.tasks.get(&task));
-            let refusal = match own.copied() {
-                Some(id) => self.act_on(at, by, id, act, events).err(),
-                None => Some(Refusal::from(Errno::InvalidJobId)),
+            let Some(id) = own.copied() else {
+                unknown.push(task);
+                continue;
             };
+            let refusal = self.act_on(at, by, id, act, events).err();
             outcomes.push(TaskOutcome { tasks: [task].into_iter().collect(), refusal });
+        }
+        // One outcome for all: a request can name `MaxArraySize` tasks that do not exist.
+        if !unknown.is_empty() {
+            let refusal = Some(Refusal::from(Errno::InvalidJobId));
+            outcomes.push(TaskOutcome { tasks: unknown.into_iter().collect(), refusal });
         }
         Ok(Reply::Tasks { array, outcomes })
     }
@@ -113,7 +121,7 @@ impl Cluster {
             assert!(!array.undivided.is_empty(), "the meta record must keep a task");
         });
         events.push(Event::JobChanged(id));
-        self.evaluate_dependents(at, id, events);
+        self.evaluate_dependents(at, id, &mut Settled::default(), events);
         None
     }
 

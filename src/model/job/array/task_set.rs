@@ -3,6 +3,7 @@
 //! The text form is that of `--array` (sbatch(1)): comma-separated IDs and ranges with an optional
 //! step. Memory use depends on the number of ranges, not of tasks.
 
+use flurm_base::{BitSet, work};
 use serde::{Deserialize, Serialize};
 
 /// Tasks `first`, `first + step`, … up to `last`.
@@ -24,7 +25,7 @@ impl Run {
     }
 
     fn iter(self) -> impl Iterator<Item = u32> {
-        (self.first..=self.last).step_by(self.step as usize)
+        (self.first..=self.last).step_by(self.step as usize).inspect(|_| work::tick())
     }
 }
 
@@ -48,14 +49,29 @@ impl TaskSet {
         Ok(Self::of_runs(runs))
     }
 
-    fn of_runs(runs: Vec<Run>) -> Self {
+    fn of_runs(mut runs: Vec<Run>) -> Self {
         if runs.len() < 2 {
             return Self { runs };
         }
-        let mut tasks: Vec<u32> = runs.into_iter().flat_map(Run::iter).collect();
-        tasks.sort_unstable();
-        tasks.dedup();
-        tasks.into_iter().collect()
+        // Merging overlapping runs first keeps repeated ranges from multiplying the work.
+        let class = |run: &Run| (run.step, run.first % run.step);
+        runs.sort_unstable_by_key(|run| (class(run), run.first));
+        runs.dedup_by(|next, run| {
+            let overlaps = class(next) == class(run) && next.first <= run.last;
+            if overlaps {
+                run.last = run.last.max(next.last);
+            }
+            overlaps
+        });
+        let listed: u64 = runs.iter().map(|run| u64::from(run.count())).sum();
+        let last = runs.iter().map(|run| run.last).max().unwrap_or(0);
+        let tasks = runs.into_iter().flat_map(Run::iter);
+        // Use the smaller of a bitmap and a list.
+        if listed > u64::from(last / u32::BITS) {
+            let tasks: BitSet = tasks.map(|task| task as usize).collect();
+            return tasks.iter().filter_map(|task| u32::try_from(task).ok()).collect();
+        }
+        tasks.collect::<std::collections::BTreeSet<u32>>().into_iter().collect()
     }
 
     /// Number of tasks.
@@ -209,6 +225,13 @@ mod tests {
 
     fn set(text: &str) -> TaskSet {
         TaskSet::parse(text, 1001).expect("a good list")
+    }
+
+    #[test]
+    fn repeated_ranges_are_expanded_once() {
+        let text = format!("7-999:2{}", ",0-500,2-900:2".repeat(1_000));
+        let (tasks, _) = work::limit(3_000, || set(&text));
+        assert!(tasks.iter().eq((0..=999).filter(|task| *task <= 900 || task % 2 == 1)));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::{JobId, Time};
+use flurm_base::{JobId, Time, work};
 
 use crate::cluster::apply::Events;
 use crate::job::dependency::{Progress, evaluate};
@@ -111,21 +111,35 @@ impl Cluster {
     }
 
     /// Returns whether a job named in `from` depends on `target` within [`DEPTH_MAX`] steps.
+    fn depends_on(&self, from: &Dependencies, target: JobId) -> bool {
+        self.reached(from).0.into_iter().any(|id| self.is_of(target, id))
+    }
+
+    /// Returns the jobs that those named in `from` depend on within [`DEPTH_MAX`] steps, and the
+    /// number of conditions examined.
     ///
     /// Visits each job once: this runs inside [`Cluster::apply`], where slow work stalls every
     /// replica. Breadth-first, so that a job is visited at its smallest depth.
-    fn depends_on(&self, from: &Dependencies, target: JobId) -> bool {
+    fn reached(&self, from: &Dependencies) -> (BTreeSet<JobId>, u64) {
         let mut visited: BTreeSet<JobId> = from.list.iter().map(|one| one.job).collect();
         let mut level: Vec<JobId> = visited.iter().copied().collect();
+        let mut examined = 0;
         for _ in 0..DEPTH_MAX {
             let lists = level.iter().filter_map(|id| self.jobs.get(id)?.depends.as_ref());
-            let named = lists.flat_map(|depends| &depends.list).map(|one| one.job);
+            let named = lists.flat_map(|depends| &depends.list).map(|one| {
+                work::tick();
+                examined += 1;
+                one.job
+            });
             level = named.filter(|id| visited.insert(*id)).collect();
-            if level.iter().any(|id| self.is_of(target, *id)) {
-                return true;
-            }
         }
-        false
+        (visited, examined)
+    }
+
+    /// The conditions that `apply` parses and visits to set one job's dependency to `text`.
+    pub fn dependency_update_cost(&self, text: &str) -> u64 {
+        let parsed = Dependencies::parse(text, self.settings.array_size_max()).ok().flatten();
+        Dependencies::parse_cost(text) + parsed.map_or(0, |depends| self.reached(&depends).1)
     }
 
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
@@ -172,6 +186,7 @@ impl Cluster {
 
     /// The state of a condition, and whether a task of the target array has been seen to fail.
     fn state_of(&self, job: &Job, one: &Dependency) -> (DependencyState, bool) {
+        work::tick();
         if one.kind == DependencyKind::Singleton {
             let state = match self.blocked_by_singleton(job) {
                 true => DependencyState::Waits,
@@ -216,6 +231,7 @@ impl Cluster {
                 own.or_else(|| records.into_iter().find(has)).into_iter().collect()
             }
         };
+        work::count(jobs.len());
         let first = jobs.first()?;
         let staged = |job: &Job| {
             let over = |burst: &crate::Burst| burst.stage == crate::BurstStage::Over;
@@ -271,13 +287,40 @@ impl Cluster {
         }
     }
 
-    /// Re-evaluates the jobs that depend on job `id`.
-    pub(crate) fn evaluate_dependents(&mut self, at: Time, id: JobId, events: &mut Events) {
+    /// Re-evaluates the jobs that depend on job `id`, except those in `settled`.
+    pub(crate) fn evaluate_dependents(
+        &mut self,
+        at: Time,
+        id: JobId,
+        settled: &mut Settled,
+        events: &mut Events,
+    ) {
         let Some(job) = self.jobs.get(&id) else { return };
         for dependent in self.index.dependents.of(job) {
-            if self.jobs.contains_key(&dependent) {
+            if settled.insert(dependent, self.touched().len()) && self.jobs.contains_key(&dependent)
+            {
                 self.evaluate_dependencies(at, dependent, events);
             }
         }
+    }
+}
+
+/// The jobs whose dependencies were evaluated since any job last changed, within one command.
+///
+/// Evaluating them again would change nothing. Without this, a command that ends many tasks of an
+/// array would evaluate every dependent against every task once for each ended task.
+#[derive(Default)]
+pub(crate) struct Settled {
+    changes: usize,
+    jobs: BTreeSet<JobId>,
+}
+
+impl Settled {
+    /// Returns whether `job` is new, given the number of job changes so far.
+    fn insert(&mut self, job: JobId, changes: usize) -> bool {
+        if std::mem::replace(&mut self.changes, changes) != changes {
+            self.jobs.clear();
+        }
+        self.jobs.insert(job)
     }
 }

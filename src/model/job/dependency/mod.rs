@@ -7,7 +7,9 @@ pub(crate) mod dependents;
 #[cfg(test)]
 mod tests;
 
-use flurm_base::{JobId, Span, Time};
+use std::collections::BTreeSet;
+
+use flurm_base::{JobId, Span, Time, work};
 use serde::{Deserialize, Serialize};
 
 use crate::{Errno, Reason, Refusal, TaskSet};
@@ -16,7 +18,7 @@ use crate::{Errno, Reason, Refusal, TaskSet};
 const CONDITIONS_MAX: usize = 1_000;
 
 /// The condition on the target job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DependencyKind {
     /// `after`: it has started, this many minutes ago, or was cancelled.
     After {
@@ -52,7 +54,7 @@ impl DependencyKind {
 }
 
 /// The tasks of the target job that a condition refers to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DependencyTasks {
     /// The target is not an array.
     None,
@@ -107,14 +109,18 @@ impl Dependencies {
         if text.is_empty() || text == "0" {
             return Ok(None);
         }
-        let mut parsed = Self { any: text.contains('?'), list: Vec::new() };
+        let mut conditions = Conditions::default();
         for part in split(text) {
-            parse_part(part, size_max, &mut parsed.list)?;
-            if parsed.list.len() > CONDITIONS_MAX {
-                return Err(refuse(format!("more than {CONDITIONS_MAX} conditions")));
-            }
+            parse_part(part, size_max, &mut conditions)?;
+            conditions.check_count()?;
         }
-        Ok(Some(parsed))
+        Ok(Some(Self { any: text.contains('?'), list: conditions.list }))
+    }
+
+    /// An upper bound on the conditions that [`Self::parse`] examines, duplicates included.
+    pub fn parse_cost(text: &str) -> u64 {
+        let cost = |job: &str| if job.contains(['[', '-']) { CONDITIONS_MAX + 1 } else { 1 };
+        text.split([':', ',', '?']).map(cost).sum::<usize>() as u64
     }
 
     /// The pending reason at `now`; `None` once satisfied.
@@ -241,11 +247,11 @@ fn split(text: &str) -> Vec<&str> {
     parts
 }
 
-fn parse_part(part: &str, size_max: u32, list: &mut Vec<Dependency>) -> Result<(), Refusal> {
+fn parse_part(part: &str, size_max: u32, list: &mut Conditions) -> Result<(), Refusal> {
     let unknown = || refuse(format!("invalid dependency {part:?}"));
     let lower = part.to_ascii_lowercase();
     if let Some(("singleton", state)) = parse_state(&lower) {
-        add(list, DependencyKind::Singleton, JobId(0), DependencyTasks::None, state);
+        list.add(DependencyKind::Singleton, JobId(0), DependencyTasks::None, state);
         return Ok(());
     }
     let (keyword, jobs) = match lower.split_once(':') {
@@ -276,6 +282,8 @@ fn parse_part(part: &str, size_max: u32, list: &mut Vec<Dependency>) -> Result<(
             _ => return Err(unknown()),
         };
         parse_job(job, kind, state, size_max, list).ok_or_else(unknown)?;
+        // Each further job can add a whole range of tasks.
+        list.check_count()?;
     }
     Ok(())
 }
@@ -286,7 +294,7 @@ fn parse_job(
     kind: DependencyKind,
     state: DependencyState,
     size_max: u32,
-    list: &mut Vec<Dependency>,
+    list: &mut Conditions,
 ) -> Option<()> {
     let (job, tasks) = match text.split_once('_') {
         None => (text, None),
@@ -294,11 +302,11 @@ fn parse_job(
     };
     let job = JobId(job.parse::<u32>().ok().filter(|job| *job > 0)?);
     match tasks {
-        None => add(list, kind, job, DependencyTasks::None, state),
-        Some("*") => add(list, kind, job, DependencyTasks::All, state),
+        None => list.add(kind, job, DependencyTasks::None, state),
+        Some("*") => list.add(kind, job, DependencyTasks::All, state),
         Some(tasks) => {
             for task in TaskSet::parse(tasks, size_max).ok()?.iter().take(CONDITIONS_MAX + 1) {
-                add(list, kind, job, DependencyTasks::One(task), state);
+                list.add(kind, job, DependencyTasks::One(task), state);
             }
         }
     }
@@ -316,16 +324,32 @@ fn parse_state(text: &str) -> Option<(&str, DependencyState)> {
     }
 }
 
-/// Adds a condition unless it is a duplicate.
-fn add(
-    list: &mut Vec<Dependency>,
-    kind: DependencyKind,
-    job: JobId,
-    tasks: DependencyTasks,
-    state: DependencyState,
-) {
-    let same = |one: &Dependency| (one.kind, one.job, one.tasks) == (kind, job, tasks);
-    if !list.iter().any(same) {
-        list.push(Dependency { kind, job, tasks, state, saw_failure: false });
+/// The distinct conditions parsed so far, in order.
+#[derive(Default)]
+struct Conditions {
+    list: Vec<Dependency>,
+    seen: BTreeSet<(DependencyKind, JobId, DependencyTasks)>,
+}
+
+impl Conditions {
+    /// Adds a condition unless it is a duplicate.
+    fn add(
+        &mut self,
+        kind: DependencyKind,
+        job: JobId,
+        tasks: DependencyTasks,
+        state: DependencyState,
+    ) {
+        work::tick();
+        if self.seen.insert((kind, job, tasks)) {
+            self.list.push(Dependency { kind, job, tasks, state, saw_failure: false });
+        }
+    }
+
+    fn check_count(&self) -> Result<(), Refusal> {
+        match self.list.len() > CONDITIONS_MAX {
+            true => Err(refuse(format!("more than {CONDITIONS_MAX} conditions"))),
+            false => Ok(()),
+        }
     }
 }

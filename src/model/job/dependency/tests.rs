@@ -285,3 +285,30 @@ fn cycle_check_handles_a_wide_pipeline_up_to_the_depth_limit() {
         assert_eq!(refusal, (depth <= 10).then_some(Errno::CircularDependency), "depth {depth}");
     }
 }
+
+#[test]
+fn many_task_ranges_are_refused_without_expanding_them_all() {
+    let ranges: String = (1..10_000).map(|job| format!(":{job}_[0-998]")).collect();
+    let parse = || Dependencies::parse(&format!("afterok{ranges}"), 1001);
+    let (parsed, _) = flurm_base::work::limit(10_000, parse);
+    assert_eq!(parsed.map_err(|refusal| refusal.errno), Err(Errno::Dependency));
+}
+
+#[test]
+fn cancelling_many_tasks_does_not_evaluate_each_dependent_for_each_task() {
+    let mut kit = Kit::new(1);
+    let id = kit.try_submit(array(spec(), "0-60")).expect("an array");
+    let waiting: Vec<JobId> =
+        (0..60).map(|_| kit.submit_dependent(&format!("afterany:{id}"))).collect();
+    let of_tasks = |kit: &Kit, tasks: &str, act| {
+        let tasks = TaskSet::parse(tasks, 1001).ok();
+        crate::Command::OfTasks { at: kit.now, by: ALICE, array: id, tasks, act }
+    };
+    let kill = || crate::TaskAct::Kill { signal: 9, flags: 0 };
+    kit.apply(&of_tasks(&kit, "0-59", crate::TaskAct::Update(Box::default())));
+    let cancel = of_tasks(&kit, "0-59", kill());
+    flurm_base::work::limit(60 * 60 * 5, || kit.cluster.apply(&cancel));
+    assert!(waiting.iter().all(|job| kit.job(*job).reason == Reason::Dependency));
+    kit.apply(&of_tasks(&kit, "60", kill()));
+    assert!(waiting.iter().all(|job| kit.job(*job).depends.is_none()));
+}

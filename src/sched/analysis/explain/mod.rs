@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
@@ -116,11 +117,11 @@ fn is_resource_reason(reason: Reason) -> bool {
 
 /// Eligible jobs that precede `job` in the queue.
 fn before(whole: &Snapshot, job: JobId) -> Vec<JobId> {
-    let mut first = Vec::new();
+    let (mut first, mut seen) = (Vec::new(), BTreeSet::new());
     for (view, _) in queue(whole).into_iter().take_while(|(view, _)| view.id != job) {
         let ready = view.hold == Hold::None && view.depends.is_none() && view.tasks_startable > 0;
         let begins = view.spec.begin.is_none_or(|begin| begin <= whole.now);
-        if ready && begins && !first.contains(&view.id) {
+        if ready && begins && seen.insert(view.id) {
             first.push(view.id);
         }
     }
@@ -287,7 +288,7 @@ impl<'s> Trials<'s> {
         let longest = job.time_limit.or(MINUTES_MAX).min(MINUTES_MAX);
         if backfills {
             let shorter = |job: &mut JobView, minutes| job.time_limit = Limit::Max(minutes);
-            ways.extend(self.most(longest - 1, shorter).map(Suggestion::TimeLimit));
+            ways.extend(self.most(longest.saturating_sub(1), shorter).map(Suggestion::TimeLimit));
         }
         let tasks = spec.size.tasks_or_default().max(spec.size.cpus_min);
         ways.extend(self.most(tasks.saturating_sub(1), shrink).map(Suggestion::Tasks));

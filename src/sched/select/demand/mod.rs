@@ -334,15 +334,15 @@ impl Demand {
         }
         let sockets = self.units_per_socket_max.map_or(u32::MAX, |per| per * node.sockets);
         let most = self.units_per_node_max.min(sockets).min(self.units);
-        if self.overcommit {
-            return if self.fits(node, 1) { most - most % self.step } else { 0 };
-        }
+
         let free = match flurm_base::planted::is("model_grants_more_than_a_node_has") {
             true => node.cpus,
             false => self.cpus_free(node),
         };
         // Fitting is monotonic, so binary search works. CPUs are usually the limit: try that first.
-        let (mut low, mut high) = (0, most.min(free / self.cpus_per_unit));
+        // Overcommitted tasks share CPUs, but each may still need GRES.
+        let by_cpus = if self.overcommit { u32::MAX } else { free / self.cpus_per_unit };
+        let (mut low, mut high) = (0, most.min(by_cpus));
         if self.fits(node, high) {
             low = high;
         }
@@ -427,7 +427,8 @@ impl Demand {
     /// Largest count of GRES request `nth`, up to `cap`, that fits together with `units`.
     pub(crate) fn gres_most(&self, node: &NodeView, units: u32, nth: usize, cap: u64) -> u64 {
         let mut counts = self.gres_least(node, units);
-        let (mut low, mut high) = (counts[nth], cap.max(counts[nth]));
+        let held = node.gres_parts().iter().map(|part| part.count).fold(0, u64::saturating_add);
+        let (mut low, mut high) = (counts[nth], cap.min(held).max(counts[nth]));
         while low < high {
             let middle = low + (high - low).div_ceil(2);
             counts[nth] = middle;
@@ -438,6 +439,7 @@ impl Demand {
 
     /// Whether `units` and the GRES `counts` fit on the node.
     pub(crate) fn fits_with(&self, node: &NodeView, units: u32, counts: &[u64]) -> bool {
+        flurm_base::work::tick();
         let cpus = self.cpus_on(node, units, counts);
         let memory_mb = self.memory_on(node, cpus, counts);
         if !self.gres.is_empty() && self.gres_on(node, counts).is_none() {
@@ -491,6 +493,7 @@ impl Demand {
         let needed = plain.max(self.cpus_per_node_min);
         let used = self.used_per_core(node);
         let cores = self.tasks_per_core.map_or(0, |per| {
+            let units = if self.overcommit { 1 } else { units };
             let each = self.cpus_per_unit.div_ceil(node.cpus_per_core.max(1));
             units.div_ceil(per).saturating_mul(each)
         });
@@ -579,7 +582,7 @@ impl Demand {
     pub(crate) fn trim_tasks(&self, placements: &mut [Placement]) {
         let nodes = u32::try_from(placements.len()).unwrap_or(u32::MAX);
         let tasks = self.tasks_each.map_or(self.tasks, |each| each.saturating_mul(nodes));
-        let mut surplus = placements.iter().map(|part| part.tasks).sum::<u32>();
+        let mut surplus = placements.iter().map(|part| part.tasks).fold(0, u32::saturating_add);
         surplus = surplus.saturating_sub(tasks);
         for part in placements.iter_mut().rev() {
             let less = surplus.min(part.tasks.saturating_sub(1));

@@ -49,7 +49,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         job_age_min: conf.times.min_job_age,
         array_size_max: Some(jobs.array_size_max),
         one_task_per_core: conf.select_type_parameters & CR_ONE_TASK_PER_CORE != 0,
-        admission: flurm_model::AdmissionLimits::default(),
+        admission: admission(conf),
         requeue_on_timeout: false,
         kill_invalid_dependency: conf.dependency_parameters.has("kill_invalid_depend")
             || conf.scheduler_parameters.has("kill_invalid_depend"),
@@ -170,6 +170,15 @@ fn keep_partitions(conf: &Conf) -> KeepPartitions {
         () if has("KeepPartInfo") => KeepPartitions::All,
         () if has("KeepPartState") => KeepPartitions::State,
         () => KeepPartitions::Nothing,
+    }
+}
+
+/// The size limits in `SchedulerParameters`; [`add_flurm_settings`] adds those of flurm.conf.
+fn admission(conf: &Conf) -> flurm_model::AdmissionLimits {
+    flurm_model::AdmissionLimits {
+        script_bytes: conf.scheduler_parameters.number("max_script_size"),
+        submit_line_bytes: conf.scheduler_parameters.number("max_submit_line_size"),
+        ..flurm_model::AdmissionLimits::default()
     }
 }
 

@@ -23,6 +23,7 @@ mod view;
 
 pub use access::identity::Identity;
 pub use access::token::TokenPolicy;
+pub use action::limits::exceeded_limit;
 pub use action::{Action, decide};
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;

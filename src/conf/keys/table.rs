@@ -262,6 +262,8 @@ pub const GLOBAL: &[Key] = &[
         "enable_user_top",
         "kill_invalid_depend",
         "max_array_tasks",
+        "max_script_size",
+        "max_submit_line_size",
         "nohold_on_prolog_fail",
     ]),
     key("SchedulerTimeSlice", U16).default("30").honoured(),

@@ -1,5 +1,6 @@
 //! The leader's entry point: turns a request into an authorised, admitted [`Action`].
 
+pub(crate) mod limits;
 #[cfg(test)]
 mod tests;
 
@@ -50,6 +51,9 @@ pub enum Action {
 
 /// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
 pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
+    if let Some(refusal) = limits::exceeded_limit(request.message, request.key, cluster) {
+        return Action::Reply(refusal);
+    }
     let view = ViewContext::new(cluster, now);
     match data_budget::enforce(answer(request, cluster, now), cluster) {
         Decision::Reply(reply) => match admission::accepted_before(request, cluster) {

@@ -81,6 +81,17 @@ impl Target {
 }
 
 impl Found {
+    /// An upper bound on the job records that a command for this target changes.
+    pub(crate) fn records_max(&self, cluster: &Cluster) -> u64 {
+        let count = match self {
+            Self::Job(_) | Self::First(_) => 1,
+            Self::Het(id) => cluster.job(*id).map_or(0, |job| cluster.components(job).len()),
+            Self::Tasks(_, Some(tasks)) => tasks.count() as usize,
+            Self::Tasks(id, None) => cluster.array(*id).map_or(0, |array| array.records.len()),
+        };
+        count as u64
+    }
+
     /// Returns the command that applies `act`, and the kind of its reply.
     pub(crate) fn command(self, at: Time, by: Actor, act: TaskAct) -> (Command, ReplyKind) {
         match (self, act) {

@@ -53,6 +53,66 @@ fn two_billion_overcommitted_tasks_leave_the_cluster_serving() {
 }
 
 #[test]
+fn requests_beyond_the_limits_are_refused() {
+    let cluster = Cluster::start(&Shape::small().line("SchedulerParameters=max_script_size=2000"));
+    let alice = alice(&cluster);
+    let name = |bytes: usize| format!("--job-name={}", "x".repeat(bytes));
+    let id = alice.sbatch(&["-H", &name(1_024)], &"#".repeat(1_900));
+    for ran in [
+        alice.try_sbatch(&[], &"#".repeat(2_000)),
+        alice.try_sbatch(&[&name(1_025)], "true"),
+        alice.run("srun", &[&name(1_025), "true"]),
+        alice.run(
+            "scontrol",
+            &["update", &format!("JobId={id}"), &format!("Comment={}", "x".repeat(1_025))],
+        ),
+    ] {
+        let printed = ran.refused();
+        assert!(
+            printed.contains("Pathname of a file, directory or other parameter too long"),
+            "{printed}"
+        );
+    }
+    let step = format!("srun {} true 2>&1 | grep -q 'too long'", name(1_025));
+    assert_eq!(ended(&alice, alice.sbatch(&[], &step)).get("JobState"), "COMPLETED");
+    assert_serving(&cluster);
+}
+
+#[test]
+fn expanding_lists_leave_the_cluster_serving() {
+    let cluster = Cluster::start(&Shape::small());
+    let alice = alice(&cluster);
+    let ranges: String = (1..8_000).map(|job| format!(":{job}_[0-998]")).collect();
+    let printed = alice.try_sbatch(&[&format!("--dependency=afterok{ranges}")], "true").refused();
+    assert!(printed.contains("Job dependency problem"), "{printed}");
+    let printed = alice.try_sbatch(&["-wa[1-65000]", "-xb[1-65000]"], "true").refused();
+    assert!(printed.contains("Invalid node name"), "{printed}");
+    // Expanding every pattern would make each listing of this job several megabytes long.
+    let output = format!("--output={}", "%x".repeat(2_000));
+    let id = alice.sbatch(&["-H", &format!("-J{}", "x".repeat(1_000)), &output], "true");
+    assert!(alice.run("scontrol", &["show", "job", &id.to_string()]).ok().len() < 100_000);
+    assert_serving(&cluster);
+}
+
+#[test]
+fn dependency_update_on_a_wide_pipeline_is_answered() {
+    let cluster = Cluster::start(&Shape::small());
+    let alice = alice(&cluster);
+    let mut stage = format!(":{}", alice.sbatch(&["-H"], "true"));
+    // A walk along every path would take 8^10 steps.
+    for _ in 0..11 {
+        let after = format!("--dependency=afterok{stage}");
+        stage = (0..8).map(|_| format!(":{}", alice.sbatch(&[&after], "true"))).collect();
+    }
+    let id = alice.sbatch(&["-H"], "true");
+    alice
+        .run("scontrol", &["update", &format!("JobId={id}"), &format!("Dependency=afterok{stage}")])
+        .ok();
+    assert_eq!(alice.job(id).get("Dependency").matches("afterok").count(), 8);
+    assert_serving(&cluster);
+}
+
+#[test]
 fn submitter_cannot_set_the_fencing_term() {
     for shape in [Shape::small(), Shape::small().line("PrologFlags=Alloc")] {
         let cluster = Cluster::start(&shape);

@@ -170,13 +170,17 @@ async fn answer<E: Env>(
     Ok(flurm_ctld::say(reply, user_message))
 }
 
-/// Performs the lookups and runs the job_submit plugins. Returns the lookup results, the filtered
+/// Checks the limits, performs the lookups and runs the job_submit plugins. Returns the lookup results, the filtered
 /// request and the plugins' message for the user, or else the refusal.
 async fn prepare<'a, E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &'a Message,
 ) -> Result<(Resolved, Cow<'a, Message>, Option<String>), Message> {
+    // `decide` checks the limits again, on what the plugins have made of the request.
+    let refusal =
+        flurm_ctld::exceeded_limit(message, request.key(), controller.replica().cluster());
+    refusal.map_or(Ok(()), Err)?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
     let (message, user_message) =

@@ -1,0 +1,323 @@
+//! A leader without I/O whose nodes confirm every order. Each operation has a budget of work.
+
+use std::hint::black_box;
+
+use flurm_base::{JobId, Span, Time, work};
+use flurm_ctld::{
+    Action, Decision, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates,
+    ViewContext,
+};
+use flurm_model::{
+    BatchEnd, BurstAct, Cluster, Command, Config, Job, LimitUsage, Order, Reply, TriggerAct,
+};
+use flurm_sched::Snapshot;
+use flurm_wire::{Message, Release};
+
+use super::draw::START_S;
+use super::{Mode, Totals, sites};
+
+pub(super) const ROOT: u32 = 0;
+pub(super) const USER: u32 = 1_000;
+
+// Budgets of one operation: deciding, applying or answering a request, or a scheduling pass.
+const WORK_MAX: u64 = 5_000_000;
+const ALLOCATIONS_MAX: u64 = 5_000_000;
+const BYTES_MAX: u64 = 1 << 30;
+
+/// Rounds of the leader's loop per call of [`Leader::run_duties`].
+const ROUNDS_MAX: usize = 3;
+const TERM: u64 = 1;
+
+pub(super) struct Leader<'t> {
+    /// The release and user of the next request.
+    pub(super) release: Release,
+    pub(super) caller: u32,
+    cluster: Cluster,
+    now: Time,
+    mode: Mode,
+    estimates: StartEstimates,
+    diagnostics: Diagnostics,
+    totals: &'t mut Totals,
+}
+
+/// Runs one operation within the budgets.
+fn metered<T>(totals: &mut Totals, operation: impl FnOnce() -> T) -> T {
+    let mut result = None;
+    let heap = allocation_counter::measure(|| result = Some(work::limit(WORK_MAX, operation)));
+    let (value, work) = result.expect("the operation ran");
+    assert!(heap.count_total <= ALLOCATIONS_MAX && heap.bytes_total <= BYTES_MAX, "{heap:?}");
+    totals.work_max = totals.work_max.max(work);
+    totals.allocations_max = totals.allocations_max.max(heap.count_total);
+    totals.bytes_max = totals.bytes_max.max(heap.bytes_total);
+    value
+}
+
+impl<'t> Leader<'t> {
+    pub(super) fn new(config: Config, mode: Mode, totals: &'t mut Totals) -> Self {
+        let at = Time::from_secs(START_S);
+        let mut leader = Self {
+            release: Release::NEWEST,
+            caller: USER,
+            cluster: Cluster::default(),
+            now: at,
+            mode,
+            estimates: StartEstimates::default(),
+            diagnostics: Diagnostics::default(),
+            totals,
+        };
+        let nodes = config.nodes.clone();
+        leader.commit(&Command::Configure { at, config: Box::new(config) });
+        for conf in nodes {
+            let facts = Box::new(sites::facts(conf.gres.is_some()));
+            leader.commit(&Command::NodeRegistered { at, node: conf.name, facts, running: vec![] });
+        }
+        assert!(leader.cluster.nodes().all(flurm_model::Node::is_usable), "a node is drained");
+        leader
+    }
+
+    pub(super) fn jobs(&self, wanted: impl Fn(&Job) -> bool) -> Vec<u32> {
+        self.cluster.jobs().filter(|job| wanted(job)).map(|job| job.id.0).collect()
+    }
+
+    pub(super) fn job_id_next(&self) -> u32 {
+        self.cluster.job_id_next()
+    }
+
+    /// Sends a request over the wire and encodes its reply, if the release has such a request.
+    pub(super) fn request(&mut self, message: &Message) {
+        let (kind, release) = (message.msg_type(), self.release);
+        if Message::registered(kind, release).is_none() {
+            return;
+        }
+        let bytes = message.to_bytes(release);
+        let message = metered(self.totals, || Message::decode(kind, release, &bytes));
+        let reply = match self.decide(&message.expect("a request that was just encoded")) {
+            Action::Reply(reply) => reply,
+            Action::Propose(command, kind) => {
+                let reply = self.commit(&command);
+                self.answer(&kind, &reply)
+            }
+            Action::ProposeMany(commands, gather) => {
+                let replies: Vec<Reply> = commands.iter().map(|one| self.commit(one)).collect();
+                metered(self.totals, || flurm_ctld::committed_many(&gather, &replies))
+            }
+            Action::Statistics { .. } => {
+                let stats = || self.diagnostics.answer(&self.cluster, self.now);
+                Message::ResponseStatsInfo(metered(self.totals, stats).into())
+            }
+            _ => return,
+        };
+        metered(self.totals, || black_box(reply.to_bytes(release)));
+    }
+
+    fn decide(&mut self, message: &Message) -> Action {
+        let uid = self.caller;
+        let request = Request {
+            identity: Identity { uid, gid: uid },
+            message,
+            key: None,
+            release: self.release.version(),
+            user: Some((if uid == ROOT { "root" } else { "alice" }.into(), vec![uid])),
+            group_names: Vec::new(),
+            named_groups: Vec::new(),
+            peer: String::new(),
+            private_data: 0,
+            gather_s: 0,
+            has_scheduler_log: false,
+            outlook: &self.estimates,
+        };
+        let (cluster, now) = (&self.cluster, self.now);
+        // The budgets do not hold for a handler that runs without the limits.
+        if self.mode == Mode::Unchecked
+            && let Decision::Propose(mut command, kind) = flurm_ctld::answer(&request, cluster, now)
+        {
+            if let Command::Submit { spec, .. } = &mut *command {
+                // Earlier releases stored a node as often as it was listed.
+                for names in [&mut spec.nodes_required, &mut spec.nodes_excluded] {
+                    *names = names.iter().cycle().take(names.len() * 100).cloned().collect();
+                }
+            }
+            return Action::Propose(command, kind);
+        }
+        metered(self.totals, || flurm_ctld::decide(&request, cluster, now))
+    }
+
+    /// Builds the reply for a committed command, as the host does.
+    fn answer(&mut self, kind: &ReplyKind, reply: &Reply) -> Message {
+        let view = ViewContext::new(&self.cluster, self.now).read_by(self.release.version());
+        let record = |id: &JobId| self.cluster.job(*id).expect("the job of a reply exists");
+        let release = self.release;
+        metered(self.totals, || match (kind, reply) {
+            (ReplyKind::Allocated { .. }, Reply::Submitted { job, .. }) => {
+                Message::ResponseResourceAllocation(view.allocation(record(job)).into())
+            }
+            (ReplyKind::HetAllocated { .. }, Reply::Submitted { job, .. }) => {
+                Message::ResponseHetJobAllocation(view.waiting_allocations(record(job)))
+            }
+            (_, Reply::StepCreated { job, step }) => {
+                let step = view.cluster.step(*job, *step).expect("the new step exists");
+                black_box(view.step_credential(record(job), step, release));
+                let created = view.step_created(record(job), step, Default::default());
+                Message::ResponseJobStepCreate(created.into())
+            }
+            _ => flurm_ctld::committed(kind, reply),
+        })
+    }
+
+    /// Applies a command as a replica does: from its encoding in the log.
+    fn commit(&mut self, command: &Command) -> Reply {
+        let reply = metered(self.totals, || {
+            let applied =
+                self.cluster.apply(&Command::decode(&command.encode()).expect("a command"));
+            for event in &applied.events {
+                self.diagnostics.event(&self.cluster, event);
+                black_box(flurm_ctld::job_log_line(event, &self.cluster));
+            }
+            applied.reply
+        });
+        match (command, &reply) {
+            (_, Reply::Submitted { .. }) => self.totals.submitted += 1,
+            (_, Reply::Scheduled { started, .. }) => self.totals.started += started.len() as u64,
+            (_, Reply::StepCreated { .. }) => self.totals.steps += 1,
+            (Command::Update { .. }, Reply::Done) => self.totals.updates += 1,
+            (Command::PutReservation { .. }, Reply::Done) => self.totals.reservations += 1,
+            _ => {}
+        }
+        reply
+    }
+
+    /// Enforces what is due, schedules and executes orders.
+    pub(super) fn run_duties(&mut self) {
+        for _ in 0..ROUNDS_MAX {
+            let (cluster, now) = (&self.cluster, self.now);
+            let mut commands = metered(self.totals, || due(cluster, now));
+            let orders = || cluster.outstanding().filter_map(|order| execute(cluster, now, order));
+            commands.extend(metered(self.totals, || orders().collect::<Vec<_>>()));
+            commands.iter().for_each(|command| _ = self.commit(command));
+            if !self.schedule() && commands.is_empty() {
+                break;
+            }
+        }
+    }
+
+    /// Runs a pass. Returns whether it starts or preempts a job.
+    fn schedule(&mut self) -> bool {
+        let (cluster, now) = (&self.cluster, self.now);
+        let (plan, turns) = metered(self.totals, || {
+            let snapshot = Snapshot::of(cluster, now);
+            let plan = flurm_sched::plan_within(&snapshot, LimitUsage::apart(cluster, now));
+            let turns = flurm_sched::turns(cluster, now, &plan.awaited);
+            (plan, turns.command(now))
+        });
+        let commands = plan.command(now).into_iter().chain(plan.preempt_command(now));
+        let commands: Vec<Command> = commands.collect();
+        let turns = turns.filter(|_| commands.is_empty());
+        commands.into_iter().chain(turns).for_each(|command| _ = self.commit(&command));
+        let planned = plan.planned.into_iter();
+        let expected =
+            planned.map(|(job, at)| (job, Expected { start: at.start, nodes: at.nodes }));
+        self.estimates.jobs = expected.collect();
+        !plan.starts.is_empty() || plan.preempt.is_some()
+    }
+
+    pub(super) fn pass_time(&mut self, span: Span) {
+        self.now = self.now + span;
+        self.run_duties();
+    }
+
+    /// Reports the end of a job's script.
+    pub(super) fn finish(&mut self, job: u32, status: u32) {
+        let Some(job) = self.cluster.job(JobId(job)) else { return };
+        let Some(allocation) = &job.allocation else { return };
+        let end = BatchEnd {
+            job: job.id,
+            attempt: job.attempt,
+            node: allocation.batch_host().clone(),
+            status,
+            errno: 0,
+            out_of_memory: false,
+            node_restarted: false,
+        };
+        self.commit(&Command::BatchComplete { at: self.now, end });
+    }
+
+    /// Continues from a snapshot.
+    pub(super) fn restart(&mut self) {
+        assert_eq!(self.cluster.check(), Ok(()));
+        let bytes = metered(self.totals, || self.cluster.snapshot());
+        let restored = metered(self.totals, || Cluster::restore(&bytes)).expect("a snapshot");
+        assert!(restored.jobs().eq(self.cluster.jobs()), "the snapshot changed a job");
+        self.cluster = restored;
+    }
+}
+
+/// The timed transitions that are due.
+fn due(cluster: &Cluster, at: Time) -> Vec<Command> {
+    let mut all = Vec::new();
+    let limits = cluster.time_limits_reached(at);
+    all.extend(limits.map(|(job, attempt)| Command::TimeLimitReached { at, job, attempt }));
+    all.extend(cluster.warnings_due(at).map(|(job, attempt)| Command::Warn { at, job, attempt }));
+    let marks = cluster.marks_passed(at);
+    all.extend(marks.map(|(job, attempt)| Command::MarkPassed { at, job, attempt }));
+    for (job, attempt, step) in cluster.step_limits_reached(at) {
+        all.push(Command::StepTimeLimitReached { at, job, attempt, step });
+    }
+    let over = cluster.reservations_over(at).into_iter();
+    all.extend(over.map(|name| Command::ReservationOver { at, name }));
+    let judged = cluster.reservations_to_judge(at).into_iter();
+    all.extend(judged.map(|name| Command::JudgeReservation { at, name }));
+    let bursts = cluster.bursts_to_begin(at).into_iter();
+    all.extend(bursts.map(|job| Command::OfBurst { at, job, act: BurstAct::Begin.into() }));
+    let is_due = |next: &Time| *next <= at;
+    let judge = Command::OfTriggers { at, act: TriggerAct::Judge.into() };
+    all.extend(cluster.trigger_next().filter(is_due).map(|_| judge));
+    all.extend(cluster.purge_next().filter(is_due).map(|_| Command::Purge { at }));
+    all
+}
+
+/// Builds the message for an order, and returns the command that confirms it.
+fn execute(cluster: &Cluster, at: Time, order: Order) -> Option<Command> {
+    let view = ViewContext::new(cluster, at);
+    let send = |message: Message| _ = black_box(message.to_bytes(Release::NEWEST));
+    Some(match order {
+        Order::Launch { job, attempt, node } => {
+            send(Message::RequestBatchJobLaunch(
+                view.launch(cluster.job(job)?, TERM)?.launch.into(),
+            ));
+            Command::LaunchConfirmed { at, job, attempt, node }
+        }
+        Order::Prepare { job, attempt, node } => {
+            let prolog = view.prepare(cluster.job(job)?, &node, TERM)?.launch;
+            send(Message::RequestLaunchProlog(prolog.into()));
+            Command::NodePrepared { at, job, attempt, node, errno: 0 }
+        }
+        Order::Terminate { job, attempt, node, .. } => {
+            send(Message::RequestTerminateJob(view.terminate(cluster.job(job)?, TERM).into()));
+            Command::EpilogComplete { at, job, attempt, node, rc: 0 }
+        }
+        Order::Signal { job, attempt, sequence, .. } => {
+            Command::SignalDelivered { job, attempt, sequence }
+        }
+        Order::SignalStep { job, attempt, step, sequence, .. } => {
+            Command::StepSignalDelivered { job, attempt, step, sequence }
+        }
+        Order::Suspend { job, attempt, node, sequence, .. } => {
+            Command::SuspensionTold { at, job, attempt, node, sequence }
+        }
+        Order::Tell { job, attempt, news } => Command::NewsTold { at, job, attempt, news },
+        Order::Mail { job, kind, written } => {
+            black_box(view.envelope(job, kind, written));
+            Command::MailSent { at, job, kind, written }
+        }
+        Order::Burst { job, turn } => {
+            black_box(view.burst_work(job, turn, "script", "paths"));
+            let done = BurstAct::Done { turn, error: None, environment: Vec::new() };
+            Command::OfBurst { at, job, act: done.into() }
+        }
+        Order::Trigger { run } => {
+            black_box(view.trigger_call(run));
+            Command::OfTriggers { at, act: TriggerAct::Ran(run).into() }
+        }
+        _ => return None,
+    })
+}

@@ -89,7 +89,7 @@ impl Archive {
                 node: header.node,
                 segment_bytes: 0,
             },
-            Err(segment::Bad::Broken(text)) => return Err(format!("the log is corrupt: {text}")),
+            Err(segment::Bad::Broken(text)) => return Err(format!("the log is damaged: {text}")),
             Err(segment::Bad::Foreign(text)) => return Err(text),
         };
         let marked =

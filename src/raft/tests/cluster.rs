@@ -513,7 +513,7 @@ fn a_damaged_log_is_refused_at_the_start() {
         bytes[512 * 5 + 40] ^= 1;
         std::fs::write(&path, bytes).unwrap();
         let error = cluster.start(0).await.unwrap_err().to_string();
-        assert!(error.contains("the log is corrupt"), "{error}");
+        assert!(error.contains("the log is damaged"), "{error}");
         assert!(error.contains("offset 2560"), "{error}");
     });
 }

@@ -45,7 +45,7 @@ pub(crate) enum LogError {
     Io(#[from] io::Error),
     /// The data on disk is corrupt.
     #[error(
-        "the log is corrupt: {0}; nothing was changed; restore this member from its peers by \
+        "the log is damaged: {0}; nothing was changed; restore this member from its peers by \
          emptying its data directory"
     )]
     Damaged(String),

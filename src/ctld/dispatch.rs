@@ -3,12 +3,8 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{
-    Cluster, Command, Errno, Job, Node, PriorityChange, Reply, RequeueFlags, TaskAct,
-};
-use flurm_wire::messages::{
-    BatchScript, JobQuery, JobStateResponse, Requeue, SubmitResponse, kill_flags,
-};
+use flurm_model::{Cluster, Command, Errno, Job, Node, Reply, RequeueFlags, TaskAct};
+use flurm_wire::messages::{BatchScript, JobQuery, JobStateResponse, Requeue, SubmitResponse};
 use flurm_wire::records::{
     FrontEndInfoMsg, JobDesc, JobInfo, JobInfoMsg, NodeInfo, NodeInfoMsg, NodeRegistrationAnswer,
     PartitionInfoMsg,
@@ -17,10 +13,10 @@ use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, NO_VAL, StepId, UnixTi
 
 use crate::access::identity::Identity;
 use crate::access::job::{modifiable_target, owned_job};
+use crate::access::rpc::authorize;
 use crate::access::visibility::Visibility;
 use crate::admin::partition_update;
 use crate::job::admission::{check_access, submitter_of};
-use crate::job::association_update;
 use crate::job::kill;
 use crate::job::submit::batch_job;
 use crate::job::target::{self, Target};
@@ -32,7 +28,6 @@ use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request, code};
 use crate::view::context::ViewContext;
 
-const SIGKILL: u16 = 9;
 // Job state bits in a requeue request. For `Incomplete`, scontrol sends `JOB_RUNNING`.
 const JOB_REQUEUE_HOLD: u32 = 1 << 11;
 const JOB_SPECIAL_EXIT: u32 = 1 << 12;
@@ -43,12 +38,12 @@ const AGAIN: u32 = 11;
 /// Request flag that adds per-node details (slurm.h).
 const SHOW_DETAIL: u16 = 2;
 
-/// Runs the handler for a request. A controller calls [`crate::decide`], which adds admission.
+/// Authorizes a request and runs its handler. A controller calls [`crate::decide`], which adds
+/// admission.
 pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
-    match route(request, cluster, now) {
-        Ok(answer) => answer,
-        Err(refused) => Decision::Reply(refused.message()),
-    }
+    authorize(request.identity, request.message, cluster)
+        .and_then(|()| route(request, cluster, now))
+        .unwrap_or_else(|refused| Decision::Reply(refused.message()))
 }
 
 /// The reply once a command is committed and applied.
@@ -78,13 +73,18 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
     }
 }
 
-fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
+/// Runs the handler of an authorized request.
+pub(crate) fn route(
+    request: &Request<'_>,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
     let outlook = request.outlook;
     let view = || ViewContext::new(cluster, now).read_by(request.release).with_estimates(outlook);
     let (caller, visibility) = (request.identity, Visibility::of(request, cluster));
     match request.message {
         Message::RequestSubmitBatchJob(desc) => submit(request, desc, cluster, now),
-        Message::RequestUpdateJob(desc) => update_job(request, desc, cluster, now),
+        Message::RequestUpdateJob(desc) => update::answer(request, desc, cluster, now),
         Message::RequestKillJob(kill) => kill::kill_job(caller, kill, cluster, now),
         Message::RequestCancelJobStep(kill) => kill::cancel_step(caller, kill, cluster, now),
         Message::RequestKillJobs(kill) => kill::kill_jobs(caller, kill, cluster, now),
@@ -129,16 +129,16 @@ fn route(request: &Request<'_>, cluster: &Cluster, now: Time) -> Result<Decision
             Ok(partitions(&view(), visibility, msg.show_flags))
         }
         Message::MessageNodeRegistrationStatus(registration) => {
-            register(caller, registration, &request.peer, cluster, now)
+            register(registration, &request.peer, cluster, now)
         }
-        Message::RequestCompleteBatchScript(end) => batch_complete(caller, end, cluster, now),
-        Message::MessageEpilogComplete(end) => epilog_complete(caller, end, cluster, now),
-        Message::RequestCompleteProlog(end) => prepare::complete(caller, end, cluster, now),
+        Message::RequestCompleteBatchScript(end) => batch_complete(end, now),
+        Message::MessageEpilogComplete(end) => epilog_complete(end, now),
+        Message::RequestCompleteProlog(end) => prepare::complete(end, cluster, now),
         other => {
             if let Some(answer) = route_other(request, cluster, now)? {
                 return Ok(answer);
             }
-            if let Some(answer) = crate::admin::tuning::decide(request, cluster, now)? {
+            if let Some(answer) = crate::admin::tuning::decide(request, now)? {
                 return Ok(answer);
             }
             let about_steps = crate::job::steps::decide(request, cluster, now)?;
@@ -161,7 +161,7 @@ fn route_other(
     now: Time,
 ) -> Result<Option<Decision>, Refused> {
     let view = || ViewContext::new(cluster, now).read_by(request.release);
-    let caller = request.identity;
+    let (caller, visibility) = (request.identity, Visibility::of(request, cluster));
     let answer = match request.message {
         Message::RequestSubmitBatchHetJob(list) => {
             crate::job::het::submit(request, list, false, cluster, now)?
@@ -172,19 +172,12 @@ fn route_other(
         Message::RequestJobWillRun(desc) => {
             crate::job::will_run::decide(request, desc, cluster, now)?
         }
-        Message::RequestPriorityFactors(msg) => {
-            let visibility = Visibility::of(request, cluster);
-            Decision::Reply(view().priorities(msg, visibility))
+        Message::RequestPriorityFactors(msg) => Decision::Reply(view().priorities(msg, visibility)),
+        Message::RequestShareInfo(msg) => Decision::Reply(view().shares(msg, visibility)),
+        Message::RequestAssocMgrInfo(msg) => Decision::Reply(view().associations(msg, visibility)),
+        Message::RequestBurstBufferInfo => {
+            Decision::Reply(view().burst_buffers(caller, visibility))
         }
-        Message::RequestShareInfo(msg) => {
-            let visibility = Visibility::of(request, cluster);
-            Decision::Reply(view().shares(msg, visibility))
-        }
-        Message::RequestAssocMgrInfo(msg) => {
-            let visibility = Visibility::of(request, cluster);
-            Decision::Reply(view().associations(msg, visibility))
-        }
-        Message::RequestBurstBufferInfo => Decision::Reply(view().burst_buffers(caller)),
         Message::RequestCrontab(msg) => crate::job::cron::shown(caller, msg, cluster)?,
         Message::RequestUpdateCrontab(msg) => crate::job::cron::set(request, msg, cluster, now)?,
         Message::RequestTriggerSet(msg) => crate::admin::trigger::set(caller, msg, cluster, now)?,
@@ -192,14 +185,16 @@ fn route_other(
             crate::admin::trigger::clear(caller, msg, cluster, now)?
         }
         Message::RequestTriggerGet(_) => Decision::Reply(crate::admin::trigger::shown(&view())),
-        Message::RequestCreateNode(msg) => crate::node::dynamic::create(caller, msg, cluster, now)?,
-        Message::RequestDeleteNode(msg) => crate::node::dynamic::delete(caller, msg, cluster, now)?,
+        Message::RequestCreateNode(msg) => crate::node::dynamic::create(msg, cluster, now)?,
+        Message::RequestDeleteNode(msg) => crate::node::dynamic::delete(msg, cluster, now)?,
         Message::RequestRebootNodes(msg) => {
             crate::node::power::reboot(caller, msg, request.release, cluster, now)?
         }
         Message::RequestTopJob(msg) => crate::job::top::answer(caller, msg, cluster, now)?,
         Message::RequestSuspend(msg) => crate::job::suspend::answer(caller, msg, cluster, now)?,
-        Message::RequestReservationInfo(_) => Decision::Reply(view().reservations()),
+        Message::RequestReservationInfo(_) => {
+            Decision::Reply(view().reservations(|one| visibility.reservation(one)))
+        }
         Message::RequestCreateReservation(change) => {
             crate::admin::reservation::answer(request, change, true, cluster, now)?
         }
@@ -256,44 +251,6 @@ fn submit(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
 }
 
-fn update_job(
-    request: &Request<'_>,
-    desc: &JobDesc,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    let caller = request.identity;
-    let (found, job) = modifiable_target(caller, cluster, &update::target_of(desc, cluster)?)?;
-    let settings = cluster.settings();
-    let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
-    if clears && job.base.is_terminal() && caller.is_operator(settings) {
-        // Abandon data that could not be staged out, like `scancel --hurry`.
-        let (by, flags) = (caller.actor(settings), kill_flags::HURRY);
-        let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
-        return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
-    }
-    let mut changes = Box::new(update::changes(desc, caller.level(settings))?);
-    let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
-    if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
-        return Err(Errno::UserIdMissing.into());
-    }
-    let features = changes.features.as_deref().filter(|text| !text.is_empty());
-    crate::job::constraint::check(cluster, features, Errno::InvalidFeature)?;
-    if association_update::moves_job(desc) {
-        association_update::validate(request, &found, &mut changes, cluster)?;
-    }
-    // A priority set by an unprivileged user is only temporary (`ESLURM_PRIO_RESET_FAIL`).
-    let temporary = matches!(changes.priority, Some(PriorityChange::Set(_)));
-    let temporary = temporary && !caller.is_operator(settings);
-    let act = TaskAct::Update(changes);
-    let (command, kind) = found.command(now, caller.actor(settings), act);
-    let kind = match kind {
-        ReplyKind::Code if temporary => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
-        kind => kind,
-    };
-    Ok(Decision::Propose(Box::new(command), kind))
-}
-
 fn requeue_job(
     caller: Identity,
     requeue: &Requeue,
@@ -334,8 +291,8 @@ fn single(
         return Err(Errno::InvalidJobId.into());
     }
     match msg.show_flags & crate::view::explain::SHOW_FINDINGS {
-        0 => Ok(records(view, JobId(id), msg.show_flags)),
-        _ => Ok(listed(view, vec![view.explained(job)])),
+        0 => Ok(records(view, JobId(id), msg.show_flags, visibility)),
+        _ => Ok(listed(view, vec![view.explained(job, visibility)])),
     }
 }
 
@@ -350,14 +307,19 @@ fn shown(view: &ViewContext<'_>, job: &Job, show_flags: u16) -> JobInfo {
 }
 
 /// Lists a job, or all records of an array or hetjob.
-fn records(view: &ViewContext<'_>, id: JobId, show_flags: u16) -> Decision {
+fn records(
+    view: &ViewContext<'_>,
+    id: JobId,
+    show_flags: u16,
+    visibility: Visibility<'_>,
+) -> Decision {
     let array = view.cluster.array(id);
     let ids = match (array, view.cluster.job(id)) {
         (Some(array), _) => array.records.iter().copied().collect(),
         (None, Some(job)) if !job.is_led() => view.cluster.components(job),
         (None, _) => vec![id],
     };
-    let jobs = ids.iter().filter_map(|id| view.cluster.job(*id));
+    let jobs = ids.iter().filter_map(|id| view.cluster.job(*id)).filter(|job| visibility.job(job));
     let jobs = jobs.map(|job| shown(view, job, show_flags));
     listed(view, jobs.collect())
 }
@@ -391,7 +353,7 @@ fn job_states(
 }
 
 fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
-    let job = owned_job(caller, cluster, JobId(id))?;
+    let job = owned_job(caller, cluster, id)?;
     let batch = job.spec.batch.as_ref().ok_or_else(|| {
         let text = format!("job {id} has no batch script");
         Refused::because(WireErrno::ESLURM_JOB_SCRIPT_MISSING.0, text)

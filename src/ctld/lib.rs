@@ -22,6 +22,7 @@ mod request;
 mod view;
 
 pub use access::identity::Identity;
+pub use access::rpc::{authorize, authorize_local};
 pub use access::token::TokenPolicy;
 pub use action::limits::exceeded_limit;
 pub use action::{Action, decide};
@@ -35,11 +36,11 @@ pub use flurm_wire::launch_fields::{
 };
 pub use job::admission::is_accepted;
 pub use job::allocate::not_now;
-pub use job::association_update::changes_association;
 pub use job::cron::refused as crontab_refused;
 pub use job::kill::committed_many;
 pub use job::submit::{Submitter, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
+pub use job::update_admission::changes_association;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
 pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};

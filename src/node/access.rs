@@ -1,5 +1,6 @@
-//! Authorization of requests to a node daemon. `host` verifies signatures beforehand.
+//! Authorization of requests to node and step daemons. `host` verifies signatures beforehand.
 
+use flurm_access::{Check, Endpoint, Level, Senders};
 use flurm_base::{Hostlist, Span, Time};
 use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::records::{CredentialBody, SbcastBody};
@@ -71,21 +72,26 @@ pub enum CredentialError {
 
 /// Returns whether any user may send this message type. Its handler checks ownership.
 pub fn is_user_rpc(msg_type: u16) -> bool {
-    use flurm_wire::names as n;
-    let from_user = [
-        n::REQUEST_LAUNCH_TASKS,
-        n::REQUEST_SIGNAL_TASKS,
-        n::REQUEST_TERMINATE_TASKS,
-        n::REQUEST_REATTACH_TASKS,
-        n::REQUEST_FILE_BCAST,
-        n::REQUEST_FORWARD_DATA,
-        n::REQUEST_JOB_STEP_STAT,
-        n::REQUEST_JOB_STEP_PIDS,
-        n::REQUEST_JOB_ID,
-        n::REQUEST_DAEMON_STATUS,
-        n::REQUEST_NETWORK_CALLERID,
-    ];
-    from_user.contains(&msg_type)
+    let rule = Endpoint::Node.rule(msg_type);
+    rule.is_some_and(|rule| rule.check_level(Level::User, false).is_ok())
+}
+
+/// Returns whether the node daemon serves this message type. It refuses others from any sender.
+pub fn is_served(msg_type: u16) -> bool {
+    Endpoint::Node.rule(msg_type).is_some()
+}
+
+/// Returns whether `caller` may send `request` to a socket of a step daemon whose job belongs to
+/// `owner_uid`.
+pub fn may_ask_stepd(endpoint: Endpoint, request: i32, caller: Caller, owner_uid: u32) -> bool {
+    match endpoint.rule(request).map(|rule| rule.senders) {
+        Some(Senders::Anyone) => true,
+        Some(Senders::AtLeast(..)) => caller.is_slurm_user,
+        Some(Senders::Checked(Check::OwnerOrSlurmUser, _)) => {
+            caller.is_slurm_user || caller.uid == owner_uid
+        }
+        Some(Senders::Checked(..) | Senders::Filtered(_)) | None => false,
+    }
 }
 
 /// Checks that `caller` may send this message type.
@@ -190,6 +196,44 @@ mod tests {
         assert_eq!(check_rpc(ROOT, REQUEST_SHUTDOWN, false, false), Ok(()));
         assert_eq!(check_rpc(USER, REQUEST_SHUTDOWN, false, false), Err(RpcDenied::NotSlurmUser));
         assert_eq!(check_rpc(ROOT, REQUEST_SHUTDOWN, true, false), Err(RpcDenied::Replayed));
+    }
+
+    /// The requests, in table order, that `allowed` accepts.
+    fn accepted(endpoint: Endpoint, allowed: impl Fn(i32) -> bool) -> String {
+        let rules = endpoint.rules().iter().filter(|rule| allowed(rule.request));
+        rules.map(|rule| rule.name.trim_start_matches("REQUEST_")).collect::<Vec<_>>().join(" ")
+    }
+
+    /// To a node, an operator is an ordinary user.
+    #[test]
+    fn users_reach_only_the_handlers_that_check_ownership() {
+        let of = |caller| {
+            let msg_type = |request| u16::try_from(request).unwrap();
+            accepted(Endpoint::Node, |it| check_rpc(caller, msg_type(it), false, false).is_ok())
+        };
+        let open = "LAUNCH_TASKS FILE_BCAST SIGNAL_TASKS TERMINATE_TASKS FORWARD_DATA \
+                    JOB_STEP_STAT JOB_STEP_PIDS REATTACH_TASKS NETWORK_CALLERID JOB_ID DAEMON_STATUS";
+        assert_eq!(of(USER), open);
+        assert_eq!(of(ROOT), accepted(Endpoint::Node, |_| true));
+        let unlisted = flurm_wire::names::REQUEST_KILL_JOB;
+        assert!(!is_served(unlisted) && check_rpc(USER, unlisted, false, false).is_err());
+    }
+
+    #[test]
+    fn step_daemons_tell_strangers_owners_and_slurm_user_apart() {
+        let of = |endpoint, caller, owner| {
+            accepted(endpoint, |request| may_ask_stepd(endpoint, request, caller, owner))
+        };
+        let (api, control) = (Endpoint::StepdApi, Endpoint::StepdControl);
+        let open = "SLUID STATE UID NODEID MEM_LIMITS DAEMON_PID PID_IN_CONTAINER LIST_PIDS \
+                    TASK_INFO GETPW GETGR GETHOST";
+        assert_eq!(of(api, USER, 1001), open);
+        assert_eq!(of(api, USER, USER.uid), format!("{open} X11_DISPLAY GET_NS_FD GET_NS_FDS"));
+        assert_eq!([1001, USER.uid].map(|owner| of(control, USER, owner)), ["", ""]);
+        for endpoint in [api, control] {
+            assert_eq!(of(endpoint, ROOT, USER.uid), accepted(endpoint, |_| true));
+            assert!(!may_ask_stepd(endpoint, 999, ROOT, 0), "a request without a rule is refused");
+        }
     }
 
     #[test]

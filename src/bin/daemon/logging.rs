@@ -199,7 +199,7 @@ fn system_log() -> Option<UnixDatagram> {
     Some(socket)
 }
 
-/// Buffers one line and writes it to all destinations on drop.
+/// Buffers one event and, on drop, writes it to all destinations as one line.
 pub struct Line<'a> {
     sinks: &'a Sinks,
     severity: u8,
@@ -220,20 +220,36 @@ impl Write for Line<'_> {
 impl Drop for Line<'_> {
     /// Ignores write errors, since there is nowhere to report them.
     fn drop(&mut self) {
+        let text = String::from_utf8_lossy(self.text.strip_suffix(b"\n").unwrap_or(&self.text));
+        let text = escaped(&text);
+        let line = format!("{text}\n");
         if self.sinks.stderr {
-            let _ = io::stderr().write_all(&self.text);
+            let _ = io::stderr().write_all(line.as_bytes());
         }
         let mut file = self.sinks.file.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(file) = file.as_mut() {
-            let _ = file.write_all(&self.text);
+            let _ = file.write_all(line.as_bytes());
         }
         if let Some(system) = &self.sinks.system {
             let priority = FACILITY_DAEMON | self.severity;
             let head = format!("<{priority}>{}[{}]: ", self.sinks.program, std::process::id());
-            let text = self.text.strip_suffix(b"\n").unwrap_or(&self.text);
-            let _ = system.send(&[head.as_bytes(), text].concat());
+            let _ = system.send(format!("{head}{text}").as_bytes());
         }
     }
+}
+
+/// Escapes the characters with which a job name or other text of a user could start a new log line,
+/// control a terminal or reverse the direction of writing.
+pub fn escaped(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for character in text.chars() {
+        let reorders = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match character.is_control() || reorders {
+            true => safe.extend(character.escape_default()),
+            false => safe.push(character),
+        }
+    }
+    safe
 }
 
 impl<'a> MakeWriter<'a> for LogWriter {
@@ -313,6 +329,36 @@ mod tests {
         let targets = Verbosity(5).targets();
         assert!(targets.would_enable("flurm_raft", &Level::DEBUG));
         assert!(!targets.would_enable("openraft::core", &Level::DEBUG));
+    }
+
+    #[test]
+    fn only_characters_that_can_forge_a_line_are_escaped() {
+        assert_eq!(escaped("a\n\r\t\0\x1b[2K\x7f"), r"a\n\r\t\u{0}\u{1b}[2K\u{7f}");
+        assert_eq!(escaped("\u{85}\u{2028}\u{202e}"), r"\u{85}\u{2028}\u{202e}");
+        assert_eq!(escaped(r#"größe 作业 "a\b""#), r#"größe 作业 "a\b""#);
+    }
+
+    #[test]
+    fn an_event_is_one_line_in_the_file_and_in_syslog() {
+        let path = std::env::temp_dir().join(format!("flurm-escape-{}", std::process::id()));
+        let (system, syslog) = UnixDatagram::pair().unwrap();
+        let file = Mutex::new(Some(open(&path).unwrap()));
+        let sinks = Sinks { program: "t", stderr: false, path: None, file, system: Some(system) };
+        let subscriber = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .event_format(SlurmFormat)
+            .with_writer(LogWriter(Arc::new(sinks)))
+            .finish();
+        let name = "a\nFORGED\n";
+        tracing::subscriber::with_default(subscriber, || tracing::info!(%name, "job {name}"));
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        let mut datagram = [0; 256];
+        let length = syslog.recv(&mut datagram).unwrap();
+        let sent = String::from_utf8_lossy(&datagram[..length]);
+        for line in [text.strip_suffix('\n').unwrap(), &sent] {
+            assert!(line.ends_with(r"] job a\nFORGED\n name=a\nFORGED\n"), "{line}");
+        }
     }
 
     /// Re-executes itself as the panicking daemon.

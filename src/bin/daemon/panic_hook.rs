@@ -14,7 +14,10 @@ fn on_panic(panic: &PanicHookInfo<'_>) {
         return;
     }
     let trace = std::backtrace::Backtrace::force_capture();
-    tracing::error!(target: "flurm", "fatal: {panic}\n{trace}");
+    tracing::error!(target: "flurm", "fatal: {panic}");
+    for frame in trace.to_string().lines() {
+        tracing::error!(target: "flurm", "{frame}");
+    }
     std::process::abort();
 }
 

@@ -7,13 +7,15 @@ mod job_submit;
 
 use std::process::ExitCode;
 
+use flurm_bin::logging::escaped;
 use mlua::{Lua, MultiValue, Value};
 
 const HELP: &str = "Usage: flurmlua FILE FUNCTION [ARGUMENT...] [-- NAME=VALUE...]
        flurmlua --job-submit FILE
 Calls a function of a Lua file with the arguments and, last, a table of the named values; with --job-submit, serves a controller's job_submit/lua requests on stdin.";
 
-/// Slurm's Lua API for logging and return codes, and aliases for Lua 5.1 functions.
+/// Slurm's Lua API for logging and return codes, and aliases for Lua 5.1 functions. Logged text may
+/// come from a user and may end up in the controller's log, so control characters are escaped.
 const PRELUDE: &str = "
 unpack = unpack or table.unpack
 loadstring = loadstring or load
@@ -21,6 +23,7 @@ slurm = { SUCCESS = 0, ERROR = -1, FAILURE = -1 }
 for _, level in ipairs({ 'error', 'info', 'verbose', 'debug', 'debug2', 'debug3', 'debug4' }) do
     slurm['log_' .. level] = function(text, ...)
         if select('#', ...) > 0 then text = string.format(text, ...) end
+        text = tostring(text):gsub('%c', function(c) return ('\\\\u{%x}'):format(c:byte()) end)
         io.stderr:write('lua: ', level, ': ', text, '\\n')
     end
 end
@@ -51,7 +54,7 @@ fn main() -> ExitCode {
             if code == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
-            eprintln!("lua: {file}: {function}: {error}");
+            eprintln!("lua: {file}: {function}: {}", escaped(&error.to_string()));
             print!("{}", error.to_string().lines().next().unwrap_or_default());
             ExitCode::FAILURE
         }

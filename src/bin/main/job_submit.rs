@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::time::SystemTime;
 
 use flurm_base::codec;
+use flurm_bin::logging::escaped;
 use flurm_ctld::{
     FieldKind, Fields, FromScript, LuaValue, ScriptCall, ScriptResult, ScriptTable, ToScript,
     settable,
@@ -228,7 +229,7 @@ impl Script {
                 result
             }
             Err(error) => {
-                eprintln!("lua: error: {name}: {error}");
+                eprintln!("lua: error: {name}: {}", escaped(&error.to_string()));
                 std::mem::take(&mut self.state.borrow_mut().result)
             }
         }
@@ -316,7 +317,7 @@ fn description(lua: &Lua, state: &Rc<RefCell<CallState>>) -> mlua::Result<Table>
     let writes = state.clone();
     let write = lua.create_function(move |_, (_, name, given): (Table, String, Value)| {
         let Some(kind) = settable(&name) else {
-            eprintln!("lua: error: job_desc.{name} cannot be set");
+            eprintln!("lua: error: job_desc.{} cannot be set", escaped(&name));
             return Ok(());
         };
         let field = match (kind, &given) {

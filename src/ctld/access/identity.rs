@@ -1,5 +1,6 @@
 //! The caller's identity and privilege level.
 
+pub(crate) use flurm_access::Level;
 use flurm_conf::associations::AdminLevel;
 use flurm_model::{Actor, Job, Settings};
 
@@ -10,19 +11,6 @@ pub struct Identity {
     pub uid: u32,
     /// Primary group id.
     pub gid: u32,
-}
-
-/// Privilege level. Each level includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
-    /// No privileges beyond the user's own jobs.
-    User,
-    /// May view and modify all jobs, and manage reservations (`AdminLevel=Operator`).
-    Operator,
-    /// May modify nodes and partitions, and reboot nodes (`AdminLevel=Administrator`).
-    Administrator,
-    /// Root or SlurmUser: may submit as other users and send privileged RPCs to nodes.
-    SlurmUser,
 }
 
 impl Identity {

@@ -6,6 +6,7 @@ use flurm_wire::StepId;
 use flurm_wire::records::SbcastBody;
 
 use crate::access::identity::Identity;
+use crate::access::visibility::Visibility;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
@@ -15,12 +16,43 @@ fn known(cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
 }
 
 /// Returns the job if the caller is its owner or an operator.
-pub(crate) fn owned_job(caller: Identity, cluster: &Cluster, id: JobId) -> Result<&Job, Refused> {
-    let job = known(cluster, id.0)?;
-    if !caller.owns(job, cluster.settings()) {
-        return Err(Errno::AccessDenied.into());
-    }
-    Ok(job)
+pub(crate) fn owned_job(caller: Identity, cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
+    let job = known(cluster, id)?;
+    caller.owns(job, cluster.settings()).then_some(job).ok_or(Errno::UserIdMissing.into())
+}
+
+/// Returns the job if the caller is its owner, SlurmUser or root.
+pub(crate) fn job_to_report(caller: Identity, cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
+    let job = known(cluster, id)?;
+    let allowed = caller.uid == job.spec.uid || caller.is_slurm_user(cluster.settings());
+    allowed.then_some(job).ok_or(Errno::UserIdMissing.into())
+}
+
+/// Returns the job if the caller is its owner. Not even root may start a step in another's job.
+pub(crate) fn job_to_run_in(caller: Identity, cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
+    let job = known(cluster, id)?;
+    (caller.uid == job.spec.uid).then_some(job).ok_or(Errno::AccessDenied.into())
+}
+
+/// Returns the job if the caller may modify it, and otherwise `denied`.
+pub(crate) fn modifiable_job(
+    caller: Identity,
+    cluster: &Cluster,
+    id: u32,
+    denied: Errno,
+) -> Result<&Job, Refused> {
+    let job = known(cluster, id)?;
+    caller.may_change(job, cluster.settings()).then_some(job).ok_or(denied.into())
+}
+
+/// Returns the job unless `PrivateData` hides it from the caller (`job_alloc_info`).
+pub(crate) fn visible_job<'a>(
+    visibility: Visibility<'_>,
+    cluster: &'a Cluster,
+    id: u32,
+) -> Result<&'a Job, Refused> {
+    let job = known(cluster, id)?;
+    visibility.job(job).then_some(job).ok_or(Errno::AccessDenied.into())
 }
 
 /// Resolves `target` if the caller may modify it.
@@ -30,7 +62,17 @@ pub(crate) fn modifiable_target<'a>(
     target: &Target,
 ) -> Result<(Found, &'a Job), Refused> {
     let (found, job) = target.find(cluster)?;
-    if !caller.may_change(job, cluster.settings()) {
+    let settings = cluster.settings();
+    // The records of an array or hetjob have one owner, but may have different accounts.
+    let coordinates_all = || {
+        let whole = match found {
+            Found::First(leader) => Found::Het(leader),
+            _ => found.clone(),
+        };
+        let records = whole.records(cluster).into_iter().map(|(job, _)| job);
+        records.chain([job]).all(|job| caller.coordinates(job, settings))
+    };
+    if !caller.owns(job, settings) && !coordinates_all() {
         return Err(Errno::AccessDenied.into());
     }
     Ok((found, job))
@@ -55,10 +97,7 @@ pub(crate) fn sbcast_credential(
 
 /// Returns the job for `scontrol notify`, which its owner, root and SlurmUser may use.
 pub(crate) fn job_to_notify(caller: Identity, cluster: &Cluster, id: u32) -> Result<&Job, Refused> {
-    let job = known(cluster, id)?;
-    if caller.uid != job.spec.uid && !caller.is_slurm_user(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
-    }
+    let job = job_to_report(caller, cluster, id)?;
     if !matches!(job.base, JobBase::Pending | JobBase::Running) {
         return Err(Errno::AlreadyDone.into());
     }

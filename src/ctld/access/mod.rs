@@ -5,6 +5,9 @@
 
 pub(crate) mod identity;
 pub(crate) mod job;
+#[cfg(test)]
+mod role_tests;
+pub(crate) mod rpc;
 pub(crate) mod token;
 pub(crate) mod visibility;
 

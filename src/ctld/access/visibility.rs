@@ -1,6 +1,6 @@
 //! Filters listings by `PrivateData` and by hidden or group-restricted partitions.
 
-use flurm_model::{Cluster, Errno, Job, Partition};
+use flurm_model::{Cluster, Errno, Job, JobSpec, Partition, Reservation};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
@@ -12,6 +12,7 @@ const NODES: u16 = 1 << 1;
 const PARTITIONS: u16 = 1 << 2;
 const USAGE: u16 = 1 << 3;
 const USERS: u16 = 1 << 4;
+const RESERVATIONS: u16 = 1 << 6;
 /// Request flag that includes hidden partitions and their jobs (slurm.h).
 const SHOW_ALL: u16 = 1;
 
@@ -78,11 +79,38 @@ impl<'a> Visibility<'a> {
         self.open(PARTITIONS)
     }
 
-    /// Whether the usage of `user`'s associations is visible. `user` is empty for an account. With
-    /// `PrivateData=usage`, only the caller's own is.
-    pub(crate) fn usage(self, user: &str) -> bool {
-        let known = &self.cluster.settings().accounting.uids;
-        self.private_data & USAGE == 0 || known.get(user) == Some(&self.caller.uid)
+    /// Whether a reservation is listed. With `PrivateData=reservations`, only its users see it.
+    pub(crate) fn reservation(self, reservation: &Reservation) -> bool {
+        self.private_data & RESERVATIONS == 0 || self.is_user_of(reservation)
+    }
+
+    /// Whether a reservation admits the caller by name, by group or through one of their accounts,
+    /// whatever QOS and partition it requires (`_validate_user_access`).
+    pub(crate) fn is_user_of(self, reservation: &Reservation) -> bool {
+        let Some((name, groups)) = self.user else { return false };
+        let Reservation { users, groups: named_groups, accounts, .. } = reservation;
+        let lists = Reservation {
+            users: users.clone(),
+            groups: named_groups.clone(),
+            accounts: accounts.clone(),
+            ..Reservation::default()
+        };
+        let own = self.cluster.associations().iter().filter(|one| one.user == *name);
+        let mut spec =
+            JobSpec { user_name: Some(name.clone()), groups: groups.clone(), ..JobSpec::default() };
+        std::iter::once(None).chain(own.map(|one| Some(one.account.clone()))).any(|account| {
+            spec.account = account;
+            lists.lets_in(&spec)
+        })
+    }
+
+    /// Whether the usage of an association is visible. `user` is empty for an account. With
+    /// `PrivateData=usage`, callers see their own and those of the accounts that they coordinate.
+    pub(crate) fn usage(self, user: &str, account: &str) -> bool {
+        let accounting = &self.cluster.settings().accounting;
+        self.private_data & USAGE == 0
+            || accounting.uids.get(user) == Some(&self.caller.uid)
+            || accounting.coordinates(self.caller.uid, account)
     }
 
     /// Whether a user's record may be seen.

@@ -12,14 +12,12 @@ use flurm_wire::records::SbcastBody;
 
 use crate::access::identity::Identity;
 use crate::access::job::{job_to_notify, sbcast_credential};
+use crate::access::rpc::{STATS_RESET, unsupported};
 use crate::dispatch::answer;
 use crate::job::{admission, data_budget, will_run};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, Request};
 use crate::view::context::ViewContext;
-
-/// `sdiag --reset` (`STAT_COMMAND_RESET`).
-const STATS_RESET: u16 = 0;
 
 /// The work that the host does for a request. It needs no further permission check.
 #[derive(Debug)]
@@ -73,29 +71,26 @@ pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
 }
 
 /// Decides the requests that need I/O or the leader's local state.
-fn host_action(request: &Request<'_>, view: &ViewContext<'_>) -> Result<Action, Refused> {
-    let (caller, settings) = (request.identity, view.cluster.settings());
+pub(crate) fn host_action(
+    request: &Request<'_>,
+    view: &ViewContext<'_>,
+) -> Result<Action, Refused> {
+    let caller = request.identity;
     match request.message {
-        Message::RequestReconfigure if caller.is_administrator(settings) => Ok(Action::Reconfigure),
-        Message::RequestReconfigure => Err(Errno::AccessDenied.into()),
+        Message::RequestReconfigure => Ok(Action::Reconfigure),
         Message::RequestStatsInfo(query) => {
-            let reset = query.command_id == STATS_RESET;
-            if reset && !caller.is_operator(settings) {
-                return Err(Errno::AccessDenied.into());
-            }
-            Ok(Action::Statistics { reset })
+            Ok(Action::Statistics { reset: query.command_id == STATS_RESET })
         }
         Message::RequestJobSbcastCred(query) => {
             Ok(Action::SignSbcast(Box::new(sbcast_credential(caller, query.step_id, view)?)))
         }
         Message::RequestBurstBufferStatus(query) => {
-            Ok(Action::BurstBufferStatus(query.argv.clone()))
+            // The script decides what the caller may see (`bb_p_get_status`).
+            let ids = [caller.uid, caller.gid].map(|id| id.to_string());
+            Ok(Action::BurstBufferStatus([&ids[..], &query.argv].concat()))
         }
         Message::RequestJobNotify(notice) => notify(caller, notice, view.cluster),
-        other => {
-            let text = format!("{} is not supported by this controller", other.name());
-            Err(Refused::because(Errno::NotSupported.number(), text))
-        }
+        other => Err(unsupported(other)),
     }
 }
 

@@ -110,7 +110,7 @@ fn retry_of_accepted_submission_is_never_refused() {
 
 #[test]
 fn reconfigure_and_statistics_reset_need_privilege() {
-    assert_refused(send(ALICE, &Message::RequestReconfigure), Errno::AccessDenied);
+    assert_refused(send(ALICE, &Message::RequestReconfigure), Errno::UserIdMissing);
     assert!(matches!(send(SLURM_UID, &Message::RequestReconfigure), Action::Reconfigure));
     let sdiag =
         |uid, command_id| send(uid, &Message::RequestStatsInfo(StatsRequest { command_id }));

@@ -31,9 +31,6 @@ pub(crate) fn answer(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !caller.is_administrator(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
-    }
     let name = change.name.clone().filter(|name| !name.is_empty());
     let name = PartitionName::from(name.ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?);
     let mut conf = match (cluster.partition(&name), create) {
@@ -59,9 +56,6 @@ pub(crate) fn delete(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !caller.is_administrator(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
-    }
     let name = delete.name.as_deref().unwrap_or("");
     let partition = PartitionName::from(name);
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;

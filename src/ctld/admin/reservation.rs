@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use flurm_base::license::LicenseList;
 use flurm_base::{Span, Time};
 use flurm_model::{
-    Chosen, Cluster, Command, CoreMap, Errno, GresGrant, JobSpec, NodeConf, NodeName,
-    PartitionName, Reservation, reservation_flags as flags,
+    Chosen, Cluster, Command, CoreMap, Errno, GresGrant, NodeConf, NodeName, PartitionName,
+    Reservation, reservation_flags as flags,
 };
 use flurm_wire::records::{
     ReservationInfo, ReservationInfoMsg, ReservationName, ReservedCores, UpdateReservation,
 };
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL64, Release, UnixTime};
 
+use crate::access::visibility::Visibility;
 use crate::job::submit::nodes;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
@@ -84,9 +85,6 @@ pub(crate) fn answer(
     now: Time,
 ) -> Result<Decision, Refused> {
     let (caller, settings) = (request.identity, cluster.settings());
-    if !caller.is_operator(settings) {
-        return Err(Errno::UserIdMissing.into());
-    }
     let name = change.name.as_deref().filter(|name| !name.is_empty());
     let mut wanted = match (create, name) {
         (true, Some(name)) => Reservation { name: name.to_owned(), ..Reservation::default() },
@@ -123,11 +121,8 @@ pub(crate) fn delete(
 ) -> Result<Decision, Refused> {
     let (caller, settings) = (request.identity, cluster.settings());
     let known = msg.name.as_deref().and_then(|name| cluster.reservation(name));
-    let own = known.filter(|one| one.has(flags::USER_DELETE)).is_some_and(|one| {
-        let (name, groups) = request.user.clone().unwrap_or_default();
-        let spec = JobSpec { user_name: Some(name), groups, ..JobSpec::default() };
-        one.lets_in(&spec)
-    });
+    let own = known.filter(|one| one.has(flags::USER_DELETE));
+    let own = own.is_some_and(|one| Visibility::of(request, cluster).is_user_of(one));
     if !caller.is_operator(settings) && !own {
         return Err(Errno::UserIdMissing.into());
     }
@@ -466,9 +461,10 @@ fn purge_after(one: &Reservation) -> u32 {
 }
 
 impl ViewContext<'_> {
-    /// All reservations.
-    pub(crate) fn reservations(&self) -> Message {
-        let reservations = self.cluster.reservations().map(|one| self.reservation(one)).collect();
+    /// The reservations that `shown` selects.
+    pub(crate) fn reservations(&self, shown: impl Fn(&Reservation) -> bool) -> Message {
+        let visible = self.cluster.reservations().filter(|one| shown(one));
+        let reservations = visible.map(|one| self.reservation(one)).collect();
         let last_update = UnixTime(self.now.secs());
         Message::ResponseReservationInfo(ReservationInfoMsg { last_update, reservations })
     }

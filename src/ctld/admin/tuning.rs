@@ -5,14 +5,12 @@
 
 use flurm_base::Time;
 use flurm_conf::words;
-use flurm_model::{Cluster, Command, Tune};
+use flurm_model::{Command, Tune};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 
-/// Slurm's error for an unprivileged caller.
-const EACCES: u32 = 13;
 /// The most verbose level, debug5.
 const LEVEL_MAX: u32 = 9;
 /// Bit of the `Thread` debug flag.
@@ -71,16 +69,9 @@ pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
 }
 
 /// Handles a request that changes a runtime setting; `None` for other requests.
-pub(crate) fn decide(
-    request: &Request<'_>,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Option<Decision>, Refused> {
+pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Option<Decision>, Refused> {
     let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
     let Some(tune) = tune_of(request.message, release) else { return Ok(None) };
-    if !request.identity.is_administrator(cluster.settings()) {
-        return Err(Refused::plain(EACCES));
-    }
     if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
         return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
     }

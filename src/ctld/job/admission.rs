@@ -63,7 +63,11 @@ pub(crate) fn check_access(
 
 /// A job with a memory limit may not be sampled less often than `JobAcctGatherFrequency`
 /// (`acct_gather_check_acct_freq_task`).
-fn check_frequency(spec: &JobSpec, cluster: &Cluster, gather_s: u64) -> Result<(), Refused> {
+pub(crate) fn check_frequency(
+    spec: &JobSpec,
+    cluster: &Cluster,
+    gather_s: u64,
+) -> Result<(), Refused> {
     let asked = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
     let has_limit = spec.size.memory.or(cluster.settings().memory_default).is_some();
     if gather_s != 0 && has_limit && asked.is_some_and(|asked| asked == 0 || asked > gather_s) {

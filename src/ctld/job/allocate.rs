@@ -9,7 +9,8 @@ use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
 use crate::access::identity::Identity;
-use crate::access::job::owned_job;
+use crate::access::job::{job_to_report, visible_job};
+use crate::access::visibility::Visibility;
 use crate::job::admission::{check_access, submitter_of};
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
@@ -52,13 +53,13 @@ pub(crate) fn client_of(request: &Request<'_>, desc: &JobDesc) -> AllocClient {
     }
 }
 
-/// Returns a job's allocation to its owner or an operator.
+/// Returns a job's allocation to those who may see the job.
 pub(crate) fn info(
-    caller: Identity,
+    visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
-    let job = owned_job(caller, view.cluster, flurm_base::JobId(step.job_id))?;
+    let job = visible_job(visibility, view.cluster, step.job_id)?;
     match job.base {
         JobBase::Running | JobBase::Suspended => {}
         JobBase::Pending => return Err(Errno::JobPending.into()),
@@ -99,7 +100,7 @@ pub(crate) fn complete(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = owned_job(caller, cluster, flurm_base::JobId(end.job.0.job_id))?.id;
+    let job = job_to_report(caller, cluster, end.job.0.job_id)?.id;
     let by = caller.actor(cluster.settings());
     // Older clients send NO_VAL if they do not know the steps' exit status.
     let status = if end.job_rc == NO_VAL { 0 } else { end.job_rc };

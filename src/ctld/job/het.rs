@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use flurm_base::{JobId, Time};
+use flurm_base::Time;
 use flurm_model::{Cluster, Command, Errno, Job, JobSpec, Mail, Memory, NodeName, TaskSet};
 use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
-use crate::access::identity::Identity;
-use crate::access::job::owned_job;
+use crate::access::job::visible_job;
+use crate::access::visibility::Visibility;
 use crate::job::admission::{check_access, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
@@ -111,15 +111,15 @@ pub(crate) fn put(job: &Job, info: &mut JobInfo) {
 
 /// Returns the allocations of all components. `step` must name the hetjob leader.
 pub(crate) fn components(
-    caller: Identity,
+    visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
 ) -> Result<Message, Refused> {
-    let job = owned_job(caller, view.cluster, JobId(step.job_id))?;
+    let job = visible_job(visibility, view.cluster, step.job_id)?;
     if job.is_led() {
         return Err(Refused::plain(WireErrno::ESLURM_NOT_HET_JOB_LEADER.0));
     }
-    crate::job::allocate::info(caller, step, view)?;
+    crate::job::allocate::info(visibility, step, view)?;
     Ok(Message::ResponseHetJobAllocation(view.allocations(job)))
 }
 

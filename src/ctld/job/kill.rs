@@ -8,7 +8,7 @@ use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, S
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::identity::Identity;
-use crate::access::job::{modifiable_target, owned_job};
+use crate::access::job::{modifiable_job, modifiable_target};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, code};
@@ -41,7 +41,7 @@ pub(crate) fn cancel_step(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = owned_job(caller, cluster, JobId(kill.step_id.job_id))?;
+    let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
         Some(commands) => commands,
         None => vec![kill_command(caller, job.id, kill, cluster, now)?],
@@ -104,7 +104,11 @@ pub(crate) fn kill_jobs(
     records.extend(arrays.iter().filter_map(|id| cluster.array(*id)).flat_map(|all| &all.records));
     let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
     let mine = cluster.jobs().filter(listed).filter(|job| matches_filters(kill, job));
-    let mine: Vec<&Job> = mine.filter(|job| caller.may_change(job, settings)).collect();
+    // Signalling a hetjob leader reaches components that may have other accounts.
+    let whole = |job: &Job| modifiable_target(caller, cluster, &Target::number(job.id.0)).is_ok();
+    let allowed =
+        |job: &&Job| caller.may_change(job, settings) && (job.het.is_none() || whole(job));
+    let mine: Vec<&Job> = mine.filter(allowed).collect();
     let chosen: BTreeSet<JobId> = mine.iter().map(|job| job.id).collect();
     for job in mine {
         let found = match &job.het {

@@ -2,7 +2,6 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocate;
-pub(crate) mod association_update;
 pub(crate) mod constraint;
 pub(crate) mod cron;
 pub(crate) mod data_budget;
@@ -15,4 +14,5 @@ pub(crate) mod suspend;
 pub(crate) mod target;
 pub(crate) mod top;
 pub(crate) mod update;
+pub(crate) mod update_admission;
 pub(crate) mod will_run;

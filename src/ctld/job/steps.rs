@@ -1,7 +1,7 @@
 //! Step requests: create, complete, update, signal and list.
 
 use flurm_base::hostlist::Hostlist;
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{AttemptId, Time};
 use flurm_model::{
     AskedTres, Cluster, Command, Errno, Job, JobBase, Limit, NodeName, Step, StepSpec,
 };
@@ -11,11 +11,10 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno as WireErrno};
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, StepId, UnixTime};
 
 use crate::access::identity::Identity;
-use crate::access::job::{modifiable_target, owned_job};
+use crate::access::job::{job_to_report, job_to_run_in, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
 use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
-use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::{ViewContext, clipped, given, seconds, tres, unix};
@@ -43,17 +42,17 @@ pub(crate) fn decide(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Option<Decision>, Refused> {
-    let caller = request.identity;
+    let (caller, visibility) = (request.identity, Visibility::of(request, cluster));
     let view = || ViewContext::new(cluster, now).read_by(request.release);
     let answer = match request.message {
         Message::RequestResourceAllocation(desc) => {
             allocate::allocate(request, desc, cluster, now)?
         }
         Message::RequestJobAllocationInfo(msg) => {
-            Decision::Reply(allocate::info(caller, msg.job.0, &view())?)
+            Decision::Reply(allocate::info(visibility, msg.job.0, &view())?)
         }
         Message::RequestHetJobAllocInfo(msg) => {
-            Decision::Reply(crate::job::het::components(caller, msg.job.0, &view())?)
+            Decision::Reply(crate::job::het::components(visibility, msg.job.0, &view())?)
         }
         Message::RequestJobReady(msg) => {
             Decision::Reply(allocate::ready(cluster, msg.job.0.job_id)?)
@@ -67,11 +66,8 @@ pub(crate) fn decide(
         Message::RequestJobStepCreate(msg) => create(request, msg, cluster, now)?,
         Message::RequestStepComplete(end) => complete(caller, end, cluster, now)?,
         Message::RequestUpdateJobStep(change) => update(caller, change, cluster, now)?,
-        Message::RequestStepLayout(step) => layout(caller, *step, &view())?,
-        Message::RequestJobStepInfo(msg) => {
-            let visibility = Visibility::of(request, cluster);
-            listing(msg.step_id, &view(), visibility)?
-        }
+        Message::RequestStepLayout(step) => layout(visibility, *step, &view())?,
+        Message::RequestJobStepInfo(msg) => listing(msg.step_id, &view(), visibility)?,
         _ => return Ok(None),
     };
     Ok(Some(answer))
@@ -83,11 +79,7 @@ fn create(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let job = owned_job(request.identity, cluster, JobId(msg.step_id.job_id))?;
-    // Not even an operator may start a step in another user's job.
-    if request.identity.uid != job.spec.uid {
-        return Err(Errno::AccessDenied.into());
-    }
+    let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
     refuse_unsupported(msg)?;
     let most = job.spec.size.threads_used();
     if msg.threads_per_core != NO_VAL16
@@ -194,7 +186,7 @@ fn complete(
     now: Time,
 ) -> Result<Decision, Refused> {
     let step = end.step_id;
-    let job = owned_job(caller, cluster, JobId(step.job_id))?;
+    let job = job_to_report(caller, cluster, step.job_id)?;
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let command = Command::StepPartEnded {
         at: now,
@@ -214,8 +206,7 @@ fn update(
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    let target = Target::number(change.step_id.job_id);
-    let job = modifiable_target(caller, cluster, &target)?.1.id;
+    let job = modifiable_job(caller, cluster, change.step_id.job_id, Errno::UserIdMissing)?.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
     let Some(time_limit) = time_limit else {
         return Err(Refused::because(
@@ -228,8 +219,12 @@ fn update(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-fn layout(caller: Identity, step: StepId, view: &ViewContext<'_>) -> Result<Decision, Refused> {
-    let job = owned_job(caller, view.cluster, JobId(step.job_id))?;
+fn layout(
+    visibility: Visibility<'_>,
+    step: StepId,
+    view: &ViewContext<'_>,
+) -> Result<Decision, Refused> {
+    let job = visible_job(visibility, view.cluster, step.job_id)?;
     let mut steps = view.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
     let found = steps.find(|found| step.means(found.number));
     let found = found.ok_or_else(|| Refused::from(Errno::InvalidJobId))?;

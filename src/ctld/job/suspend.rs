@@ -32,9 +32,6 @@ pub(crate) fn answer(
         None => Target::number(msg.job.0.job_id),
     };
     let (found, _) = target.find(cluster)?;
-    if !caller.is_operator(settings) {
-        return Err(Errno::AccessDenied.into());
-    }
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,

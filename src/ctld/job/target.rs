@@ -92,6 +92,27 @@ impl Found {
         count as u64
     }
 
+    /// Returns the selected job records, each with the number of its selected tasks.
+    pub(crate) fn records<'a>(&self, cluster: &'a Cluster) -> Vec<(&'a Job, u32)> {
+        let (ids, tasks) = match self {
+            Self::Job(id) | Self::First(id) => (Some(vec![*id]), None),
+            Self::Het(id) => (cluster.job(*id).map(|job| cluster.components(job)), None),
+            Self::Tasks(id, tasks) => {
+                let array = cluster.array(*id);
+                (array.map(|array| array.records.iter().copied().collect()), tasks.as_ref())
+            }
+        };
+        let count = |job: &Job| match (&job.array, tasks) {
+            (Some(array), Some(tasks)) => match array.task {
+                Some(task) => u32::from(tasks.contains(task)),
+                None => array.undivided.common(tasks).count(),
+            },
+            _ => job.tasks_waiting().max(1),
+        };
+        let jobs = ids.into_iter().flatten().filter_map(|id| cluster.job(id));
+        jobs.map(|job| (job, count(job))).filter(|(_, count)| *count > 0).collect()
+    }
+
     /// Returns the command that applies `act`, and the kind of its reply.
     pub(crate) fn command(self, at: Time, by: Actor, act: TaskAct) -> (Command, ReplyKind) {
         match (self, act) {

@@ -1,16 +1,71 @@
 //! `scontrol update job`, `hold` and `release`: converts a sparse [`JobDesc`] to [`JobChanges`].
 
-use flurm_model::{Cluster, Errno, JobChanges, PartitionName, PriorityChange, TresChanges};
+use flurm_base::Time;
+use flurm_model::{
+    Cluster, Command, Errno, JobChanges, PartitionName, PriorityChange, TaskAct, TresChanges,
+};
+use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Text};
+use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, Text};
 
-use crate::access::identity::Level;
-use crate::job::submit::{NICE_OFFSET, count, flag, limit, memory, nodes, number, sharing, time};
+use crate::access::identity::{Identity, Level};
+use crate::access::job::modifiable_target;
+use crate::job::submit::{
+    NICE_OFFSET, count, flag, limit, memory, nodes, number, owner_uid, sharing, time,
+};
 use crate::job::target::Target;
+use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, Request};
 
+const SIGKILL: u16 = 9;
 /// `alloc_sid` that makes a hold the user's (slurm.h, `ALLOC_SID_USER_HOLD`).
 const ALLOC_SID_USER_HOLD: u32 = 2;
+
+/// Handles a job update.
+pub(crate) fn answer(
+    request: &Request<'_>,
+    desc: &JobDesc,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let caller = acting_user(desc, request.identity);
+    let (found, job) = modifiable_target(caller, cluster, &target_of(desc, cluster)?)?;
+    let settings = cluster.settings();
+    let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
+    if clears && job.base.is_terminal() && caller.is_operator(settings) {
+        // Abandon data that could not be staged out, like `scancel --hurry`.
+        let (by, flags) = (caller.actor(settings), kill_flags::HURRY);
+        let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
+        return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
+    }
+    let mut changes = Box::new(changes(desc, caller.level(settings))?);
+    let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
+    if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
+        return Err(Errno::UserIdMissing.into());
+    }
+    for (text, errno) in
+        [(&changes.features, Errno::InvalidFeature), (&changes.prefer, Errno::InvalidPrefer)]
+    {
+        constraint::check(cluster, text.as_deref().filter(|text| !text.is_empty()), errno)?;
+    }
+    update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
+    // A priority set by an unprivileged user is only temporary (`ESLURM_PRIO_RESET_FAIL`).
+    let temporary = matches!(changes.priority, Some(PriorityChange::Set(_)));
+    let temporary = temporary && !caller.is_operator(settings);
+    let act = TaskAct::Update(changes);
+    let (command, kind) = found.command(now, caller.actor(settings), act);
+    let kind = match kind {
+        ReplyKind::Code if temporary => ReplyKind::But(WireErrno::ESLURM_PRIO_RESET_FAIL.0),
+        kind => kind,
+    };
+    Ok(Decision::Propose(Box::new(command), kind))
+}
+
+/// Returns the user whose rights apply: the caller, or the one that `scontrol --uid` names.
+pub(crate) fn acting_user(desc: &JobDesc, caller: Identity) -> Identity {
+    Identity { uid: owner_uid(desc, caller.uid), ..caller }
+}
 
 /// Returns the jobs that an update targets.
 pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Refused> {
@@ -74,7 +129,7 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
         core_spec: (desc.core_spec != NO_VAL16).then_some(desc.core_spec),
         switches: number(desc.req_switch).map(|count| (count, number(desc.wait4switch))),
         delay_boot_s: number(desc.delay_boot),
-        reboot: flag(desc.reboot),
+        reboot: reboot(desc, level)?,
         tres: TresChanges {
             bind: given(&desc.tres_bind),
             freq: given(&desc.tres_freq),
@@ -125,6 +180,13 @@ fn admin_comment(desc: &JobDesc, level: Level) -> Result<Option<String>, Refused
         None => Ok(None),
         Some(text) if level >= Level::Administrator => Ok(Some(text.to_string())),
         Some(_) => Err(Errno::AccessDenied.into()),
+    }
+}
+
+fn reboot(desc: &JobDesc, level: Level) -> Result<Option<bool>, Refused> {
+    match flag(desc.reboot) {
+        Some(_) if level < Level::Administrator => Err(Errno::AccessDenied.into()),
+        reboot => Ok(reboot),
     }
 }
 

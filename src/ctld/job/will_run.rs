@@ -6,7 +6,8 @@ use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
-use crate::access::job::owned_job;
+use crate::access::job::visible_job;
+use crate::access::visibility::Visibility;
 use crate::job::admission::{check_access, infeasible, submitter_of};
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
@@ -21,7 +22,7 @@ pub(crate) fn decide(
     now: Time,
 ) -> Result<Decision, Refused> {
     if let Some(number) = desc.job_number() {
-        let job = owned_job(request.identity, cluster, JobId(number))?;
+        let job = visible_job(Visibility::of(request, cluster), cluster, number)?;
         if job.base != JobBase::Pending {
             return Err(Errno::Disabled.into());
         }

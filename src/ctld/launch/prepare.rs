@@ -8,7 +8,6 @@ use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
-use crate::access::identity::Identity;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 use crate::view::context::{ViewContext, unix};
@@ -87,14 +86,10 @@ impl ViewContext<'_> {
 
 /// Handles a node's prolog completion report.
 pub(crate) fn complete(
-    caller: Identity,
     end: &PrologComplete,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    if !caller.is_slurm_user(cluster.settings()) {
-        return Err(flurm_model::Errno::UserIdMissing.into());
-    }
     let step = end.job.0;
     let job = cluster.job(JobId(step.job_id));
     let job = job.ok_or_else(|| Refused::from(flurm_model::Errno::InvalidJobId))?;

@@ -4,7 +4,6 @@ use flurm_base::Time;
 use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
-use crate::access::identity::Identity;
 use crate::job::submit::nodes;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind};
@@ -34,15 +33,7 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
     }
 }
 
-pub(crate) fn create(
-    caller: Identity,
-    msg: &UpdateNode,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    if !caller.is_administrator(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
-    }
+pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let nodes = line(msg.extra.as_deref().unwrap_or(""), cluster)?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
@@ -53,15 +44,7 @@ pub(crate) fn create(
     Ok(Decision::Propose(Box::new(Command::CreateNodes { at: now, nodes }), ReplyKind::Code))
 }
 
-pub(crate) fn delete(
-    caller: Identity,
-    msg: &UpdateNode,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    if !caller.is_administrator(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
-    }
+pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
     let names = nodes(&msg.node_names, "NodeName")?;
     if names.is_empty() || names.iter().any(|name| cluster.node(name).is_none()) {
         return Err(Errno::InvalidNodeName.into());

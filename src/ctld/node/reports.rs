@@ -6,29 +6,18 @@ use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
-use crate::access::identity::Identity;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
 
-/// Accepts node reports only from SlurmUser and root.
-fn from_node(caller: Identity, cluster: &Cluster) -> Result<(), Refused> {
-    if caller.is_slurm_user(cluster.settings()) {
-        return Ok(());
-    }
-    Err(Refused::plain(WireErrno::ESLURM_USER_ID_MISSING.0))
-}
-
 pub(crate) fn register(
-    caller: Identity,
     registration: &NodeRegistration,
     peer: &str,
     cluster: &Cluster,
     now: Time,
 ) -> Result<Decision, Refused> {
-    from_node(caller, cluster)?;
     // The daemon registers again after its node is created.
     if let Some(command) = crate::node::dynamic::of_daemon(registration, peer, cluster, now)? {
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
@@ -87,13 +76,7 @@ fn facts(registration: &NodeRegistration) -> NodeFacts {
     }
 }
 
-pub(crate) fn batch_complete(
-    caller: Identity,
-    end: &CompleteBatchScript,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    from_node(caller, cluster)?;
+pub(crate) fn batch_complete(end: &CompleteBatchScript, now: Time) -> Result<Decision, Refused> {
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
     let end = BatchEnd {
@@ -108,13 +91,7 @@ pub(crate) fn batch_complete(
     Ok(Decision::Propose(Box::new(Command::BatchComplete { at: now, end }), ReplyKind::Report))
 }
 
-pub(crate) fn epilog_complete(
-    caller: Identity,
-    end: &EpilogComplete,
-    cluster: &Cluster,
-    now: Time,
-) -> Result<Decision, Refused> {
-    from_node(caller, cluster)?;
+pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Decision, Refused> {
     let step = end.job.0;
     let command = Command::EpilogComplete {
         at: now,

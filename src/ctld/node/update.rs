@@ -38,9 +38,6 @@ pub(crate) fn answer(
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    if !caller.is_administrator(settings) {
-        return Err(Errno::UserIdMissing.into());
-    }
     let names = nodes(&change.node_names, "NodeName")?;
     if names.is_empty() {
         return Err(Errno::InvalidNodeName.into());

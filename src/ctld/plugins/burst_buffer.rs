@@ -12,6 +12,7 @@ use flurm_wire::records::{
 use flurm_wire::{Message, NO_VAL, UnixTime};
 
 use crate::access::identity::Identity;
+use crate::access::visibility::Visibility;
 use crate::job::submit::text;
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
@@ -203,7 +204,7 @@ impl ViewContext<'_> {
     }
 
     /// `scontrol show burstbuffer`.
-    pub(crate) fn burst_buffers(&self, caller: Identity) -> Message {
+    pub(crate) fn burst_buffers(&self, caller: Identity, visibility: Visibility<'_>) -> Message {
         let Some(rules) = &self.cluster.settings().burst else {
             return Message::ResponseBurstBufferInfo(BurstBufferInfoMsg { plugins: Vec::new() });
         };
@@ -218,7 +219,7 @@ impl ViewContext<'_> {
         let first = if pools.is_empty() { None } else { Some(pools.remove(0)) };
         let first = first.as_ref();
         let sees_all = !rules.is_private || caller.is_operator(self.cluster.settings());
-        let seen = |job: &&Job| sees_all || job.spec.uid == caller.uid;
+        let seen = |job: &&Job| visibility.job(job) && (sees_all || job.spec.uid == caller.uid);
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
         let info = BurstBufferInfo {
             name: Some("lua".into()),

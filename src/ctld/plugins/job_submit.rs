@@ -339,7 +339,7 @@ pub fn script_table(table: ScriptTable, view: &ViewContext<'_>) -> BTreeMap<Stri
             view.cluster.jobs().map(one).collect()
         }
         ScriptTable::Reservations => {
-            let Message::ResponseReservationInfo(list) = view.reservations() else {
+            let Message::ResponseReservationInfo(list) = view.reservations(|_| true) else {
                 return BTreeMap::new();
             };
             let one = |info: &flurm_wire::records::ReservationInfo| {

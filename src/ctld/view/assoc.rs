@@ -144,7 +144,8 @@ impl ViewContext<'_> {
         let is_wanted = |at: &usize| {
             let one = &list[*at];
             let user = one.user.is_empty() || is_among(&msg.user_list, &one.user);
-            user && is_among(&msg.acct_list, &one.account) && visibility.usage(&one.user)
+            user && is_among(&msg.acct_list, &one.account)
+                && visibility.usage(&one.user, &one.account)
         };
         let level_shares = self.level_shares();
         let shown = self.depth_first().into_iter().enumerate();

@@ -5,6 +5,7 @@ use flurm_model::{Job, JobBase, Limit, PartitionConf, Reason};
 use flurm_sched::{Findings, Obstacle, Suggestion};
 use flurm_wire::records::JobInfo;
 
+use crate::access::visibility::Visibility;
 use crate::view::context::ViewContext;
 
 /// FLURM's flag in a single-job query that requests the full explanation. Slurm uses only the lower
@@ -18,7 +19,7 @@ pub const WAY_OUT: &str = "+ ";
 
 impl ViewContext<'_> {
     /// Builds a job record whose `state_desc` lists all obstacles instead of Slurm's single reason.
-    pub(crate) fn explained(&self, job: &Job) -> JobInfo {
+    pub(crate) fn explained(&self, job: &Job, visibility: Visibility<'_>) -> JobInfo {
         let mut info = self.job(job);
         if let Some(obstacle) = self.fence_obstacle(job) {
             info.state_desc = Some(obstacle.into());
@@ -26,7 +27,10 @@ impl ViewContext<'_> {
         }
         let waits = job.base == JobBase::Pending;
         let found = waits.then(|| flurm_sched::findings(self.cluster, self.now, job.id)).flatten();
-        let Some(found) = found else { return info };
+        let Some(mut found) = found else { return info };
+        found
+            .before_first
+            .retain(|id| self.cluster.job(*id).is_some_and(|job| visibility.job(job)));
         info.state_desc = Some(self.lines_of(job, &found).into());
         if info.start_time.0 == 0 {
             let asked = flurm_sched::ForecastTarget::Waiting(job.id);
@@ -50,11 +54,12 @@ impl ViewContext<'_> {
         }
         if found.before > 0 {
             let first: Vec<String> = found.before_first.iter().map(ToString::to_string).collect();
-            let rest = if found.before > first.len() { ", …" } else { "" };
+            let rest = (found.before > first.len()).then(|| String::from("…"));
+            let first: Vec<String> = first.into_iter().chain(rest).collect();
             let jobs = if found.before == 1 { "job comes" } else { "jobs come" };
             let reason = Reason::Priority.text();
             let (count, first) = (found.before, first.join(", "));
-            lines.push(format!("{OBSTACLE}{reason}: {count} {jobs} before it: {first}{rest}"));
+            lines.push(format!("{OBSTACLE}{reason}: {count} {jobs} before it: {first}"));
         }
         lines.extend(
             found

@@ -23,7 +23,8 @@ impl ViewContext<'_> {
         let wanted = |at: &usize| {
             let one = &list[*at];
             let user = one.user.is_empty() || is_among(&msg.user_list, &one.user);
-            user && is_among(&msg.acct_list, &one.account) && visibility.usage(&one.user)
+            user && is_among(&msg.acct_list, &one.account)
+                && visibility.usage(&one.user, &one.account)
         };
         let shown = self.depth_first().into_iter().filter(wanted);
         let associations: Vec<AssociationShares> =

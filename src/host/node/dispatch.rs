@@ -163,6 +163,10 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     }
     let branches = forward::start(daemon, frame, peer);
     let message = match from_user {
+        _ if !access::is_served(msg_type) => {
+            tracing::info!(target: NODE_RPC, msg_type, "refused a message: not supported");
+            code(Errno::ESLURM_NOT_SUPPORTED)
+        }
         true => handle_user_rpc(daemon, frame, verified.identity, peer).await,
         false => match frame.message() {
             Ok(message) => handle_controller_rpc(daemon, frame.header.release, message).await,

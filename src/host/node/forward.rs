@@ -53,7 +53,7 @@ pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Pe
     let Some(forward) = &frame.header.forward else { return Branches(Vec::new()) };
     let names = Hostlist::parse(forward.nodelist.as_deref().unwrap_or_default());
     let names: Vec<String> = match &names {
-        Ok(names) => names.iter().take(NODES_MAX).collect(),
+        Ok(names) => distinct(names.iter().take(NODES_MAX)),
         Err(error) => {
             tracing::warn!("could not forward a request: invalid node list: {error}");
             Vec::new()
@@ -78,6 +78,13 @@ pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Pe
     Branches(
         branches.into_iter().map(|names| E::Rt::spawn(branch(request.clone(), names))).collect(),
     )
+}
+
+/// Removes repeated names. Any user may ask for forwarding, and must not be able to direct more
+/// than one connection at each node.
+fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    names.filter(|name| seen.insert(name.clone())).collect()
 }
 
 fn wire_addr(addr: SocketAddr) -> WireAddr {
@@ -177,6 +184,11 @@ fn failed(name: &str) -> Returned {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_is_contacted_once() {
+        assert_eq!(distinct(["n2", "n1", "n2"].map(String::from).into_iter()), ["n2", "n1"]);
+    }
 
     #[test]
     fn subtrees_respect_the_width_and_cover_all_nodes() {

@@ -7,23 +7,11 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use flurm_access::stepd::control::{ATTACH, NOTIFY, PMI, RELOAD_KEYS, TASKS, TERMINATING};
 use flurm_base::knob::Knob;
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_rt::{Addr, AsyncRuntime, Env, Net};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
-/// Request: reload the keys.
-pub(crate) const RELOAD_KEYS: u8 = b'k';
-/// Request: attach a client.
-pub(crate) const ATTACH: u8 = b'a';
-/// Request: list the running tasks.
-pub(crate) const TASKS: u8 = b't';
-/// Request: deliver PMI or PMIx data.
-pub(crate) const PMI: u8 = b'p';
-/// Request: the tasks are about to be terminated; a 16-bit signal follows.
-pub(crate) const TERMINATING: u8 = b'e';
-/// Request: write a message to the batch script's stderr file.
-pub(crate) const NOTIFY: u8 = b's';
 
 /// Timeout of [`announce_termination`].
 static ANNOUNCE_TIMEOUT: Knob<Duration> = Knob::new(

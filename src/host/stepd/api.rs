@@ -9,7 +9,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use flurm_access::Endpoint;
+use flurm_access::stepd::api as request_type;
 use flurm_base::{AttemptId, JobId};
+use flurm_node::access::may_ask_stepd;
 use flurm_node::attach::RunningTask;
 use flurm_node::batch::BatchOrder;
 use flurm_node::step::StepOrder;
@@ -24,6 +27,7 @@ use crate::setup::Setup;
 use crate::spool::{AttemptDir, batch_container, container_name, step_container};
 use crate::stepd::io::hub::Hub;
 use crate::stepd::io::x11::Forwarded;
+use crate::stepd::socket;
 use crate::task::{detach, serve_each};
 
 /// Maximum concurrent connections.
@@ -38,26 +42,6 @@ const FAILED: i32 = -1;
 /// Address families (socket.h).
 const AF_INET: i32 = 2;
 const AF_INET6: i32 = 10;
-
-/// Request types (stepd_api.h, `step_msg_t`).
-mod request_type {
-    pub(super) const SLUID: i32 = 1;
-    pub(super) const STATE: i32 = 5;
-    pub(super) const PID_IN_CONTAINER: i32 = 8;
-    pub(super) const DAEMON_PID: i32 = 9;
-    pub(super) const TASK_INFO: i32 = 14;
-    pub(super) const LIST_PIDS: i32 = 15;
-    pub(super) const MEM_LIMITS: i32 = 19;
-    pub(super) const UID: i32 = 20;
-    pub(super) const NODEID: i32 = 21;
-    pub(super) const ADD_EXTERN_PID: i32 = 22;
-    pub(super) const X11_DISPLAY: i32 = 23;
-    pub(super) const GETPW: i32 = 24;
-    pub(super) const GETGR: i32 = 25;
-    pub(super) const GET_NS_FD: i32 = 26;
-    pub(super) const GETHOST: i32 = 27;
-    pub(super) const GET_NS_FDS: i32 = 28;
-}
 
 /// Match modes of user and group lookups (stepd_api.h, `stepd_getpw_mode_t`).
 mod getpw_mode {
@@ -312,6 +296,11 @@ impl<E: Env> Session<E> {
 
     async fn answer(&mut self, request: i32) -> io::Result<()> {
         let facts = self.api.inner.facts.clone();
+        let caller = socket::caller(&self.api.inner.setup, self.caller.uid);
+        if !may_ask_stepd(Endpoint::StepdApi, request, caller, facts.uid) {
+            tracing::warn!(job = facts.job.0, uid = caller.uid, "refused stepd request {request}");
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         match request {
             request_type::SLUID => self.stream.write_all(&facts.attempt.0.to_ne_bytes()).await,
             request_type::STATE => self.put(&[RUNNING]).await,
@@ -362,14 +351,6 @@ impl<E: Env> Session<E> {
     async fn adopt(&mut self) -> io::Result<()> {
         let pid = self.unsigned().await?;
         let job = self.api.inner.facts.job.0;
-        if !self.api.inner.setup.auth().is_slurm_user(self.caller.uid) {
-            tracing::warn!(
-                job,
-                uid = self.caller.uid,
-                "could not adopt process {pid}: access denied"
-            );
-            return self.put(&[FAILED]).await;
-        }
         let errno = match self.api.adopt(pid).await {
             Ok(()) => 0,
             Err(error) => {

@@ -61,7 +61,7 @@ async fn run_and_record<E: Env>(
     let api = api::start(setup, dir, Facts::of_step(order), None, display.clone());
     // Listening signals readiness to the node daemon.
     let presence = socket::listen(
-        env,
+        setup,
         dir,
         Handlers {
             bell,

@@ -80,7 +80,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         writer,
         script: script.clone(),
     };
-    let _presence = socket::listen(&env, &dir, handlers).await?;
+    let _presence = socket::listen(&setup, &dir, handlers).await?;
     detach::<E>(reconfigure::run(setup.clone(), bell));
     if let (Some(order), Some(links)) = (&step, &links) {
         let hub = Some(links.hub.clone());

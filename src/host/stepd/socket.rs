@@ -3,11 +3,14 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use flurm_access::Endpoint;
+use flurm_access::stepd::control::{ATTACH, NOTIFY, PMI, RELOAD_KEYS, TASKS, TERMINATING};
 use flurm_base::Time;
+use flurm_node::access::{Caller, may_ask_stepd};
 use flurm_node::attach::{AttachOrder, Attached, BYTES_MAX};
 use flurm_node::step::StepOrder;
 use flurm_node::termination;
-use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Spawn};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Fs, Net, Peer, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,9 +19,7 @@ use crate::net::frame_io::FRAME_MAX;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::AttemptDir;
-use crate::spool::stepd_client::{
-    ATTACH, NOTIFY, PMI, RELOAD_KEYS, TASKS, TERMINATING, receive, send,
-};
+use crate::spool::stepd_client::{receive, send};
 use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::step::Links;
 use crate::stepd::task_programs;
@@ -26,6 +27,8 @@ use crate::task::serve_each;
 
 /// Maximum concurrent connections from the node daemon.
 const WATCHERS_MAX: usize = 64;
+/// Only the node daemon, which runs as the same user, needs to connect.
+const SOCKET_MODE: u32 = 0o600;
 
 /// Targets of control requests.
 pub(crate) struct Handlers<E: Env> {
@@ -122,32 +125,52 @@ impl Termination {
 
 /// Serves the control socket until this daemon exits. Fails if the launch was withdrawn.
 pub(crate) async fn listen<E: Env>(
-    env: &E,
+    setup: &Setup<E>,
     dir: &AttemptDir,
     handlers: Handlers<E>,
 ) -> Result<<E::Rt as AsyncRuntime>::JoinHandle<()>, String> {
+    let env = setup.env();
     let listener = env.net().listen(&Addr::Local(dir.socket())).await;
     let listener =
         listener.map_err(|error| format!("could not listen on the control socket: {error}"))?;
+    let restricted = env.fs().set_mode(&dir.socket(), SOCKET_MODE).await;
+    restricted.map_err(|error| format!("could not set the control socket's mode: {error}"))?;
     // Check the record only after listening. The node daemon withdraws it before probing the
     // socket, so one side always sees the other.
     let record = env.fs().access(&dir.launch()).await;
     record.map_err(|error| format!("the launch was withdrawn: {error}"))?;
-    let (env, handlers) = (env.clone(), Arc::new(handlers));
+    let (setup, handlers) = (setup.clone(), Arc::new(handlers));
     Ok(E::Rt::spawn(async move {
-        let answer = |stream, _| {
-            let (env, handlers) = (env.clone(), handlers.clone());
-            async move { serve(&env, stream, &handlers).await }
+        let answer = |stream, Peer { credential, .. }| {
+            let (setup, handlers) = (setup.clone(), handlers.clone());
+            async move {
+                let Some(peer) = credential else { return };
+                serve(setup.env(), stream, caller(&setup, peer.uid), &handlers).await;
+            }
         };
         serve_each::<E, _>(WATCHERS_MAX, listener, answer).await;
     }))
 }
 
-async fn serve<E: Env>(env: &E, mut stream: <E::Net as Net>::Stream, handlers: &Handlers<E>) {
+/// Describes the peer of a step daemon's socket. The node daemon's user counts as SlurmUser.
+pub(crate) fn caller<E: Env>(setup: &Setup<E>, uid: u32) -> Caller {
+    Caller { uid, is_slurm_user: setup.auth().is_slurm_user(uid) || uid == setup.own_uid() }
+}
+
+async fn serve<E: Env>(
+    env: &E,
+    mut stream: <E::Net as Net>::Stream,
+    caller: Caller,
+    handlers: &Handlers<E>,
+) {
     let Handlers { bell, links, termination, writer, script } = handlers;
     let hub = links.as_ref().map(|links| &links.hub);
     let mut byte = [0];
     while let Ok(1) = stream.read(&mut byte).await {
+        // No rule of this socket depends on the job's owner.
+        if !may_ask_stepd(Endpoint::StepdControl, byte[0].into(), caller, u32::MAX) {
+            return tracing::warn!(uid = caller.uid, "refused a request on the control socket");
+        }
         if byte == [RELOAD_KEYS] {
             bell.ring();
         }

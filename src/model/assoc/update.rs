@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::JobId;
 
 use crate::assoc::limits::Incoming;
-use crate::job::update::changed_spec;
 use crate::{Actor, Cluster, JobChanges, JobSpec, Refusal};
 
 impl Cluster {
@@ -29,7 +28,7 @@ impl Cluster {
         let mut seen = BTreeSet::new();
         let mut specs = Vec::new();
         for job in moved.keys().filter_map(|id| self.job(*id)) {
-            let mut spec = changed_spec(job, changes);
+            let mut spec = job.updated_spec(changes);
             let partitions = match &changes.partitions {
                 Some(names) => self.known_partitions(names)?,
                 None => job.partitions.clone(),

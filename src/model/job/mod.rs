@@ -15,6 +15,7 @@ pub(crate) mod suspend;
 #[cfg(test)]
 mod tests;
 pub(crate) mod update;
+pub(crate) mod update_admission;
 
 use std::sync::Arc;
 

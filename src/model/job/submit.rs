@@ -269,7 +269,11 @@ impl Cluster {
         Ok(spec)
     }
 
-    fn check_submittable(&self, spec: &JobSpec, partitions: &[&Partition]) -> Result<(), Refusal> {
+    pub(crate) fn check_submittable(
+        &self,
+        spec: &JobSpec,
+        partitions: &[&Partition],
+    ) -> Result<(), Refusal> {
         if let Some(partition) = partitions.iter().find(|partition| !partition.conf.state.takes()) {
             let text = format!("partition {} is not accepting jobs", partition.conf.name);
             return Err(Refusal::new(Errno::PartitionNotAvail, text));
@@ -297,7 +301,11 @@ impl Cluster {
 
     /// Checks partition limits according to `EnforcePartLimits`. A job over a limit that is not
     /// enforced here stays pending.
-    fn check_limits(&self, spec: &JobSpec, partitions: &[&Partition]) -> Result<(), Refusal> {
+    pub(crate) fn check_limits(
+        &self,
+        spec: &JobSpec,
+        partitions: &[&Partition],
+    ) -> Result<(), Refusal> {
         let broken = |partition: &&Partition| self.limit_broken(spec, &partition.conf);
         match self.settings.enforce_part_limits {
             EnforcePartLimits::No => Ok(()),
@@ -435,7 +443,7 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
 }
 
 /// Refuses contradictory time limits and deadlines.
-fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
+pub(crate) fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
     if spec.time_limit == Some(Limit::Max(0)) {
         return Err(Refusal::new(Errno::InvalidTimeLimit, "the time limit is zero"));
     }

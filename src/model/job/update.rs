@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Checks that every requested GRES is in `GresTypes`.
-    fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
+    pub(crate) fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
         let requested =
             GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?;

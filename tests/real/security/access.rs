@@ -201,7 +201,7 @@ fn clients_without_a_configuration_fetch_it_from_a_controller() {
     cluster.assert_healthy();
 }
 
-fn configless(cluster: &Cluster, server: &str) -> Client {
+pub(super) fn configless(cluster: &Cluster, server: &str) -> Client {
     assert!(!Path::new("/etc/slurm/slurm.conf").exists(), "clients would take that one");
     let client = cluster.client().user(ALICE).without("SLURM_CONF");
     client.with("SLURM_CONF_SERVER", server).munge_at_default(&cluster.folder.join("munge"))

@@ -7,5 +7,6 @@ pub(crate) mod keys;
 mod node_files;
 mod open_files;
 pub(crate) mod ownership;
+mod permissions;
 pub(crate) mod rights;
 pub(crate) mod slurm_auth;

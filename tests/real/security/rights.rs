@@ -57,6 +57,8 @@ fn coordinators_act_for_jobs_of_their_accounts() {
         refuses(&games, "scontrol", &["update", &job, "Account=arts"]);
         refuses(&games, "scontrol", &["update", &format!("JobId={others}"), "Comment=mine"]);
         refuses(&games, "scancel", &[&others.to_string()]);
+        refuses(&bob, "scancel", &["-s", "CONT", &format!("{own}.batch")]);
+        games.run("scancel", &["-s", "CONT", &format!("{own}.batch")]).ok();
         games.run("scancel", &[&own.to_string()]).ok();
         assert_eq!(ended(&alice, own).get("JobState"), "CANCELLED");
         bob.run("scancel", &[&others.to_string()]).ok();

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 
 use flurm_base::panics::{Panic, contain, contain_future};
+use std::pin::Pin;
+
 use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request};
 use flurm_model::{Command, Reply};
 use flurm_rt::{Clock, Env};
@@ -33,20 +35,33 @@ pub(crate) async fn locally<E: Env>(
     release: Release,
     caller: Identity,
 ) -> Option<Message> {
-    match message {
-        Message::RequestAuthToken(query) => {
-            Some(token_request::answer(controller.setup(), caller, query).await)
+    let setup = controller.setup();
+    // Nothing here runs until it is awaited, after authorization.
+    let handler: Pin<Box<dyn Future<Output = Message> + Send + '_>> = match message {
+        Message::RequestAuthToken(query) => Box::pin(token_request::answer(setup, caller, query)),
+        Message::RequestPing => Box::pin(async { code(Errno::SLURM_SUCCESS) }),
+        Message::RequestConfig(query) => Box::pin(setup.config_files(query.flags)),
+        Message::RequestBuildInfo(_) => Box::pin(async move { build_info(controller, release) }),
+        Message::RequestControlStatus => Box::pin(async move { control_status(controller) }),
+        Message::RequestShutdown(order) => Box::pin(shutdown::handle(controller, caller, *order)),
+        Message::RequestTakeover => Box::pin(async { code(Errno::ESLURM_NOT_SUPPORTED) }),
+        _ => return None,
+    };
+    let authorized = flurm_ctld::authorize_local(
+        caller,
+        message,
+        controller.replica().cluster().settings(),
+        setup.slurm_uid(),
+        &setup.conf().slurmctld_parameters,
+    );
+    Some(match authorized {
+        Ok(()) => handler.await,
+        Err(refused) => {
+            let reply = refused.message();
+            log_refusal(caller, message, &reply);
+            reply
         }
-        Message::RequestPing => Some(code(Errno::SLURM_SUCCESS)),
-        Message::RequestConfig(query) => Some(controller.setup().config_files(query.flags).await),
-        Message::RequestBuildInfo(_) => {
-            Some(contain(|| build_info(controller, release)).unwrap_or_else(internal_error))
-        }
-        Message::RequestControlStatus => Some(control_status(controller)),
-        Message::RequestShutdown(order) => Some(shutdown::handle(controller, caller, *order).await),
-        Message::RequestTakeover => Some(code(Errno::ESLURM_NOT_SUPPORTED)),
-        _ => None,
-    }
+    })
 }
 
 /// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
@@ -170,8 +185,8 @@ async fn answer<E: Env>(
     Ok(flurm_ctld::say(reply, user_message))
 }
 
-/// Checks the limits, performs the lookups and runs the job_submit plugins. Returns the lookup results, the filtered
-/// request and the plugins' message for the user, or else the refusal.
+/// Checks limits and permissions, performs the lookups and runs the job_submit plugins. Returns the
+/// lookup results, the filtered request and the plugins' message for the user, or else the refusal.
 async fn prepare<'a, E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
@@ -181,6 +196,8 @@ async fn prepare<'a, E: Env>(
     let refusal =
         flurm_ctld::exceeded_limit(message, request.key(), controller.replica().cluster());
     refusal.map_or(Ok(()), Err)?;
+    flurm_ctld::authorize(request.identity(), message, controller.replica().cluster())
+        .map_err(|refused| refused.message())?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
     let (message, user_message) =

@@ -1,0 +1,13 @@
+//! Who may send each request to a controller, a node daemon or a step daemon.
+//!
+//! A daemon looks up the [`Rule`] of a request before it dispatches it, and refuses a request that
+//! has none. A rule that depends on a job or another object names the [`Check`] that the request's
+//! handler performs.
+
+mod rule;
+pub mod stepd;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use rule::{Check, Endpoint, Level, Private, PrivilegedOption, Rule, Senders};

@@ -1,0 +1,184 @@
+//! An update is refused wherever a submission of the same job is.
+
+use flurm_base::{JobId, Span};
+use flurm_model::{Actor, Errno, Reservation};
+use flurm_wire::UnixTime;
+
+use super::*;
+
+const RULES: &str = "\
+EnforcePartLimits=ALL
+Licenses=lic:2
+GresTypes=gpu
+PartitionName=small Nodes=n[1-2] MaxNodes=1 MaxTime=20 MaxMemPerNode=100
+PartitionName=brief Nodes=n[1-2] MaxTime=5
+PartitionName=one Nodes=n1
+PartitionName=roots Nodes=n1 RootOnly=YES
+PartitionName=staff Nodes=n1 AllowGroups=staff
+PartitionName=arts Nodes=n1 AllowAccounts=arts
+PartitionName=tiny Nodes=n1 AllowQos=small
+PartitionName=closed Nodes=n1 State=DRAIN
+";
+
+type Edit = fn(&mut JobDesc);
+
+/// Sets a text field.
+macro_rules! set {
+    ($($field:ident = $value:literal),*) => {
+        |desc: &mut JobDesc| { $(desc.$field = Some($value.into());)* }
+    };
+}
+
+/// An acceptable job, and a change that makes it unacceptable.
+const CASES: &[(Edit, Edit)] = &[
+    (|_| (), set!(partition = "roots")),
+    (|_| (), set!(partition = "staff")),
+    (|_| (), set!(partition = "arts")),
+    (|_| (), set!(partition = "tiny")),
+    (|_| (), set!(partition = "closed")),
+    (|_| (), set!(partition = "main,closed")),
+    (|_| (), set!(partition = "brief")),
+    (|_| (), set!(partition = "none")),
+    (|desc| desc.min_nodes = 2, set!(partition = "small")),
+    (set!(partition = "small"), |desc| desc.min_nodes = 2),
+    (set!(partition = "small"), |desc| desc.pn_min_memory = 200),
+    (set!(partition = "one"), set!(req_nodes = "n2")),
+    (set!(partition = "one"), set!(exc_nodes = "n1")),
+    (set!(partition = "one"), set!(features = "blue")),
+    (|_| (), set!(req_nodes = "n9")),
+    (|_| (), set!(reservation = "others")),
+    (set!(reservation = "main"), set!(partition = "one")),
+    (|_| (), set!(reservation = "main", partition = "one")),
+    (|_| (), set!(licenses = "lic:3")),
+    (|_| (), set!(tres_per_node = "gres:fpga:1")),
+    (|_| (), set!(tres_per_node = "gres:gpu:1")),
+    (|_| (), set!(features = "green")),
+    (|_| (), set!(prefer = "green")),
+    (set!(features = "red", batch_features = "red"), set!(features = "blue")),
+    (|_| (), set!(dependency = "sometime:1")),
+    (|_| (), |desc| desc.min_nodes = 3),
+    (|_| (), |desc| desc.cpus_per_task = 5),
+    (|_| (), |desc| desc.pn_min_cpus = 5),
+    (|_| (), |desc| desc.pn_min_memory = 2_000),
+    (|_| (), |desc| desc.pn_min_tmp_disk = 1),
+    (|_| (), |desc| desc.time_min = 11),
+    (|desc| desc.time_min = 5, |desc| desc.time_limit = 4),
+    (|desc| desc.deadline = in_minutes(15), |desc| desc.time_limit = 20),
+    (|desc| desc.deadline = in_minutes(15), |desc| desc.begin_time = in_minutes(10)),
+    (set!(qos = "small"), |desc| desc.min_cpus = 3),
+    (set!(qos = "small"), |desc| desc.time_limit = 31),
+    (set!(acctg_freq = "task=0"), |desc| desc.pn_min_memory = 20),
+    (|_| (), |desc| desc.reboot = 1),
+];
+
+fn in_minutes(minutes: i64) -> UnixTime {
+    UnixTime(NOW.secs() + minutes * 60)
+}
+
+fn edited(mut desc: JobDesc, edit: Edit) -> JobDesc {
+    edit(&mut desc);
+    desc
+}
+
+fn site() -> Site {
+    let mut config = config(RULES);
+    config.settings.memory_default = None;
+    let mut site = Site::new(config);
+    for (hour, name, user) in [(1, "others", STRANGER), (2, "main", OWNER)] {
+        let start = NOW + Span::secs(hour * 86_400);
+        let reservation = Box::new(Reservation {
+            name: name.into(),
+            start,
+            end: start + Span::secs(3_600),
+            nodes: vec!["n1".into()],
+            users: vec![format!("u{user}")],
+            partitions_allowed: vec!["main".into()],
+            ..Reservation::default()
+        });
+        let by = Actor { uid: 0, privileged: true };
+        site.cluster.apply(&Command::PutReservation { at: NOW, by, create: true, reservation });
+    }
+    site
+}
+
+/// A site where the owner has submitted job 1.
+fn with_job(edit: Edit) -> Site {
+    let mut site = site();
+    site.accept(OWNER, &submit(edited(batch(), edit)));
+    site
+}
+
+fn change(site: &mut Site, uid: u32, edit: Edit) -> u32 {
+    errno(&site.send(uid, &update(edited(JobDesc::default(), edit))))
+}
+
+#[test]
+fn update_gets_the_error_of_the_same_submission() {
+    let mut wrong = Vec::new();
+    for array in [None, Some("0-3")] {
+        for (index, (valid, invalid)) in CASES.iter().enumerate() {
+            let mut site = site();
+            let job = edited(JobDesc { array_inx: array.map(Into::into), ..batch() }, *valid);
+            let on_submit = errno(&site.send(OWNER, &submit(edited(job.clone(), *invalid))));
+            site.accept(OWNER, &submit(job));
+            let on_update = change(&mut site, OWNER, *invalid);
+            if on_submit == 0 || on_update != on_submit {
+                wrong.push(format!("case {index}: submission {on_submit}, update {on_update}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn operator_may_exceed_limits_but_not_enter_a_restricted_partition() {
+    let mut site = with_job(set!(partition = "small"));
+    assert_eq!(change(&mut site, OPERATOR, |desc| desc.time_limit = 500), 0);
+    assert_eq!(change(&mut site, OWNER, |desc| desc.pn_min_memory = 50), 0, "the grant stays");
+    assert_eq!(change(&mut site, OPERATOR, |desc| desc.pn_min_memory = 2_000), 0);
+    assert_eq!(change(&mut site, OWNER, |desc| desc.time_limit = 400), 0, "shortening is free");
+    assert_eq!(change(&mut site, OWNER, |desc| desc.priority = 0), 0, "so is holding");
+    let denied = Errno::AccessDenied.number();
+    assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), denied);
+    assert_eq!(change(&mut site, SLURM_USER, set!(partition = "roots")), 0);
+}
+
+#[test]
+fn longer_time_limit_must_fit_the_new_partition() {
+    let both: Edit = |desc| (desc.partition, desc.time_limit) = (Some("small".into()), 21);
+    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::AccessDenied.number());
+}
+
+#[test]
+fn some_fields_need_an_operator_or_an_administrator() {
+    let cases: [(u32, Edit); 9] = [
+        (OPERATOR, |desc| desc.shared = 1),
+        (OPERATOR, |desc| desc.contiguous = 1),
+        (OPERATOR, |desc| desc.ntasks_per_node = 2),
+        (OPERATOR, |desc| desc.nice = crate::job::submit::NICE_OFFSET - 1),
+        (OPERATOR, |desc| desc.priority = u32::MAX - 2),
+        (OPERATOR, |desc| desc.site_factor = 1),
+        (OPERATOR, |desc| desc.deadline = in_minutes(99)),
+        (ADMINISTRATOR, |desc| desc.reboot = 1),
+        (ADMINISTRATOR, set!(admin_comment = "x")),
+    ];
+    let mut site = with_job(|desc| desc.nice = crate::job::submit::NICE_OFFSET + 9);
+    for (index, (least, edit)) in cases.into_iter().enumerate() {
+        for uid in OWNER..=least {
+            let expected = if uid == least { 0 } else { Errno::AccessDenied.number() };
+            assert_eq!(change(&mut site.clone(), uid, edit), expected, "case {index}, uid {uid}");
+        }
+    }
+    assert_eq!(change(&mut site, OWNER, |desc| desc.contiguous = 0), 0);
+}
+
+#[test]
+fn account_label_follows_the_account() {
+    let mut site = Site::new(config("MCSPlugin=mcs/account\nMCSParameters=enforced\n"));
+    site.accept(OWNER, &submit(batch()));
+    let invalid = Errno::InvalidMcsLabel.number();
+    assert_eq!(change(&mut site, OWNER, set!(mcs_label = "arts")), invalid);
+    assert_eq!(change(&mut site, OWNER, set!(account = "arts")), 0);
+    let label = &site.cluster.job(JobId(1)).unwrap().spec.requests.mcs_label;
+    assert_eq!(label.as_deref(), Some("arts"));
+}

@@ -1,0 +1,67 @@
+//! Applies the permission table of [`flurm_access`] to a request before it is dispatched.
+
+use flurm_access::{Endpoint, Level};
+use flurm_conf::Parameters;
+use flurm_model::{Cluster, Settings};
+use flurm_wire::{Errno, Message};
+
+use crate::access::identity::Identity;
+use crate::access::job::modifiable_target;
+use crate::job::update;
+use crate::refused::Refused;
+
+/// `sdiag --reset` (`STAT_COMMAND_RESET`).
+pub(crate) const STATS_RESET: u16 = 0;
+/// Requests the configuration files of a node (slurm_protocol_defs.h).
+const CONFIG_REQUEST_SLURMD: u32 = 1;
+
+/// Authorizes a request that the leader serves, as far as that needs no lookup.
+///
+/// # Errors
+/// The request has no rule, the caller's level is too low, or the caller may not update the job.
+pub fn authorize(caller: Identity, message: &Message, cluster: &Cluster) -> Result<(), Refused> {
+    check_level(caller, caller.level(cluster.settings()), message)?;
+    // Job submit plugins run next and skip a job that does not exist, so it must exist already.
+    if let Message::RequestUpdateJob(desc) = message {
+        modifiable_target(caller, cluster, &update::target_of(desc, cluster)?)?;
+    }
+    Ok(())
+}
+
+/// Authorizes a request that any controller answers itself. `slurm_uid` and `parameters`
+/// (`SlurmctldParameters`) come from the local slurm.conf, because a controller without a quorum
+/// may have no replicated settings.
+///
+/// # Errors
+/// The request has no rule, the caller's level is too low, or configless mode is disabled.
+pub fn authorize_local(
+    caller: Identity,
+    message: &Message,
+    settings: &Settings,
+    slurm_uid: u32,
+    parameters: &Parameters,
+) -> Result<(), Refused> {
+    if matches!(message, Message::RequestConfig(_)) && !parameters.has("enable_configless") {
+        return Err(Refused::plain(Errno::ESLURM_CONFIGLESS_DISABLED.0));
+    }
+    let level = if caller.uid == slurm_uid { Level::SlurmUser } else { caller.level(settings) };
+    check_level(caller, level, message)
+}
+
+/// The refusal of a request that this controller does not serve.
+pub(crate) fn unsupported(message: &Message) -> Refused {
+    let text = format!("{} is not supported by this controller", message.name());
+    Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text)
+}
+
+fn check_level(caller: Identity, level: Level, message: &Message) -> Result<(), Refused> {
+    let rule = Endpoint::Controller.rule(message.msg_type()).ok_or_else(|| unsupported(message))?;
+    let uses_option = match message {
+        Message::RequestStatsInfo(query) => query.command_id == STATS_RESET,
+        Message::RequestConfig(query) => query.flags & CONFIG_REQUEST_SLURMD != 0,
+        Message::RequestKillJobs(kill) => kill.admin_comment.is_some(),
+        Message::RequestUpdateJob(desc) => update::acting_user(desc, caller) != caller,
+        _ => false,
+    };
+    rule.check_level(level, uses_option).map_err(|errno| Refused::plain(errno.0))
+}

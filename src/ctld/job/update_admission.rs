@@ -1,0 +1,141 @@
+//! Admission of `scontrol update job`: the updated job passes the checks of a submission.
+
+use std::collections::BTreeMap;
+
+use flurm_base::{JobId, Time};
+use flurm_model::{Cluster, Errno, Job, JobBase, JobChanges, JobSpec, McsLabels};
+use flurm_wire::Message;
+
+use crate::access::identity::{Identity, Level};
+use crate::access::{self, Applicant};
+use crate::job::admission::{check_frequency, infeasible};
+use crate::job::target::Found;
+use crate::job::{constraint, update};
+use crate::refused::Refused;
+use crate::request::Request;
+
+/// Returns whether a request may change a job's association, QOS or resources.
+///
+/// The caller must decide and commit such requests one at a time: two updates that are each valid
+/// can combine into a job that is not, such as an account and a QOS that do not belong together.
+pub fn changes_association(message: &Message) -> bool {
+    let Message::RequestUpdateJob(desc) = message else { return false };
+    update::changes(desc, Level::SlurmUser).is_ok_and(|changes| changes.needs_admission())
+}
+
+/// Validates the update for every selected job, and replaces the account and QOS in `changes` with
+/// their canonical names. An empty value selects the default.
+pub(crate) fn validate(
+    request: &Request<'_>,
+    caller: Identity,
+    found: &Found,
+    changes: &mut JobChanges,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refused> {
+    let selected = found.records(cluster);
+    let by = caller.actor(cluster.settings());
+    for (job, _) in selected.iter().filter(|_| !by.privileged) {
+        check_operator_fields(job, changes)?;
+    }
+    if !changes.needs_admission() {
+        return Ok(());
+    }
+    if changes.moves_job() {
+        validate_association(request, caller, &selected, changes, cluster)?;
+    }
+    let mut previous = None;
+    for (job, _) in selected {
+        let spec = job.updated_spec(changes);
+        // The tasks of an array rarely differ, and testing feasibility is expensive.
+        let key = Some((JobSpec { batch: None, ..spec.clone() }, job.base, job.time_limit_fixed));
+        if key == previous {
+            continue;
+        }
+        previous = key;
+        cluster.validate_update(now, by, job, changes)?;
+        // A job that is not pending is checked too, as it may be requeued before the commit.
+        match check_request(request, &spec, by.privileged, changes, cluster, now) {
+            Err(refused) if job.base == JobBase::Pending => return Err(refused),
+            Err(_) if !job.only_shrinks(changes) => return Err(job.not_pending().into()),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the changes that Slurm reserves for operators, although a user may submit such a job.
+fn check_operator_fields(job: &Job, changes: &JobChanges) -> Result<(), Refused> {
+    let reserved = changes.sharing.is_some()
+        || changes.tasks_per_node.is_some()
+        || changes.contiguous == Some(true);
+    match (reserved, job.base) {
+        (false, _) => Ok(()),
+        (true, JobBase::Pending) => Err(Errno::AccessDenied.into()),
+        (true, _) => Err(job.not_pending().into()),
+    }
+}
+
+/// Repeats those checks of a submission that are not the model's.
+fn check_request(
+    request: &Request<'_>,
+    spec: &JobSpec,
+    privileged: bool,
+    changes: &JobChanges,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<(), Refused> {
+    if changes.features.is_some() {
+        constraint::check_batch(spec)?;
+    }
+    if changes.memory.is_some() {
+        check_frequency(spec, cluster, request.gather_s)?;
+    }
+    if changes.changes_resources() && !privileged {
+        infeasible(cluster, spec, now).map_or(Ok(()), Err)?;
+    }
+    Ok(())
+}
+
+fn validate_association(
+    request: &Request<'_>,
+    caller: Identity,
+    selected: &[(&Job, u32)],
+    changes: &mut JobChanges,
+    cluster: &Cluster,
+) -> Result<(), Refused> {
+    let by = caller.actor(cluster.settings());
+    // Records that are not pending count no tasks, but may be requeued before the commit.
+    let pending = |(job, tasks): &(&Job, u32)| {
+        (job.id, if job.base == JobBase::Pending { *tasks } else { 0 })
+    };
+    let moved: BTreeMap<JobId, u32> = selected.iter().map(pending).collect();
+    let specs = cluster.validate_association_update(by, &moved, changes)?;
+    for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {
+        let applicant = Applicant {
+            caller,
+            owner_uid: spec.uid,
+            groups: &request.group_names,
+            account: spec.account.as_deref(),
+            qos: spec.qos.as_deref(),
+        };
+        access::check(cluster, &spec.partitions, &applicant)?;
+    }
+    let Some(first) = specs.first() else { return Err(Errno::InvalidJobId.into()) };
+    if let Some(account) = &mut changes.account {
+        *account = first.account.clone().unwrap_or_default();
+        // With mcs/account, a job's label follows its account.
+        let labelled = selected.iter().any(|(job, _)| job.spec.requests.mcs_label.is_some());
+        if labelled && cluster.settings().mcs.labels == McsLabels::Account {
+            changes.mcs_label.get_or_insert_with(|| account.clone());
+        }
+    }
+    if let Some(qos) = &mut changes.qos {
+        if specs.iter().any(|spec| spec.qos != first.qos) {
+            let text = "the selected jobs have different default QOS; name one";
+            return Err(Refused::because(Errno::InvalidQos.number(), text));
+        }
+        *qos = first.qos.clone().unwrap_or_default();
+    }
+    Ok(())
+}

@@ -106,7 +106,8 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     REQUEST_AUTH_TOKEN => Checked(OwnerOrSlurmUser, INVALID_USER);
     // Administration.
     REQUEST_CREATE_RESERVATION => AtLeast(Operator, INVALID_USER);
-    REQUEST_UPDATE_RESERVATION => AtLeast(Operator, INVALID_USER);
+    REQUEST_UPDATE_RESERVATION => Checked(ReservationUser, INVALID_USER),
+        "anything but `Skip`" => Operator, INVALID_USER;
     REQUEST_DELETE_RESERVATION => Checked(ReservationUser, INVALID_USER);
     REQUEST_TRIGGER_SET => Checked(Triggers, DENIED);
     REQUEST_TRIGGER_CLEAR => Checked(OwnerOrRoot, DENIED);

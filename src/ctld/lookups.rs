@@ -89,9 +89,9 @@ fn uid_to_resolve(message: &Message, caller_uid: u32, cluster: &Cluster) -> Opti
             Some(owner_uid(list.components.first()?, caller_uid))
         }
         Message::RequestUpdateCrontab(update) => Some(update.uid),
-        Message::RequestDeleteReservation(_) | Message::RequestReservationInfo(_) => {
-            Some(caller_uid)
-        }
+        Message::RequestDeleteReservation(_)
+        | Message::RequestUpdateReservation(_)
+        | Message::RequestReservationInfo(_) => Some(caller_uid),
         _ => {
             (cluster.settings().mcs.shown || is_for_groups(message, cluster)).then_some(caller_uid)
         }

@@ -2,6 +2,7 @@
 
 use flurm_access::{Endpoint, Level};
 use flurm_conf::Parameters;
+use flurm_model::reservation_flags::SKIP;
 use flurm_model::{Cluster, Settings};
 use flurm_wire::{Errno, Message};
 
@@ -61,6 +62,9 @@ fn check_level(caller: Identity, level: Level, message: &Message) -> Result<(), 
         Message::RequestConfig(query) => query.flags & CONFIG_REQUEST_SLURMD != 0,
         Message::RequestKillJobs(kill) => kill.admin_comment.is_some(),
         Message::RequestUpdateJob(desc) => update::acting_user(desc, caller) != caller,
+        Message::RequestUpdateReservation(change) => {
+            change.flags != SKIP || change.users.is_some() || change.groups.is_some()
+        }
         _ => false,
     };
     rule.check_level(level, uses_option).map_err(|errno| Refused::plain(errno.0))

@@ -85,6 +85,14 @@ pub(crate) fn answer(
     now: Time,
 ) -> Result<Decision, Refused> {
     let (caller, settings) = (request.identity, cluster.settings());
+    check_user(request, change.name.as_deref(), cluster)?;
+    // A reservation's user may only skip it; other fields of the request are ignored.
+    let skip = UpdateReservation {
+        name: change.name.clone(),
+        flags: flags::SKIP,
+        ..UpdateReservation::default()
+    };
+    let change = if caller.is_operator(settings) { change } else { &skip };
     let name = change.name.as_deref().filter(|name| !name.is_empty());
     let mut wanted = match (create, name) {
         (true, Some(name)) => Reservation { name: name.to_owned(), ..Reservation::default() },
@@ -120,15 +128,21 @@ pub(crate) fn delete(
     now: Time,
 ) -> Result<Decision, Refused> {
     let (caller, settings) = (request.identity, cluster.settings());
-    let known = msg.name.as_deref().and_then(|name| cluster.reservation(name));
-    let own = known.filter(|one| one.has(flags::USER_DELETE));
-    let own = own.is_some_and(|one| Visibility::of(request, cluster).is_user_of(one));
-    if !caller.is_operator(settings) && !own {
-        return Err(Errno::UserIdMissing.into());
-    }
+    check_user(request, msg.name.as_deref(), cluster)?;
     let name = msg.name.as_deref().unwrap_or("").to_owned();
     let command = Command::DeleteReservation { at: now, by: caller.actor(settings), name };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+}
+
+/// Admits operators and, if the reservation has `USER_DELETE`, its users (`validate_resv_uid`).
+fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> Result<(), Refused> {
+    let known = name.and_then(|name| cluster.reservation(name));
+    let open = known.filter(|one| one.has(flags::USER_DELETE));
+    let own = open.is_some_and(|one| Visibility::of(request, cluster).is_user_of(one));
+    match own || request.identity.is_operator(cluster.settings()) {
+        true => Ok(()),
+        false => Err(Errno::UserIdMissing.into()),
+    }
 }
 
 /// Builds the reply for a created reservation.

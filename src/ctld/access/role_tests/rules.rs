@@ -47,7 +47,7 @@ const CASES: &[(&str, u32, &str)] = &[
     ("ocPASR", INVALID_USER, "UPDATE_JOB_STEP"),
     ("oPASR", OMITTED, "RESERVATION_INFO"),
     ("oPASR", DENIED, "TOP_JOB"),
-    ("oPASR", INVALID_USER, "BATCH_SCRIPT CRONTAB DELETE_RESERVATION"),
+    ("oPASR", INVALID_USER, "BATCH_SCRIPT CRONTAB UPDATE_RESERVATION DELETE_RESERVATION"),
     ("oSR", INVALID_USER, "SUBMIT_BATCH_JOB SUBMIT_BATCH_HET_JOB RESOURCE_ALLOCATION"),
     ("oSR", INVALID_USER, "HET_JOB_ALLOCATION JOB_WILL_RUN UPDATE_CRONTAB AUTH_TOKEN"),
     ("oSR", INVALID_USER, "JOB_NOTIFY COMPLETE_JOB_ALLOCATION STEP_COMPLETE"),
@@ -55,7 +55,7 @@ const CASES: &[(&str, u32, &str)] = &[
     ("o", DENIED, "JOB_STEP_CREATE"),
     ("o", INVALID_USER, "JOB_SBCAST_CRED"),
     ("PASR", DENIED, "SUSPEND NODE_INFO NODE_INFO_SINGLE PARTITION_INFO"),
-    ("PASR", INVALID_USER, "CREATE_RESERVATION UPDATE_RESERVATION"),
+    ("PASR", INVALID_USER, "CREATE_RESERVATION"),
     ("ASR", INVALID_USER, "CREATE_NODE UPDATE_NODE DELETE_NODE RECONFIGURE SHUTDOWN TAKEOVER"),
     ("ASR", INVALID_USER, "CREATE_PARTITION UPDATE_PARTITION DELETE_PARTITION"),
     ("ASR", EACCES, "REBOOT_NODES SET_DEBUG_LEVEL SET_DEBUG_FLAGS SET_SCHEDLOG_LEVEL"),
@@ -190,6 +190,9 @@ fn message(request: i32) -> Message {
         M::RequestStatsInfo(it) => it.command_id = 1,
         M::RequestConfig(it) => it.flags = 0,
         M::RequestAuthToken(it) => it.username = Some(format!("u{OWNER}")),
+        M::RequestUpdateReservation(it) => {
+            (it.name, it.flags) = (Some("r".into()), reservation_flags::SKIP)
+        }
         M::RequestDeleteReservation(it) => it.name = Some("r".into()),
         M::RequestTriggerSet(it) | M::RequestTriggerClear(it) => *it = triggers(),
         _ => {}
@@ -312,7 +315,9 @@ fn every_privileged_option_needs_its_level() {
     let site = site();
     let admin_comment = Some("x".into());
     let kill = m::KillJobs { admin_comment, ..m::KillJobs::default() };
+    let resize = r::UpdateReservation { name: Some("r".into()), duration: 5, ..Default::default() };
     let cases = [
+        ("PASR", INVALID_USER, M::RequestUpdateReservation(Box::new(resize))),
         ("PASR", DENIED, M::RequestStatsInfo(r::StatsRequest { command_id: 0 })),
         ("SR", INVALID_USER, M::RequestConfig(m::ConfigRequest { flags: 1, port: 0 })),
         ("ASR", INVALID_USER, M::RequestKillJobs(Box::new(kill))),

@@ -33,8 +33,8 @@ pub(crate) struct Progress {
     pub(crate) is_building: AtomicBool,
 }
 
-/// Index of the snapshot on disk. Locked while it is replaced, so that a locally built snapshot cannot
-/// replace a newer one received from the leader.
+/// Index of the snapshot on disk. Locked while it is replaced, so that a locally built snapshot
+/// cannot replace a newer one received from the leader.
 type Saved<E> = <<E as Env>::Rt as AsyncRuntime>::Mutex<Option<u64>>;
 
 /// Applies the log to the host's state machine.

@@ -58,8 +58,8 @@ impl Budget<'_> {
         };
         let refuse = |errno: Errno, whose: &str, key: &str, (used, most): (u64, u64)| {
             let text = format!(
-                "job data of {whose} would exceed {key} ({}): {} KB are stored and the request adds \
-                 {} KB; a job's data is freed MinJobAge after its end",
+                "job data of {whose} would exceed {key} ({}): {} KB are stored and the request \
+                 adds {} KB; a job's data is freed MinJobAge after its end",
                 most / MB,
                 used.div_ceil(1024),
                 bytes.saturating_add(self.earlier).div_ceil(1024),

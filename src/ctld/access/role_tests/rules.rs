@@ -114,7 +114,15 @@ fn site() -> Site {
 }
 
 fn start(cluster: &mut Cluster, job: JobId) {
-    let facts = Box::new(NodeFacts { cpus: 4, real_memory_mb: 1_000, ..NodeFacts::default() });
+    let facts = Box::new(NodeFacts {
+        cpus: 4,
+        boards: 1,
+        sockets: 4,
+        cores_per_socket: 1,
+        threads_per_core: 1,
+        real_memory_mb: 1_000,
+        ..NodeFacts::default()
+    });
     let node = || "n1".into();
     cluster.apply(&Command::NodeRegistered { at: NOW, node: node(), facts, running: Vec::new() });
     let placements = vec![Placement {

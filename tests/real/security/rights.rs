@@ -1,7 +1,7 @@
 //! Permissions of coordinators, operators and administrators. Skipped against Slurm, since they are
 //! defined in associations.conf.
 
-use flurm_tests::{Client, Shape};
+use flurm_tests::{Client, Shape, eventually};
 
 use crate::scheduling::accounts::{each_release, of};
 use crate::{ALICE, BOB, ended, reaches};
@@ -45,7 +45,7 @@ fn coordinators_act_for_jobs_of_their_accounts() {
     each_release(&shape, ASSOCIATIONS, |cluster, release| {
         let [alice, bob] = [ALICE, BOB].map(|user| of(cluster, user, release));
         let games = of(cluster, COORDINATOR, release);
-        let own = alice.sbatch(&["-t5", "--comment=x"], "sleep 300");
+        let own = alice.sbatch(&["-t5", "--comment=x"], "srun sleep 300");
         let others = bob.sbatch(&["-t5", "-o", "/dev/null"], "sleep 300");
         reaches(&alice, own, "RUNNING");
         reaches(&bob, others, "RUNNING");
@@ -57,8 +57,13 @@ fn coordinators_act_for_jobs_of_their_accounts() {
         refuses(&games, "scontrol", &["update", &job, "Account=arts"]);
         refuses(&games, "scontrol", &["update", &format!("JobId={others}"), "Comment=mine"]);
         refuses(&games, "scancel", &[&others.to_string()]);
-        refuses(&bob, "scancel", &["-s", "CONT", &format!("{own}.batch")]);
-        games.run("scancel", &["-s", "CONT", &format!("{own}.batch")]).ok();
+        let step = format!("{own}.0");
+        eventually("the step runs", || {
+            let steps = games.run("squeue", &["-hs", "-o%i"]).ok();
+            if steps.contains(&step) { Ok(()) } else { Err(steps) }
+        });
+        let signalled = games.run("scancel", &["-s", "CONT", &step]);
+        assert_eq!((signalled.status, signalled.err.as_str()), (0, ""));
         games.run("scancel", &[&own.to_string()]).ok();
         assert_eq!(ended(&alice, own).get("JobState"), "CANCELLED");
         bob.run("scancel", &[&others.to_string()]).ok();

@@ -45,7 +45,7 @@ fn coordinators_act_for_jobs_of_their_accounts() {
     each_release(&shape, ASSOCIATIONS, |cluster, release| {
         let [alice, bob] = [ALICE, BOB].map(|user| of(cluster, user, release));
         let games = of(cluster, COORDINATOR, release);
-        let own = alice.sbatch(&["-t5", "--comment=x"], "srun sleep 300");
+        let own = alice.sbatch(&["-t5", "--comment=x"], "srun sleep 300; sleep 300");
         let others = bob.sbatch(&["-t5", "-o", "/dev/null"], "sleep 300");
         reaches(&alice, own, "RUNNING");
         reaches(&bob, others, "RUNNING");
@@ -62,8 +62,8 @@ fn coordinators_act_for_jobs_of_their_accounts() {
             let steps = games.run("squeue", &["-hs", "-o%i"]).ok();
             if steps.contains(&step) { Ok(()) } else { Err(steps) }
         });
-        let signalled = games.run("scancel", &["-s", "CONT", &step]);
-        assert_eq!((signalled.status, signalled.err.as_str()), (0, ""));
+        let cancelled = games.run("scancel", &[&step]);
+        assert_eq!((cancelled.status, cancelled.err.as_str()), (0, ""));
         games.run("scancel", &[&own.to_string()]).ok();
         assert_eq!(ended(&alice, own).get("JobState"), "CANCELLED");
         bob.run("scancel", &[&others.to_string()]).ok();

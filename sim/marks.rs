@@ -19,6 +19,7 @@ pub const KNOWN: &[&str] = &[
     "a daemon went on without the address of a controller",
     "a damaged log was noticed",
     "a damaged snapshot was noticed",
+    "a dependency was evaluated by a later command",
     "a disk had no room",
     "a forwarded request got no answer",
     "a job ended on a lost node without a fence",

@@ -35,6 +35,7 @@ pub fn add_flurm_settings(settings: &mut Settings, flurm: &flurm_conf::FlurmConf
     settings.admission.job_data_bytes = Some(flurm.job_data_max_mb << 20);
     settings.admission.user_job_data_bytes = Some(flurm.user_job_data_max_mb << 20);
     settings.requeue_on_timeout = flurm.requeue_on_timeout;
+    settings.dependency_work_max = Some(flurm.dependency_work_max);
 }
 
 fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
@@ -51,6 +52,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         one_task_per_core: conf.select_type_parameters & CR_ONE_TASK_PER_CORE != 0,
         admission: admission(conf),
         requeue_on_timeout: false,
+        dependency_work_max: None,
         kill_invalid_dependency: conf.dependency_parameters.has("kill_invalid_depend")
             || conf.scheduler_parameters.has("kill_invalid_depend"),
         licenses: conf.licenses.clone(),

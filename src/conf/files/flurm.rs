@@ -58,6 +58,8 @@ pub struct FlurmConf {
     pub fence_timeout: Span,
     /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence, as in Slurm.
     pub requeue_on_timeout: bool,
+    /// `MaxDependencyWork`: dependency conditions that one log entry evaluates.
+    pub dependency_work_max: u64,
     /// `MaxJobDataMB`: budget for the scripts, environments and other data of all job records.
     pub job_data_max_mb: u64,
     /// `MaxUserJobDataMB`: the same budget for one user's job records.
@@ -168,6 +170,7 @@ fn resolve(
         fence_program: Some(text_or("FenceProgram", "")).filter(|text| !text.is_empty()),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
+        dependency_work_max: number("MaxDependencyWork").unwrap_or(0),
         job_data_max_mb: number("MaxJobDataMB").unwrap_or(0),
         user_job_data_max_mb: number("MaxUserJobDataMB").unwrap_or(0),
         warnings: Vec::new(),

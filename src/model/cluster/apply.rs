@@ -74,6 +74,7 @@ impl Cluster {
             | Command::NodeLost { .. }
             | Command::NodeFenced { .. }
             | Command::NodeDown { .. } => self.dispatch_reports(command, events),
+            Command::EvaluateDependencies { at } => Ok(self.evaluate_deferred(*at, events)),
             Command::Purge { at } => Ok(self.purge(*at, events)),
             Command::UpdateNode { .. }
             | Command::NodeRegistered { .. }

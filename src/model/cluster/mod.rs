@@ -77,6 +77,8 @@ pub struct Cluster {
     /// Runtime overrides set with scontrol.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) tuning: crate::Tuning,
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub(crate) deferred: crate::job::dependency::deferred::Deferred,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

@@ -315,6 +315,7 @@ fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comm
     vec![
         ("quarantine", Command::Quarantine { at, job, attempt }),
         ("users_found", Command::UsersFound { at, uids: [("alice".into(), 1000)].into() }),
+        ("evaluate_dependencies", Command::EvaluateDependencies { at }),
         ("node_lost", Command::NodeLost { at, node: node.clone() }),
         ("node_fenced", Command::NodeFenced { at, node, since, fence }),
     ]

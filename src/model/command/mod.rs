@@ -725,6 +725,11 @@ pub enum Command {
         /// The evidence.
         fence: crate::FenceKind,
     },
+    /// Continues the evaluation of dependencies that earlier commands deferred.
+    EvaluateDependencies {
+        /// Timestamp assigned by the leader.
+        at: Time,
+    },
 }
 
 /// An action on array tasks or hetjob components.

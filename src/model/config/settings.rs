@@ -203,6 +203,9 @@ pub struct Settings {
     /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence.
     #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
     pub requeue_on_timeout: bool,
+    /// `MaxDependencyWork`. `None` is unlimited, so that logs of older formats replay unchanged.
+    #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
+    pub dependency_work_max: Option<u64>,
     /// The files that this configuration was read from.
     #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
     pub files: crate::FilesStamp,
@@ -277,6 +280,7 @@ impl Default for Settings {
             one_task_per_core: false,
             admission: crate::AdmissionLimits::default(),
             requeue_on_timeout: false,
+            dependency_work_max: None,
             files: crate::FilesStamp::default(),
             batch_requeue_max: 5,
             array_size_max: None,

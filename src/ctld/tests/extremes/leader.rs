@@ -271,6 +271,7 @@ fn due(cluster: &Cluster, at: Time) -> Vec<Command> {
     let is_due = |next: &Time| *next <= at;
     let judge = Command::OfTriggers { at, act: TriggerAct::Judge.into() };
     all.extend(cluster.trigger_next().filter(is_due).map(|_| judge));
+    all.extend(cluster.has_deferred_dependencies().then_some(Command::EvaluateDependencies { at }));
     all.extend(cluster.purge_next().filter(is_due).map(|_| Command::Purge { at }));
     all
 }

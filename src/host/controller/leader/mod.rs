@@ -160,7 +160,7 @@ async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool 
 }
 
 /// Proposes the timed transitions that are due: time limits and their warnings, node resumes,
-/// reservation changes, burst buffer stage-in and job purging.
+/// reservation changes, burst buffer stage-in, deferred dependencies and job purging.
 async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), ProposeFailure> {
     let now = controller.env().clock().wall();
     let mut due: Vec<_> = controller.replica().cluster().time_limits_reached(now).collect();
@@ -204,6 +204,9 @@ async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), 
     for job in due {
         let act = Box::new(BurstAct::Begin);
         controller.propose(&Command::OfBurst { at: now, job, act }).await?;
+    }
+    if controller.replica().cluster().has_deferred_dependencies() {
+        controller.propose(&Command::EvaluateDependencies { at: now }).await?;
     }
     let purge = controller.replica().cluster().purge_next();
     if purge.is_some_and(|at| at <= now) {

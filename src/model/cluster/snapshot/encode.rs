@@ -75,6 +75,7 @@ impl SnapshotEncoder {
             triggers: cluster.triggers.clone(),
             qos_usage: cluster.qos_usage.clone(),
             tuning: Clone::clone(&cluster.tuning),
+            deferred: cluster.deferred.clone(),
             index: Default::default(),
             touched: Default::default(),
         };

@@ -47,11 +47,14 @@ impl Dependents {
         }
     }
 
+    /// The jobs that wait for a job or its array by ID, possibly repeated.
+    pub(super) fn naming(&self, job: &Job) -> impl Iterator<Item = JobId> {
+        let ids = [Some(job.id), job.array.as_ref().map(|array| array.job)];
+        ids.into_iter().filter_map(|id| self.by_job.get(&id?)).flatten().copied()
+    }
+
     fn of(&self, job: &Job) -> BTreeSet<JobId> {
-        let array = job.array.as_ref().map(|array| array.job);
-        let mut found: BTreeSet<JobId> =
-            self.by_job.get(&job.id).into_iter().flatten().copied().collect();
-        found.extend(array.and_then(|id| self.by_job.get(&id)).into_iter().flatten());
+        let mut found: BTreeSet<JobId> = self.naming(job).collect();
         if !self.by_name.is_empty() {
             let name = (job.spec.uid, job.spec.name.clone());
             found.extend(self.by_name.get(&name).into_iter().flatten());
@@ -287,7 +290,8 @@ impl Cluster {
         }
     }
 
-    /// Re-evaluates the jobs that depend on job `id`, except those in `settled`.
+    /// Re-evaluates the jobs that depend on job `id`, except those in `settled`. Defers those
+    /// beyond `MaxDependencyWork`.
     pub(crate) fn evaluate_dependents(
         &mut self,
         at: Time,
@@ -297,9 +301,13 @@ impl Cluster {
     ) {
         let Some(job) = self.jobs.get(&id) else { return };
         for dependent in self.index.dependents.of(job) {
-            if settled.insert(dependent, self.touched().len()) && self.jobs.contains_key(&dependent)
-            {
-                self.evaluate_dependencies(at, dependent, events);
+            if !settled.insert(dependent, self.touched().len()) {
+                continue;
+            }
+            if self.is_over_dependency_work(settled.work) {
+                self.deferred.jobs.insert(dependent);
+            } else {
+                settled.work += self.evaluate_counted(at, dependent, events);
             }
         }
     }
@@ -311,6 +319,8 @@ impl Cluster {
 /// array would evaluate every dependent against every task once for each ended task.
 #[derive(Default)]
 pub(crate) struct Settled {
+    /// Conditions evaluated by the command so far.
+    work: u64,
     changes: usize,
     jobs: BTreeSet<JobId>,
 }

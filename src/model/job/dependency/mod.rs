@@ -3,6 +3,7 @@
 //! The syntax is sbatch(1)'s: conditions joined by `,` (all) or `?` (any). Evaluation follows
 //! slurmctld's `test_job_dependency`: a condition on a purged job counts as satisfied.
 
+pub(crate) mod deferred;
 pub(crate) mod dependents;
 #[cfg(test)]
 mod tests;

@@ -312,3 +312,48 @@ fn cancelling_many_tasks_does_not_evaluate_each_dependent_for_each_task() {
     kit.apply(&of_tasks(&kit, "60", kill()));
     assert!(waiting.iter().all(|job| kit.job(*job).depends.is_none()));
 }
+
+/// A chain of 60 jobs that are cancelled in turn, and 60 jobs that each wait for all of them.
+fn cascade(work_max: Option<u64>) -> (Kit, JobId, Vec<JobId>) {
+    let (mut kit, mut config) = (Kit::new(1), crate::test_support::config(1));
+    config.settings.kill_invalid_dependency = true;
+    config.settings.dependency_work_max = work_max;
+    kit.configure(config);
+    let mut chain = vec![kit.submits()];
+    for at in 0..60 {
+        chain.push(kit.submit_dependent(&format!("afterok:{}", chain[at])));
+    }
+    let all: String = chain.iter().map(|id| format!(":{id}")).collect();
+    let waiting = (0..60).map(|_| kit.submit_dependent(&format!("afterany{all}"))).collect();
+    (kit, chain[0], waiting)
+}
+
+#[test]
+fn a_cascade_is_spread_over_commands_and_has_the_same_outcome() {
+    let outcome =
+        |kit: &Kit| -> Vec<_> { kit.cluster.jobs().map(|it| (it.base, it.reason)).collect() };
+    let (mut at_once, first, _) = cascade(None);
+    let (_, work) = flurm_base::work::limit(u64::MAX, || at_once.cancels(first, ALICE));
+    assert!(work > 100_000, "{work}");
+
+    let (mut kit, first, waiting) = cascade(Some(1_000));
+    flurm_base::work::limit(3_000, || kit.cancels(first, ALICE));
+    kit.cluster = Cluster::restore(&kit.cluster.snapshot()).expect("readable");
+    while kit.cluster.has_deferred_dependencies() {
+        let next = crate::Command::EvaluateDependencies { at: kit.now };
+        flurm_base::work::limit(6_000, || kit.cluster.apply(&next));
+    }
+    assert_eq!(outcome(&kit), outcome(&at_once));
+    assert!(waiting.iter().all(|id| kit.job(*id).depends.is_none()));
+}
+
+#[test]
+fn a_job_is_not_purged_before_its_deferred_dependents_have_seen_it() {
+    let (mut kit, first, _) = cascade(Some(0));
+    kit.cancels(first, ALICE);
+    kit.passes(86_400);
+    kit.apply(&crate::Command::Purge { at: kit.now });
+    assert!(kit.cluster.job(first).is_some());
+    kit.apply(&crate::Command::EvaluateDependencies { at: kit.now });
+    assert_eq!(kit.job(JobId(first.0 + 1)).base, JobBase::Cancelled);
+}

@@ -275,6 +275,9 @@ impl Cluster {
         if self.index.mailing.contains(&id) || self.index.bursting.contains(&id) {
             return false;
         }
+        if self.jobs.get(&id).is_some_and(|job| self.has_deferred_dependents(job)) {
+            return false;
+        }
         if self.index.arrays.get(&id).is_some_and(|array| array.records.len() > 1) {
             return false;
         }

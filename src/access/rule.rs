@@ -114,6 +114,8 @@ pub enum Check {
     OwnerOrOperator,
     /// The job's owner, a coordinator of its account, or an operator.
     JobManager,
+    /// A coordinator of the job's account, or an operator.
+    Coordinator,
     /// Whoever may see the job under `PrivateData=jobs`.
     JobViewer,
     /// Operators, and others unless `PrivateData` has this value.

@@ -80,6 +80,7 @@ fn check(check: Check) -> String {
         Check::OwnerOrSlurmUser => "the owner, SlurmUser",
         Check::OwnerOrOperator => "the owner, operators",
         Check::JobManager => "the owner, coordinators, operators",
+        Check::Coordinator => "coordinators, operators",
         Check::JobViewer => "users who may see the job",
         Check::UnlessPrivate(what) => {
             return format!("any user; with {}, operators", private(what));

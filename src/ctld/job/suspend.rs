@@ -9,6 +9,7 @@ use flurm_wire::StepId;
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 
 use crate::access::identity::Identity;
+use crate::access::job::modifiable_target;
 use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::Decision;
@@ -18,7 +19,7 @@ const SUSPEND_JOB: u16 = 0;
 /// Operation code to resume.
 const RESUME_JOB: u16 = 1;
 
-/// Handles a suspend or resume request. Operators only (`job_suspend2`).
+/// Handles a suspend or resume request. Only operators and coordinators may send it (scontrol(1)).
 pub(crate) fn answer(
     caller: Identity,
     msg: &Suspend,
@@ -31,7 +32,10 @@ pub(crate) fn answer(
         Some(text) => Target::parse(text, settings.array_size_max())?,
         None => Target::number(msg.job.0.job_id),
     };
-    let (found, _) = target.find(cluster)?;
+    let (found, job) = modifiable_target(caller, cluster, &target)?;
+    if !caller.is_operator(settings) && !caller.coordinates(job, settings) {
+        return Err(Errno::AccessDenied.into());
+    }
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,

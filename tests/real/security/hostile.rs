@@ -42,7 +42,7 @@ fn controller(cluster: &Cluster) -> SocketAddr {
 }
 
 /// Address of the first node daemon.
-fn node(cluster: &Cluster) -> SocketAddr {
+pub(super) fn node(cluster: &Cluster) -> SocketAddr {
     port(cluster, " Port=[")
 }
 

@@ -5,6 +5,7 @@ mod extreme_requests;
 pub(crate) mod hostile;
 pub(crate) mod keys;
 mod node_files;
+mod node_requests;
 mod open_files;
 pub(crate) mod ownership;
 mod permissions;

@@ -7,10 +7,10 @@ use crate::scheduling::accounts::{each_release, of};
 use crate::{ALICE, BOB, ended, reaches};
 
 const COORDINATOR: &str = "games";
-const OPERATOR: &str = "mail";
+pub(super) const OPERATOR: &str = "mail";
 const ADMINISTRATOR: &str = "news";
 
-const ASSOCIATIONS: &str = "\
+pub(super) const ASSOCIATIONS: &str = "\
 Cluster - 'try'
 Parent - 'root'
 Account - 'science'
@@ -57,6 +57,9 @@ fn coordinators_act_for_jobs_of_their_accounts() {
         refuses(&games, "scontrol", &["update", &job, "Account=arts"]);
         refuses(&games, "scontrol", &["update", &format!("JobId={others}"), "Comment=mine"]);
         refuses(&games, "scancel", &[&others.to_string()]);
+        refuses(&games, "scontrol", &["suspend", &others.to_string()]);
+        games.run("scontrol", &["suspend", &own.to_string()]).ok();
+        games.run("scontrol", &["resume", &own.to_string()]).ok();
         let step = format!("{own}.0");
         eventually("the step runs", || {
             let steps = games.run("squeue", &["-hs", "-o%i"]).ok();

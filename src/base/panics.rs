@@ -9,10 +9,7 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::pin;
-use std::task::Poll;
 
 /// The subject that matches every job.
 pub const ANY_JOB: &str = "*";
@@ -52,17 +49,6 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     let result = catch_unwind(AssertUnwindSafe(work));
     CONTAINED.set(outer);
     result.map_err(describe)
-}
-
-/// Like [`contain`] for a future. Other tasks that run between its polls are not contained.
-pub async fn contain_future<T>(work: impl Future<Output = T>) -> Result<T, Panic> {
-    let mut work = pin!(work);
-    let poll = |context: &mut std::task::Context<'_>| match contain(|| work.as_mut().poll(context))
-    {
-        Ok(polled) => polled.map(Ok),
-        Err(panic) => Poll::Ready(Err(panic)),
-    };
-    poll_fn(poll).await
 }
 
 /// Returns whether a panic on this thread would be contained. For the panic hook.
@@ -121,8 +107,6 @@ fn fire(place: Place, job_name: &str) {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Waker};
-
     use super::*;
 
     #[test]
@@ -130,21 +114,6 @@ mod tests {
         assert_eq!(contain(is_contained), Ok(true));
         assert_eq!(contain::<()>(|| panic!("job {}", 7)), Err(Panic("job 7".into())));
         assert!(!is_contained());
-    }
-
-    #[test]
-    fn a_future_is_contained_only_while_it_is_polled() {
-        let mut polls = 0;
-        let work = poll_fn(|_| {
-            polls += 1;
-            assert!(polls < 2, "second poll");
-            Poll::<()>::Pending
-        });
-        let mut work = pin!(contain_future(work));
-        let mut context = Context::from_waker(Waker::noop());
-        assert_eq!(work.as_mut().poll(&mut context), Poll::Pending);
-        assert!(!is_contained());
-        assert_eq!(work.poll(&mut context), Poll::Ready(Err(Panic("second poll".into()))));
     }
 
     #[test]

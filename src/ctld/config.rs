@@ -93,11 +93,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
             ..flurm_model::Accounting::default()
         },
         array_tasks_max: array_tasks_max(conf),
-        enforce_part_limits: match jobs.enforce_part_limits {
-            flurm_conf::EnforcePartLimits::No => EnforcePartLimits::No,
-            flurm_conf::EnforcePartLimits::All => EnforcePartLimits::All,
-            flurm_conf::EnforcePartLimits::Any => EnforcePartLimits::Any,
-        },
+        enforce_part_limits: enforce_part_limits(conf),
         memory_default: jobs.default_memory.map(memory),
         memory_max: jobs.max_memory.map(memory),
         requeue_default: jobs.requeue,
@@ -109,6 +105,14 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         select: select(conf),
         config_overrides: conf.slurmd_parameters.has("config_overrides"),
         batch_requeue_max: u16::try_from(jobs.requeues_max).unwrap_or(u16::MAX),
+    }
+}
+
+fn enforce_part_limits(conf: &Conf) -> EnforcePartLimits {
+    match conf.jobs.enforce_part_limits {
+        flurm_conf::EnforcePartLimits::No => EnforcePartLimits::No,
+        flurm_conf::EnforcePartLimits::All => EnforcePartLimits::All,
+        flurm_conf::EnforcePartLimits::Any => EnforcePartLimits::Any,
     }
 }
 

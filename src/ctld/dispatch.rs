@@ -90,15 +90,6 @@ pub(crate) fn route(
         Message::RequestKillJobs(kill) => kill::kill_jobs(caller, kill, cluster, now),
         Message::RequestJobRequeue(requeue) => requeue_job(caller, requeue, cluster, now),
         Message::RequestUpdateNode(change) => node_update::answer(caller, change, cluster, now),
-        Message::RequestUpdatePartition(change) => {
-            partition_update::answer(caller, change, false, cluster, now)
-        }
-        Message::RequestCreatePartition(change) => {
-            partition_update::answer(caller, change, true, cluster, now)
-        }
-        Message::RequestDeletePartition(delete) => {
-            partition_update::delete(caller, delete, cluster, now)
-        }
         Message::RequestJobInfo(msg) => {
             unless_unchanged(msg.last_update, cluster.updated().jobs)?;
             let wanted: BTreeSet<u32> = msg.job_ids.iter().flatten().copied().collect();
@@ -203,6 +194,15 @@ fn route_other(
         }
         Message::RequestDeleteReservation(msg) => {
             crate::admin::reservation::delete(request, msg, cluster, now)?
+        }
+        Message::RequestUpdatePartition(change) => {
+            partition_update::answer(caller, change, false, cluster, now)?
+        }
+        Message::RequestCreatePartition(change) => {
+            partition_update::answer(caller, change, true, cluster, now)?
+        }
+        Message::RequestDeletePartition(delete) => {
+            partition_update::delete(caller, delete, cluster, now)?
         }
         Message::RequestTopoInfo(_) => Decision::Reply(view().switches()),
         Message::RequestLicenseInfo(msg) => {

@@ -137,10 +137,7 @@ impl Plan {
         let terminal = terminal.transpose()?;
         let mut own_ends = [None, None, None];
         let [input, output, error] = &mut own_ends;
-        let (terminal, own_terminal) = match terminal {
-            Some(pair) => (Some(pair.child), Some(pair.own)),
-            None => (None, None),
-        };
+        let (terminal, own_terminal) = terminal.map(|pair| (pair.child, pair.own)).unzip();
         let (channel, own_channel) = match &spawn.channel_variable {
             Some(_) => channel().map(|(child, own)| (Some(child), Some(own))),
             None => Ok((None, None)),

@@ -17,6 +17,10 @@ use crate::syntax::value;
 /// 6819 and slurmrestd's 6820.
 const RAFT_PORT_OFFSET: u16 = 13;
 
+/// Keys that may not be zero.
+const POSITIVE: [&str; 5] =
+    ["HeartbeatInterval", "SnapshotEvery", "FenceTimeout", "MaxJobDataMB", "MaxUserJobDataMB"];
+
 /// Default `RunDir`. On most systems a tmpfs, which lasts until reboot.
 pub(crate) const RUN_DIR: &str = "/run/flurm";
 /// Default of `EnergyCounters`.
@@ -120,20 +124,16 @@ fn resolve(
     let (heartbeat, least) = (span("HeartbeatInterval"), span("ElectionTimeoutMin"));
     let most = span("ElectionTimeoutMax");
     let rules = [
-        (heartbeat.0 == 0, "HeartbeatInterval", "must be above 0"),
         (
             least.0 < heartbeat.0.saturating_mul(2),
             "ElectionTimeoutMin",
             "must be at least twice HeartbeatInterval",
         ),
         (most <= least, "ElectionTimeoutMax", "must be above ElectionTimeoutMin"),
-        (number("SnapshotEvery") == Some(0), "SnapshotEvery", "must be above 0"),
-        (span("FenceTimeout").0 == 0, "FenceTimeout", "must be above 0"),
-        (number("MaxJobDataMB") == Some(0), "MaxJobDataMB", "must be above 0"),
-        (number("MaxUserJobDataMB") == Some(0), "MaxUserJobDataMB", "must be above 0"),
         (number("RaftPort") == Some(0), "RaftPort", "must be a port from 1 to 65535"),
     ];
-    for (_, key, message) in rules.into_iter().filter(|(broken, ..)| *broken) {
+    let positive = POSITIVE.map(|key| (number(key) == Some(0), key, "must be above 0"));
+    for (_, key, message) in positive.into_iter().chain(rules).filter(|(broken, ..)| *broken) {
         report.error(place(key), Some(key), message);
     }
     if span("HoldTime") >= conf.times.message_timeout {
@@ -147,17 +147,14 @@ fn resolve(
         report.error(&whole_file, Some("RaftPort"), text);
     }
     let peers = peers(source, conf, port.unwrap_or(0), &mut report);
-    let data_dir = Some(text("DataDir")).filter(|text| !text.is_empty());
     let usual = || format!("{}/flurm-%h", conf.paths.state_save_location.trim_end_matches('/'));
-    let text_or = |key, default: &str| match text(key) {
-        "" => default.to_owned(),
-        value => value.to_owned(),
-    };
+    let given = |key| Some(text(key).to_owned()).filter(|text| !text.is_empty());
+    let text_or = |key, default: &str| given(key).unwrap_or_else(|| default.to_owned());
     let flurm = FlurmConf {
         peers,
-        data_dir_pattern: data_dir.map_or_else(usual, str::to_owned),
+        data_dir_pattern: given("DataDir").unwrap_or_else(usual),
         listen_addrs: crate::syntax::fields::list(text("ListenAddr")),
-        sack_socket: Some(text("SackSocket")).filter(|text| !text.is_empty()).map(str::to_owned),
+        sack_socket: given("SackSocket"),
         energy_counters: text_or("EnergyCounters", ENERGY_COUNTERS),
         run_dir: text_or("RunDir", RUN_DIR),
         heartbeat_interval: heartbeat,
@@ -167,7 +164,7 @@ fn resolve(
         hold_time: span("HoldTime"),
         snapshot_every: number("SnapshotEvery").unwrap_or(1),
         explain_in_queue: number("ExplainInQueue") == Some(1),
-        fence_program: Some(text_or("FenceProgram", "")).filter(|text| !text.is_empty()),
+        fence_program: given("FenceProgram"),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
         dependency_work_max: number("MaxDependencyWork").unwrap_or(0),

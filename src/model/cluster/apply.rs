@@ -53,14 +53,8 @@ impl Cluster {
             Command::Configure { at, config } => self.configure(*at, config, events),
             Command::UsersFound { at, uids } => Ok(self.users_found(*at, uids, events)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
-            Command::Update { at, job, by, changes } => {
-                self.update_job(*at, *job, *by, changes, events)
-            }
-            Command::Requeue { at, job, by: _, flags } => {
-                self.requeue_job(*at, *job, *flags, events)
-            }
-            Command::Kill { at, job, by, signal, flags } => {
-                self.kill(*at, *job, *by, *signal, *flags, events)
+            Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
+                self.dispatch_control(command, events)
             }
             Command::Schedule { at, starts, reasons } => {
                 Ok(self.schedule(*at, starts, reasons, events))
@@ -120,6 +114,22 @@ impl Cluster {
             | Command::OfBurst { .. }
             | Command::ProgramRan { .. }
             | Command::OfTasks { .. } => self.dispatch_groups(command, events),
+        }
+    }
+
+    /// Dispatches users' commands for one job.
+    fn dispatch_control(&mut self, command: &Command, events: &mut Events) -> Outcome {
+        match command {
+            Command::Update { at, job, by, changes } => {
+                self.update_job(*at, *job, *by, changes, events)
+            }
+            Command::Requeue { at, job, by: _, flags } => {
+                self.requeue_job(*at, *job, *flags, events)
+            }
+            Command::Kill { at, job, by, signal, flags } => {
+                self.kill(*at, *job, *by, *signal, *flags, events)
+            }
+            _ => unreachable!("not a job control command"),
         }
     }
 

@@ -21,8 +21,11 @@ fn daemons_raise_their_limit_and_children_do_not_inherit_it() {
     let shape = Shape::small().line("PropagateResourceLimits=NONE");
     let cluster = Cluster::prepared(&shape, |dir| {
         let prolog = dir.join("prolog");
-        fs::write(&prolog, format!("#!/bin/sh\nulimit -Sn > {}/work/prolog\n", dir.display()))
-            .unwrap();
+        fs::write(
+            &prolog,
+            format!("#!/bin/sh\nulimit -Sn > {}/prolog\n", dir.join("work").display()),
+        )
+        .unwrap();
         fs::set_permissions(&prolog, fs::Permissions::from_mode(0o755)).unwrap();
         let conf = fs::read_to_string(dir.join("slurm.conf")).unwrap();
         fs::write(dir.join("slurm.conf"), format!("{conf}Prolog={}\n", prolog.display())).unwrap();

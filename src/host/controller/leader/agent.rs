@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_base::knob::Knob;
-use flurm_base::panics::contain_future;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
 use flurm_model::{Command, NodeName, Order};
@@ -24,7 +23,7 @@ use crate::controller::rpc::allocations;
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
-use crate::task::detach;
+use crate::task::{contain_future, detach};
 
 /// Maximum number of orders in flight to silent nodes, and of other orders that are not yet slow.
 static ORDERS_MAX: Knob<usize> = Knob::new("host.launcher.orders_max", 256, 1, 1024);

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use flurm_base::panics::{Panic, contain, contain_future};
+use flurm_base::panics::{Panic, contain};
 use std::pin::Pin;
 
 use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request};
@@ -26,6 +26,7 @@ use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
 use crate::controller::state::{Controller, ProposeFailure};
+use crate::task::contain_future;
 
 /// Handles requests that need no leader, such as pings and configuration queries; `None` for
 /// others.

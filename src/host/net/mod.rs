@@ -4,3 +4,4 @@ pub(crate) mod addresses;
 pub mod client;
 pub(crate) mod frame_io;
 pub(crate) mod rpc;
+pub(crate) mod sessions;

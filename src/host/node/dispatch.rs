@@ -2,8 +2,6 @@
 //! connection.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -26,8 +24,9 @@ use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
 use crate::auth::{Unverified, Verified};
 use crate::log_target::NODE_RPC;
-use crate::net::frame_io::{read_frame, write_frame};
+use crate::net::frame_io::write_frame;
 use crate::net::rpc::TRY_AGAIN;
+use crate::net::sessions::{Connection, Connections};
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
@@ -57,21 +56,16 @@ static ACCEPT_PAUSE: Knob<Duration> = Knob::new(
 
 /// Accepts connections forever.
 pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net as Net>::Listener) {
-    let sessions = Arc::new(AtomicUsize::new(0));
-    let most = SESSIONS_MAX.get().min(daemon.env().net().connections_max());
+    let connections = Connections::new(SESSIONS_MAX.get(), daemon.env().net().connections_max());
     loop {
-        if sessions.load(Ordering::Relaxed) >= most {
+        if connections.is_full() {
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                sessions.fetch_add(1, Ordering::Relaxed);
-                let (daemon, sessions) = (daemon.clone(), sessions.clone());
-                detach::<E>(async move {
-                    session(&daemon, stream, &peer).await;
-                    sessions.fetch_sub(1, Ordering::Relaxed);
-                });
+                let (daemon, connection) = (daemon.clone(), connections.add());
+                detach::<E>(async move { session(&daemon, connection, stream, &peer).await });
             }
             Err(error) => {
                 tracing::warn!(target: NODE_RPC, "could not accept a connection: {error}");
@@ -81,8 +75,13 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
     }
 }
 
-async fn session<E: Env>(daemon: &NodeDaemon<E>, mut stream: <E::Net as Net>::Stream, peer: &Peer) {
-    let bytes = match read_frame::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
+async fn session<E: Env>(
+    daemon: &NodeDaemon<E>,
+    mut connection: Connection,
+    mut stream: <E::Net as Net>::Stream,
+    peer: &Peer,
+) {
+    let bytes = match connection.read_request::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(error) => {
             tracing::debug!(target: NODE_RPC, "could not read a request: {error}");

@@ -75,6 +75,9 @@ fn a_flood_of_connections_leaves_descriptors_for_the_log_and_the_peers() {
     // c1 must connect anew, and has no quorum without c3's log.
     cluster.stop("c1");
     cluster.start_daemon("c1");
+    // Until then, clients would queue behind the flood at c3.
+    let first = SocketAddr::new(cluster.controller_addresses()[0], port);
+    eventually("c1 listens", || TcpStream::connect(first));
     cluster.wait_leader();
     let alice = alice(&cluster);
     let id = alice.sbatch(&["-o", "/dev/null"], "true");
@@ -84,4 +87,25 @@ fn a_flood_of_connections_leaves_descriptors_for_the_log_and_the_peers() {
     assert!(log.contains("the hard limit of open files is 256"), "{log}");
     drop(flood);
     cluster.assert_no_panic();
+}
+
+#[test]
+fn idle_connections_beyond_the_limits_are_closed_for_requests() {
+    if against_slurm() {
+        return skip("Slurm serves a fixed number of connections");
+    }
+    // The idle connections fill the port eight times; at 10 s each, they would outlast this timeout.
+    let cluster = Cluster::start(&Shape::small().nodes(1).line("MessageTimeout=60"));
+    let conf = fs::read_to_string(cluster.slurm_conf()).unwrap();
+    let port = conf.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")).unwrap();
+    let target = SocketAddr::new(cluster.controller_addresses()[0], port.parse().unwrap());
+    cluster.stop("c1");
+    cluster.start_with_open_files("c1", 512, 512);
+    let connect = |_| eventually("c1 listens", || TcpStream::connect(target));
+    let idle: Vec<TcpStream> = (0..500).map(connect).collect();
+    let alice = alice(&cluster);
+    let id = alice.sbatch(&["-o", "/dev/null"], "true");
+    assert_eq!(ended(&alice, id).get("JobState"), "COMPLETED");
+    drop(idle);
+    cluster.assert_healthy();
 }

@@ -5,7 +5,6 @@
 //! redirected to another controller.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -25,11 +24,12 @@ use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
 use crate::controller::survey;
 use crate::log_target::CONTROLLER_RPC;
-use crate::net::frame_io::{FrameError, read_frame, write_frame};
+use crate::net::frame_io::{FrameError, write_frame};
 use crate::net::rpc::TRY_AGAIN;
+use crate::net::sessions::{Connection, Connections};
 use crate::task::detach;
 
-/// Maximum number of concurrent connections; further ones wait in the listen backlog.
+/// Number of requests in progress at which further connections wait in the listen backlog.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.session.sessions_max", 1_024, 4, 1_024);
 /// Timeout for reading a request.
 static REQUEST_MAX: Knob<Duration> = Knob::new(
@@ -83,25 +83,20 @@ pub(crate) async fn accept<E: Env>(
     controller: Controller<E>,
     mut listener: <E::Net as Net>::Listener,
 ) {
-    let sessions = Arc::new(AtomicUsize::new(0));
     // The listeners divide one pool of file descriptors.
     let (conf, flurm) = (controller.setup().conf(), controller.setup().flurm());
     let listeners = conf.slurmctld_ports.iter().count() * flurm.listen_addrs.len().max(1);
     let pool = controller.env().net().connections_max();
-    let most = SESSIONS_MAX.get().min(pool.div_ceil(listeners.max(1)));
+    let connections = Connections::new(SESSIONS_MAX.get(), pool.div_ceil(listeners.max(1)));
     loop {
-        if sessions.load(Ordering::Relaxed) >= most {
+        if connections.is_full() {
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                sessions.fetch_add(1, Ordering::Relaxed);
-                let (controller, sessions) = (controller.clone(), sessions.clone());
-                detach::<E>(async move {
-                    session(&controller, stream, &peer).await;
-                    sessions.fetch_sub(1, Ordering::Relaxed);
-                });
+                let (controller, connection) = (controller.clone(), connections.add());
+                detach::<E>(async move { session(&controller, connection, stream, &peer).await });
             }
             Err(error) => {
                 tracing::warn!(target: CONTROLLER_RPC, "could not accept a connection: {error}");
@@ -122,10 +117,11 @@ enum Recipient {
 
 async fn session<E: Env>(
     controller: &Controller<E>,
+    mut connection: Connection,
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
-    let bytes = match read_frame::<E, _>(&mut stream, REQUEST_MAX.get()).await {
+    let bytes = match connection.read_request::<E, _>(&mut stream, REQUEST_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(FrameError::Closed) => return,
         Err(error) => {

@@ -34,7 +34,7 @@ use crate::node::{callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
 
-/// Maximum concurrent connections.
+/// Number of requests in progress at which further connections wait in the listen backlog.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.node_serve.sessions_max", 256, 4, 256);
 /// Timeout for reading a request, and for writing its reply.
 static EXCHANGE_MAX: Knob<Duration> = Knob::new(

@@ -269,6 +269,7 @@ fn declared(senders: Senders) -> (&'static str, u32) {
             ("oPASR", errno.0)
         }
         Senders::Checked(Check::JobManager | Check::JobViewer, errno) => ("ocPASR", errno.0),
+        Senders::Checked(Check::Coordinator, errno) => ("cPASR", errno.0),
         Senders::Checked(Check::UnlessPrivate(_), errno) => ("PASR", errno.0),
         Senders::Checked(Check::Triggers, errno) => ("S", errno.0),
     }

@@ -81,7 +81,8 @@ fn a_node_serves_requests_about_a_step_to_its_owner_and_root_only() {
     let refused = [BOB, OPERATOR].map(|name| cluster.client().user(name));
     let id = owner.sbatch(&["-w", "n1"], "srun sh -c 'echo on > started; exec sleep 600'");
     first_text(&cluster.work().join("started"));
-    let step = [id, 0, NO_VAL].map(u32::to_be_bytes).concat();
+    // No SLUID (two words), the job, step 0 and no hetjob component.
+    let step = [0, 0, id, 0, NO_VAL].map(u32::to_be_bytes).concat();
     let signal = [&step[..], &[0; 2], &SIGCONT.to_be_bytes()].concat();
     let pmi = [text(&format!("/tmp/sock.pmi2.{id}.0")), vec![0; 8]].concat();
     // An I/O key, and no ports.

@@ -1,4 +1,4 @@
-//! Who may send each request to a controller, a node daemon or a step daemon.
+//! The authorization rules for the RPCs of controllers, node daemons and step daemons.
 //!
 //! A daemon looks up the [`Rule`] of a request before it dispatches it, and refuses a request that
 //! has none. A rule that depends on a job or another object names the [`Check`] that the request's

@@ -56,7 +56,7 @@ pub struct Rule {
     pub request: i32,
     /// The name of the request type.
     pub name: &'static str,
-    /// Who may send it.
+    /// The authorized senders.
     pub senders: Senders,
     /// A part of the request that needs more privilege than the rest.
     pub option: Option<PrivilegedOption>,
@@ -93,7 +93,7 @@ pub enum Senders {
 /// A part of a request that only privileged callers may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PrivilegedOption {
-    /// What it asks for.
+    /// The name of the option, as the documentation shows it.
     pub name: &'static str,
     /// The lowest level that may use it.
     pub level: Level,
@@ -116,7 +116,7 @@ pub enum Check {
     JobManager,
     /// A coordinator of the job's account, or an operator.
     Coordinator,
-    /// Whoever may see the job under `PrivateData=jobs`.
+    /// A user to whom the job is visible under `PrivateData=jobs`.
     JobViewer,
     /// Operators, and others unless `PrivateData` has this value.
     UnlessPrivate(Private),

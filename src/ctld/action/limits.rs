@@ -40,7 +40,7 @@ const SCRIPT: Bound = bytes(4 << 20);
 const SUBMIT_LINE: Bound = bytes(1 << 20);
 /// Arguments and environment together: the most that execve(2) accepts.
 const EXEC: Bound = bytes(6 << 20);
-/// What execve(2) counts for each string besides its text: a pointer and the terminator.
+/// The overhead of each string in execve(2): a pointer and the terminator.
 const EXEC_ENTRY_BYTES: u64 = 9;
 
 const NODES: Bound =

@@ -53,7 +53,7 @@ pub(super) struct Cache<K, V> {
     state: Arc<Mutex<State<K, V>>>,
 }
 
-/// What a caller does next.
+/// The caller's next action after checking the cache.
 enum Next {
     /// Returns what is cached.
     Return,

@@ -34,7 +34,7 @@ const OMITTED: u32 = u32::MAX;
 /// The requests that any controller answers itself.
 const LOCAL: &str = "PING CONTROL_STATUS BUILD_INFO CONFIG AUTH_TOKEN SHUTDOWN TAKEOVER";
 
-/// Who succeeds on [`site`], the error for the others, and the requests.
+/// The authorized roles on [`site`], the errno for the other roles, and the RPCs.
 const CASES: &[(&str, u32, &str)] = &[
     (EVERYONE, 0, "PING CONTROL_STATUS BUILD_INFO CONFIG STATS_INFO LICENSE_INFO TOPO_INFO"),
     (EVERYONE, 0, "FED_INFO FRONT_END_INFO TRIGGER_GET BURST_BUFFER_STATUS"),
@@ -252,7 +252,7 @@ fn admitted(refusal: u32, outcome: impl Fn(u32) -> u32) -> String {
     ROLES.into_iter().filter_map(letter).collect()
 }
 
-/// What a row says about [`site`], in the terms of [`CASES`].
+/// The roles and errno that a rule declares for [`site`], in the format of [`CASES`].
 fn declared(senders: Senders) -> (&'static str, u32) {
     match senders {
         Senders::Anyone | Senders::Checked(Check::Configless, _) => (EVERYONE, 0),

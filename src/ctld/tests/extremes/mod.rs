@@ -27,7 +27,7 @@ pub(crate) enum Mode {
     Unchecked,
 }
 
-/// What the runs achieved, and the highest cost of one operation.
+/// Counts of successful requests, and the highest cost of one operation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) submitted: u64,

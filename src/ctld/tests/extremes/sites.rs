@@ -93,7 +93,7 @@ pub(super) fn config(choice: u8) -> Config {
     config
 }
 
-/// What a node reports when it registers.
+/// The registration data of a node.
 pub(super) fn facts(has_gres: bool) -> NodeFacts {
     let gres = "gpu:big:1(IDX;C=0-1),gpu:big:1(IDX;C=2-3),shard:100(IDX),shard:100(IDX),net:4P";
     NodeFacts {

@@ -3,7 +3,9 @@
 //! The stored format is bincode 2 with little-endian, variable-width integers and no trailing
 //! bytes. bincode is unmaintained; a replacement affects only this file and its golden bytes.
 
-use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Allocation limit for decoding one value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 34;
@@ -40,6 +42,32 @@ pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, String> {
         return Err(format!("{} bytes too many", bytes.len() - read));
     }
     Ok(value)
+}
+
+thread_local! {
+    /// The format version being decoded, read by [`since`].
+    static READING: Cell<u8> = const { Cell::new(u8::MAX) };
+}
+
+/// Like [`decode`], for a value that was written in state format `version`.
+pub fn decode_version<'de, T: Deserialize<'de>>(
+    version: u8,
+    bytes: &'de [u8],
+) -> Result<T, String> {
+    let outer = READING.replace(version);
+    let decoded = decode(bytes);
+    READING.set(outer);
+    decoded
+}
+
+/// Deserializes a field added in state format `SINCE`; older formats yield the default. Use
+/// `#[serde(deserialize_with = "flurm_base::codec::since::<2, _, _>")]` at the end of the struct.
+pub fn since<'de, const SINCE: u8, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Default,
+{
+    if READING.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
 }
 
 /// Bulk serialization of a `Vec<u8>` field: `#[serde(with = "flurm_base::codec::bytes")]`. Same

@@ -6,6 +6,11 @@
 /// Name and effect of each plantable bug. `plant` rejects unlisted names, and a test scans the
 /// sources for them.
 pub const KNOWN: &[(&str, &str)] = &[
+    ("dbd_applies_entries_again", "a store applies a redelivered outbox entry a second time"),
+    (
+        "dbd_ignores_late_records",
+        "a record for an hour that was rolled up does not repeat the rollup",
+    ),
     (
         "engine_loses_wakes_during_polls",
         "the executor drops a task's wakeups while other tasks are ready",
@@ -24,6 +29,8 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("host_pings_in_batches", "pings wait for hung nodes, and silence counts from the last reply"),
     ("host_reconfigures_at_elections", "a new leader applies its own configuration files"),
     ("host_ignores_fence_failures", "a failed FenceProgram counts as a fence"),
+    ("host_trims_unstored_records", "outbox entries are dropped before a quorum has stored them"),
+    ("host_skips_missing_history", "a controller that missed trimmed entries does not fetch them"),
     ("host_kills_once", "processes that outlive one SIGKILL count as gone"),
     ("host_gives_up_a_refused_report", "a rejected report counts as delivered"),
     ("host_leaves_steps_behind", "terminating a job on a node leaves its steps running"),
@@ -48,6 +55,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("model_forgets_array_limits", "more tasks of an array run at once than its % allows"),
     ("model_requeues_unfenced_jobs", "a job that may be alive on a lost node can be requeued"),
     ("model_requeues_without_a_fence", "the jobs of a lost node are requeued on timeout"),
+    ("model_omits_requeued_attempts", "the end of a requeued attempt is not recorded"),
     ("model_forgets_licenses", "a start does not check for free licenses"),
     ("model_gives_no_time_to_go", "preemption ignores GraceTime"),
     ("model_runs_all_at_once", "gang-scheduled jobs run outside their time slice"),

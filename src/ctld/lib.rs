@@ -6,6 +6,7 @@
 //! or a command to propose. [`committed`] builds the reply once the command is applied.
 
 mod access;
+pub mod accounting;
 mod action;
 mod admin;
 mod config;

@@ -9,6 +9,7 @@ mod auth;
 mod conf_files;
 pub mod configless;
 pub mod controller;
+pub mod dbd;
 mod log_control;
 pub mod log_target;
 mod lookup;

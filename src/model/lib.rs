@@ -27,6 +27,7 @@ mod test_support;
 
 pub use amounts::{Limit, Memory};
 pub use assoc::association::{Accounting, enforce};
+pub use assoc::changes::{AssociationAct, AssociationChanges};
 pub use assoc::in_use::{InUse, QosInUse};
 pub use assoc::limits::LimitUsage;
 pub use assoc::usage::Usage;

@@ -7,11 +7,13 @@
 //! Tasks, timers, channels, select and Raft's randomness come from openraft's [`AsyncRuntime`], so
 //! Raft and FLURM's components share one runtime.
 
+mod database;
 mod disk;
 mod net;
 mod pmix;
 mod process;
 
+pub use database::{Database, Location, Snapshot, Stored, Work};
 pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
@@ -24,7 +26,10 @@ pub use process::{
     SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
 };
 
+use std::sync::Arc;
+
 use flurm_base::{Span, Time};
+use flurm_store::{Schema, StoreError};
 
 /// All external resources of one machine. Clones are cheap and refer to the same machine.
 pub trait Env: Clone + Send + Sync + 'static {
@@ -55,6 +60,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn random(&self, bytes: &mut [u8]);
     /// This machine's host name, without domain.
     fn hostname(&self) -> String;
+    /// Opens a database, creating or migrating its tables. Unsupported by default.
+    fn open_database(
+        &self,
+        _location: &Location,
+        _schema: &'static Schema,
+    ) -> Stored<'_, Arc<dyn Database>> {
+        Box::pin(async { Err(StoreError::Unavailable("this runtime has no databases".into())) })
+    }
 }
 
 /// Clocks. The wall clock may jump or be skewed; the monotonic clock never goes backwards.

@@ -4,6 +4,7 @@
 //! to verify that they describe Slurm's behaviour; tests specific to FLURM are then skipped. See
 //! [`flurm_tests::selection`] for the other variables.
 
+mod accounting;
 mod compatibility;
 mod execution;
 mod jobs;

@@ -1,6 +1,7 @@
 //! Associations and QOS, with their limits and usage.
 
 pub(crate) mod association;
+pub(crate) mod changes;
 pub(crate) mod in_use;
 pub(crate) mod limits;
 #[cfg(test)]

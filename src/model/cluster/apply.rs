@@ -52,6 +52,7 @@ impl Cluster {
         match command {
             Command::Configure { at, config } => self.configure(*at, config, events),
             Command::UsersFound { at, uids } => Ok(self.users_found(*at, uids, events)),
+            Command::OfAssociations { at, act } => self.act_on_associations(*at, act, events),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
                 self.dispatch_control(command, events)

@@ -7,31 +7,15 @@
 #[cfg(test)]
 mod tests;
 
-use std::cell::Cell;
-
 use flurm_base::codec;
+pub(crate) use flurm_base::codec::since;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
 
 /// The format version that this release writes.
-pub const FORMAT_VERSION: u8 = 13;
+pub const FORMAT_VERSION: u8 = 14;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
-
-thread_local! {
-    /// The format version being decoded, read by [`since`].
-    static READING: Cell<u8> = const { Cell::new(FORMAT_VERSION) };
-}
-
-/// Deserializes a field added in format `SINCE`; older formats yield the default. Use
-/// `#[serde(deserialize_with = "crate::codec::since::<2, _, _>")]` at the end of the struct.
-pub(crate) fn since<'de, const SINCE: u8, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de> + Default,
-{
-    if READING.get() < SINCE { Ok(T::default()) } else { T::deserialize(deserializer) }
-}
 
 /// Length of the kind byte and the format version.
 pub(crate) const HEADER_BYTES: usize = 2;
@@ -96,8 +80,5 @@ pub(crate) fn version_of(kind: u8, bytes: &[u8]) -> Result<u8, CodecError> {
 
 /// Decodes a value that was written in format `version`.
 pub(crate) fn decode_value<T: DeserializeOwned>(version: u8, body: &[u8]) -> Result<T, CodecError> {
-    READING.set(version);
-    let decoded = codec::decode(body).map_err(CodecError::Content);
-    READING.set(FORMAT_VERSION);
-    decoded
+    codec::decode_version(version, body).map_err(CodecError::Content)
 }

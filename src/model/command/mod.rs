@@ -730,6 +730,13 @@ pub enum Command {
         /// Timestamp assigned by the leader.
         at: Time,
     },
+    /// Applies a change that comes from the accounting storage.
+    OfAssociations {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The change.
+        act: Box<crate::AssociationAct>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

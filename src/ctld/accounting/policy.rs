@@ -1,0 +1,1 @@
+//! Converts the tables of the accounting storage to replicated associations.

@@ -1,0 +1,14 @@
+//! The accounting core: the behaviour of slurmdbd, over the tables of [`flurm_store`].
+//!
+//! The [`Catalog`] holds what sacctmgr manages, and [`history`] what controllers report. Every write
+//! is a function of the stored rows and its arguments, so stores that apply the same writes in the
+//! same order are equal.
+
+pub mod catalog;
+mod context;
+pub mod history;
+mod schema;
+
+pub use catalog::Catalog;
+pub use context::{Caller, Context, Refusal, Settings, private};
+pub use schema::SCHEMA;

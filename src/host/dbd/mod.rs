@@ -1,0 +1,3 @@
+//! The accounting server: the slurmdbd protocol over a database.
+
+pub mod daemon;

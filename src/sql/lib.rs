@@ -1,0 +1,1 @@
+//! SQLite and PostgreSQL engines for `flurm-store`.

@@ -1,0 +1,12 @@
+//! Accounting: sacct, sacctmgr and sreport, with the embedded store, flurmdbd and slurmdbd.
+
+mod completion;
+mod embedded;
+mod external;
+mod flurmdbd;
+mod limits;
+mod sacct;
+mod sacctmgr;
+mod sreport;
+mod tools;
+mod usage;

@@ -1,9 +1,9 @@
-//! `flurm conf check`: validates slurm.conf and flurm.conf.
+//! `flurm conf check`: validates slurm.conf, flurm.conf and associations.conf.
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use flurm_conf::{Diagnostic, Severity};
+use flurm_conf::{Diagnostic, Severity, associations};
 
 use crate::conf_files;
 
@@ -28,6 +28,11 @@ fn check(path: &Path) -> Vec<Diagnostic> {
     match conf_files::flurm_conf(path, &conf) {
         Ok(own) => found.extend(own.warnings),
         Err(diagnostics) => found.extend(diagnostics),
+    }
+    let file = path.with_file_name("associations.conf");
+    if file.exists() {
+        let parsed = associations::parse(&conf_files::load, &file.to_string_lossy());
+        found.extend(parsed.map_or_else(|errors| errors, |parsed| parsed.warnings));
     }
     found
 }

@@ -1,0 +1,162 @@
+//! Values of options: numbers, times, lists and limits.
+
+use super::{Limits, Tres};
+
+pub(super) const UNKNOWN_OPTION: &str = "is not a supported sacctmgr option";
+/// Largest `UsageFactor`, `LimitFactor` and `UsageThreshold`.
+const FACTOR_MAX: f64 = 1_000_000.0;
+
+/// Sets a limit by any of the names that sacctmgr accepts.
+pub(super) fn set_limit(limits: &mut Limits, name: &str, value: &str) -> Result<(), String> {
+    match name {
+        "grpjobs" => limits.grp_jobs = number(value)?,
+        "grpsubmitjobs" | "grpsubmit" => limits.grp_submit = number(value)?,
+        "grptres" => limits.grp_tres = tres(value)?,
+        "grpcpus" => add(&mut limits.grp_tres, "cpu", value)?,
+        "grpnodes" => add(&mut limits.grp_tres, "node", value)?,
+        "grpmemory" | "grpmem" => add(&mut limits.grp_tres, "mem", value)?,
+        "grptresmins" => limits.grp_tres_mins = tres(value)?,
+        "grpcpumins" => add(&mut limits.grp_tres_mins, "cpu", value)?,
+        "grptresrunmins" => limits.grp_tres_run_mins = tres(value)?,
+        "grpcpurunmins" => add(&mut limits.grp_tres_run_mins, "cpu", value)?,
+        "grpwall" => limits.grp_wall_min = minutes(value)?,
+        "maxjobs" | "maxjobsperuser" | "maxjobspu" => limits.max_jobs = number(value)?,
+        "maxjobsperaccount" | "maxjobspa" => limits.max_jobs_per_account = number(value)?,
+        "maxsubmitjobs"
+        | "maxsubmit"
+        | "maxsubmitjobsperuser"
+        | "maxsubmitpu"
+        | "maxsubmitjobspu" => limits.max_submit = number(value)?,
+        "maxsubmitjobsperaccount" | "maxsubmitpa" | "maxsubmitjobspa" => {
+            limits.max_submit_per_account = number(value)?;
+        }
+        "maxtres" | "maxtresperjob" | "maxtrespj" => limits.max_tres_per_job = tres(value)?,
+        "maxcpus" | "maxcpusperjob" => add(&mut limits.max_tres_per_job, "cpu", value)?,
+        "maxnodes" | "maxnodesperjob" => add(&mut limits.max_tres_per_job, "node", value)?,
+        "maxtrespernode" | "maxtrespn" => limits.max_tres_per_node = tres(value)?,
+        "maxtresperuser" | "maxtrespu" => limits.max_tres_per_user = tres(value)?,
+        "maxcpusperuser" | "maxcpuspu" => add(&mut limits.max_tres_per_user, "cpu", value)?,
+        "maxtresperaccount" | "maxtrespa" => limits.max_tres_per_account = tres(value)?,
+        "maxtresmins" | "maxtresminsperjob" | "maxtresminspj" => {
+            limits.max_tres_mins_per_job = tres(value)?;
+        }
+        "maxcpumins" | "maxcpuminsperjob" => add(&mut limits.max_tres_mins_per_job, "cpu", value)?,
+        "mintres" | "mintresperjob" | "mintrespj" => limits.min_tres_per_job = tres(value)?,
+        "maxwall" | "maxwalldurationperjob" | "maxwallpj" => limits.max_wall_min = minutes(value)?,
+        "grpjobsaccrue" => limits.grp_jobs_accrue = number(value)?,
+        "maxjobsaccrue" | "maxjobsaccrueperuser" | "maxjobsaccruepu" => {
+            limits.max_jobs_accrue = number(value)?;
+        }
+        "maxjobsaccrueperaccount" | "maxjobsaccruepa" => {
+            limits.max_jobs_accrue_per_account = number(value)?;
+        }
+        "minpriothresh" | "minpriothreshold" => limits.min_priority = number(value)?,
+        "maxtresrunmins" | "maxtresrunminsperuser" | "maxtresrunminspu" => {
+            limits.max_tres_run_mins = tres(value)?;
+        }
+        "maxtresrunminsperaccount" | "maxtresrunminsperacct" | "maxtresrunminspa" => {
+            limits.max_tres_run_mins_per_account = tres(value)?;
+        }
+        "maxcpurunmins" => add(&mut limits.max_tres_run_mins, "cpu", value)?,
+        "maxnodesperuser" | "maxnodespu" => add(&mut limits.max_tres_per_user, "node", value)?,
+        "mincpus" | "mincpusperjob" => add(&mut limits.min_tres_per_job, "cpu", value)?,
+        _ => return Err(UNKNOWN_OPTION.to_owned()),
+    }
+    Ok(())
+}
+
+/// Splits a list into lower-case names, which keep a leading `+` or `-`.
+pub(super) fn signed_names(text: &str) -> impl Iterator<Item = String> {
+    let parts = text.split(',').map(|name| name.trim().trim_matches(['\'', '"']));
+    parts.filter(|name| !unsigned(name).is_empty()).map(str::to_ascii_lowercase)
+}
+
+pub(super) fn unsigned(name: &str) -> &str {
+    name.trim_start_matches(['+', '-'])
+}
+
+/// Splits a list into lower-case names. The list starts empty, so `-name` adds nothing.
+pub(super) fn names(text: &str) -> Vec<String> {
+    let added = signed_names(text).filter(|name| !name.starts_with('-'));
+    added.map(|name| unsigned(&name).to_owned()).collect()
+}
+
+/// Parses a non-negative decimal into millionths; -1 means unset.
+pub(super) fn millionths(value: &str) -> Result<Option<u64>, String> {
+    match value.parse::<f64>() {
+        Ok(-1.0) => Ok(None),
+        Ok(factor) if (0.0..=FACTOR_MAX).contains(&factor) => {
+            Ok(Some((factor * 1e6).round() as u64))
+        }
+        _ => Err(format!("`{value}` is not a number from 0 to {FACTOR_MAX}")),
+    }
+}
+
+fn not_number(value: &str) -> String {
+    format!("`{value}` is not a number")
+}
+
+/// Parses a number; -1 means unset.
+pub(super) fn number(value: &str) -> Result<Option<u32>, String> {
+    match value {
+        "-1" => Ok(None),
+        text => text.parse().map(Some).map_err(|_| not_number(value)),
+    }
+}
+
+/// Parses a Slurm time string into minutes, rounding up; -1 means unset.
+fn minutes(value: &str) -> Result<Option<u32>, String> {
+    Ok(seconds(value)?.map(|seconds| seconds.div_ceil(60)))
+}
+
+pub(super) fn seconds(value: &str) -> Result<Option<u32>, String> {
+    if value == "-1" {
+        return Ok(None);
+    }
+    let seconds =
+        crate::syntax::value::time(value).ok_or_else(|| format!("`{value}` is not a time"))?;
+    Ok(u32::try_from(seconds).ok().filter(|seconds| *seconds != u32::MAX))
+}
+
+/// Parses a list such as `cpu=10,mem=4G,gres/gpu=2`. A count of -1 clears a limit.
+fn tres(value: &str) -> Result<Tres, String> {
+    let mut all = Tres::new();
+    for part in value.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        let (name, count) =
+            part.split_once('=').ok_or_else(|| format!("`{part}` is not `resource=count`"))?;
+        add(&mut all, &name.trim().to_ascii_lowercase(), count.trim())?;
+    }
+    Ok(all)
+}
+
+/// Sets one count. Suffixes are powers of 1024, and a dump has fractions such as `1.50G`.
+fn add(all: &mut Tres, name: &str, count: &str) -> Result<(), String> {
+    all.retain(|(known, _)| known != name);
+    if count == "-1" {
+        return Ok(());
+    }
+    let bad = || format!("`{count}` is not a count");
+    let digits = count.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
+    let in_megabytes = name == "mem" || name.starts_with("bb/");
+    let power: i32 = match count[digits.len()..].to_ascii_lowercase().as_str() {
+        "" if in_megabytes => 2,
+        "" => 0,
+        "k" | "kb" => 1,
+        "m" | "mb" => 2,
+        "g" | "gb" => 3,
+        "t" | "tb" => 4,
+        "p" | "pb" => 5,
+        _ => return Err(bad()),
+    };
+    let power = if in_megabytes { power - 2 } else { power };
+    let amount = match (digits.parse::<u64>(), u32::try_from(power)) {
+        (Ok(whole), Ok(power)) => whole.saturating_mul(1 << (10 * power)),
+        _ => {
+            let number = digits.parse::<f64>().ok().filter(|number| *number >= 0.0 && power != 0);
+            (number.ok_or_else(bad)? * 1_024_f64.powi(power)).ceil() as u64
+        }
+    };
+    all.push((name.to_owned(), amount));
+    all.sort();
+    Ok(())
+}

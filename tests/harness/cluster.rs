@@ -9,8 +9,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::accounting::{self, Accounting, DATABASE};
 use crate::client::{self, Client, Release};
 use crate::conf::{self, Shape};
+use crate::database::Server;
 use crate::process::{self, Daemon};
 use crate::selection::stable_hash;
 use crate::wait::{PATIENCE, eventually, eventually_within};
@@ -57,6 +59,7 @@ pub struct Cluster {
     /// Number of nodes.
     pub nodes: u16,
     daemons: Daemons,
+    accounting: Accounting,
     auth_slurm: bool,
     keep_running: bool,
     _ports: Vec<ports::Held>,
@@ -84,6 +87,11 @@ impl Cluster {
     pub fn lay_out(shape: &Shape, folder: &Path) -> Self {
         let controller_port = ports::hold(ports::CONTROLLERS, CONTROLLER_PORTS);
         let node_port = ports::hold(ports::NODES, shape.nodes);
+        let accounting = shape.storage();
+        let storage_port = (accounting != Accounting::None).then(|| ports::hold(ports::STORAGE, 2));
+        let dbd_port = storage_port.as_ref().map(|held| held.first);
+        let shape = &dbd_port
+            .map_or_else(|| shape.clone(), |port| accounting::configured(shape, folder, port));
         for part in ["", "state", "spool", "log", "pid", "work"] {
             fs::create_dir_all(folder.join(part)).expect("make the cluster's directory");
         }
@@ -103,10 +111,14 @@ impl Cluster {
             controllers: shape.controllers,
             nodes: shape.nodes,
             daemons: shape.daemons,
+            accounting,
             auth_slurm: shape.auth_slurm,
             keep_running: false,
-            _ports: vec![controller_port, node_port],
+            _ports: [controller_port, node_port].into_iter().chain(storage_port).collect(),
         };
+        if let Some(port) = dbd_port {
+            cluster.lay_out_storage(port + 1);
+        }
         fs::write(folder.join("flurm.conf"), cluster.flurm_conf()).expect("write flurm.conf");
         if shape.auth_slurm {
             cluster.lay_out_auth_slurm();
@@ -126,11 +138,13 @@ impl Cluster {
             names.filter(|entry| numbered(&entry.file_name().to_string_lossy(), prefix)).count()
         };
         let flurm = text.contains("SlurmctldHost=c1(");
+        let daemons = if flurm { Daemons::Flurm } else { Daemons::Slurm(conf::slurm_release()) };
         Ok(Self {
             folder: folder.to_owned(),
             controllers: u16::try_from(count("c")).unwrap_or(u16::MAX),
             nodes: u16::try_from(count("n")).unwrap_or(u16::MAX),
-            daemons: if flurm { Daemons::Flurm } else { Daemons::Slurm(conf::slurm_release()) },
+            daemons,
+            accounting: Accounting::recorded(text.lines(), daemons),
             auth_slurm: text.contains("AuthType=auth/slurm"),
             keep_running: true,
             _ports: Vec::new(),
@@ -140,6 +154,11 @@ impl Cluster {
     /// Leaves the cluster running when this value is dropped.
     pub fn leave_running(&mut self) {
         self.keep_running = true;
+    }
+
+    /// Its accounting storage.
+    pub fn accounting(&self) -> Accounting {
+        self.accounting
     }
 
     /// Path of its `slurm.conf`.
@@ -152,13 +171,17 @@ impl Cluster {
         self.folder.join("work")
     }
 
-    /// A root client: 24.11 with auth/slurm, the daemons' release with Slurm, and otherwise 22.05.
+    /// A root client: 24.11 with auth/slurm, the release of slurmctld or slurmdbd if one runs, and
+    /// otherwise 22.05.
     pub fn client(&self) -> Client {
         let client = Client::new(&self.slurm_conf(), &self.work());
         match (self.auth_slurm, self.daemons) {
             (true, _) => client.release(Release::V24_11).sack_at_default(&self.sack_folder()),
             (false, Daemons::Slurm(release)) => client.release(release),
-            (false, Daemons::Flurm) => client,
+            (false, Daemons::Flurm) => match self.accounting {
+                Accounting::Slurmdbd(release) => client.release(release),
+                _ => client,
+            },
         }
     }
 
@@ -176,7 +199,9 @@ impl Cluster {
 
     /// The flurm.conf lines that every cluster needs.
     pub fn flurm_conf(&self) -> String {
-        format!("RunDir={}\n", self.run_dir().display())
+        let embedded = self.accounting == Accounting::Embedded;
+        let storage = if embedded { "AccountingStorage=embedded\n" } else { "" };
+        format!("RunDir={}\n{storage}", self.run_dir().display())
     }
 
     /// Writes the auth/slurm key and configures a private SACK socket, as clusters share the host.
@@ -210,16 +235,25 @@ impl Cluster {
         (1..=self.nodes).map(|number| format!("n{number}")).collect()
     }
 
+    /// Names of all its daemons but munged, in the order in which they start.
+    fn daemon_names(&self) -> Vec<String> {
+        [self.storage_names(), self.controller_names(), self.node_names()].concat()
+    }
+
     /// Starts every daemon.
     pub fn start_all(&self) {
-        for name in self.controller_names().iter().chain(&self.node_names()) {
-            self.start_daemon(name);
+        for name in self.daemon_names() {
+            self.start_daemon(&name);
         }
     }
 
-    /// Starts one daemon by name: `c2` or `n1`.
+    /// Starts one daemon by name: `c2`, `n1`, `dbd` or `db`.
     pub fn start_daemon(&self, name: &str) {
-        self.start_with(name, &[]);
+        if self.storage_names().iter().any(|other| other == name) {
+            self.write_pid_file(name, &self.start_storage(name));
+        } else {
+            self.start_with(name, &[]);
+        }
     }
 
     /// Starts a node daemon with `-b`, which reports a reboot to the controllers.
@@ -283,17 +317,23 @@ impl Cluster {
         Some(Daemon { pid: pid.parse().ok()?, born: born.parse().ok()? })
     }
 
-    /// Kills one daemon with SIGKILL.
+    /// The database server, if `name` is its name.
+    fn server(&self, name: &str) -> Option<Server> {
+        self.accounting.server().filter(|_| name == DATABASE)
+    }
+
+    /// Kills one daemon with SIGKILL, or a database server with its equivalent.
     pub fn kill(&self, name: &str) {
         let daemon = self.daemon(name).unwrap_or_else(|| panic!("no daemon {name}"));
         assert!(daemon.alive(), "{name} had ended before it was killed: {}", self.tail(name));
-        daemon.kill();
+        daemon.signal(self.server(name).map_or("KILL", Server::kill_signal));
+        daemon.wait_gone();
     }
 
-    /// Sends SIGTERM to one daemon and waits for it to exit.
+    /// Shuts one daemon down cleanly and waits for it to exit.
     pub fn stop(&self, name: &str) {
         let daemon = self.daemon(name).unwrap_or_else(|| panic!("no daemon {name}"));
-        daemon.signal("TERM");
+        daemon.signal(self.server(name).map_or("TERM", Server::stop_signal));
         daemon.wait_gone();
     }
 
@@ -361,7 +401,7 @@ impl Cluster {
 
     /// Names and log tails of the daemons that have exited.
     fn exited_daemons(&self) -> String {
-        let names = self.controller_names().into_iter().chain(self.node_names());
+        let names = self.daemon_names().into_iter();
         let ended = names.filter(|name| self.daemon(name).is_some_and(|daemon| !daemon.alive()));
         ended.map(|name| format!("\n{name} has ended: {}", self.tail(&name))).collect()
     }
@@ -369,7 +409,7 @@ impl Cluster {
     /// Panics if a daemon has exited or logged a panic.
     #[track_caller]
     pub fn assert_healthy(&self) {
-        for name in self.controller_names().into_iter().chain(self.node_names()) {
+        for name in self.daemon_names() {
             let daemon = self.daemon(&name).unwrap_or_else(|| panic!("no daemon {name}"));
             assert!(daemon.alive(), "{name} has ended: {}", self.tail(&name));
         }
@@ -397,6 +437,10 @@ impl Cluster {
         while running.iter().any(Daemon::alive) && started.elapsed() < STOP_MAX {
             std::thread::sleep(Duration::from_millis(20));
         }
+        if let (Some(server), Some(daemon)) = (self.accounting.server(), self.daemon(DATABASE)) {
+            daemon.signal(server.kill_signal());
+            daemon.wait_gone();
+        }
         // A process may fork while it is being killed, so rescan until none is left.
         eventually("every process of the cluster is gone", || {
             let left = process::of_cluster(&self.folder);
@@ -422,7 +466,7 @@ impl Drop for Cluster {
         }
         if std::thread::panicking() {
             eprintln!("the cluster of the failed test is kept in {}", self.folder.display());
-            for name in self.controller_names().into_iter().chain(self.node_names()) {
+            for name in self.daemon_names() {
                 eprintln!("--- {name}\n{}", self.tail(&name));
             }
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::accounting::{self, Accounting};
 use crate::client::Release;
 use crate::cluster::Daemons;
 use crate::munge;
@@ -103,6 +104,17 @@ impl Shape {
         self.line("AuthType=auth/slurm").line("CredType=auth/slurm").line("AuthInfo=ttl=60")
     }
 
+    /// Selects the accounting storage. The default is [`Accounting::None`].
+    pub fn accounting(mut self, kind: Accounting) -> Self {
+        self.lines.retain(|line| !line.starts_with(accounting::MARKER));
+        self.line(format!("{}{}", accounting::MARKER, kind.name()))
+    }
+
+    /// The accounting storage that the cluster will run.
+    pub fn storage(&self) -> Accounting {
+        Accounting::recorded(self.lines.iter().map(String::as_str), self.daemons)
+    }
+
     /// Uses Debian's slurmctld and slurmd, of the release [`slurm_release`].
     pub fn real(self) -> Self {
         self.real_of(slurm_release())
@@ -155,10 +167,14 @@ fn range(prefix: &str, first: u16, count: u16) -> String {
     }
 }
 
+/// The key of a configuration line.
+pub(crate) fn key(line: &str) -> &str {
+    line.split('=').next().unwrap_or_default()
+}
+
 /// The text of `slurm.conf`.
 pub fn slurm_conf(shape: &Shape, folder: &Path, controller_port: u16, node_port: u16) -> String {
-    let key = |line: &str| line.split('=').next().unwrap_or_default().to_owned();
-    let own: Vec<String> = shape.lines.iter().map(|line| key(line)).collect();
+    let own: Vec<&str> = shape.lines.iter().map(|line| key(line)).collect();
     let mut lines = default_lines(shape, folder, controller_port);
     lines.retain(|line| !own.contains(&key(line)));
     let folder_name = folder.display().to_string();

@@ -4,9 +4,11 @@
 //! Debian's Slurm for comparison. [`Client`] runs unmodified Slurm clients of three releases as any
 //! user. This crate executes the daemons and links none of their code.
 
+pub mod accounting;
 pub mod client;
 pub mod cluster;
 pub mod conf;
+pub mod database;
 pub mod munge;
 pub mod ports;
 pub mod process;
@@ -16,6 +18,7 @@ pub mod selection;
 pub mod token;
 pub mod wait;
 
+pub use accounting::Accounting;
 pub use client::{Client, Ran, Release};
 pub use cluster::{Cluster, Daemons};
 pub use conf::Shape;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_tests::{Cluster, Shape, eventually_within};
+use flurm_tests::{Accounting, Cluster, Shape, eventually_within};
 
 /// Time to wait for idle nodes or for a leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -12,8 +12,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const USAGE: &str =
     "usage: flurm-cluster start FOLDER [--controllers N] [--nodes N] [--cpus N] [--memory MIB]
                             [--node-words WORDS] [--line LINE]... [--partition LINE]... [--real]
+                            [--accounting KIND]
        flurm-cluster leader|stop FOLDER
-       flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…";
+       flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…|dbd|dbd2|db
+KIND is none, embedded, sqlite, postgresql, postgresql-pair (flurmdbd), or slurmdbd-22.05,
+slurmdbd-24.11, slurmdbd-26.05.";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -60,6 +63,11 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
             [] => break,
             ["--real", tail @ ..] => {
                 shape = shape.real();
+                tail
+            }
+            ["--accounting", name, tail @ ..] => {
+                let kind = Accounting::named(name);
+                shape = shape.accounting(kind.ok_or(format!("unknown KIND {name}\n{USAGE}"))?);
                 tail
             }
             ["--controllers", count, tail @ ..] => {

@@ -11,6 +11,8 @@ use std::sync::{Mutex, PoisonError};
 pub const CONTROLLERS: Range<u16> = 21_500..22_000;
 /// Node daemon ports of tests.
 pub const NODES: Range<u16> = 17_001..17_101;
+/// Ports of accounting daemons and database servers.
+pub const STORAGE: Range<u16> = 22_000..22_200;
 
 const HOLDER: &str = "127.0.0.99";
 const USED: [&str; 5] = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"];

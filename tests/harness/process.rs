@@ -91,8 +91,19 @@ fn born(pid: u32) -> Option<u64> {
 }
 
 /// Programs that belong to a cluster if their arguments or environment mention its directory.
-const DAEMONS: [&str; 7] =
-    ["flurmctld", "flurmd", "flurmstepd", "munged", "slurmctld", "slurmd", "slurmstepd"];
+const DAEMONS: [&str; 11] = [
+    "flurmctld",
+    "flurmd",
+    "flurmdbd",
+    "mariadbd",
+    "postgres",
+    "slurmdbd",
+    "flurmstepd",
+    "munged",
+    "slurmctld",
+    "slurmd",
+    "slurmstepd",
+];
 
 /// PIDs of the daemons and job processes of the cluster in `folder`. Shells and clients that merely
 /// have `SLURM_CONF` set are excluded.

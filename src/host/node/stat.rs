@@ -1,12 +1,10 @@
 //! Resource usage and PIDs of steps on this node, for sstat and scontrol.
 
-use std::path::PathBuf;
-
 use flurm_base::JobId;
 use flurm_ctld::Identity;
 use flurm_node::attach::RunningTask;
-use flurm_node::usage::{ProcessUse, account};
-use flurm_rt::{Container, Env, Fs, Proc};
+use flurm_node::usage::account;
+use flurm_rt::{Container, Env, Proc};
 use flurm_wire::messages::{JobIdResponse, ReturnCode, StepPids, StepStat};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
@@ -14,12 +12,7 @@ use crate::node::job::attempts::{self, Part};
 use crate::node::job::steps;
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
-use crate::spool::stepd_client;
-
-/// Largest file of `/proc` that is read, bytes.
-const TEXT_MAX: usize = 64 * 1024;
-/// Maximum number of processes sampled per step.
-const PROCESSES_MAX: usize = 4_096;
+use crate::spool::{procfs, stepd_client};
 
 /// Handles `REQUEST_JOB_STEP_STAT`.
 pub(crate) async fn stat<E: Env>(
@@ -32,12 +25,7 @@ pub(crate) async fn stat<E: Env>(
         Err(errno) => return refused(errno),
     };
     let tasks = tasks(daemon, &part, &pids).await;
-    let mut uses = Vec::new();
-    for pid in pids.iter().take(PROCESSES_MAX) {
-        let stat = text(daemon, *pid, "stat").await;
-        let (status, io) = (text(daemon, *pid, "status").await, text(daemon, *pid, "io").await);
-        uses.extend(ProcessUse::parse(&stat, &status, &io));
-    }
+    let (uses, _) = procfs::sample(daemon.env(), &pids).await;
     let node_id = steps::node_id(daemon, &part.dir).await;
     let joules = energy::since(daemon, &part.dir).await;
     Message::ResponseJobStepStat(Box::new(StepStat {
@@ -140,10 +128,4 @@ async fn tasks<E: Env>(daemon: &NodeDaemon<E>, part: &Part, pids: &[u32]) -> Vec
     }
     let first = pids.first().copied();
     first.map(|pid| RunningTask { task: 0, pid, program: String::new() }).into_iter().collect()
-}
-
-async fn text<E: Env>(daemon: &NodeDaemon<E>, pid: u32, name: &str) -> String {
-    let path = PathBuf::from(format!("/proc/{pid}/{name}"));
-    let bytes = daemon.env().fs().read(&path, TEXT_MAX).await.unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
 }

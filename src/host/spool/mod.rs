@@ -4,7 +4,9 @@
 //! survive a power loss. `RunDir` holds state that is meaningless once all processes are gone:
 //! launch records, sockets, and the progress of attempts and steps.
 
+pub(crate) mod energy;
 pub(crate) mod limits;
+pub(crate) mod procfs;
 pub(crate) mod report;
 pub(crate) mod slots;
 pub(crate) mod stepd_client;
@@ -18,6 +20,8 @@ pub(crate) const RECORD_MAX: usize = 128 * 1024 * 1024;
 
 /// Name prefix of a step's directory.
 const STEP_PREFIX: &str = "step";
+/// Name of the energy meter's file in `SlurmdSpoolDir`.
+const METER: &str = "energy";
 
 /// The spool of one node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +69,7 @@ impl Spool {
 
     /// State of the energy meter.
     pub(crate) fn energy(&self) -> PathBuf {
-        self.root.join("energy")
+        self.root.join(METER)
     }
 
     /// The directories of an attempt.
@@ -126,6 +130,21 @@ impl AttemptDir {
     /// The exit record.
     pub(crate) fn end(&self) -> PathBuf {
         self.path.join("end")
+    }
+
+    /// The usage record, written before the exit record if `JobAcctGatherType` is set.
+    pub(crate) fn usage(&self) -> PathBuf {
+        self.path.join("usage")
+    }
+
+    /// Durable copy of the batch script's usage record, kept with [`Self::durable_end`].
+    pub(crate) fn durable_usage(&self) -> PathBuf {
+        self.durable.join("usage")
+    }
+
+    /// State of the node's energy meter.
+    pub(crate) fn meter(&self) -> PathBuf {
+        self.durable.with_file_name(METER)
     }
 
     /// The energy meter's reading at launch.

@@ -1,10 +1,13 @@
 //! Completion reports to the controllers, retried until acknowledged.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_conf::Conf;
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::step::{StepEnd, StepOrder};
+use flurm_node::usage::Tally;
 use flurm_rt::{AsyncRuntime, Env, Fs};
 use flurm_wire::messages::{CompleteBatchScript, JobAcct, StepComplete};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
@@ -12,7 +15,7 @@ use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 use crate::log_target::COMPLETION_REPORT;
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
-use crate::spool::AttemptDir;
+use crate::spool::{AttemptDir, RECORD_MAX};
 
 /// Initial retry delay; doubles up to [`PAUSE_MAX`].
 static PAUSE_MIN: Knob<Duration> = Knob::new(
@@ -36,7 +39,9 @@ pub(crate) async fn report_end<E: Env>(
     order: &BatchOrder,
     end: &BatchEnd,
 ) {
-    let message = Message::RequestCompleteBatchScript(Box::new(completion(order, end)));
+    let records = [dir.usage(), dir.durable_usage()];
+    let jobacct = usage(setup, &records, 0, (end.user_us, end.system_us)).await;
+    let message = Message::RequestCompleteBatchScript(Box::new(completion(order, end, jobacct)));
     let errno = send_until_acknowledged(setup, &message).await;
     if errno != Errno::SLURM_SUCCESS {
         tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers ignored the batch completion: {errno}");
@@ -54,12 +59,13 @@ pub(crate) async fn report_step<E: Env>(
     end: &StepEnd,
 ) {
     let step_id = StepId::numbered(order.job.0, order.step).with_sluid(order.attempt.0);
+    let jobacct = usage(setup, &[dir.usage()], order.node_id, (end.user_us, end.system_us)).await;
     let message = Message::RequestStepComplete(Box::new(StepComplete {
         step_id,
         range_first: order.node_id,
         range_last: order.node_id,
         step_rc: end.status,
-        jobacct: Some(usage(end.user_us, end.system_us)),
+        jobacct: Some(jobacct),
         send_to_stepmgr: false,
     }));
     let errno = send_until_acknowledged(setup, &message).await;
@@ -71,7 +77,24 @@ pub(crate) async fn report_step<E: Env>(
     }
 }
 
-fn usage(user_us: u64, system_us: u64) -> JobAcct {
+/// Returns whether steps' usage is sampled (`JobAcctGatherType`).
+pub(crate) fn gathers(conf: &Conf) -> bool {
+    !matches!(conf.text("JobAcctGatherType"), "" | "none" | "jobacct_gather/none")
+}
+
+/// Returns the usage in the first readable one of `records`, or else only the CPU time.
+async fn usage<E: Env>(
+    setup: &Setup<E>,
+    records: &[PathBuf],
+    node_id: u32,
+    (user_us, system_us): (u64, u64),
+) -> JobAcct {
+    for path in if gathers(&setup.conf()) { records } else { &[] } {
+        let bytes = setup.env().fs().read(path, RECORD_MAX).await.unwrap_or_default();
+        if let Ok(tally) = Tally::decode(&bytes) {
+            return tally.account(node_id, user_us, system_us);
+        }
+    }
     JobAcct {
         user_cpu_sec: user_us / 1_000_000,
         user_cpu_usec: (user_us % 1_000_000) as u32,
@@ -131,10 +154,10 @@ fn is_final(errno: Errno) -> bool {
     FINAL_REPLIES.contains(&errno) || flurm_base::planted::is("host_gives_up_a_refused_report")
 }
 
-fn completion(order: &BatchOrder, end: &BatchEnd) -> CompleteBatchScript {
+fn completion(order: &BatchOrder, end: &BatchEnd, jobacct: JobAcct) -> CompleteBatchScript {
     let step = StepId::step(order.job.0, BATCH_STEP).with_sluid(order.attempt.0);
     CompleteBatchScript {
-        jobacct: Some(usage(end.user_us, end.system_us)),
+        jobacct: Some(jobacct),
         job_rc: match flurm_base::planted::is("host_loses_exit_codes") {
             true => u32::from(end.status != 0) << 8,
             false => end.status,

@@ -13,10 +13,11 @@ use flurm_rt::{
 use flurm_wire::{BATCH_STEP, Errno};
 
 use crate::setup::Setup;
-use crate::spool::report::report_end;
+use crate::spool::report::{gathers, report_end};
 use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, limits};
 use crate::stepd::api::Facts;
 use crate::stepd::exec_error::FALLBACK_DIR;
+use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::oci::Oci;
 use crate::stepd::process::{kill_remaining, wait};
@@ -57,6 +58,7 @@ pub(crate) async fn run<E: Env>(
     if E::Rt::timeout(PERSIST_AFTER.get(), report.as_mut()).await.is_err() {
         // The node may lose power before a controller replies.
         flurm_base::sometimes!("a report had to wait, and was made to last");
+        keep_usage(setup, dir).await;
         let kept = env.fs().replace(&dir.durable_end(), &end.encode(), 0o600).await;
         if let Err(error) = kept {
             tracing::error!(job = order.job.0, "could not record the exit status: {error}");
@@ -64,6 +66,17 @@ pub(crate) async fn run<E: Env>(
         report.await;
     }
     Ok(())
+}
+
+/// Makes the usage record durable, if there is one.
+async fn keep_usage<E: Env>(setup: &Setup<E>, dir: &AttemptDir) {
+    let fs = setup.env().fs();
+    if gathers(&setup.conf())
+        && let Ok(bytes) = fs.read(&dir.usage(), RECORD_MAX).await
+        && let Err(error) = fs.replace(&dir.durable_usage(), &bytes, 0o600).await
+    {
+        tracing::error!("could not record the batch script's usage: {error}");
+    }
 }
 
 async fn run_and_record<E: Env>(
@@ -88,9 +101,13 @@ async fn run_and_record<E: Env>(
         system_us: 0,
         max_rss_kib: 0,
     };
+    let mut gather = Gather::new(setup).await;
     match start(env, setup, dir, order, &name).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
+            if let Some(gather) = &mut gather {
+                gather.start(&name, only_task(0, child.pid()), &order.environment);
+            }
             let limits = (order.memory_mb, order.ends_together);
             let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
             end.status = wait(&mut child).await?.0;
@@ -118,12 +135,13 @@ async fn run_and_record<E: Env>(
             end.status = status;
         }
     }
-    if let Ok(usage) = container.usage().await {
-        end.user_us = usage.user_us;
-        end.system_us = usage.system_us;
-        end.max_rss_kib = usage.max_rss_kib;
-    }
+    let used = container.usage().await.unwrap_or_default();
+    (end.user_us, end.system_us, end.max_rss_kib) =
+        (used.user_us, used.system_us, used.max_rss_kib);
     kill_remaining::<E>(&container).await;
+    if let Some(gather) = gather {
+        gather.record(dir, used).await;
+    }
     pam_session::close(setup).await;
     end.ended_at = env.clock().wall();
     let kept = env.fs().put(&dir.end(), &end.encode(), 0o600).await;

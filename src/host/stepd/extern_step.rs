@@ -5,14 +5,16 @@
 //! `_spawn_job_container`).
 
 use flurm_node::step::{StepEnd, StepOrder};
-use flurm_rt::{Container, Env, Fs, Proc, Spawn};
+use flurm_rt::{Child, Container, Env, Fs, Proc, Spawn};
 
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, container_name, limits, step_container};
 use crate::stepd::api::{self, Facts};
+use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::io::x11;
+use crate::stepd::memory_watch::OUT_OF_MEMORY;
 use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::socket::{self, Handlers, Script, Termination};
 
@@ -47,7 +49,11 @@ async fn run_and_record<E: Env>(
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
     limits::apply(env, &scope, &name, &order.holds).await;
+    let mut gather = Gather::new(setup).await;
     let mut child = env.proc().spawn(sleeper(&name)).await.map_err(|error| error.to_string())?;
+    if let Some(gather) = &mut gather {
+        gather.start(&name, only_task(order.node_id, child.pid()), &[]);
+    }
     let display = match &order.windows {
         None => None,
         Some(wanted) => match x11::open(setup, dir, order, wanted).await {
@@ -77,9 +83,15 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "{text}");
         kill_remaining::<E>(&container).await;
     }
-    let status = wait(&mut child).await?.0;
+    wait(&mut child).await?;
+    // The signal that ends the sleeper is no failure of the step.
+    let killed = container.killed_for_memory().await.unwrap_or(0);
+    let status = if killed > 0 { OUT_OF_MEMORY } else { 0 };
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
+    if let Some(gather) = gather {
+        gather.record(dir, used).await;
+    }
     api.close().await;
     if let Some(display) = &display {
         x11::close(env, dir, order, display).await;

@@ -10,6 +10,7 @@ use flurm_conf::Conf;
 use flurm_node::usage::{gather_interval_s, resident};
 use flurm_rt::{AsyncRuntime, Container, Env, Fs, Proc};
 
+use crate::spool::report::gathers;
 use crate::task::detach;
 
 /// Wait status reported after an OOM kill (slurm_protocol_defs.h, `SIG_OOM`).
@@ -49,12 +50,10 @@ impl MemoryWatch {
             over: Arc::default(),
             limit: limit_mb.saturating_mul(MB),
         };
-        let gathers =
-            !matches!(conf.text("JobAcctGatherType"), "" | "none" | "jobacct_gather/none");
         let params = conf.text("JobAcctGatherParams").to_ascii_lowercase();
         let kills = params.split(',').any(|word| word.trim() == "overmemorykill");
         let every_s = gather_interval_s(conf.text("JobAcctGatherFrequency"));
-        if gathers && kills && limit_mb > 0 && every_s > 0 {
+        if gathers(conf) && kills && limit_mb > 0 && every_s > 0 {
             let every = Duration::from_secs(every_s);
             detach::<E>(watch.clone().enforce_limit(env.clone(), every));
         }

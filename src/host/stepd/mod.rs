@@ -9,6 +9,7 @@ pub(crate) mod api;
 pub(crate) mod batch;
 pub(crate) mod exec_error;
 pub(crate) mod extern_step;
+pub(crate) mod gather;
 pub(crate) mod io;
 pub(crate) mod job_user;
 pub(crate) mod login;

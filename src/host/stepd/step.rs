@@ -27,6 +27,7 @@ use crate::setup::Setup;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, container_name, limits, step_container};
 use crate::stepd::exec_error::{self, FALLBACK_DIR, plain};
+use crate::stepd::gather::Gather;
 use crate::stepd::io::channel::{self, Downlink};
 use crate::stepd::io::hub::{Hub, Listener, Source};
 use crate::stepd::io::label::Labels;
@@ -125,6 +126,7 @@ async fn run_and_record<E: Env>(
     // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
     let mut downlink = None;
+    let mut gather = Gather::new(setup).await;
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
@@ -133,7 +135,12 @@ async fn run_and_record<E: Env>(
         Err(text) => Err((Errno::ESLURMD_IO_ERROR, text)),
     };
     let status = match begun {
-        Ok(step) => step.finish(&container).await,
+        Ok(step) => {
+            if let Some(gather) = &mut gather {
+                gather.start(&name, step.tasks.clone(), &order.environment);
+            }
+            step.finish(&container).await
+        }
         Err((errno, text)) => {
             tracing::error!(job = order.job.0, "could not start a step: {text}");
             let srun = Srun { setup, order };
@@ -148,6 +155,9 @@ async fn run_and_record<E: Env>(
     };
     let used = container.usage().await.unwrap_or_default();
     kill_remaining::<E>(&container).await;
+    if let Some(gather) = gather {
+        gather.record(dir, used).await;
+    }
     pam_session::close(setup).await;
     let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
     if let Err(error) = env.fs().put(&dir.end(), &end.encode(), 0o600).await {
@@ -165,6 +175,8 @@ type Started<E> = (usize, Option<<<E as Env>::Proc as Proc>::Child>, u32);
 /// A step whose tasks were started.
 struct Step<'a, E: Env> {
     launcher: Launcher<'a, E>,
+    /// The tasks that started.
+    tasks: Vec<RunningTask>,
     /// Wait status of each task, by local ID.
     ends: Vec<Join<E, u32>>,
     pumps: Vec<Join<E, ()>>,
@@ -188,6 +200,11 @@ struct Launcher<'a, E: Env> {
 }
 
 impl<'a, E: Env> Step<'a, E> {
+    fn new(launcher: Launcher<'a, E>) -> Self {
+        let (tasks, ends, pumps, errors) = Default::default();
+        Self { launcher, tasks, ends, pumps, errors, status: 0 }
+    }
+
     /// Starts the tasks and sends srun the launch response. Takes `downlink`, srun's stdin, once
     /// the tasks can read it.
     async fn begin(
@@ -217,8 +234,7 @@ impl<'a, E: Env> Step<'a, E> {
         let (oci, log, ends) =
             (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
         let launcher = Launcher { srun, links: links.clone(), watch, variables, oci, log, ends };
-        let mut step =
-            Self { launcher, ends: Vec::new(), pumps: Vec::new(), errors: Vec::new(), status: 0 };
+        let mut step = Self::new(launcher);
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         for local_id in 0..order.tasks.len() {
@@ -250,7 +266,8 @@ impl<'a, E: Env> Step<'a, E> {
             .iter()
             .map(|(local, child, _)| (child.as_ref().map_or(0, Child::pid), order.tasks[*local]))
             .collect();
-        links.hub.begin(inputs, running(order, &pids), downlink.take()).await;
+        step.tasks = running(order, &pids);
+        links.hub.begin(inputs, step.tasks.clone(), downlink.take()).await;
         step.launcher.log.started(order, &pids).await;
         step.launcher.srun.launched(Errno::SLURM_SUCCESS, &pids).await;
         for (local_id, child, status) in children {

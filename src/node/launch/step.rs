@@ -71,6 +71,9 @@ pub fn step_order(
     let ends_together = oom_kills_step(local, launch, release);
     let mut own = gres::of_step(local, body, in_job);
     own.extend(environment::of_step(release, body, ends_together));
+    // The step daemon reads its sampling interval from here.
+    let frequency = launch.acctg_freq.as_deref().filter(|text| !text.is_empty());
+    own.extend(frequency.map(|text| format!("SLURM_ACCTG_FREQ={text}")));
     Ok(StepOrder {
         job: JobId(body.step_id.job_id),
         attempt: AttemptId(attempt_of(body)),

@@ -1,11 +1,15 @@
-//! Builds the usage record that sstat shows from `/proc` data.
+//! Builds the usage record that sstat and sacct show from `/proc` data.
 //!
 //! Source of fields and units: `plugins/jobacct_gather/common/common_jag.c`.
+
+mod tally;
 
 use flurm_wire::List;
 use flurm_wire::messages::JobAcct;
 use flurm_wire::records::TresRecord;
+use serde::{Deserialize, Serialize};
 
+pub use self::tally::{Final, Tally};
 use crate::attach::RunningTask;
 
 /// Type and name of each TRES, in ID order from 1 (`slurmdb_tres_t`).
@@ -45,7 +49,7 @@ pub struct ProcessUse {
     pub resident_max: u64,
     /// Address space, bytes.
     pub virtual_size: u64,
-    /// Major page faults.
+    /// Major page faults, including those of reaped children.
     pub major_faults: u64,
     /// Bytes read.
     pub read: u64,
@@ -62,11 +66,6 @@ impl ProcessUse {
         // Field numbers as in proc(5), where the state is field 3.
         let field = |number: usize| -> Option<u64> { fields.get(number - 3)?.parse().ok() };
         let ticks = field(14)? + field(15)? + field(16)? + field(17)?;
-        let named = |text: &str, name: &str| -> u64 {
-            let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-            let value = line.and_then(|line| line.split_ascii_whitespace().next());
-            value.and_then(|value| value.parse().ok()).unwrap_or(0)
-        };
         let kib = |name| named(status, name).saturating_mul(1024);
         Some(Self {
             session: u32::try_from(field(6)?).ok()?,
@@ -74,11 +73,29 @@ impl ProcessUse {
             resident: kib("VmRSS"),
             resident_max: kib("VmHWM"),
             virtual_size: kib("VmSize"),
-            major_faults: field(12)?,
+            major_faults: field(12)?.saturating_add(field(13)?),
             read: named(io, "rchar"),
             written: named(io, "wchar"),
         })
     }
+}
+
+/// Returns the number after `name:` in a file of `/proc`; 0 if there is none.
+fn named(text: &str, name: &str) -> u64 {
+    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let value = line.and_then(|line| line.split_ascii_whitespace().next());
+    value.and_then(|value| value.parse().ok()).unwrap_or(0)
+}
+
+/// Returns the bytes read and written from `/proc/<pid>/io`.
+pub fn transferred(io: &str) -> (u64, u64) {
+    (named(io, "rchar"), named(io, "wchar"))
+}
+
+/// Returns the major page faults of a process's reaped children from `/proc/<pid>/stat`.
+pub fn faults_of_children(stat: &str) -> u64 {
+    let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    rest.split_ascii_whitespace().nth(13 - 3).and_then(|field| field.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the resident set size in bytes from `/proc/<pid>/status`; 0 if the process is gone.
@@ -93,8 +110,15 @@ pub fn gather_interval_s(text: &str) -> u64 {
     flurm_conf::task_frequency_s(text).unwrap_or(GATHER_INTERVAL_S)
 }
 
+/// Returns a step's sampling interval: that of `--acctg-freq` if `environment` has one, else that
+/// of `JobAcctGatherFrequency`.
+pub fn step_interval_s(configured: &str, environment: &[String]) -> u64 {
+    let asked = environment.iter().find_map(|entry| entry.strip_prefix("SLURM_ACCTG_FREQ="));
+    asked.and_then(flurm_conf::task_frequency_s).unwrap_or_else(|| gather_interval_s(configured))
+}
+
 /// Usage of one task, indexed by TRES.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TaskUse {
     task: u32,
     used: [u64; TRES.len()],
@@ -114,23 +138,26 @@ pub fn account(
     container_cpu_ms: u64,
     joules: Option<u64>,
 ) -> JobAcct {
-    let uses = uses(tasks, processes);
+    summary(&uses(tasks, processes), node_id, container_cpu_ms, joules)
+}
+
+fn summary(uses: &[TaskUse], node_id: u32, container_cpu_ms: u64, joules: Option<u64>) -> JobAcct {
     let mut account = empty();
     account.user_cpu_sec = container_cpu_ms / 1000;
     account.user_cpu_usec = u32::try_from(container_cpu_ms % 1000).unwrap_or(0) * 1000;
     let node = u64::from(node_id);
     for at in [CPU, MEM, DISK, VMEM, PAGES] {
-        let Some((most, least)) = extremes(&uses, |one| one.most(at), |one| one.used[at]) else {
+        let Some((most, least)) = extremes(uses, |one| one.most(at), |one| one.used[at]) else {
             continue;
         };
         (account.tres_usage_in_max[at], account.tres_usage_in_max_taskid[at]) = most;
         (account.tres_usage_in_min[at], account.tres_usage_in_min_taskid[at]) = least;
         account.tres_usage_in_max_nodeid[at] = node;
         account.tres_usage_in_min_nodeid[at] = node;
-        account.tres_usage_in_tot[at] = uses.iter().map(|one| one.used[at]).sum();
+        account.tres_usage_in_tot[at] = total(uses, |one| one.used[at]);
     }
-    account.tres_usage_in_tot[CPU] = container_cpu_ms.max(uses.iter().map(|u| u.used[CPU]).sum());
-    if let (Some(joules), Some(first)) = (joules, tasks.first()) {
+    account.tres_usage_in_tot[CPU] = container_cpu_ms.max(total(uses, |one| one.used[CPU]));
+    if let (Some(joules), Some(first)) = (joules, uses.first()) {
         let task = u64::from(first.task);
         account.consumed_energy = joules;
         account.tres_usage_in_max[ENERGY] = joules;
@@ -142,14 +169,18 @@ pub fn account(
         account.tres_usage_in_min_nodeid[ENERGY] = node;
     }
     let written = |one: &TaskUse| one.written[DISK];
-    if let Some((most, least)) = extremes(&uses, written, written) {
+    if let Some((most, least)) = extremes(uses, written, written) {
         (account.tres_usage_out_max[DISK], account.tres_usage_out_max_taskid[DISK]) = most;
         (account.tres_usage_out_min[DISK], account.tres_usage_out_min_taskid[DISK]) = least;
         account.tres_usage_out_max_nodeid[DISK] = node;
         account.tres_usage_out_min_nodeid[DISK] = node;
-        account.tres_usage_out_tot[DISK] = uses.iter().map(written).sum();
+        account.tres_usage_out_tot[DISK] = total(uses, written);
     }
     account
+}
+
+fn total(uses: &[TaskUse], part: impl Fn(&TaskUse) -> u64) -> u64 {
+    uses.iter().map(part).fold(0, u64::saturating_add)
 }
 
 /// Returns the maximum and minimum, each with its task ID; `None` without tasks.
@@ -170,12 +201,7 @@ impl TaskUse {
 }
 
 fn uses(tasks: &[RunningTask], processes: &[ProcessUse]) -> Vec<TaskUse> {
-    let none = |task: &RunningTask| TaskUse {
-        task: task.task,
-        used: [0; TRES.len()],
-        written: [0; TRES.len()],
-        resident_max: 0,
-    };
+    let none = |task: &RunningTask| TaskUse { task: task.task, ..TaskUse::default() };
     let mut uses: Vec<TaskUse> = tasks.iter().map(none).collect();
     for process in processes {
         let own = tasks.iter().position(|task| task.pid == process.session).unwrap_or(0);
@@ -240,6 +266,8 @@ mod tests {
         assert_eq!(resident(""), 0);
         let texts = ["30", "task=7", "energy=5, task=0", "energy=5", ""];
         assert_eq!(texts.map(gather_interval_s), [30, 7, 0, 30, 30]);
+        let asked = |text: &str| step_interval_s("9", &[format!("SLURM_ACCTG_FREQ={text}")]);
+        assert_eq!(["task=2", "energy=5"].map(asked), [2, 9]);
     }
 
     #[test]

@@ -1,0 +1,30 @@
+//! Samples the resource usage of processes from `/proc`.
+
+use std::path::PathBuf;
+
+use flurm_node::usage::ProcessUse;
+use flurm_rt::{Env, Fs};
+
+/// Largest file of `/proc` that is read, bytes.
+const TEXT_MAX: usize = 64 * 1024;
+/// Maximum number of processes sampled per step.
+const PROCESSES_MAX: usize = 4_096;
+
+/// Returns the usage of those of `pids` that still exist, and the bytes read to learn it.
+pub(crate) async fn sample<E: Env>(env: &E, pids: &[u32]) -> (Vec<ProcessUse>, u64) {
+    let (mut uses, mut read) = (Vec::new(), 0);
+    for pid in pids.iter().take(PROCESSES_MAX) {
+        let stat = text(env, &format!("{pid}/stat")).await;
+        let status = text(env, &format!("{pid}/status")).await;
+        let io = text(env, &format!("{pid}/io")).await;
+        read += (stat.len() + status.len() + io.len()) as u64;
+        uses.extend(ProcessUse::parse(&stat, &status, &io));
+    }
+    (uses, read)
+}
+
+/// Reads a file below `/proc`; empty if that fails.
+pub(crate) async fn text<E: Env>(env: &E, name: &str) -> String {
+    let bytes = env.fs().read(&PathBuf::from(format!("/proc/{name}")), TEXT_MAX).await;
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}

@@ -20,6 +20,8 @@ pub use files::cgroup::CgroupConf;
 pub use files::flurm::{FlurmConf, Peer};
 pub use files::gres::{Detect, GresConf, GresLine};
 pub use files::oci::{EnvFile, OciConf};
+pub use files::slurmdbd::{DbdConf, DbdStorage, Purge, PurgeUnit, Retention};
+pub use files::slurmdbd_keys::SLURMDBD as SLURMDBD_KEYS;
 pub use files::topology::{SwitchConf, TopologyConf};
 pub use keys::key;
 pub use keys::table;

@@ -10,6 +10,7 @@ mod clock;
 mod container;
 mod controllers;
 mod daemon;
+mod database;
 mod devices;
 mod disk;
 mod fd_passing;
@@ -50,7 +51,8 @@ pub use wait::SystemChild;
 
 use std::sync::Arc;
 
-use flurm_rt::Env;
+use flurm_rt::{Database, Env, Location, Stored};
+use flurm_store::Schema;
 
 /// The real environment. Cloning is cheap.
 #[derive(Clone)]
@@ -142,5 +144,13 @@ impl Env for Tokio {
         let node = rustix::system::uname();
         let full = node.nodename().to_string_lossy().into_owned();
         full.split('.').next().unwrap_or_default().to_owned()
+    }
+
+    fn open_database(
+        &self,
+        location: &Location,
+        schema: &'static Schema,
+    ) -> Stored<'_, Arc<dyn Database>> {
+        Box::pin(database::open(location.clone(), schema))
     }
 }

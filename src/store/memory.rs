@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::{Kind, Row, Scan, StoreError, Table, Tx, Value};
+use crate::{Row, Scan, StoreError, Table, Tx, Value};
 
 type Rows = BTreeMap<Arc<[Value]>, Arc<Row>>;
 
@@ -25,21 +25,6 @@ impl Memory {
         let rows = self.tables.get(table.name).into_iter();
         let rows = rows.flat_map(move |rows| rows.range::<[Value], _>(from));
         rows.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, row)| &**row)
-    }
-}
-
-/// Panics unless `row` has the table's types, which the SQL engines would refuse.
-fn check(table: &Table, row: &Row) {
-    assert_eq!(row.len(), table.columns.len(), "columns of {}", table.name);
-    for (at, (column, value)) in table.columns.iter().zip(row).enumerate() {
-        let is_indexed = || table.indexes.iter().any(|index| index.columns.contains(&column.name));
-        let fits = match value {
-            Value::Null => at >= table.key && !is_indexed(),
-            Value::Int(_) => column.kind == Kind::Int,
-            Value::Text(_) => column.kind == Kind::Text,
-            Value::Blob(_) => column.kind == Kind::Blob,
-        };
-        assert!(fits, "{}.{} cannot hold {value:?}", table.name, column.name);
     }
 }
 
@@ -75,7 +60,7 @@ impl Tx for Memory {
     }
 
     fn put(&mut self, table: &'static Table, row: Row) -> Result<(), StoreError> {
-        check(table, &row);
+        table.assert_fits(&row);
         let rows = Arc::make_mut(self.tables.entry(table.name).or_default());
         rows.insert(row[..table.key].into(), Arc::new(row));
         Ok(())

@@ -1,6 +1,6 @@
 //! Declarations of tables.
 
-use crate::{StoreError, Tx};
+use crate::{StoreError, Tx, Value};
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +75,25 @@ impl Table {
         let rest: Vec<usize> = (0..self.key).filter(|at| !order.contains(at)).collect();
         order.extend(rest);
         order
+    }
+
+    /// Asserts that `row` has the table's types, and no null in a key or an index.
+    ///
+    /// # Panics
+    /// If it does not.
+    pub fn assert_fits(&self, row: &[Value]) {
+        assert_eq!(row.len(), self.columns.len(), "columns of {}", self.name);
+        for (at, (column, value)) in self.columns.iter().zip(row).enumerate() {
+            let is_indexed =
+                || self.indexes.iter().any(|index| index.columns.contains(&column.name));
+            let fits = match value {
+                Value::Null => at >= self.key && !is_indexed(),
+                Value::Int(_) => column.kind == Kind::Int,
+                Value::Text(_) => column.kind == Kind::Text,
+                Value::Blob(_) => column.kind == Kind::Blob,
+            };
+            assert!(fits, "{}.{} cannot hold {value:?}", self.name, column.name);
+        }
     }
 }
 

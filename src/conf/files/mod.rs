@@ -7,4 +7,8 @@ pub(crate) mod cgroup;
 pub(crate) mod flurm;
 pub(crate) mod gres;
 pub(crate) mod oci;
+pub(crate) mod slurmdbd;
+pub(crate) mod slurmdbd_keys;
+#[cfg(test)]
+mod slurmdbd_tests;
 pub(crate) mod topology;

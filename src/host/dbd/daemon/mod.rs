@@ -1,1 +1,5 @@
 //! `flurmdbd`.
+
+mod config;
+
+pub use config::{config_reply, retention, settings};

@@ -1,0 +1,77 @@
+//! Tests of the slurmdbd.conf reader.
+
+use crate::{DbdConf, DbdStorage, Purge, PurgeUnit};
+
+fn parse(text: &str) -> Result<DbdConf, String> {
+    DbdConf::parse(&|_| Ok(text.to_owned()), "slurmdbd.conf").map_err(|all| all[0].to_string())
+}
+
+fn storage_error(text: &str) -> String {
+    parse(text).unwrap().storage().err().expect(text).to_string()
+}
+
+#[test]
+fn a_missing_file_has_slurms_defaults() {
+    let conf = DbdConf::default();
+    assert_eq!((conf.port(), conf.private_data(), conf.query_range_max_s()), (6819, 0, None));
+    assert_eq!((conf.text("SlurmUser").as_deref(), conf.text("LogFile")), (Some("root"), None));
+    assert_eq!(conf.message_timeout().as_secs(), 10);
+}
+
+#[test]
+fn values_are_read_from_a_file_saved_on_windows() {
+    let text = "\u{feff}dbdport=7031\r\nPrivateData=jobs,Usage\r\nMaxQueryTimeRange=1-0\r\n";
+    let conf = parse(text).unwrap();
+    assert_eq!((conf.port(), conf.private_data()), (7031, 9));
+    assert_eq!((conf.query_range_max_s(), conf.warnings), (Some(86_400), vec![]));
+}
+
+#[test]
+fn purge_ages_have_a_unit_and_may_archive() {
+    let text = "PurgeJobAfter=12\nArchiveJobs=yes\nPurgeStepAfter=36Hours\nPurgeTXNAfter=1d\n\
+                PurgeUsageAfter=3month\nPurgeUsageMonths=0\nPurgeEventMonths=2";
+    let retention = parse(text).unwrap().retention;
+    let purge = |count, unit, archive| Some(Purge { count, unit, archive });
+    assert_eq!(retention.jobs, purge(12, PurgeUnit::Months, true));
+    assert_eq!(retention.steps, purge(36, PurgeUnit::Hours, false));
+    assert_eq!(retention.transactions, purge(1, PurgeUnit::Days, false));
+    assert_eq!((retention.events, retention.usage), (purge(2, PurgeUnit::Months, false), None));
+    for age in ["1year", "days", "-1", "65536hours", "1.5days"] {
+        let error = parse(&format!("PurgeJobAfter={age}")).unwrap_err();
+        assert!(error.starts_with("slurmdbd.conf:1:15: error: PurgeJobAfter:"), "{error}");
+    }
+}
+
+#[test]
+fn ineffective_keys_are_reported() {
+    let conf = parse("TrackSlurmctldDown=yes\nArchiveSteps=yes").unwrap();
+    let keys: Vec<_> = conf.warnings.iter().filter_map(|warning| warning.key.as_deref()).collect();
+    assert_eq!(keys, ["TrackSlurmctldDown", "ArchiveSteps"]);
+    assert!(parse("ArchiveScript=/bin/keep").unwrap_err().contains("is refused"));
+    assert!(parse("PrivateData=jbos").unwrap_err().contains("`jbos` is not one of"));
+    assert!(parse("PurgeJobsAfter=1").unwrap_err().contains("did you mean PurgeJobAfter?"));
+}
+
+#[test]
+fn storage_is_validated_only_on_request() {
+    assert!(storage_error("").contains("StorageType: must be set"));
+    assert!(storage_error("StorageType=accounting_storage/mysql").contains("cannot use MySQL"));
+    assert!(storage_error("StorageType=sqlite\nStorageLoc=acct").contains("absolute path"));
+    assert!(storage_error("StorageType=postgresql\nStorageParameters=SSL_CA=/ca").contains("TLS"));
+    let text = "StorageType=accounting_storage/postgresql\nSlurmUser=slurm\nStorageBackupHost=b";
+    let expected = DbdStorage::Postgresql {
+        hosts: vec!["localhost".into(), "b".into()],
+        port: 5432,
+        user: "slurm".into(),
+        password: None,
+        name: "slurm_acct_db".into(),
+    };
+    assert!(parse(text).unwrap().storage() == Ok(expected));
+}
+
+#[test]
+fn the_password_is_never_shown() {
+    assert!(!format!("{:?}", parse("StoragePass=hunter2").unwrap()).contains("hunter2"));
+    let error = parse("StoragePass=open sesame").unwrap_err();
+    assert!(error.contains("quote a password") && !error.contains("sesame"), "{error}");
+}

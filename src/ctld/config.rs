@@ -87,11 +87,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         jobs_planned_max: jobs_planned_max(conf),
         preemption: preemption(conf),
         priority: multifactor(conf),
-        accounting: flurm_model::Accounting {
-            enforce: u16::try_from(conf.number("AccountingStorageEnforce").unwrap_or(0))
-                .unwrap_or(0),
-            ..flurm_model::Accounting::default()
-        },
+        accounting: accounting(conf),
         array_tasks_max: array_tasks_max(conf),
         enforce_part_limits: enforce_part_limits(conf),
         memory_default: jobs.default_memory.map(memory),
@@ -106,6 +102,26 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         config_overrides: conf.slurmd_parameters.has("config_overrides"),
         batch_requeue_max: u16::try_from(jobs.requeues_max).unwrap_or(u16::MAX),
     }
+}
+
+/// The host adds the associations and their source.
+fn accounting(conf: &Conf) -> flurm_model::Accounting {
+    let enforce = u16::try_from(conf.number("AccountingStorageEnforce").unwrap_or(0)).unwrap_or(0);
+    let mut tres: Vec<String> = Vec::new();
+    for name in conf.text("AccountingStorageTRES").to_ascii_lowercase().split(',').map(str::trim) {
+        // Slurm tracks the memory and utilization of GPUs along with their count.
+        let implied = ["gres/gpumem", "gres/gpuutil"].into_iter().filter(|_| name == "gres/gpu");
+        for name in std::iter::once(name).chain(implied) {
+            let is_known =
+                flurm_model::BUILT_IN_TRES.contains(&name) || tres.iter().any(|own| own == name);
+            if !name.is_empty() && !is_known {
+                tres.push(name.to_owned());
+            }
+        }
+    }
+    let tracks_wckeys =
+        conf.number("TrackWCKey") == Some(1) || enforce & flurm_model::enforce::WCKEYS != 0;
+    flurm_model::Accounting { enforce, tres, tracks_wckeys, ..flurm_model::Accounting::default() }
 }
 
 fn enforce_part_limits(conf: &Conf) -> EnforcePartLimits {

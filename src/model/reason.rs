@@ -320,4 +320,38 @@ reasons! {
     QosMaxGresPerAccount = 171 "MaxGRESPerAccount",
     /// `MaxTRESPerAccount` of a QOS: licenses.
     QosMaxLicensePerAccount = 173 "MaxLicensePerAccount",
+    /// Its association no longer exists.
+    InvalidAccount = 27 "InvalidAccount",
+    /// Its QOS no longer exists, or its association no longer allows it.
+    InvalidQos = 28 "InvalidQOS",
+    /// Its fair-share factor is below the `UsageThreshold` of its QOS.
+    QosUsageThreshold = 29 "QOSUsageThreshold",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: CPUs.
+    QosMaxCpuRunMinutesPerAccount = 203 "MaxCpuRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: memory.
+    QosMaxMemoryRunMinutesPerAccount = 208 "MaxMemoryRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: nodes.
+    QosMaxNodeRunMinutesPerAccount = 206 "MaxNodeRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: billing units.
+    QosMaxBillingRunMinutesPerAccount = 202 "MaxBillingRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: GRES.
+    QosMaxGresRunMinutesPerAccount = 205 "MaxGRESRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: licenses.
+    QosMaxLicenseRunMinutesPerAccount = 207 "MaxLicenseRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerAccount` of a QOS: another resource.
+    QosMaxOtherRunMinutesPerAccount = 209 "MaxUnknownRunMinsPerAccount",
+    /// `MaxTRESRunMinsPerUser` of a QOS: CPUs.
+    QosMaxCpuRunMinutesPerUser = 212 "MaxCpuRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: memory.
+    QosMaxMemoryRunMinutesPerUser = 217 "MaxMemoryRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: nodes.
+    QosMaxNodeRunMinutesPerUser = 215 "MaxNodeRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: billing units.
+    QosMaxBillingRunMinutesPerUser = 211 "MaxBillingRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: GRES.
+    QosMaxGresRunMinutesPerUser = 214 "MaxGRESRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: licenses.
+    QosMaxLicenseRunMinutesPerUser = 216 "MaxLicenseRunMinsPerUser",
+    /// `MaxTRESRunMinsPerUser` of a QOS: another resource.
+    QosMaxOtherRunMinutesPerUser = 218 "MaxUnknownRunMinsPerUser",
 }

@@ -174,6 +174,8 @@ errnos! {
     RebootInProgress = 2120,
     /// ESLURM_PROLOG_RUNNING
     PrologRunning = 2061,
+    /// `ESLURM_INVALID_WCKEY`.
+    InvalidWcKey = 2057,
 }
 
 /// The reason a request was refused, returned to the client.

@@ -396,7 +396,7 @@ fn requests(desc: &JobDesc) -> Requests {
         profile: number(desc.profile),
         delay_boot_s: number(desc.delay_boot),
         x11: desc.x11,
-        bitflags: desc.bitflags,
+        bitflags: desc.bitflags & !flurm_model::QOS_GRANTED,
         display: (desc.x11 != 0).then(|| Display {
             cookie: text(&desc.x11_magic_cookie).unwrap_or_default(),
             target: text(&desc.x11_target).unwrap_or_default(),

@@ -13,14 +13,17 @@ impl ViewContext<'_> {
             let kept = active().flat_map(|one| &one.licenses).filter(|(kept, _)| kept == name);
             kept.map(|(_, count)| *count).fold(0, u32::saturating_add)
         };
+        let accounting = &self.cluster.settings().accounting;
+        let resource =
+            |name: &str| accounting.associations.remote.iter().find(|one| one.license().0 == name);
         let license = |one: flurm_model::License<'_>| LicenseInfo {
             name: Some(one.name.to_owned()),
             total: one.total,
             in_use: one.used,
             reserved: reserved(one.name),
             remote: u8::from(one.name.contains('@')),
-            last_consumed: 0,
-            last_deficit: 0,
+            last_consumed: resource(one.name).map_or(0, |resource| resource.last_consumed),
+            last_deficit: accounting.license_deficits.get(one.name).copied().unwrap_or(0),
             last_update: UnixTime(0),
             mode: 0,
             nodes: None,

@@ -1,29 +1,222 @@
 //! Changes of associations, QOS and usage that come from the accounting storage.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use flurm_base::Time;
+use flurm_conf::associations::{Account, Association, Associations, Qos, ROOT, Resource, User};
 use serde::{Deserialize, Serialize};
 
-use crate::Cluster;
+use crate::assoc::association::{Directory, Key, key_of};
 use crate::cluster::apply::{Events, Outcome};
+use crate::{Accounting, AssociationSource, Cluster, Event, Reply, Settings};
 
-/// The difference between two sets of associations.
+/// Entries to set, or to remove if they have no value.
+type Delta<K, V> = Vec<(K, Option<V>)>;
+
+/// The difference between two sets of associations. Applying it twice is harmless.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AssociationChanges {}
+pub struct AssociationChanges {
+    associations: Delta<Key, Association>,
+    qos: Delta<String, Qos>,
+    default_accounts: Delta<String, String>,
+    accounts: Delta<String, Account>,
+    users: Delta<String, User>,
+    remote: Option<Vec<Resource>>,
+    uids: BTreeMap<String, u32>,
+}
 
 /// A change that comes from the accounting storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AssociationAct {
     /// Adds, modifies and removes associations.
     Change(AssociationChanges),
+    /// `sacctmgr modify … set RawUsage=`.
+    ResetUsage {
+        /// Account, user and partition of the associations whose subtrees lose their usage.
+        associations: Vec<(String, String, String)>,
+        /// QOS names, each with its new raw usage in seconds.
+        qos: Vec<(String, u64)>,
+    },
+}
+
+impl AssociationChanges {
+    /// Returns the changes that turn `now` into `wanted` and add `uids`; `None` if there are none.
+    pub fn between(
+        now: &Accounting,
+        wanted: &Associations,
+        uids: &BTreeMap<String, u32>,
+    ) -> Option<Self> {
+        let own = &now.associations;
+        let users = user_names(wanted);
+        let is_new = |(name, uid): &(&String, &u32)| {
+            users.contains(name) && now.uids.get(*name) != Some(*uid)
+        };
+        let changes = Self {
+            associations: delta(by_key(&own.list), by_key(&wanted.list)),
+            qos: delta(by_name(&own.qos), by_name(&wanted.qos)),
+            default_accounts: delta(
+                entries(&own.default_accounts),
+                entries(&wanted.default_accounts),
+            ),
+            accounts: delta(entries(&own.accounts), entries(&wanted.accounts)),
+            users: delta(entries(&own.users), entries(&wanted.users)),
+            remote: (own.remote != wanted.remote).then(|| wanted.remote.clone()),
+            uids: uids.iter().filter(is_new).map(|(name, uid)| (name.clone(), *uid)).collect(),
+        };
+        (changes != Self::default()).then_some(changes)
+    }
+
+    fn apply_to(&self, accounting: &mut Accounting) {
+        let all = &mut accounting.associations;
+        if !self.associations.is_empty() {
+            let mut list = all.list.drain(..).map(|one| (key_of(&one), one)).collect();
+            patch(&mut list, &self.associations);
+            all.list = in_tree_order(list.into_values().collect());
+        }
+        let mut qos = all.qos.drain(..).map(|qos| (qos.name.clone(), qos)).collect();
+        patch(&mut qos, &self.qos);
+        all.qos = qos.into_values().collect();
+        all.qos.sort_by_key(|qos| qos.id);
+        patch(&mut all.default_accounts, &self.default_accounts);
+        patch(&mut all.accounts, &self.accounts);
+        patch(&mut all.users, &self.users);
+        if let Some(remote) = &self.remote {
+            all.remote.clone_from(remote);
+        }
+        accounting.rights = all.derived_rights();
+        accounting.uids.extend(self.uids.clone());
+        let users = user_names(all);
+        accounting.uids.retain(|name, _| users.contains(name));
+    }
+}
+
+/// The users that have an association or privileges.
+pub fn user_names(all: &Associations) -> BTreeSet<&String> {
+    let members = all.list.iter().map(|one| &one.user).filter(|name| !name.is_empty());
+    members.chain(all.users.keys()).collect()
+}
+
+fn by_key(list: &[Association]) -> BTreeMap<Key, &Association> {
+    list.iter().map(|one| (key_of(one), one)).collect()
+}
+
+fn by_name(list: &[Qos]) -> BTreeMap<String, &Qos> {
+    list.iter().map(|qos| (qos.name.clone(), qos)).collect()
+}
+
+fn entries<V>(map: &BTreeMap<String, V>) -> BTreeMap<String, &V> {
+    map.iter().map(|(name, value)| (name.clone(), value)).collect()
+}
+
+fn delta<K: Ord, V: Clone + PartialEq>(
+    mut now: BTreeMap<K, &V>,
+    wanted: BTreeMap<K, &V>,
+) -> Delta<K, V> {
+    let differing = wanted.into_iter().filter(|(key, value)| now.remove(key) != Some(*value));
+    let mut changes: Delta<K, V> =
+        differing.map(|(key, value)| (key, Some(value.clone()))).collect();
+    changes.extend(now.into_keys().map(|key| (key, None)));
+    changes
+}
+
+fn patch<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, changes: &Delta<K, V>) {
+    for (key, value) in changes {
+        match value {
+            Some(value) => map.insert(key.clone(), value.clone()),
+            None => map.remove(key),
+        };
+    }
+}
+
+/// Orders associations depth first, as sshare lists them: an account, its users, then its
+/// subaccounts. Those that the root does not reach come last.
+pub fn in_tree_order(mut list: Vec<Association>) -> Vec<Association> {
+    // Each level is reversed, because it is taken from a stack.
+    fn rank(one: &Association) -> (bool, &str, &str, &str) {
+        (one.user.is_empty(), &one.account, &one.user, &one.partition)
+    }
+    list.sort_by(|one, other| rank(other).cmp(&rank(one)));
+    let mut ordered = Vec::with_capacity(list.len());
+    let mut open = Vec::new();
+    let mut children: BTreeMap<String, Vec<Association>> = BTreeMap::new();
+    for one in list {
+        match one.account == ROOT && one.user.is_empty() {
+            true => open.push(one),
+            false => children.entry(one.parent.clone()).or_default().push(one),
+        }
+    }
+    while let Some(one) = open.pop() {
+        if one.user.is_empty() {
+            open.extend(children.remove(&one.account).unwrap_or_default());
+        }
+        ordered.push(one);
+    }
+    ordered.extend(children.into_values().flatten());
+    ordered
+}
+
+impl Settings {
+    /// Takes over what only the accounting storage may change from the previous settings.
+    pub(crate) fn keep_stored_associations(&mut self, before: &Self) {
+        let (own, earlier) = (&mut self.accounting, &before.accounting);
+        own.license_deficits.clone_from(&earlier.license_deficits);
+        if own.source != AssociationSource::Storage {
+            return;
+        }
+        own.associations.clone_from(&earlier.associations);
+        own.rights.clone_from(&earlier.rights);
+        let found = std::mem::replace(&mut own.uids, earlier.uids.clone());
+        own.uids.extend(found);
+        self.replace_remote_licenses(&[]);
+    }
+
+    /// Replaces the licenses of `earlier` by those of the current resources.
+    fn replace_remote_licenses(&mut self, earlier: &[Resource]) {
+        let remote = &self.accounting.associations.remote;
+        let names: BTreeSet<String> =
+            earlier.iter().chain(remote).map(|one| one.license().0).collect();
+        self.licenses.retain(|(name, _)| !names.contains(name));
+        self.licenses.extend(remote.iter().map(Resource::license));
+    }
 }
 
 impl Cluster {
     pub(crate) fn act_on_associations(
         &mut self,
-        _: Time,
-        _: &AssociationAct,
-        _: &mut Events,
+        at: Time,
+        act: &AssociationAct,
+        events: &mut Events,
     ) -> Outcome {
-        Err(crate::Errno::InvalidAccount.into())
+        match act {
+            // A reconfiguration overtook the proposal.
+            AssociationAct::Change(_)
+                if self.settings.accounting.source != AssociationSource::Storage =>
+            {
+                return Ok(Reply::Stale);
+            }
+            AssociationAct::Change(changes) => self.change_associations(at, changes),
+            AssociationAct::ResetUsage { associations, qos } => {
+                self.reset_usage(at, associations, qos)
+            }
+        }
+        self.updated.config = self.updated.config.max(at);
+        // Priorities are computed when jobs are listed.
+        self.updated.jobs = self.updated.jobs.max(at);
+        events.push(Event::Configured);
+        Ok(Reply::Done)
+    }
+
+    fn change_associations(&mut self, at: Time, changes: &AssociationChanges) {
+        let earlier = self.settings.accounting.associations.clone();
+        changes.apply_to(&mut self.settings.accounting);
+        self.settings.replace_remote_licenses(&earlier.remote);
+        self.index.directory = Directory::of(&self.settings.accounting);
+        self.follow_associations(at, &earlier);
+    }
+
+    /// Adjusts usage and licenses after the associations changed from `earlier`.
+    pub(crate) fn follow_associations(&mut self, at: Time, earlier: &Associations) {
+        self.move_usage(at, earlier);
+        self.measure_license_deficits(&earlier.remote);
     }
 }

@@ -36,6 +36,7 @@ fn accounted(text: &str, flags: u16) -> Kit {
         rights: associations.rights.clone(),
         associations,
         uids: BTreeMap::from([("alice".into(), ALICE.uid), ("bob".into(), BOB.uid)]),
+        ..Accounting::default()
     };
     kit.apply(&Command::Configure { at: kit.now, config: Box::new(config) });
     kit

@@ -90,9 +90,39 @@ pub struct Usage {
     /// GRES and licenses.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     others: BTreeMap<String, u64>,
+    /// The last reset by an administrator; running jobs count from then.
+    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
+    reset: Time,
 }
 
 impl Usage {
+    /// The usage after a reset to `raw_s` billing seconds.
+    pub(crate) fn starting(at: Time, raw_s: u64) -> Self {
+        Self { at, reset: at, billing: raw_s.saturating_mul(1_000), ..Self::default() }
+    }
+
+    /// The time of the last reset.
+    pub(crate) fn reset(&self) -> Time {
+        self.reset
+    }
+
+    /// The difference, decayed to the later of the two timestamps.
+    pub(crate) fn minus(&self, other: &Self, half_life: Span) -> Self {
+        let at = self.at.max(other.at);
+        let (mut one, other) = (self.decayed(at, half_life), other.decayed(at, half_life));
+        for (name, used) in &mut one.others {
+            *used = used.saturating_sub(other.others.get(name).copied().unwrap_or(0));
+        }
+        Self {
+            billing: one.billing.saturating_sub(other.billing),
+            cpus: one.cpus.saturating_sub(other.cpus),
+            memory_mb: one.memory_mb.saturating_sub(other.memory_mb),
+            nodes: one.nodes.saturating_sub(other.nodes),
+            wall: one.wall.saturating_sub(other.wall),
+            ..one
+        }
+    }
+
     /// This usage decayed to `at`.
     pub(crate) fn decayed(&self, at: Time, half_life: Span) -> Self {
         if at <= self.at {
@@ -105,6 +135,7 @@ impl Usage {
         };
         Self {
             at,
+            reset: self.reset,
             billing: fade(self.billing),
             cpus: fade(self.cpus),
             memory_mb: fade(self.memory_mb),
@@ -126,6 +157,7 @@ impl Usage {
         let others = amounts.others.iter().map(|(name, rate)| (name.clone(), millis(*rate)));
         Self {
             at: end,
+            reset: Time::default(),
             billing: millis(amounts.billing) / 1_000,
             cpus: millis(amounts.cpus),
             memory_mb: millis(amounts.memory_mb),
@@ -147,6 +179,7 @@ impl Usage {
         Self {
             others,
             at,
+            reset: self.reset,
             billing: one.billing.saturating_add(other.billing),
             cpus: one.cpus.saturating_add(other.cpus),
             memory_mb: one.memory_mb.saturating_add(other.memory_mb),

@@ -30,6 +30,7 @@ impl Cluster {
         }
         let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
         self.settings = config.settings.clone();
+        self.settings.keep_stored_associations(&before.0);
         if config.by_order {
             self.undo_changes();
         }
@@ -39,6 +40,9 @@ impl Cluster {
         self.configure_partitions(&config.partitions, events);
         self.join_partitions();
         self.reindex();
+        if self.settings.accounting.is_current() {
+            self.follow_associations(at, &before.0.accounting.associations);
+        }
         self.end_on_removed_nodes(at, events);
         self.hold_unrunnable(at, events);
         if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {

@@ -107,6 +107,7 @@ impl Cluster {
         }
         let partition = self.partitions.get(&start.partition).ok_or(StartRefusal::Partition)?;
         let allowed = job.partitions.contains(&start.partition) && partition.conf.state.starts();
+        let allowed = allowed && self.association_reason(&job.spec, &start.partition).is_none();
         if !allowed || self.start_over_limits(job, start) {
             return Err(StartRefusal::Partition);
         }

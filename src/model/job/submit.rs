@@ -231,6 +231,7 @@ impl Cluster {
         self.check_submittable(&spec, &partitions)?;
         spec.partitions = names.to_vec();
         self.resolve_association(&mut spec, names, false)?;
+        self.resolve_wckey(&mut spec)?;
         self.resolve_mcs_label(&mut spec)?;
         spec.requeue = Some(spec.requeue.unwrap_or(self.settings.requeue_default));
         spec.size.nodes_min = spec.size.nodes_min.max(1);

@@ -11,7 +11,7 @@ use crate::job::lifecycle::hold_for;
 use crate::job::submit::check_shape;
 use crate::{
     Actor, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase, JobChanges, JobFlags, JobSpec,
-    Limit, PriorityChange, Reason, Refusal, Reply, Requests, TresChanges,
+    Limit, PriorityChange, QOS_GRANTED, Reason, Refusal, Reply, Requests, TresChanges,
 };
 
 impl Cluster {
@@ -26,7 +26,12 @@ impl Cluster {
     ) -> Outcome {
         let job = self.find_job(id)?;
         self.check_changes(at, job, by, changes)?;
-        let spec = self.checked_spec(job, changes)?;
+        let mut spec = self.checked_spec(job, changes)?;
+        if changes.qos.is_some() && self.settings.accounting.is_current() {
+            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
+            spec.requests.bitflags &= !QOS_GRANTED;
+            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
+        }
         let timed = changes.time_limit.is_some() || changes.end.is_some();
         let time_limit = spec.time_limit.filter(|limit| timed && *limit != job.time_limit);
         if let Some(limit) = time_limit
@@ -85,6 +90,9 @@ impl Cluster {
         }
         if changes.mcs_label.is_some() {
             self.resolve_mcs_label(&mut spec)?;
+        }
+        if changes.wckey.is_some() {
+            self.resolve_wckey(&mut spec)?;
         }
         if job.base == JobBase::Pending {
             check_shape(&spec)?;

@@ -10,6 +10,10 @@ use crate::{
     priority_flags,
 };
 
+/// The TRES that every cluster has, in the order of their IDs, which start at 1.
+pub const BUILT_IN_TRES: [&str; 8] =
+    ["cpu", "mem", "energy", "node", "billing", "fs/disk", "vmem", "pages"];
+
 /// An amount of each TRES.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Amounts {

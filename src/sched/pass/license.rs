@@ -12,9 +12,8 @@ pub struct Licenses(BTreeMap<String, u32>, KeptLicenses, Time);
 impl Licenses {
     /// Reads the cluster's current license usage.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
-        let free = |one: flurm_model::License<'_>| {
-            (one.name.to_owned(), one.total.saturating_sub(one.used))
-        };
+        let free =
+            |one: flurm_model::License<'_>| (one.name.to_owned(), cluster.free_licenses(one));
         Self(cluster.licenses().map(free).collect(), cluster.kept_licenses(), now)
     }
 

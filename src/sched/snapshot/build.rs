@@ -261,8 +261,16 @@ pub(crate) fn job_view(
     now: Time,
 ) -> JobView {
     fault_point(Place::Snapshot, &job.spec.name);
-    let each = || job.partitions.iter().map(|partition| calculator.priority_in(job, partition));
-    let differ = job.partitions.len() > 1 && calculator.rules().is_some();
+    let invalid = |partition: &_| cluster.association_reason(&job.spec, partition);
+    let mut partitions = job.partitions.clone();
+    partitions.retain(|partition| invalid(partition).is_none());
+    let mut depends = job.dependency_reason(now).or_else(|| cluster.burst_reason(job));
+    if partitions.is_empty() {
+        partitions.clone_from(&job.partitions);
+        depends = depends.or_else(|| partitions.iter().find_map(invalid));
+    }
+    let each = || partitions.iter().map(|partition| calculator.priority_in(job, partition));
+    let differ = partitions.len() > 1 && calculator.rules().is_some();
     JobView {
         id: job.id,
         attempt: job.attempt,
@@ -271,11 +279,11 @@ pub(crate) fn job_view(
         priorities: if differ { each().collect() } else { Vec::new() },
         submit: job.submit,
         hold: job.hold,
-        partitions: job.partitions.clone(),
+        partitions,
         time_limit: job.time_limit_from(now),
         time_limit_fixed: job.time_limit_fixed,
         reason: job.reason,
-        depends: job.dependency_reason(now).or_else(|| cluster.burst_reason(job)),
+        depends,
         tasks: job.tasks_waiting().max(1),
         tasks_startable: cluster.startable_tasks(job),
         het: job.het.clone(),

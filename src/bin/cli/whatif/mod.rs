@@ -120,6 +120,8 @@ fn config(path: &Path, uids: &BTreeMap<String, u32>) -> Result<Config, String> {
     if file.exists() {
         let parsed = associations::parse(&conf_files::load, &file.to_string_lossy());
         let parsed = parsed.map_err(|found| conf_files::errors(&found))?;
+        config.settings.licenses.extend(parsed.associations.resources.iter().cloned());
+        config.settings.accounting.source = flurm_model::AssociationSource::File;
         config.settings.accounting.associations = parsed.associations;
         config.settings.accounting.uids = uids.clone();
     }

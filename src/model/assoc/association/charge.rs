@@ -7,6 +7,10 @@ use super::{Key, key_of};
 use crate::assoc::usage::{Rates, Usage};
 use crate::{Amounts, Cluster, Job};
 
+fn last_reset(usage: Option<&Usage>) -> Time {
+    usage.map(Usage::reset).unwrap_or_default()
+}
+
 impl Cluster {
     /// Usage per second of a job's allocation.
     pub(crate) fn rates(&self, job: &Job) -> Rates {
@@ -28,14 +32,16 @@ impl Cluster {
         let keys: Vec<Key> = up.map(|at| key_of(&self.associations()[at])).collect();
         let (since, half_life) = (self.use_counts_since(end), self.half_life());
         let start = start.max(since);
-        let used = Usage::of_run(start, end, &rates, half_life);
+        let from = start.max(last_reset(keys.first().and_then(|key| self.usage.get(key))));
+        let used = Usage::of_run(from.min(end.max(start)), end, &rates, half_life);
         for key in keys {
             let sum = self.usage.entry(key).or_default();
             *sum = sum.since(since).plus(&used, half_life);
         }
         for name in names {
             let half_life = self.half_life_of(&name);
-            let used = Usage::of_run(start, end, &rates, half_life);
+            let from = start.max(last_reset(self.qos_usage.get(&name)).min(end));
+            let used = Usage::of_run(from, end, &rates, half_life);
             let sum = self.qos_usage.entry(name).or_default();
             *sum = sum.since(since).plus(&used, half_life);
         }
@@ -45,10 +51,15 @@ impl Cluster {
     pub(crate) fn purge_decayed_usage(&mut self, at: Time) {
         let half_life = self.half_life();
         let since = self.use_counts_since(at);
-        self.usage.retain(|_, usage| !usage.since(since).decayed(at, half_life).is_gone());
+        // A reset matters as long as a job that started before it is running.
+        let first = self.holding().filter_map(|job| job.start).min();
+        let matters = |usage: &Usage| first.is_some_and(|first| first < usage.reset());
+        self.usage.retain(|_, usage| {
+            matters(usage) || !usage.since(since).decayed(at, half_life).is_gone()
+        });
         let mut all = std::mem::take(&mut self.qos_usage);
         all.retain(|name, usage| {
-            !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
+            matters(usage) || !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
         });
         self.qos_usage = all;
     }
@@ -60,7 +71,7 @@ impl Cluster {
     }
 
     /// The start of the current `PriorityUsageResetPeriod`; earlier usage is ignored.
-    fn use_counts_since(&self, at: Time) -> Time {
+    pub(super) fn use_counts_since(&self, at: Time) -> Time {
         let reset = self.settings.priority.as_ref().and_then(|rules| rules.reset);
         reset.map_or(Time::default(), |reset| reset.began(at, &self.settings.zone))
     }
@@ -78,6 +89,7 @@ impl Cluster {
             let rates = self.rates(job);
             for at in self.applicable_qos(&job.spec, &job.partition) {
                 let half_life = self.half_life_of(&self.qos_all()[at].name);
+                let start = start.max(all[at].reset());
                 let used = Usage::of_run(start, now.max(start), &rates, half_life);
                 all[at] = all[at].plus(&used, half_life);
             }
@@ -118,7 +130,7 @@ impl Cluster {
         }
         for job in self.holding().filter(|job| job.end.is_none()) {
             let (Some(start), Some(at)) = (job.start, self.association_of(job)) else { continue };
-            let start = start.max(since);
+            let start = start.max(since).max(all[at].reset());
             let used = Usage::of_run(start, now.max(start), &self.rates(job), half_life);
             for at in self.associations_up(at) {
                 all[at] = all[at].plus(&used, half_life);

@@ -1,7 +1,10 @@
 //! The accounting configuration and its lookup tables.
 
 mod charge;
+mod reset;
 mod resolve;
+
+pub use resolve::QOS_GRANTED;
 
 use std::collections::BTreeMap;
 
@@ -14,10 +17,27 @@ pub mod enforce {
     pub const ASSOCIATIONS: u16 = 1 << 0;
     /// Association and QOS limits are enforced.
     pub const LIMITS: u16 = 1 << 1;
+    /// A job needs a wckey that its user has.
+    pub const WCKEYS: u16 = 1 << 2;
     /// A job starts only if it can run to its time limit within the remaining usage limits.
     pub const SAFE: u16 = 1 << 4;
     /// A job needs a QOS that its association allows.
     pub const QOS: u16 = 1 << 3;
+}
+
+/// The origin of the associations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AssociationSource {
+    /// A configuration of format 13 or older. The rules of that format apply, so that its log
+    /// replays unchanged.
+    #[default]
+    Unspecified,
+    /// Neither a file nor an accounting storage.
+    None,
+    /// associations.conf.
+    File,
+    /// The accounting storage, through [`crate::AssociationAct`].
+    Storage,
 }
 
 /// Accounting configuration: associations, QOS, privileges and their enforcement.
@@ -32,9 +52,27 @@ pub struct Accounting {
     /// Admin levels and account coordinators.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub rights: Rights,
+    /// The origin of `associations` and `rights`.
+    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
+    pub source: AssociationSource,
+    /// `AccountingStorageTRES` in lower case, without the built-in TRES.
+    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
+    pub tres: Vec<String>,
+    /// `TrackWCKey`.
+    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
+    pub tracks_wckeys: bool,
+    /// Remote licenses in use outside this cluster beyond the share of others, as of the last change
+    /// of `LastConsumed`.
+    #[serde(deserialize_with = "flurm_base::codec::since::<14, _, _>")]
+    pub license_deficits: BTreeMap<String, u32>,
 }
 
 impl Accounting {
+    /// Whether the rules added in format 14 apply.
+    pub(crate) fn is_current(&self) -> bool {
+        self.source != AssociationSource::Unspecified
+    }
+
     /// The `AdminLevel` of a user, if any.
     pub fn admin_level(&self, uid: u32) -> Option<AdminLevel> {
         let mut levels = self.rights.admins.iter();
@@ -68,11 +106,12 @@ impl Directory {
         let list = &accounting.associations.list;
         let indexes: BTreeMap<Key, usize> =
             list.iter().enumerate().map(|(at, one)| (key_of(one), at)).collect();
-        let parent = |one: &Association| {
+        // Only an earlier association can be a parent, which excludes cycles.
+        let parent = |(at, one): (usize, &Association)| {
             let parent = (one.parent.clone(), String::new(), String::new());
-            indexes.get(&parent).copied()
+            indexes.get(&parent).copied().filter(|parent| *parent < at)
         };
-        let parents = list.iter().map(parent).collect();
+        let parents = list.iter().enumerate().map(parent).collect();
         let names = accounting.uids.iter().map(|(name, uid)| (*uid, name.clone())).collect();
         Self { indexes, parents, names }
     }

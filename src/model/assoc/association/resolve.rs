@@ -1,18 +1,20 @@
 //! Resolution of a job's association and QOS.
 
-use flurm_conf::associations::{Association, Qos};
+use flurm_conf::associations::{Association, Qos, qos_flags};
 
 use super::enforce;
 use crate::cluster::index::Index;
-use crate::{Cluster, Errno, Job, JobSpec, PartitionName, Refusal};
+use crate::{AssociationSource, Cluster, Errno, Job, JobSpec, PartitionName, Reason, Refusal};
 
 /// Maximum depth of the account hierarchy; guards against cycles.
-const DEPTH_MAX: usize = 100;
+pub(super) const DEPTH_MAX: usize = 100;
 /// The QOS used when neither the job nor its association names one.
 const QOS_NORMAL: &str = "normal";
+/// Bit in `Requests::bitflags` that Slurm does not use: an operator assigned the job's QOS.
+pub const QOS_GRANTED: u64 = 1 << 63;
 
 impl Cluster {
-    /// All associations, parents before children. Empty without an associations file.
+    /// All associations, parents before children. Empty if none are defined.
     pub fn associations(&self) -> &[Association] {
         &self.settings.accounting.associations.list
     }
@@ -65,9 +67,17 @@ impl Cluster {
         let directory = &self.index.directory;
         let user = directory.names.get(&uid)?;
         let account = account.or_else(|| self.default_account(uid))?.to_ascii_lowercase();
-        let own = (account.clone(), user.clone(), partition.to_string());
-        let found = directory.indexes.get(&own);
-        found.or_else(|| directory.indexes.get(&(account, user.clone(), String::new()))).copied()
+        let mut key = (account, user.clone(), partition.to_string());
+        let mut found = directory.indexes.get(&key);
+        // sacctmgr stores partition names in lower case.
+        if self.settings.accounting.is_current()
+            && key.2.contains(|letter: char| letter.is_ascii_uppercase())
+        {
+            key.2.make_ascii_lowercase();
+            found = found.or_else(|| directory.indexes.get(&key));
+        }
+        key.2.clear();
+        found.or_else(|| directory.indexes.get(&key)).copied()
     }
 
     /// Whether a user has an association with an account, in any partition.
@@ -93,7 +103,7 @@ impl Cluster {
         any_qos: bool,
     ) -> Result<(), Refusal> {
         if self.settings.accounting.associations.list.is_empty() {
-            return Ok(());
+            return self.check_unenforced();
         }
         let account = spec.account.as_deref();
         let find = |partition| self.association_for(spec.uid, account, partition);
@@ -106,11 +116,51 @@ impl Cluster {
             };
             return Err(Refusal::new(Errno::InvalidAccount, text));
         }
-        let found = found.first().copied().flatten();
-        if let Some(at) = found {
+        if let Some(at) = found.first().copied().flatten() {
             spec.account = Some(self.settings.accounting.associations.list[at].account.clone());
         }
-        self.resolve_qos(spec, found, any_qos)
+        self.resolve_qos(spec, found.first().copied().flatten(), any_qos)
+    }
+
+    /// Refuses a job if associations are enforced and there are none.
+    fn check_unenforced(&self) -> Result<(), Refusal> {
+        let accounting = &self.settings.accounting;
+        if accounting.enforce & enforce::ASSOCIATIONS == 0 {
+            return Ok(());
+        }
+        let cause = match accounting.source {
+            AssociationSource::Unspecified => return Ok(()),
+            AssociationSource::None | AssociationSource::File => {
+                "there is neither an associations.conf nor an accounting storage"
+            }
+            AssociationSource::Storage => {
+                "the accounting storage has not sent any associations yet"
+            }
+        };
+        let text = format!("AccountingStorageEnforce is set, but {cause}");
+        Err(Refusal::new(Errno::InvalidAccount, text))
+    }
+
+    /// The QOS that an association allows; `None` if it allows any.
+    pub fn allowed_qos(&self, at: usize) -> Option<&[String]> {
+        let mut up = self.associations_up(at).map(|at| &self.associations()[at]);
+        up.find(|one| one.allows_no_qos || !one.qos.is_empty()).map(|one| &one.qos[..])
+    }
+
+    /// The QOS of a job that names none: the association's default, or its only one
+    /// (`assoc_mgr_get_default_qos_info`).
+    fn default_qos(&self, at: usize) -> Option<&String> {
+        let mut up = self.associations_up(at);
+        let named = up.find_map(|at| self.associations()[at].qos_default.as_ref());
+        named.or_else(|| match self.allowed_qos(at) {
+            Some([only]) if self.settings.accounting.is_current() => Some(only),
+            _ => None,
+        })
+    }
+
+    fn allows_qos(&self, association: Option<usize>, name: &String) -> bool {
+        let allowed = association.and_then(|at| self.allowed_qos(at));
+        allowed.is_none_or(|names| names.contains(name))
     }
 
     fn resolve_qos(
@@ -119,22 +169,74 @@ impl Cluster {
         found: Option<usize>,
         any_qos: bool,
     ) -> Result<(), Refusal> {
-        let up = || found.into_iter().flat_map(|at| self.associations_up(at));
-        let default =
-            up().find_map(|at| self.settings.accounting.associations.list[at].qos_default.clone());
-        let name = spec.qos.as_ref().map(|name| name.to_ascii_lowercase()).or(default);
+        let accounting = &self.settings.accounting;
+        let default = || self.default_qos(found?).cloned();
+        let name = spec.qos.as_ref().map(|name| name.to_ascii_lowercase()).or_else(default);
         let name = name.unwrap_or_else(|| QOS_NORMAL.to_owned());
         let refused = |text: String| Err(Refusal::new(Errno::InvalidQos, text));
-        if self.qos(&name).is_none() {
+        let is_enforced = accounting.enforce & enforce::QOS != 0;
+        let qos = self.qos(&name);
+        // Keeping a job history does not oblige a site to define its QOS.
+        if qos.is_none() && (is_enforced || accounting.source != AssociationSource::Storage) {
             return refused(format!("unknown QOS {name}"));
         }
-        let lists = up().map(|at| &self.settings.accounting.associations.list[at].qos);
-        let allowed = lists.into_iter().find(|names| !names.is_empty());
-        let allowed = any_qos || allowed.is_none_or(|names| names.contains(&name));
-        if self.settings.accounting.enforce & enforce::QOS != 0 && !allowed {
+        let allowed = any_qos || self.allows_qos(found, &name);
+        if is_enforced && !allowed {
             return refused(format!("the association does not allow QOS {name}"));
+        }
+        if let Some(qos) = qos.filter(|_| accounting.is_current()) {
+            if qos.has(qos_flags::REQUIRES_RESERVATION) && spec.requests.reservation.is_none() {
+                return refused(format!("QOS {name} can only be used in a reservation"));
+            }
+            let names_it = |own: &str| own.eq_ignore_ascii_case(&name);
+            let mut of_partitions = self.partitions().filter_map(|one| one.conf.qos.as_deref());
+            if qos.has(qos_flags::RELATIVE) && of_partitions.any(names_it) {
+                return refused(format!("QOS {name} is relative to a partition"));
+            }
         }
         spec.qos = Some(name);
         Ok(())
+    }
+
+    /// With `TrackWCKey`, gives a job without a wckey its user's default, marked by `*`. Validates
+    /// the wckey if `AccountingStorageEnforce` has `wckeys`.
+    pub(crate) fn resolve_wckey(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
+        let accounting = &self.settings.accounting;
+        if !accounting.tracks_wckeys {
+            return Ok(());
+        }
+        let name = self.index.directory.names.get(&spec.uid);
+        let user = name.and_then(|name| accounting.associations.users.get(name));
+        let is_enforced = accounting.enforce & enforce::WCKEYS != 0;
+        let refused = |text: String| Err(Refusal::new(Errno::InvalidWcKey, text));
+        let Some(wckey) = &spec.requests.wckey else {
+            let default = user.and_then(|user| user.default_wckey.as_deref());
+            if is_enforced && default.is_none() {
+                return refused("the user has no default wckey".to_owned());
+            }
+            spec.requests.wckey = Some(format!("*{}", default.unwrap_or_default()));
+            return Ok(());
+        };
+        let name = wckey.trim_start_matches('*').to_ascii_lowercase();
+        if is_enforced && !user.is_some_and(|user| user.wckeys.contains_key(&name)) {
+            return refused(format!("the user does not have wckey {wckey}"));
+        }
+        Ok(())
+    }
+
+    /// The reason why a job may not start in a partition since its association or QOS changed.
+    pub fn association_reason(&self, spec: &JobSpec, partition: &PartitionName) -> Option<Reason> {
+        let accounting = &self.settings.accounting;
+        if !accounting.is_current() || accounting.enforce & enforce::ASSOCIATIONS == 0 {
+            return None;
+        }
+        let found = self.association_for(spec.uid, spec.account.as_deref(), partition);
+        if found.is_none() {
+            return Some(Reason::InvalidAccount);
+        }
+        let name = spec.qos.as_ref().filter(|_| accounting.enforce & enforce::QOS != 0)?;
+        let name = name.to_ascii_lowercase();
+        let is_allowed = spec.requests.bitflags & QOS_GRANTED != 0 || self.allows_qos(found, &name);
+        (!is_allowed || self.qos(&name).is_none()).then_some(Reason::InvalidQos)
     }
 }

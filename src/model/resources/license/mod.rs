@@ -9,6 +9,8 @@ mod tests;
 use flurm_base::Time;
 use flurm_base::license::LicenseList;
 
+use flurm_conf::associations::Resource;
+
 use crate::{Cluster, Errno, Job, JobSpec, Refusal};
 
 /// The counts of one license.
@@ -23,6 +25,31 @@ pub struct License<'a> {
 }
 
 impl Cluster {
+    /// The count of a license that jobs can take: neither allocated nor in use elsewhere.
+    pub fn free_licenses(&self, license: License<'_>) -> u32 {
+        let deficit = self.settings.accounting.license_deficits.get(license.name);
+        license.total.saturating_sub(license.used).saturating_sub(deficit.copied().unwrap_or(0))
+    }
+
+    /// Computes, for each resource that is not in `earlier`, how much of `LastConsumed` is neither
+    /// allocated here nor the share of other clusters (licenses.html, "Dynamic licenses").
+    pub(crate) fn measure_license_deficits(&mut self, earlier: &[Resource]) {
+        let accounting = &mut self.settings.accounting;
+        let known = std::mem::take(&mut accounting.license_deficits);
+        for resource in &accounting.associations.remote {
+            let (name, total) = resource.license();
+            let used = self.index.licenses.get(&name).copied().unwrap_or(0);
+            let expected = resource.count.saturating_sub(total).saturating_add(used);
+            let deficit = match earlier.contains(resource) {
+                true => known.get(&name).copied().unwrap_or(0),
+                false => resource.last_consumed.saturating_sub(expected),
+            };
+            if deficit > 0 {
+                accounting.license_deficits.insert(name, deficit);
+            }
+        }
+    }
+
     /// All licenses, in configuration order.
     pub fn licenses(&self) -> impl Iterator<Item = License<'_>> {
         let used = |name: &str| self.index.licenses.get(name).copied().unwrap_or(0);
@@ -59,7 +86,7 @@ impl Cluster {
     pub(crate) fn licenses_for(&self, at: Time, job: &Job) -> Option<Vec<(String, u32)>> {
         let kept = self.kept_licenses();
         let kept = |name: &str| crate::licenses_kept_from(&kept, &job.spec, at, name);
-        let free = |one: License<'_>| one.total.saturating_sub(one.used);
+        let free = |one: License<'_>| self.free_licenses(one);
         let free = self.licenses().map(|one| (one.name, free(one).saturating_sub(kept(one.name))));
         let free: std::collections::BTreeMap<&str, u32> = free.collect();
         choose(&job.spec, |name| free.get(name).copied())

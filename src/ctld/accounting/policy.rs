@@ -1,1 +1,0 @@
-//! Converts the tables of the accounting storage to replicated associations.

@@ -83,6 +83,8 @@ impl Server {
                 command.args(["--bind-address=127.0.0.1", &format!("--port={port}")]);
                 command.args([format!("--datadir={data}"), format!("--socket={data}/socket")]);
                 command.arg(format!("--init-file={data}/init.sql"));
+                // A server that starts deletes the temporary tables in this directory.
+                command.arg(format!("--tmpdir={data}"));
                 command
             }
             Self::Postgres => {
@@ -132,7 +134,8 @@ impl Server {
 fn initialise_mariadb(data: &Path) {
     run(Command::new("mariadb-install-db")
         .args(["--no-defaults", "--skip-test-db", &format!("--datadir={}", data.display())])
-        .args(MARIADB_OPTIONS));
+        .args(MARIADB_OPTIONS)
+        .env("TMPDIR", data));
     let statements = format!(
         "CREATE USER IF NOT EXISTS {USER}@localhost IDENTIFIED BY '{PASSWORD}';\n\
          GRANT ALL ON {NAME}.* TO {USER}@localhost;\n"

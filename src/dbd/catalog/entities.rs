@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 
 /// The root account, and the user who administers a new database.
 pub(super) const ROOT: &str = "root";
+/// The only kind of [`Resource`].
+pub(super) const LICENSE: u32 = 1;
+/// The flag of a [`Resource`] whose parts are counts.
+pub(super) const ABSOLUTE: u32 = 1 << 0;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

@@ -35,8 +35,16 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     where
         K: Borrow<Q>,
     {
+        self.get_key_value(key).map(|(_, value)| value)
+    }
+
+    pub(super) fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
         let (chunk, at) = self.locate(key);
-        at.ok().map(|at| &self.0[chunk][at].1)
+        let entry = &self.0.get(chunk)?[at.ok()?];
+        Some((&entry.0, &entry.1))
     }
 
     pub(super) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>

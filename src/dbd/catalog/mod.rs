@@ -1,19 +1,22 @@
 //! The entities that sacctmgr manages.
 
-#![expect(dead_code, reason = "queries and changes follow")]
-
+mod change;
 mod entities;
+mod filter;
+mod import;
+mod limits;
 mod map;
+mod query;
+mod records;
 mod rights;
 mod stored;
 mod tree;
+mod updates;
 
 use std::collections::BTreeSet;
 
-use flurm_conf::associations::Associations;
-use flurm_store::Tx;
-use flurm_wire::dbd::{self as wire, RegisterController, Transaction, Update};
-use flurm_wire::{DbdMessage, Release};
+use flurm_wire::dbd::{self as wire, RegisterController, Transaction};
+use flurm_wire::{DbdMessage, Errno};
 
 use self::entities::{
     Account, Association, Cluster, Header, Level, Qos, ROOT, Resource, Tres, User,
@@ -223,6 +226,25 @@ impl Catalog {
         found.map(|(id, qos)| (*id, qos))
     }
 
+    /// Returns `id` if it is that of a live QOS.
+    fn live_qos(&self, id: u32) -> Result<u32, Refusal> {
+        let live = self.qos.get(&id).filter(|it| !it.deleted).map(|_| id);
+        live.ok_or_else(|| Refusal::new(Errno::ESLURM_INVALID_QOS, "Invalid qos specification"))
+    }
+
+    /// Returns the live resource with these names, or a blank one with its former or a new ID.
+    fn resource_named(&self, name: &str, server: &str) -> (u32, Resource) {
+        let blank = Resource { name: name.into(), server: server.into(), ..Resource::default() };
+        let is_same = |it: &Resource| {
+            it.name.eq_ignore_ascii_case(name) && it.server.eq_ignore_ascii_case(server)
+        };
+        match self.resources.iter().find(|(_, it)| is_same(it)) {
+            Some((id, it)) if !it.deleted => (*id, it.clone()),
+            Some((id, _)) => (*id, blank),
+            None => (self.resources.next_id(), blank),
+        }
+    }
+
     /// Adds or revives a QOS unless it is live, and returns its ID.
     fn add_qos(&mut self, name: &str, description: &str) -> u32 {
         let id = match self.find_qos(name) {
@@ -248,10 +270,9 @@ impl Catalog {
     }
 
     /// Adds a cluster with the associations of the root account and user, unless it is live.
-    /// Returns the ID of the new root association.
-    fn add_cluster(&mut self, cx: &Context<'_>, name: &str, wanted_id: u16) -> Option<u32> {
+    fn add_cluster(&mut self, cx: &Context<'_>, name: &str, wanted_id: u16) {
         if self.cluster_id(name).is_some() {
-            return None;
+            return;
         }
         let taken: BTreeSet<u16> = self.clusters.iter().map(|(_, it)| it.id).collect();
         let is_free = |id: &u16| (1..=CLUSTER_ID_MAX).contains(id) && !taken.contains(id);
@@ -272,52 +293,7 @@ impl Catalog {
             root.qos.list.insert(self.add_qos(NORMAL, "Normal QOS default"));
         }
         let tree = self.tree_mut(name);
-        let root_id = tree.add(root);
-        user.parent = root_id;
+        user.parent = tree.add(root);
         tree.add(user);
-        Some(root_id)
-    }
-
-    // PENDING
-    /// Answers a query; `None` for other requests.
-    pub fn query(
-        &self,
-        _cx: &Context<'_>,
-        _tx: &mut dyn Tx,
-        _unknown_users: &BTreeSet<String>,
-        request: &DbdMessage,
-    ) -> Option<Result<DbdMessage, Refusal>> {
-        let DbdMessage::DbdGetTres(_) = request else { return None };
-        Some(Ok(DbdMessage::DbdGotTres(wire::Listing {
-            records: Some(self.tres()),
-            return_code: 0,
-        })))
-    }
-
-    /// Applies a change; `None` for other requests.
-    pub fn change(
-        &mut self,
-        _cx: &Context<'_>,
-        _tx: &mut dyn Tx,
-        request: &DbdMessage,
-    ) -> Option<Result<Changed, Refusal>> {
-        let DbdMessage::DbdAddTres(list) = request else { return None };
-        let mut transactions = Vec::new();
-        for tres in list.records.iter().flatten() {
-            if self.add_tres(tres.r#type.as_deref()?, tres.name.as_deref().unwrap_or("")).1 {
-                transactions.push(Transaction::default());
-            }
-        }
-        Some(Ok(Changed { reply: DbdMessage::PersistRc(Default::default()), transactions }))
-    }
-
-    /// Mirrors associations.conf.
-    pub fn import(&mut self, _cx: &Context<'_>, _cluster: &str, file: Option<&Associations>) {
-        self.header.mirrors_file = file.is_some();
-    }
-
-    /// Returns the updates for a slurmctld.
-    pub fn updates_since(&self, _before: &Self, _cluster: &str, _release: Release) -> Vec<Update> {
-        Vec::new()
     }
 }

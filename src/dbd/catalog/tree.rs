@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use super::entities::{Association, WcKey};
+use super::entities::{Association, ROOT, WcKey};
 use super::map::Map;
 
 /// Maximum number of associations from the root to a leaf.
@@ -74,6 +74,40 @@ impl Tree {
         if let Some(mut association) = self.get(id).cloned() {
             change(&mut association);
             self.put(id, association);
+        }
+    }
+
+    /// Marks an association as deleted. It keeps only its names and its place.
+    pub(super) fn delete(&mut self, id: u32) {
+        self.update(id, |it| {
+            let Association { account, user, partition, parent, .. } = std::mem::take(it);
+            *it = Association {
+                deleted: true,
+                account,
+                user,
+                partition,
+                parent,
+                ..Association::default()
+            };
+        });
+    }
+
+    /// Returns the ID of the root association; 0 if the cluster is deleted.
+    pub(super) fn root(&self) -> u32 {
+        self.account(ROOT).unwrap_or(0)
+    }
+
+    pub(super) fn default_account(&self, user: &str) -> Option<String> {
+        self.of_user(user).find(|(_, it)| it.is_default).map(|(_, it)| it.account.clone())
+    }
+
+    /// Marks exactly the live associations of a user in `account` as the default.
+    pub(super) fn set_default_account(&mut self, user: &str, account: &str) {
+        let wrong = self
+            .of_user(user)
+            .filter(|(_, it)| it.is_default != (!it.deleted && it.account == account));
+        for id in wrong.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.update(id, |it| it.is_default = !it.is_default);
         }
     }
 
@@ -188,6 +222,12 @@ impl Tree {
         }
         self.wckeys_by_user.insert((new.user.clone(), id), ());
         self.wckeys.insert(id, new);
+    }
+
+    pub(super) fn delete_wckey(&mut self, id: u32) {
+        if let Some(wckey) = self.wckeys.get_mut(&id) {
+            (wckey.deleted, wckey.is_default) = (true, false);
+        }
     }
 
     /// Returns the wckeys of a user in the order of their IDs, including deleted ones.

@@ -1,0 +1,122 @@
+//! Clusters and TRES.
+
+use flurm_wire::dbd::{self as wire, ClusterCond};
+use flurm_wire::{Errno, NO_VAL, names};
+
+use super::modify_associations::Settings;
+use super::{Edit, Outcome, Reply, no_change, no_federations, require, selection, valid_name};
+use crate::Refusal;
+use crate::catalog::filter::Wanted;
+use crate::catalog::present;
+
+/// The kinds of TRES that need a name, as in `gres/gpu`.
+const NAMED_TRES: [&str; 5] = ["bb", "fs", "gres", "ic", "license"];
+/// Maximum number of TRES in the catalog and a request together.
+const TRES_MAX: usize = 10_000;
+
+fn check_no_federation(record: &wire::Cluster) -> Result<(), Refusal> {
+    let is_member = record.fed_name.as_deref().is_some_and(|name| !name.is_empty());
+    let has_features = record.fed_feature_list.as_deref().is_some_and(|list| !list.is_empty());
+    if is_member || has_features || !matches!(record.fed_state, 0 | NO_VAL) {
+        return Err(no_federations());
+    }
+    Ok(())
+}
+
+impl Edit<'_> {
+    pub(super) fn add_clusters(&mut self, records: &[wire::Cluster]) -> Outcome {
+        require(self.is_administrator)?;
+        for record in records {
+            check_no_federation(record)?;
+            let name = valid_name("cluster", record.name.as_deref())?.to_ascii_lowercase();
+            let mut settings = Settings::new(&record.root_assoc, &self.catalog)?;
+            if let Some(Some(id)) = settings.default_qos {
+                settings.qos.changes.insert(id, true);
+            }
+            self.catalog.add_cluster(self.cx, &name, record.id);
+            if let Some(cluster) = self.catalog.clusters.get_mut(&name) {
+                cluster.classification = record.classification;
+            }
+            let root = self.catalog.tree_mut(&name).root();
+            self.modify_association(&name, root, &settings)?;
+            self.record(names::DBD_ADD_CLUSTERS, name.clone(), &settings.info).clusters =
+                present(&name);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn live_clusters(&self, cond: &ClusterCond) -> Vec<String> {
+        let live = self.catalog.select_clusters(cond).into_iter().filter(|(_, it)| !it.deleted);
+        live.map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// The limits of a cluster are those of its root association, and its address comes from
+    /// registration, which leaves the classification.
+    pub(super) fn modify_clusters(
+        &mut self,
+        cond: &ClusterCond,
+        record: &wire::Cluster,
+    ) -> Outcome {
+        require(self.is_administrator)?;
+        check_no_federation(record)?;
+        if record.classification == 0 {
+            return Err(no_change());
+        }
+        let clusters = self.live_clusters(cond);
+        for name in &clusters {
+            if let Some(cluster) = self.catalog.clusters.get_mut(name) {
+                cluster.classification = record.classification;
+            }
+            let info = [format!("classification={}", record.classification)];
+            self.record(names::DBD_MODIFY_CLUSTERS, selection("name", [name]), &info).clusters =
+                present(name);
+        }
+        Ok(Reply::List(clusters))
+    }
+
+    pub(super) fn remove_clusters(&mut self, cond: &ClusterCond) -> Outcome {
+        require(self.is_administrator)?;
+        let clusters = self.live_clusters(cond);
+        for name in &clusters {
+            let wanted = Wanted([name.to_ascii_lowercase()].into());
+            let doomed = self.with_descendants(&wanted, |tree| vec![tree.root()]);
+            if let Some(blocked) = self.delete(&doomed)? {
+                return Ok(blocked);
+            }
+            let tree = self.catalog.tree_mut(name);
+            tree.wckeys().clone().iter().for_each(|(id, _)| tree.delete_wckey(*id));
+            for (id, _) in self.catalog.resources.clone().iter() {
+                self.catalog.resources.get_mut(id).and_then(|it| it.allowed.remove(name));
+            }
+            if let Some(cluster) = self.catalog.clusters.get_mut(name) {
+                cluster.deleted = true;
+            }
+            self.record(names::DBD_REMOVE_CLUSTERS, selection("name", [name]), &[]).clusters =
+                present(name);
+        }
+        Ok(Reply::List(clusters))
+    }
+
+    pub(super) fn add_tres(&mut self, records: &[wire::Tres]) -> Outcome {
+        require(self.is_operator)?;
+        if records.len().saturating_add(self.catalog.tres.iter().count()) > TRES_MAX {
+            return Err(Refusal::new(
+                Errno::ESLURM_INVALID_TRES,
+                format!("More than {TRES_MAX} TRES"),
+            ));
+        }
+        for record in records {
+            let kind = valid_name("TRES type", record.r#type.as_deref())?.to_ascii_lowercase();
+            let name = match NAMED_TRES.contains(&&*kind) {
+                true => valid_name("TRES", record.name.as_deref())?,
+                false => "",
+            };
+            if let (id, true) = self.catalog.add_tres(&kind, name) {
+                let info = [format!("type='{kind}', name='{name}'")];
+                let cluster = present(&self.cx.caller.cluster);
+                self.record(names::DBD_ADD_TRES, format!("id={id}"), &info).clusters = cluster;
+            }
+        }
+        Ok(Reply::Done)
+    }
+}

@@ -21,6 +21,7 @@ use flurm_wire::{DbdMessage, Errno};
 use self::entities::{
     Account, Association, Cluster, Header, Level, Qos, ROOT, Resource, Tres, User,
 };
+use self::limits::Effective;
 use self::map::Map;
 pub(crate) use self::stored::TABLES;
 use self::tree::Tree;
@@ -187,6 +188,28 @@ impl Catalog {
             ..wire::Tres::default()
         };
         self.tres.iter().map(record).collect()
+    }
+
+    /// Returns the QOS of a job that names none: the association's default, else the only one that
+    /// it allows, else `normal`.
+    pub fn default_qos(&self, cluster: &str, id: u32) -> u32 {
+        let effective =
+            Effective::of(self.trees.get(cluster).into_iter().flat_map(|it| it.ancestry(id)));
+        let allowed = effective.allowed_qos();
+        let only = allowed.first().copied().filter(|_| allowed.len() == 1);
+        effective.default_qos.or(only).or_else(|| Some(self.find_qos(NORMAL)?.0)).unwrap_or(0)
+    }
+
+    /// Returns the name of a user's default wckey.
+    pub fn default_wckey(&self, cluster: &str, user: &str) -> Option<String> {
+        let default = self.trees.get(cluster)?.wckeys_of(user).find(|(_, it)| it.is_default);
+        default.map(|(_, it)| it.name.clone())
+    }
+
+    /// Returns the ID of a user's wckey unless it is unknown or deleted.
+    pub fn find_wckey(&self, cluster: &str, user: &str, name: &str) -> Option<u32> {
+        let mut own = self.trees.get(cluster)?.wckeys_of(user);
+        own.find(|(_, it)| !it.deleted && it.name.eq_ignore_ascii_case(name)).map(|(id, _)| id)
     }
 
     /// Returns the ID of a user's wckey, and adds the wckey if it is unknown.

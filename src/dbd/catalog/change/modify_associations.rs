@@ -231,7 +231,7 @@ impl Edit<'_> {
         };
         let (former, account) = (it.parent, &it.account);
         if tree.ancestry(target).any(|(ancestor, _)| ancestor == id) {
-            if release >= Release::V25_05 {
+            if release >= Release::V24_11 {
                 return refused(format!(
                     "Requested parent account {parent} is a child of {account} on cluster {cluster}. \
                      Please re-parent {parent} before using it as a parent."

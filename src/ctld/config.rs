@@ -44,6 +44,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         cluster_name: conf.cluster_name.clone(),
         slurm_uid,
         files: flurm_model::FilesStamp::default(),
+        recording: flurm_model::Recording::default(),
         job_id_first: jobs.first_id,
         job_id_max: jobs.last_id,
         job_count_max: jobs.count_max,

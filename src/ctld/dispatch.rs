@@ -122,7 +122,7 @@ pub(crate) fn route(
         Message::MessageNodeRegistrationStatus(registration) => {
             register(registration, &request.peer, cluster, now)
         }
-        Message::RequestCompleteBatchScript(end) => batch_complete(end, now),
+        Message::RequestCompleteBatchScript(end) => batch_complete(end, cluster, now),
         Message::MessageEpilogComplete(end) => epilog_complete(end, now),
         Message::RequestCompleteProlog(end) => prepare::complete(end, cluster, now),
         other => {

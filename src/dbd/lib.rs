@@ -6,9 +6,14 @@
 
 pub mod catalog;
 mod context;
+mod draft;
 pub mod history;
+pub mod journal;
+pub mod replication;
 mod schema;
+pub mod write;
 
 pub use catalog::Catalog;
 pub use context::{Caller, Context, Refusal, Settings, private};
+pub use draft::Draft;
 pub use schema::SCHEMA;

@@ -2,10 +2,10 @@
 
 use flurm_store::{Schema, Table};
 
-use crate::{catalog, history};
+use crate::{catalog, history, journal};
 
-const GROUPS: [&[&Table]; 2] = [catalog::TABLES, history::TABLES];
-const COUNT: usize = GROUPS[0].len() + GROUPS[1].len();
+const GROUPS: [&[&Table]; 3] = [catalog::TABLES, history::TABLES, journal::TABLES];
+const COUNT: usize = GROUPS[0].len() + GROUPS[1].len() + GROUPS[2].len();
 
 static TABLES: [&Table; COUNT] = {
     const UNSET: Table = Table { name: "", columns: &[], key: 0, indexes: &[] };

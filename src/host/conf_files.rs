@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_conf::associations::{Associations, Parsed};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf, Loader, OciConf,
-    TopologyConf,
+    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf, Loader,
+    OciConf, TopologyConf,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -26,6 +26,7 @@ const CACHED_MAX: usize = 4;
 static CONFS: ParseCache<Conf> = ParseCache::new();
 static ASSOCIATIONS: ParseCache<Parsed> = ParseCache::new();
 static FLURM_CONFS: ParseCache<FlurmConf> = ParseCache::new();
+static DBD_CONFS: ParseCache<DbdConf> = ParseCache::new();
 static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
 static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
@@ -123,14 +124,14 @@ pub(crate) async fn read_flurm_conf<E: Env>(
     Ok(flurm)
 }
 
-/// Reads associations.conf beside slurm.conf; without one there are no accounts.
+/// Reads associations.conf beside slurm.conf, where there is one.
 pub(crate) async fn read_associations<E: Env>(
     env: &E,
     conf_path: &Path,
-) -> Result<Associations, String> {
+) -> Result<Option<Associations>, String> {
     let path = conf_path.with_file_name("associations.conf");
     if !exists(env, &path).await? {
-        return Ok(Associations::default());
+        return Ok(None);
     }
     let root = path.to_string_lossy().into_owned();
     let parse = |load: Loader<'_>| flurm_conf::associations::parse(load, &root);
@@ -138,7 +139,25 @@ pub(crate) async fn read_associations<E: Env>(
     for warning in &parsed.warnings {
         tracing::warn!("{warning}");
     }
-    Ok(parsed.associations.clone())
+    Ok(Some(parsed.associations.clone()))
+}
+
+/// Reads slurmdbd.conf beside slurm.conf, where there is one.
+pub(crate) async fn read_dbd_conf<E: Env>(
+    env: &E,
+    conf_path: &Path,
+) -> Result<Arc<DbdConf>, String> {
+    let path = conf_path.with_file_name("slurmdbd.conf");
+    if !exists(env, &path).await? {
+        return Ok(Arc::default());
+    }
+    let root = path.to_string_lossy().into_owned();
+    let conf =
+        read(env, &root, None, &DBD_CONFS, |load: Loader<'_>| DbdConf::parse(load, &root)).await?;
+    for warning in &conf.warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(conf)
 }
 
 /// Reads gres.conf beside slurm.conf, where there is one.

@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use flurm_base::{Span, Time, codec, fnv1a};
 use flurm_conf::{CgroupConf, Conf, FILE_BYTES_MAX, FlurmConf};
 use flurm_ctld::BuildFacts;
-use flurm_model::Tuning;
+use flurm_model::{AssociationSource, Storage, Tuning};
 use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Fs, Ident};
 use flurm_wire::messages::{ConfigFile, ConfigResponse};
@@ -19,7 +19,8 @@ use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
-    read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_flurm_conf, read_topology,
+    read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
+    read_flurm_conf, read_topology,
 };
 use crate::lookup::{Resolver, Users};
 use crate::net::addresses;
@@ -54,6 +55,8 @@ pub(crate) struct Files {
     members: Vec<Member>,
     /// Read on controllers only, for `scontrol show config`.
     cgroup: Arc<CgroupConf>,
+    /// Read on controllers with embedded accounting only.
+    pub(crate) dbd: Arc<flurm_conf::DbdConf>,
 }
 
 impl Files {
@@ -75,7 +78,11 @@ impl Files {
             Role::Controller => addresses::members(resolver, &flurm).await,
             Role::Node => Vec::new(),
         };
-        Ok(Self { conf, flurm, endpoints, members, cgroup })
+        let dbd = match role == Role::Controller && flurm.embedded_accounting {
+            true => read_dbd_conf(env, conf_path).await?,
+            false => Arc::default(),
+        };
+        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd })
     }
 
     /// The controllers as Raft members.
@@ -342,8 +349,17 @@ impl<E: Env> Setup<E> {
         if let Some(rules) = &mut config.settings.burst {
             *rules = flurm_ctld::burst_rules(&*read_burst_conf(&self.env, &self.conf_path).await?);
         }
-        let mut associations = read_associations(&self.env, &self.conf_path).await?;
+        let file = read_associations(&self.env, &self.conf_path).await?;
+        config.settings.recording = flurm_ctld::accounting::recording(&read.conf, &read.flurm);
         let accounting = &mut config.settings.accounting;
+        accounting.source = match (&file, config.settings.recording.storage) {
+            (Some(_), _) => AssociationSource::File,
+            (None, Storage::None) => AssociationSource::None,
+            (None, Storage::Embedded | Storage::External) => AssociationSource::Storage,
+        };
+        let mut associations = file.unwrap_or_default();
+        let unenforced = flurm_ctld::accounting::policy::unenforced(&associations);
+        unenforced.iter().for_each(|text| tracing::warn!("associations.conf: {text}"));
         config.settings.licenses.extend(associations.resources.iter().cloned());
         accounting.rights = std::mem::take(&mut associations.rights);
         accounting.associations = associations;

@@ -14,6 +14,7 @@ mod config;
 mod job;
 mod names;
 mod node;
+mod outbox;
 mod priority;
 mod reason;
 mod refusal;
@@ -70,6 +71,12 @@ pub use node::fence::{FenceKind, NodeLoss};
 pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_states};
 pub use node::topology::{Switch, Topology};
 pub use node::{InitialState, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeUse, PowerUse};
+pub use outbox::record::{
+    ArrayPart, Digests, JobEnd, JobKey, JobRecord, JobRequest, NodeRecord, Record,
+    ReservationChange, ReservationRecord, StepEnd, StepStart, TresCounts,
+};
+pub use outbox::usage::{StepUsage, TaskUsage, TresUsage};
+pub use outbox::{OUTBOX_BYTES_MAX, Outbox, OutboxAct, Queue, Recording, Storage, store_flags};
 pub use priority::fairshare::{FairShare, standings};
 pub use priority::multifactor::calculator::{Factors, PriorityCalculator};
 pub use priority::multifactor::{Multifactor, priority_flags};

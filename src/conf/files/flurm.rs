@@ -68,6 +68,8 @@ pub struct FlurmConf {
     pub job_data_max_mb: u64,
     /// `MaxUserJobDataMB`: the same budget for one user's job records.
     pub user_job_data_max_mb: u64,
+    /// `AccountingStorage=embedded`: the controllers serve the slurmdbd protocol themselves.
+    pub embedded_accounting: bool,
     /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
@@ -170,10 +172,24 @@ fn resolve(
         dependency_work_max: number("MaxDependencyWork").unwrap_or(0),
         job_data_max_mb: number("MaxJobDataMB").unwrap_or(0),
         user_job_data_max_mb: number("MaxUserJobDataMB").unwrap_or(0),
+        embedded_accounting: is_embedded(source, conf, &mut report),
         warnings: Vec::new(),
     };
     let warnings = report.into_result()?;
     Ok(FlurmConf { warnings, ..flurm })
+}
+
+fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
+    const KEY: &str = "AccountingStorage";
+    let Some(written) = source.settings.get(KEY).and_then(|values| values.last()) else {
+        return false;
+    };
+    let embedded = written.value.number == Some(1);
+    if embedded && !conf.text("AccountingStorageType").ends_with("slurmdbd") {
+        let text = "needs AccountingStorageType=accounting_storage/slurmdbd in slurm.conf, which clients read";
+        report.error(&written.place, Some(KEY), text);
+    }
+    embedded
 }
 
 fn default_number(name: &str) -> Option<u64> {

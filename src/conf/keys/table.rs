@@ -14,7 +14,22 @@ const fn key(name: &'static str, kind: Kind) -> Key {
 const REMOVED: &str = "removed from Slurm";
 
 /// Supported values of `JobAcctGatherType`.
-const GATHERERS: &[&str] = &["jobacct_gather/none", "jobacct_gather/linux", "none", "linux"];
+const GATHERERS: &[&str] = &[
+    "jobacct_gather/none",
+    "jobacct_gather/linux",
+    "jobacct_gather/cgroup",
+    "none",
+    "linux",
+    "cgroup",
+];
+
+/// Supported values of `AccountingStorageType`.
+const STORAGES: &[&str] =
+    &["accounting_storage/none", "accounting_storage/slurmdbd", "none", "slurmdbd"];
+
+/// Supported values of `JobCompType`.
+const COMPLETION_LOGS: &[&str] =
+    &["jobcomp/none", "jobcomp/filetxt", "jobcomp/script", "none", "filetxt", "script"];
 
 /// Supported `SelectTypeParameters`.
 const CONSUMABLES: &[&str] = &[
@@ -38,9 +53,6 @@ const PREEMPT_PARAMETERS: &[&str] = &["send_user_signal", "youngest_first"];
 const JWT_OPTIONS: &[&str] =
     &["disable_token_creation", "jwks", "jwt_key", "max_token_lifespan", "userclaimfield"];
 
-/// TRES supported in `TRESBillingWeights`.
-const BILLED: &[&str] = &["CPU", "Mem", "Node"];
-
 /// Supported `PriorityFlags`.
 const PRIORITY_FLAGS_HONOURED: &[&str] = &[
     "ACCRUE_ALWAYS",
@@ -60,25 +72,22 @@ const PRIORITY_FLAGS_HONOURED: &[&str] = &[
 const COMMUNICATION: &[&str] =
     &["block_null_hash", "block_zero_hash", "NoCtldInAddrAny", "NoInAddrAny"];
 
-/// Supported values of `AccountingStorageEnforce`.
-const ENFORCED: &[&str] = &["0", "1", "2", "associations", "limits", "none", "qos", "safe"];
-
 /// The top-level keys of slurm.conf.
 pub const GLOBAL: &[Key] = &[
-    key("AccountingStorageBackupHost", Text),
-    key("AccountingStorageEnforce", Flags(words::ACCOUNTING_ENFORCE))
-        .default("none")
-        .partly(ENFORCED),
+    key("AccountingStorageBackupHost", Text).honoured(),
+    key("AccountingStorageEnforce", Flags(words::ACCOUNTING_ENFORCE)).default("none").honoured(),
     key("AccountingStorageExternalHost", Text),
-    key("AccountingStorageHost", Text).default("localhost"),
+    key("AccountingStorageHost", Text).default("localhost").honoured(),
     key("AccountingStorageLoc", Text).until(V25_05).defunct(REMOVED),
     key("AccountingStorageParameters", Text),
     key("AccountingStoragePass", Text),
-    key("AccountingStoragePort", U16).default("0"),
-    key("AccountingStorageTRES", Text).default("cpu,mem,energy,node,billing,fs/disk,vmem,pages"),
-    key("AccountingStorageType", Text),
+    key("AccountingStoragePort", U16).default("0").honoured(),
+    key("AccountingStorageTRES", Text)
+        .default("cpu,mem,energy,node,billing,fs/disk,vmem,pages")
+        .honoured(),
+    key("AccountingStorageType", Text).partly(STORAGES),
     key("AccountingStorageUser", Text).defunct(REMOVED),
-    key("AccountingStoreFlags", LooseFlags(words::ACCOUNTING_STORE)),
+    key("AccountingStoreFlags", LooseFlags(words::ACCOUNTING_STORE)).honoured(),
     key("AccountingStoreJobComment", Flag).refused("use AccountingStoreFlags=job_comment"),
     key("AcctGatherEnergyType", Text).partly(&["acct_gather_energy/rapl"]),
     key("AcctGatherFilesystemType", Text),
@@ -157,12 +166,12 @@ pub const GLOBAL: &[Key] = &[
     key("JobAcctGatherParams", Text).partly(&["OverMemoryKill"]),
     key("JobAcctGatherType", Text).partly(GATHERERS),
     key("JobCompHost", Text).default("localhost"),
-    key("JobCompLoc", Text),
+    key("JobCompLoc", Text).honoured(),
     key("JobCompParams", Text),
     key("JobCompPass", Text),
     key("JobCompPassScript", Text).since(V25_11),
     key("JobCompPort", U32).default("0"),
-    key("JobCompType", Text),
+    key("JobCompType", Text).partly(COMPLETION_LOGS),
     key("JobCompUser", Text).default("root"),
     key("JobContainerType", Text).renamed("NamespaceType"),
     key("JobCredentialPrivateKey", Text).defunct(REMOVED),
@@ -184,7 +193,7 @@ pub const GLOBAL: &[Key] = &[
     key("MailProg", Text).default("/bin/mail").honoured(),
     key("MaxArraySize", U32).default("1001").honoured(),
     key("MaxBatchRequeue", U32).default("5").since(V23_02).honoured(),
-    key("MaxDBDMsgs", U32).default("0"),
+    key("MaxDBDMsgs", U32).default("0").honoured(),
     key("MaxJobCount", U32).default("10000").honoured(),
     key("MaxJobId", U32).default("67043328").honoured(),
     key("MaxMemPerCPU", U64).honoured(),
@@ -345,7 +354,7 @@ pub const GLOBAL: &[Key] = &[
         "topology/none",
         "topology/default",
     ]),
-    key("TrackWCKey", Flag).default("no"),
+    key("TrackWCKey", Flag).default("no").honoured(),
     key("TreeWidth", U16).default("16").honoured(),
     key("UnkillableStepProgram", Text).honoured(),
     key("UnkillableStepTimeout", U16).default("60").honoured(),
@@ -445,7 +454,7 @@ pub const PARTITION: &[Key] = &[
     key("State", Text).default("UP").honoured(),
     key("SuspendTime", Text).honoured(),
     key("SuspendTimeout", U16).honoured(),
-    key("TRESBillingWeights", Text).partly(BILLED),
+    key("TRESBillingWeights", Text).honoured(),
     key("Topology", Text).since(V25_05),
 ];
 
@@ -596,6 +605,7 @@ pub const BURST: &[Key] = &[
 
 /// The keys of the optional flurm.conf.
 pub const FLURM: &[Key] = &[
+    key("AccountingStorage", OneOf(words::ACCOUNTING_STORAGE)).default("slurmdbd").honoured(),
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),
     key("ElectionTimeoutMin", Span).default("200ms").honoured(),

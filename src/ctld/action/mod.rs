@@ -45,6 +45,8 @@ pub enum Action {
     NotifyClient(AllocClient, JobNotify),
     /// Send a message to the node that runs a batch script.
     NotifyBatchHost(NodeName, JobNotify),
+    /// Read the accounting storage's tables again, and apply the resets of usage among these.
+    AccountingUpdate(Vec<flurm_wire::dbd::Update>),
 }
 
 /// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
@@ -88,6 +90,10 @@ pub(crate) fn host_action(
             // The script decides what the caller may see (`bb_p_get_status`).
             let ids = [caller.uid, caller.gid].map(|id| id.to_string());
             Ok(Action::BurstBufferStatus([&ids[..], &query.argv].concat()))
+        }
+        Message::AccountingUpdateMsg(all) => Ok(Action::AccountingUpdate(all.updates.clone())),
+        Message::AccountingFirstReg | Message::AccountingRegisterCtld => {
+            Ok(Action::AccountingUpdate(Vec::new()))
         }
         Message::RequestJobNotify(notice) => notify(caller, notice, view.cluster),
         other => Err(unsupported(other)),

@@ -196,6 +196,7 @@ fn complete(
         range: (end.range_first, end.range_last),
         status: end.step_rc,
     };
+    let command = crate::accounting::usage::with_usage(command, end.jobacct.as_ref(), cluster);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 

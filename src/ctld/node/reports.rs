@@ -6,6 +6,7 @@ use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
+use crate::accounting::usage::with_usage;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
@@ -76,9 +77,14 @@ fn facts(registration: &NodeRegistration) -> NodeFacts {
     }
 }
 
-pub(crate) fn batch_complete(end: &CompleteBatchScript, now: Time) -> Result<Decision, Refused> {
+pub(crate) fn batch_complete(
+    end: &CompleteBatchScript,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
+    let usage = end.jobacct.as_ref();
     let end = BatchEnd {
         job: JobId(step.job_id),
         attempt: AttemptId(step.sluid),
@@ -88,7 +94,8 @@ pub(crate) fn batch_complete(end: &CompleteBatchScript, now: Time) -> Result<Dec
         out_of_memory: false,
         node_restarted: lost,
     };
-    Ok(Decision::Propose(Box::new(Command::BatchComplete { at: now, end }), ReplyKind::Report))
+    let command = with_usage(Command::BatchComplete { at: now, end }, usage, cluster);
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
 pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Decision, Refused> {

@@ -1,6 +1,7 @@
 //! The controller daemon. Every replica accepts requests (`rpc`); the Raft leader decides them and
 //! runs the background work (`leader`).
 
+pub(crate) mod accounting;
 pub(crate) mod fan_out;
 pub(crate) mod identity;
 pub(crate) mod leader;
@@ -21,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
 use flurm_raft::{Consensus, Replicated};
-use flurm_rt::{AsyncRuntime, Clock, Env, FolderLock, Fs, Select2};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
 
 use crate::auth::sack;
 use crate::auth::settings::{Own, Role};
@@ -86,6 +87,11 @@ pub async fn run_over<E: Env>(
     controller.replica().diagnostics().lock().begin(now);
     session::serve_forwarded(&controller);
     let listeners = session::listen(&controller, &own_identity).await?;
+    let own_ip = |listener: &<E::Net as Net>::Listener| match listener.local_addr() {
+        Ok(Addr::Ip(addr)) => Some(addr.ip()),
+        Ok(Addr::Local(_)) | Err(_) => None,
+    };
+    controller.accounting().listen_at(listeners.iter().filter_map(own_ip).collect());
     for listener in listeners {
         detach::<E>(session::accept(controller.clone(), listener));
     }

@@ -17,6 +17,8 @@ pub struct Replica {
     queue_version: u64,
     /// Number of configurations applied, including identical ones.
     configured: u64,
+    /// Number of changes of the associations that came from the accounting storage.
+    associations_changed: u64,
     diagnostics: SharedDiagnostics,
 }
 
@@ -62,6 +64,11 @@ impl Replica {
         self.configured
     }
 
+    /// Increases whenever the accounting storage has changed the associations.
+    pub(crate) fn associations_changed(&self) -> u64 {
+        self.associations_changed
+    }
+
     /// Installs a restored state and returns the old one.
     fn replace(&mut self, cluster: Cluster) -> Cluster {
         self.plan_version += 1;
@@ -88,6 +95,7 @@ impl StateMachine for Replica {
         if matches!(command, Command::Configure { .. }) {
             self.configured += 1;
         }
+        self.associations_changed += u64::from(matches!(command, Command::OfAssociations { .. }));
         if applied.events.iter().any(affects_scheduling) {
             self.plan_version += 1;
         }

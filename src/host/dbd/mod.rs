@@ -1,3 +1,21 @@
-//! The accounting server: the slurmdbd protocol over a database.
+//! The slurmdbd protocol over a database. Controllers with embedded accounting and `flurmdbd` share
+//! the server, and differ in their [`Backend`].
 
+pub(crate) mod archive;
+mod backend;
+pub(crate) mod client;
 pub mod daemon;
+mod listing;
+pub(crate) mod server;
+mod session;
+mod statistics;
+mod store;
+
+pub(crate) use backend::{Backend, ServerConf};
+pub(crate) use store::Store;
+
+/// The comment in flurmdbd's reply to a new connection, by which a controller recognizes it.
+pub(crate) const GREETING: &str = "flurmdbd";
+/// The message type of a `flurm_dbd::journal::Batch`, which Slurm does not use. The comment of the
+/// reply holds the store's cursor as two numbers.
+pub(crate) const SEQUENCED_BATCH: u16 = 0xf1d0;

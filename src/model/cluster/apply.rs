@@ -26,6 +26,11 @@ impl Cluster {
     pub fn apply(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
+        let (command, usage) = match command {
+            Command::WithUsage { report, usage } => (&**report, Some(&**usage)),
+            other => (other, None),
+        };
+        self.record_report(command, usage);
         let outcome = self.dispatch(command, &mut events);
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
@@ -45,6 +50,7 @@ impl Cluster {
         self.note_nodes(&events);
         let mut seen = BTreeSet::new();
         events.retain(|event| seen.insert(event.clone()));
+        self.record_changes(command, &events);
         Applied { reply, events }
     }
 
@@ -53,6 +59,8 @@ impl Cluster {
             Command::Configure { at, config } => self.configure(*at, config, events),
             Command::UsersFound { at, uids } => Ok(self.users_found(*at, uids, events)),
             Command::OfAssociations { at, act } => self.act_on_associations(*at, act, events),
+            Command::OfOutbox { at, act } => self.act_on_outbox(*at, act),
+            Command::WithUsage { .. } => Err(Refusal::from(Errno::NotSupported)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
                 self.dispatch_control(command, events)
@@ -338,6 +346,7 @@ impl Cluster {
 
     /// Removes a job and its steps. The job must exist.
     pub(crate) fn remove_job(&mut self, at: Time, id: JobId) {
+        self.record_last(at, id, true);
         let job = self.jobs.remove(&id).expect("the job to remove exists");
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, &job);

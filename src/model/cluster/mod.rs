@@ -79,6 +79,8 @@ pub struct Cluster {
     pub(crate) tuning: crate::Tuning,
     #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
     pub(crate) deferred: crate::job::dependency::deferred::Deferred,
+    #[serde(deserialize_with = "crate::codec::since::<14, _, _>")]
+    pub(crate) tracker: crate::outbox::tracker::Tracker,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

@@ -737,6 +737,20 @@ pub enum Command {
         /// The change.
         act: Box<crate::AssociationAct>,
     },
+    /// Trims or extends an outbox.
+    OfOutbox {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The change.
+        act: Box<crate::OutboxAct>,
+    },
+    /// A completion report together with the usage that it carries.
+    WithUsage {
+        /// A [`Command::BatchComplete`] or [`Command::StepPartEnded`].
+        report: Box<Command>,
+        /// The usage of the step on the reporting nodes.
+        usage: Box<crate::StepUsage>,
+    },
 }
 
 /// An action on array tasks or hetjob components.

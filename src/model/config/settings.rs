@@ -209,6 +209,9 @@ pub struct Settings {
     /// The files that this configuration was read from.
     #[serde(deserialize_with = "crate::codec::since::<13, _, _>")]
     pub files: crate::FilesStamp,
+    /// Accounting and job completion records.
+    #[serde(deserialize_with = "crate::codec::since::<14, _, _>")]
+    pub recording: crate::Recording,
 }
 
 /// A controller of the cluster.
@@ -282,6 +285,7 @@ impl Default for Settings {
             requeue_on_timeout: false,
             dependency_work_max: None,
             files: crate::FilesStamp::default(),
+            recording: crate::Recording::default(),
             batch_requeue_max: 5,
             array_size_max: None,
             array_tasks_max: None,

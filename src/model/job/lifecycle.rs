@@ -79,6 +79,7 @@ impl Cluster {
                 allocation.all_mut().for_each(|share| share.state = NodeAllocationState::Freed);
             }
         });
+        self.record_job(at, id);
         self.orphan_unconfirmed(at, id, &open, events);
         self.charge_usage(id);
         self.queue_end_mail(at, id);
@@ -147,6 +148,7 @@ impl Cluster {
 
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_new_attempt(&mut self, at: Time, id: JobId, events: &mut Events) {
+        self.record_last(at, id, false);
         let attempt = self.next_attempt(at);
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));

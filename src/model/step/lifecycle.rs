@@ -365,6 +365,7 @@ impl Cluster {
             self.change_steps(at, id, |steps| parts.iter().map(|part| end(steps, part)).collect());
         for (number, highest) in ended {
             if let Some(status) = highest {
+                self.record_step_end(at, id, number, status);
                 if status > self.jobs[&id].derived_exit_status {
                     self.change_job(at, id, |job, _| job.derived_exit_status = status);
                     events.push(Event::JobChanged(id));

@@ -32,7 +32,7 @@ use crate::controller::leader::peer_liveness::PeerLiveness;
 use crate::controller::leader::scheduler::Scheduler;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{reconfigure, restart};
+use crate::controller::{accounting, reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -58,6 +58,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
         controller.update_log_levels();
         let Some(term) = status.leading() else {
             reconfigure::follow(&controller, &mut configured).await;
+            accounting::poll(&controller);
             if !watch.changed().await {
                 return;
             }
@@ -118,6 +119,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     let mut membership = MembershipReconciler::default();
     let mut peers = PeerLiveness::default();
     let mut energy = EnergyPoller::default();
+    let mut accounting = accounting::LeaderTasks::default();
     let began = controller.env().clock().wall();
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
@@ -135,6 +137,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
         controller.update_log_levels();
         membership.poll(controller, term);
         energy.poll(controller, term);
+        accounting.poll(controller, term);
         let pause = E::Rt::sleep(next_round(controller, &orders, &scheduler).duration());
         match E::Rt::select2(Box::pin(watch.changed()), Box::pin(pause)).await {
             Select2::First(false) => return,

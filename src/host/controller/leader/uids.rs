@@ -22,8 +22,23 @@ const CONFIGURE_MAX: Duration = Duration::from_secs(2);
 const RETRY: (Span, Span) = (Span::secs(1), Span::secs(60));
 
 fn names(accounting: &Accounting) -> BTreeSet<String> {
-    let names = accounting.associations.list.iter().map(|one| &one.user);
-    names.filter(|name| !name.is_empty()).cloned().collect()
+    flurm_ctld::accounting::policy::user_names(&accounting.associations)
+}
+
+/// The users without a uid.
+fn missing(accounting: &Accounting) -> BTreeSet<String> {
+    let mut names = names(accounting);
+    names.retain(|name| !accounting.uids.contains_key(name));
+    names
+}
+
+/// Returns the uids of those new users whose lookup succeeds soon.
+pub(crate) async fn find<E: Env>(
+    controller: &Controller<E>,
+    names: BTreeSet<String>,
+) -> BTreeMap<String, u32> {
+    let found = look_up(controller, names, Some(CONFIGURE_MAX)).await;
+    found.into_iter().filter_map(|(name, uid)| Some((name, uid?))).collect()
 }
 
 /// Looks up users. A name is absent from the result if its lookup failed or `limit` ran out, and
@@ -77,18 +92,21 @@ pub(crate) async fn resolve<E: Env>(controller: &Controller<E>, accounting: &mut
 pub(crate) fn begin<E: Env>(controller: &Controller<E>, term: u64) {
     let controller = controller.clone();
     detach::<E>(async move {
-        let (mut seen, mut pending) = {
+        let (mut seen, mut changes_seen, mut pending) = {
             let replica = controller.replica();
             let accounting = &replica.cluster().settings().accounting;
-            let mut missing = names(accounting);
-            missing.retain(|name| !accounting.uids.contains_key(name));
-            (replica.configured(), missing)
+            (replica.configured(), replica.associations_changed(), missing(accounting))
         };
         let (mut pause, mut due) = (RETRY.0, Span(0));
         while controller.leading() == Some(term) {
             let configured = controller.replica().configured();
             if std::mem::replace(&mut seen, configured) != configured {
                 pending = names(&controller.replica().cluster().settings().accounting);
+                (pause, due) = (RETRY.0, Span(0));
+            }
+            let changes = controller.replica().associations_changed();
+            if std::mem::replace(&mut changes_seen, changes) != changes {
+                pending.extend(missing(&controller.replica().cluster().settings().accounting));
                 (pause, due) = (RETRY.0, Span(0));
             }
             if !pending.is_empty() && due <= controller.env().clock().monotonic() {

@@ -16,6 +16,7 @@ use flurm_wire::messages::{ControlStatus, ReturnCode};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message, Release};
 
+use crate::controller::accounting;
 use crate::controller::leader::burst_buffer;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::reconfigure;
@@ -246,6 +247,7 @@ async fn execute<E: Env>(
             flurm_ctld::committed_many(&gather, &replies)
         }
         Action::Reconfigure => reconfigure_cluster(controller).await,
+        Action::AccountingUpdate(all) => accounting::updates::apply(controller, &all).await,
         Action::Statistics { reset } => {
             contain(|| statistics(controller, reset)).unwrap_or_else(internal_error)
         }

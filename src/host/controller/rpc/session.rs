@@ -13,7 +13,7 @@ use flurm_ctld::Refused;
 use flurm_raft::{ForwardError, ForwardFuture};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Listener, Net, Peer, Select2};
 use flurm_wire::messages::ReturnCode;
-use flurm_wire::{AuthBlock, Errno, Frame, Header, Message, Release, frame};
+use flurm_wire::{AuthBlock, Errno, Frame, Header, Message, Release, frame, names};
 
 use crate::auth::Verified;
 use crate::auth::munge::UID_ANY;
@@ -22,7 +22,7 @@ use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
-use crate::controller::survey;
+use crate::controller::{accounting, survey};
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, write_frame};
 use crate::net::rpc::TRY_AGAIN;
@@ -139,6 +139,11 @@ async fn session<E: Env>(
     };
     let release = frame.header.release;
     let reply = match verify(controller, &frame).await {
+        Ok(verified)
+            if frame.header.msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed =>
+        {
+            return persistent(controller, &mut stream, &frame, &verified).await;
+        }
         Ok(verified) => {
             let recipient = Recipient::User(verified.kind, verified.identity.uid);
             let reply = respond(controller, &stream, &frame, verified, peer).await;
@@ -153,6 +158,27 @@ async fn session<E: Env>(
         send(controller, &mut stream, release, msg_type, &body, recipient).await;
     }
     controller.answered();
+}
+
+/// Serves a persistent connection, which only slurmdbd opens.
+async fn persistent<E: Env>(
+    controller: &Controller<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    frame: &Frame<'_>,
+    verified: &Verified,
+) {
+    let Ok(Message::RequestPersistInit(init)) = frame.message() else { return };
+    let sender = Forwarded {
+        uid: verified.identity.uid,
+        gid: verified.identity.gid,
+        key: None,
+        user: None,
+        peer: String::new(),
+        release: frame.header.release.version(),
+        msg_type: frame.header.msg_type,
+        body: Vec::new(),
+    };
+    accounting::updates::serve_connection(controller, stream, &init, sender).await;
 }
 
 /// Reports a malformed frame, in a protocol version that the peer is likely to understand.
@@ -268,7 +294,7 @@ fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
 
 /// Retries the request at the leader until it is answered, the client disconnects, or `HoldTime`
 /// expires.
-async fn through_leader<E: Env>(
+pub(crate) async fn through_leader<E: Env>(
     controller: &Controller<E>,
     stream: &<E::Net as Net>::Stream,
     request: &Forwarded,
@@ -351,12 +377,15 @@ async fn wait_for_leader<E: Env>(controller: &Controller<E>) {
 pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
     // The controller owns the Raft node, which owns this handler: avoid a reference cycle.
     let answering = controller.downgrade();
-    controller.raft().on_forward(Arc::new(move |_peer, bytes: Vec<u8>| -> ForwardFuture {
+    controller.raft().on_forward(Arc::new(move |peer, bytes: Vec<u8>| -> ForwardFuture {
         let controller = answering.upgrade();
         Box::pin(async move {
             let answer = match (controller, Forwarded::decode(&bytes)) {
                 (Some(controller), Ok(request)) if request.release == survey::RELEASE => {
                     survey::serve(&controller, &request.body).await
+                }
+                (Some(controller), Ok(request)) if request.release == accounting::PEER_RELEASE => {
+                    accounting::serve_peer(&controller, peer, &request.body).await
                 }
                 (Some(controller), Ok(request)) => dispatch::as_leader(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,

@@ -15,6 +15,7 @@ use flurm_model::{Command, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
+use crate::controller::accounting::Accounting;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
@@ -60,6 +61,7 @@ struct Inner<E: Env> {
     /// Shutdown was requested; `ending` is notified once the reply is sent.
     shutdown_requested: AtomicBool,
     ending: Notify,
+    accounting: Accounting<E>,
 }
 
 impl<E: Env> Clone for Controller<E> {
@@ -157,6 +159,7 @@ impl<E: Env> Controller<E> {
                 log_control,
                 shutdown_requested: AtomicBool::new(false),
                 ending: Notify::default(),
+                accounting: Accounting::default(),
             }),
         }
     }
@@ -164,6 +167,11 @@ impl<E: Env> Controller<E> {
     /// Notified once `scontrol shutdown` has been answered.
     pub(super) fn ending(&self) -> &Notify {
         &self.inner.ending
+    }
+
+    /// The state of the accounting tasks.
+    pub(crate) fn accounting(&self) -> &Accounting<E> {
+        &self.inner.accounting
     }
 
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].

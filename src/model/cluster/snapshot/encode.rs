@@ -76,6 +76,7 @@ impl SnapshotEncoder {
             qos_usage: cluster.qos_usage.clone(),
             tuning: Clone::clone(&cluster.tuning),
             deferred: cluster.deferred.clone(),
+            tracker: cluster.tracker.clone(),
             index: Default::default(),
             touched: Default::default(),
         };

@@ -1,0 +1,263 @@
+//! The messages for jobs and steps.
+
+use flurm_base::{Time, hex};
+use flurm_model::{
+    ArrayPart, Batch, Digests, JobBase, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing, StepEnd,
+    StepStart, store_flags,
+};
+use flurm_wire::dbd::{JobComplete, JobHeavy, JobStart, JobSuspend, StepCompleted, StepStarted};
+use flurm_wire::{DbdMessage, INFINITE, NO_VAL, StepId, UnixTime};
+
+use super::messages::{Target, node_lists};
+use super::usage;
+
+/// slurm.h, `JOB_RESIZING`.
+const RESIZING: u32 = 1 << 13;
+/// slurmdb.h, `SLURMDB_JOB_FLAG_NOTSET` and `SLURMDB_JOB_FLAG_SCHED`.
+const NOT_STARTED: u32 = 1 << 0;
+const STARTED_BY_SCHEDULER: u32 = 1 << 2;
+/// The uid of nobody, in `req_uid`.
+const NO_USER: u32 = u32::MAX;
+
+fn index(key: &JobKey, target: &Target<'_>) -> u64 {
+    if target.takes_indexes { key.index } else { 0 }
+}
+
+fn time(time: Option<Time>) -> UnixTime {
+    time.map_or(UnixTime(0), Into::into)
+}
+
+fn minutes(limit: Limit) -> u32 {
+    match limit {
+        Limit::Max(minutes) => minutes,
+        Limit::Unlimited => INFINITE,
+    }
+}
+
+/// Slurm prefixes a digest with the number of its hash plugin.
+fn digest_text(digest: Option<[u8; 32]>) -> Option<String> {
+    digest.map(|digest| format!("2:{}", hex::encode(&digest)))
+}
+
+/// The pending tasks as a hexadecimal mask.
+fn task_mask(array: &ArrayPart) -> Option<String> {
+    let mut digits = vec![0_u32; array.pending.last()? as usize / 4 + 1];
+    array.pending.iter().for_each(|task| digits[task as usize / 4] |= 1 << (task % 4));
+    let digits = digits.iter().rev().filter_map(|digit| char::from_digit(*digit, 16));
+    Some(format!("0x{}", digits.collect::<String>().to_uppercase()))
+}
+
+pub(super) fn job(job: &JobRecord, target: &Target<'_>) -> Vec<DbdMessage> {
+    let start = DbdMessage::DbdJobStart(Box::new(start(job, target)));
+    let end = job
+        .end
+        .as_ref()
+        .map(|end| DbdMessage::DbdJobComplete(Box::new(complete(job, end, target))));
+    [start].into_iter().chain(end).collect()
+}
+
+fn start(job: &JobRecord, target: &Target<'_>) -> JobStart {
+    let (request, array) = (&job.request, job.array.as_ref());
+    let (nodes, node_inx) = node_lists(&job.nodes);
+    let stored = target.flags & store_flags::NO_STDIO == 0;
+    let [std_in, std_out, std_err] = request.streams.clone().map(|path| path.filter(|_| stored));
+    let partitions: Vec<&str> = job.partitions.iter().map(|name| name.as_str()).collect();
+    JobStart {
+        account: request.account.clone(),
+        alloc_nodes: u32::try_from(job.nodes.len()).unwrap_or(u32::MAX),
+        array_job_id: array.map_or(0, |array| array.job.0),
+        array_max_tasks: array
+            .filter(|it| it.task.is_none())
+            .and_then(|it| it.running_max)
+            .unwrap_or(0),
+        array_task_id: array.and_then(|array| array.task).unwrap_or(NO_VAL),
+        array_task_str: array.and_then(task_mask),
+        array_task_pending: array.map_or(0, |array| array.pending.count()),
+        assoc_id: target.ids.association(request, job.partitions.first()),
+        constraints: request.features.clone(),
+        container: request.container.clone(),
+        db_flags: if job.start.is_some() { STARTED_BY_SCHEDULER } else { NOT_STARTED },
+        db_index: index(&job.key, target),
+        eligible_time: time(job.eligible),
+        exclusive: exclusive(request.sharing),
+        gid: request.gid,
+        gres_used: None,
+        job_id: job.key.job.0,
+        job_state: state(job).number(),
+        state_reason_prev: job.reason.number(),
+        licenses: request.licenses.clone(),
+        mcs_label: request.mcs_label.clone(),
+        name: Some(request.name.clone()),
+        nodes,
+        node_inx,
+        het_job_id: job.het.map_or(0, |(leader, _)| leader.0),
+        het_job_offset: job.het.map_or(NO_VAL, |(_, offset)| offset),
+        oversubscribe: (request.sharing == Some(Sharing::Oversubscribe)).into(),
+        partition: Some(partitions.join(",")),
+        priority: job.priority,
+        qos_id: target.ids.qos(request.qos.as_deref()),
+        qos_req: None,
+        req_cpus: request.cpus,
+        req_mem: request.memory.map_or(0, memory),
+        restart_cnt: job.restarts,
+        resv_id: job.reservation_id,
+        resv_req: request.reservation.clone(),
+        segment_size: request.segment,
+        sluid: job.key.index,
+        start_time: time(job.start),
+        std_err,
+        std_in,
+        std_out,
+        submit_line: request.submit_line.clone(),
+        submit_time: UnixTime(job.key.submit_s),
+        timelimit: minutes(job.time_limit),
+        tres_alloc_str: target.ids.tres_text(&job.allocated),
+        tres_req_str: target.ids.tres_text(&job.requested),
+        uid: request.uid,
+        wckey: request.wckey.clone(),
+        work_dir: Some(request.work_dir.clone()),
+        env_hash: digest_text(job.digests.environment),
+        script_hash: digest_text(job.digests.script),
+    }
+}
+
+fn state(job: &JobRecord) -> JobBase {
+    match job.start {
+        None => JobBase::Pending,
+        Some(_) if job.suspended => JobBase::Suspended,
+        Some(_) => JobBase::Running,
+    }
+}
+
+/// slurm.h, `JOB_EXCLUSIVE_*`.
+fn exclusive(sharing: Option<Sharing>) -> u8 {
+    match sharing {
+        None | Some(Sharing::Oversubscribe) => 0,
+        Some(Sharing::Exclusive) => 1,
+        Some(Sharing::User) => 2,
+        Some(Sharing::Mcs) => 3,
+        Some(Sharing::Topology) => 4,
+    }
+}
+
+fn memory(memory: Memory) -> u64 {
+    match memory {
+        Memory::PerNode(mb) => mb,
+        Memory::PerCpu(mb) => mb | flurm_conf::MEM_PER_CPU,
+    }
+}
+
+fn complete(job: &JobRecord, end: &JobEnd, target: &Target<'_>) -> JobComplete {
+    let stored =
+        |text: &Option<String>, flag: u32| text.clone().filter(|_| target.flags & flag != 0);
+    JobComplete {
+        admin_comment: job.request.admin_comment.clone(),
+        assoc_id: target.ids.association(&job.request, job.partitions.first()),
+        comment: stored(&job.request.comment, store_flags::COMMENT),
+        db_index: index(&job.key, target),
+        derived_ec: end.derived_exit_status,
+        end_time: end.at.into(),
+        exit_code: end.exit_status,
+        extra: stored(&job.request.extra, store_flags::EXTRA),
+        failed_node: end.failed_node.as_ref().map(ToString::to_string),
+        job_id: job.key.job.0,
+        job_state: end.state,
+        nodes: node_lists(&job.nodes).0,
+        req_uid: end.ended_by.unwrap_or(NO_USER),
+        start_time: time(job.start),
+        submit_time: UnixTime(job.key.submit_s),
+        system_comment: None,
+        tres_alloc_str: target.ids.tres_text(&job.allocated),
+    }
+}
+
+pub(super) fn resized(key: &JobKey, start: Time, end: Time, target: &Target<'_>) -> DbdMessage {
+    DbdMessage::DbdJobComplete(Box::new(JobComplete {
+        db_index: index(key, target),
+        end_time: end.into(),
+        job_id: key.job.0,
+        job_state: RESIZING,
+        req_uid: NO_USER,
+        start_time: start.into(),
+        submit_time: UnixTime(key.submit_s),
+        ..JobComplete::default()
+    }))
+}
+
+pub(super) fn script(digests: &Digests, batch: &Batch) -> DbdMessage {
+    let lines = || batch.environment.iter().flat_map(|entry| [entry, "\n"]).collect();
+    DbdMessage::DbdJobHeavy(JobHeavy {
+        env: digests.environment.map(|_| lines()),
+        env_hash: digest_text(digests.environment),
+        script: digests.script.map(|_| batch.script.clone()),
+        script_hash: digest_text(digests.script),
+    })
+}
+
+pub(super) fn suspension(
+    key: &JobKey,
+    at: Time,
+    suspended: bool,
+    target: &Target<'_>,
+) -> DbdMessage {
+    DbdMessage::DbdJobSuspend(JobSuspend {
+        assoc_id: 0,
+        db_index: index(key, target),
+        job_id: key.job.0,
+        job_state: if suspended { JobBase::Suspended } else { JobBase::Running }.number(),
+        submit_time: UnixTime(key.submit_s),
+        suspend_time: at.into(),
+    })
+}
+
+fn step_id(key: &JobKey, step: u32) -> StepId {
+    StepId::numbered(key.job.0, step).with_sluid(key.index)
+}
+
+pub(super) fn step_start(step: &StepStart, target: &Target<'_>) -> DbdMessage {
+    let (nodes, node_inx) = node_lists(&step.nodes);
+    let stored = |path: Option<String>| path.filter(|_| target.flags & store_flags::NO_STDIO == 0);
+    let [std_in, std_out, std_err] = step.streams.clone().map(stored);
+    DbdMessage::DbdStepStart(Box::new(StepStarted {
+        assoc_id: 0,
+        db_index: index(&step.key, target),
+        container: step.container.clone(),
+        name: Some(step.name.clone()),
+        nodes,
+        node_inx,
+        node_cnt: u32::try_from(step.nodes.len()).unwrap_or(u32::MAX),
+        start_time: step.start.into(),
+        job_submit_time: UnixTime(step.key.submit_s),
+        req_cpufreq_min: 0,
+        req_cpufreq_max: 0,
+        req_cpufreq_gov: 0,
+        step_id: step_id(&step.key, step.step),
+        cwd: stored(step.work_dir.clone()),
+        state: JobBase::Running.number(),
+        std_err,
+        std_in,
+        std_out,
+        submit_line: step.submit_line.clone(),
+        task_dist: step.distribution,
+        time_limit: step.time_limit.map_or(INFINITE, minutes),
+        total_tasks: step.tasks,
+        tres_alloc_str: target.ids.tres_text(&step.allocated),
+    }))
+}
+
+pub(super) fn step_end(step: &StepEnd, target: &Target<'_>) -> DbdMessage {
+    DbdMessage::DbdStepComplete(Box::new(StepCompleted {
+        assoc_id: 0,
+        db_index: index(&step.key, target),
+        end_time: step.end.into(),
+        exit_code: step.status,
+        jobacct: step.usage.as_deref().map(usage::write),
+        job_submit_time: UnixTime(step.key.submit_s),
+        job_tres_alloc_str: target.ids.tres_text(&step.job_allocated),
+        req_uid: NO_USER,
+        start_time: step.start.into(),
+        state: step.state.unwrap_or(JobBase::Running.number()) as u16,
+        step_id: step_id(&step.key, step.step),
+        total_tasks: step.tasks,
+    }))
+}

@@ -1,0 +1,96 @@
+//! Converts step usage between Slurm's `jobacctinfo` and the replicated form.
+
+use std::collections::BTreeMap;
+
+use flurm_model::{Cluster, Command, StepUsage, Storage, TaskUsage, TresUsage};
+use flurm_wire::INFINITE64;
+use flurm_wire::messages::JobAcct;
+
+use crate::node::reports::tres_records;
+
+const MICROS: u64 = 1_000_000;
+/// The highest ID of a built-in TRES. Nodes measure no others.
+const BUILT_IN_MAX: u32 = 8;
+
+/// Adds the usage of a completion report to its command, if it will be recorded.
+pub(crate) fn with_usage(report: Command, usage: Option<&JobAcct>, cluster: &Cluster) -> Command {
+    match usage.filter(|_| cluster.settings().recording.storage != Storage::None) {
+        Some(usage) => {
+            Command::WithUsage { report: Box::new(report), usage: Box::new(read(usage)) }
+        }
+        None => report,
+    }
+}
+
+fn read(usage: &JobAcct) -> StepUsage {
+    let micros =
+        |seconds: u64, rest: u32| seconds.saturating_mul(MICROS).saturating_add(rest.into());
+    let u = usage;
+    let input = [
+        &u.tres_usage_in_max,
+        &u.tres_usage_in_max_nodeid,
+        &u.tres_usage_in_max_taskid,
+        &u.tres_usage_in_min,
+        &u.tres_usage_in_min_nodeid,
+        &u.tres_usage_in_min_taskid,
+        &u.tres_usage_in_tot,
+    ];
+    let output = [
+        &u.tres_usage_out_max,
+        &u.tres_usage_out_max_nodeid,
+        &u.tres_usage_out_max_taskid,
+        &u.tres_usage_out_min,
+        &u.tres_usage_out_min_nodeid,
+        &u.tres_usage_out_min_taskid,
+        &u.tres_usage_out_tot,
+    ];
+    StepUsage {
+        user_us: micros(u.user_cpu_sec, u.user_cpu_usec),
+        system_us: micros(u.sys_cpu_sec, u.sys_cpu_usec),
+        energy: if u.consumed_energy >= flurm_wire::NO_VAL64 { 0 } else { u.consumed_energy },
+        input: read_columns(&u.tres_ids, input),
+        output: read_columns(&u.tres_ids, output),
+    }
+}
+
+fn read_columns(ids: &[u32], columns: [&Vec<u64>; 7]) -> BTreeMap<u32, TresUsage> {
+    let one = |(at, id): (usize, &u32)| {
+        let [max, max_node, max_task, min, min_node, min_task, total] =
+            columns.map(|column| column.get(at).copied().unwrap_or(INFINITE64));
+        let max = TaskUsage { value: max, node: max_node, task: max_task };
+        let min = TaskUsage { value: min, node: min_node, task: min_task };
+        (total != INFINITE64 && *id <= BUILT_IN_MAX).then_some((*id, TresUsage { max, min, total }))
+    };
+    ids.iter().enumerate().filter_map(one).collect()
+}
+
+pub(super) fn write(usage: &StepUsage) -> JobAcct {
+    let column = |all: &BTreeMap<u32, TresUsage>, field: fn(&TresUsage) -> u64| -> Vec<u64> {
+        (1..=BUILT_IN_MAX).map(|id| all.get(&id).map_or(INFINITE64, field)).collect()
+    };
+    let (input, output) = (&usage.input, &usage.output);
+    JobAcct {
+        user_cpu_sec: usage.user_us / MICROS,
+        user_cpu_usec: (usage.user_us % MICROS) as u32,
+        sys_cpu_sec: usage.system_us / MICROS,
+        sys_cpu_usec: (usage.system_us % MICROS) as u32,
+        act_cpufreq: 0,
+        consumed_energy: usage.energy,
+        tres_ids: (1..=BUILT_IN_MAX).collect(),
+        tres_list: Some(tres_records()),
+        tres_usage_in_max: column(input, |it| it.max.value),
+        tres_usage_in_max_nodeid: column(input, |it| it.max.node),
+        tres_usage_in_max_taskid: column(input, |it| it.max.task),
+        tres_usage_in_min: column(input, |it| it.min.value),
+        tres_usage_in_min_nodeid: column(input, |it| it.min.node),
+        tres_usage_in_min_taskid: column(input, |it| it.min.task),
+        tres_usage_in_tot: column(input, |it| it.total),
+        tres_usage_out_max: column(output, |it| it.max.value),
+        tres_usage_out_max_nodeid: column(output, |it| it.max.node),
+        tres_usage_out_max_taskid: column(output, |it| it.max.task),
+        tres_usage_out_min: column(output, |it| it.min.value),
+        tres_usage_out_min_nodeid: column(output, |it| it.min.node),
+        tres_usage_out_min_taskid: column(output, |it| it.min.task),
+        tres_usage_out_tot: column(output, |it| it.total),
+    }
+}

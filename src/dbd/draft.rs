@@ -1,0 +1,82 @@
+//! The uncommitted changes of one connection.
+//!
+//! sacctmgr shows the result of its requests and asks before it commits. No lock is held meanwhile:
+//! the requests change a private copy of the catalog, and run again at the commit.
+
+use flurm_store::Tx;
+use flurm_wire::{DbdMessage, Errno, Registry};
+
+use crate::{Catalog, Context, Refusal, history};
+
+/// Size limit of the requests in an operator's transaction, and in that of another user.
+const OPERATOR_BYTES_MAX: usize = 256 << 20;
+const USER_BYTES_MAX: usize = 4 << 20;
+
+/// The requests of an open transaction, and the catalog that they result in.
+#[derive(Clone, Debug, Default)]
+pub struct Draft {
+    catalog: Option<Catalog>,
+    requests: Vec<DbdMessage>,
+    bytes: usize,
+    is_lost: bool,
+}
+
+impl Draft {
+    /// Replaces a draft that a failure of the store has consumed. If it had requests, the commit
+    /// fails instead of applying only those that follow.
+    pub fn lost(had_requests: bool) -> Self {
+        Self { is_lost: had_requests, ..Self::default() }
+    }
+
+    /// Whether the client has made changes that it has not committed.
+    pub fn is_open(&self) -> bool {
+        self.is_lost || !self.requests.is_empty()
+    }
+
+    /// The catalog as this connection sees it.
+    pub fn catalog<'a>(&'a self, committed: &'a Catalog) -> &'a Catalog {
+        self.catalog.as_ref().unwrap_or(committed)
+    }
+
+    /// Adds a request to the transaction and returns its reply; `None` if it is not a change. Does
+    /// not write to `tx`.
+    pub fn change(
+        &mut self,
+        cx: &Context<'_>,
+        committed: &Catalog,
+        tx: &mut dyn Tx,
+        request: &DbdMessage,
+    ) -> Option<Result<DbdMessage, Refusal>> {
+        let mut catalog = self.catalog(committed).clone();
+        let result = match catalog.change(cx, tx, request) {
+            Some(result) => result.map(|changed| (changed.reply, !changed.transactions.is_empty())),
+            None => history::change(cx, &catalog, tx, request, false)?,
+        };
+        let reply = match result {
+            Ok((reply, true)) => reply,
+            unchanged => return Some(unchanged.map(|(reply, _)| reply)),
+        };
+        let bytes = self.bytes + request.to_bytes(cx.caller.release()).len();
+        let bytes_max =
+            if committed.is_operator(cx.caller) { OPERATOR_BYTES_MAX } else { USER_BYTES_MAX };
+        if bytes > bytes_max {
+            let text =
+                format!("the transaction exceeds {} MiB; commit it in parts", bytes_max >> 20);
+            return Some(Err(Refusal::new(Errno::SLURM_ERROR, text)));
+        }
+        self.requests.push(request.clone());
+        (self.catalog, self.bytes) = (Some(catalog), bytes);
+        Some(Ok(reply))
+    }
+
+    /// Ends the transaction and returns its requests.
+    pub fn take(&mut self) -> Result<Vec<DbdMessage>, Refusal> {
+        match std::mem::take(self) {
+            Self { is_lost: true, .. } => Err(Refusal::new(
+                Errno::ESLURM_DB_CONNECTION,
+                "the database failed; nothing was committed",
+            )),
+            draft => Ok(draft.requests),
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Applies the outbox to this controller's store, and rolls its usage up.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flurm_base::{Span, Time};
+use flurm_ctld::accounting::{Ids, Tables, Target, messages, tres_to_add};
+use flurm_dbd::journal::{self, Batch, Outcomes};
+use flurm_dbd::replication::{self, Cursor, Next};
+use flurm_dbd::write::{self, Messages, Operation, Write};
+use flurm_dbd::{Caller, Catalog, Context, Settings};
+use flurm_model::{Cluster, Queue, Record, Storage};
+use flurm_rt::{AsyncRuntime, Clock, Env, Location};
+use flurm_store::{StoreError, Tx};
+use flurm_wire::Release;
+
+use super::{Outage, cluster_name, recovery, storage, window};
+use crate::controller::state::Controller;
+use crate::dbd::Store;
+
+/// The store's file in the data directory.
+const FILE: &str = "accounting.db";
+/// Pause between transactions when nobody waits, so that they are few and large.
+const LINGER: Duration = Duration::from_millis(200);
+/// Pause after a failure.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval between checks whether a rollup is due.
+const ROLLUP_INTERVAL: Span = Span::secs(60);
+/// Limits of one batch.
+const BATCH_ENTRIES_MAX: usize = 2_000;
+const BATCH_BYTES_MAX: u64 = 8 << 20;
+/// Size limit of a write after decompression.
+const WRITE_BYTES_MAX: usize = 512 << 20;
+
+/// Outbox entries with their numbers.
+pub(super) type Entries = Vec<(u64, Arc<Record>)>;
+
+/// Returns the next entries after number `done`. One that `is_alone` selects forms a batch of its
+/// own.
+pub(super) fn next_entries(
+    cluster: &Cluster,
+    done: u64,
+    is_alone: impl Fn(&Record) -> bool,
+) -> Entries {
+    let (mut entries, mut bytes) = (Entries::new(), 0);
+    for (number, record) in cluster.outbox(Queue::Accounting).after(done).take(BATCH_ENTRIES_MAX) {
+        if is_alone(record) && !entries.is_empty() {
+            break;
+        }
+        entries.push((number, record.clone()));
+        bytes += record.bytes();
+        if is_alone(record) || bytes > BATCH_BYTES_MAX {
+            break;
+        }
+    }
+    entries
+}
+
+/// The form of a write in the outbox. A large transaction of sacctmgr fits one Raft entry only when
+/// compressed.
+pub(super) fn pack(write: &Write) -> Vec<u8> {
+    lz4_flex::compress_prepend_size(&write::encode(write))
+}
+
+fn unpack(bytes: &[u8]) -> Result<Write, StoreError> {
+    let unreadable =
+        |error: lz4_flex::block::DecompressError| StoreError::Unreadable(error.to_string());
+    let (length, block) = lz4_flex::block::uncompressed_size(bytes).map_err(unreadable)?;
+    write::decode(&lz4_flex::decompress(block, length.min(WRITE_BYTES_MAX)).map_err(unreadable)?)
+}
+
+/// Reads a cluster's tables as its controller would over the network.
+pub(super) fn tables(
+    catalog: &Catalog,
+    tx: &mut dyn Tx,
+    cluster: &str,
+    with_deleted: bool,
+) -> Result<Tables, StoreError> {
+    let cx =
+        Context { caller: &Caller::daemon(cluster), settings: &Settings::default(), now: Time(0) };
+    let mut tables = Tables::default();
+    for query in Tables::queries(cluster, with_deleted) {
+        let reply =
+            catalog.query(&cx, tx, &BTreeSet::new(), &query).expect("a query of the catalog");
+        let absorbed =
+            reply.map_err(|refusal| refusal.to_string()).and_then(|reply| tables.absorb(reply));
+        absorbed.map_err(StoreError::Unavailable)?;
+    }
+    Ok(tables)
+}
+
+/// The writes of one record.
+fn writes(record: &Record, target: &Target<'_>, now: Time) -> Result<Vec<Write>, StoreError> {
+    let own = |at, operation| Write::of_daemon(target.cluster, at, operation);
+    let newest = |list| Messages { release: Release::NEWEST, list };
+    Ok(match record {
+        Record::Write(bytes) => vec![unpack(bytes)?],
+        Record::Import(at, file) => vec![own(*at, Operation::Import(file.clone()))],
+        Record::Registered { at, tres } => {
+            let register = Operation::Register { host: String::new(), port: 0, flags: 0 };
+            let add = tres_to_add(tres, target.ids).map(|add| Operation::Commit(newest(vec![add])));
+            [register].into_iter().chain(add).map(|operation| own(*at, operation)).collect()
+        }
+        report => vec![own(now, Operation::Records(newest(messages(report, target))))],
+    })
+}
+
+/// The IDs of a catalog version.
+type KnownIds = Option<(u64, Arc<Ids>)>;
+
+/// The inputs of one transaction.
+struct Transaction {
+    cluster: String,
+    flags: u32,
+    settings: Settings,
+    now: Time,
+    batch: Batch,
+    entries: Entries,
+    ids: KnownIds,
+}
+
+impl Transaction {
+    fn run(
+        mut self,
+        catalog: &mut Catalog,
+        tx: &mut dyn Tx,
+    ) -> Result<(Outcomes, KnownIds), StoreError> {
+        let ids = match self.ids.filter(|(version, _)| *version == catalog.version()) {
+            Some((_, ids)) => ids,
+            None => {
+                let mut ids = Ids::default();
+                ids.update(&tables(catalog, tx, &self.cluster, true)?);
+                Arc::new(ids)
+            }
+        };
+        let target =
+            Target { cluster: &self.cluster, ids: &ids, flags: self.flags, takes_indexes: true };
+        for (number, record) in &self.entries {
+            let writes = writes(record, &target, self.now)?;
+            self.batch.writes.extend(writes.into_iter().map(|write| (*number, write)));
+        }
+        let known = Some((catalog.version(), ids));
+        journal::keep(tx, &self.batch)?;
+        Ok((journal::apply(self.batch, &self.cluster, &self.settings, catalog, tx)?, known))
+    }
+}
+
+struct Applier<'a, E: Env> {
+    controller: &'a Controller<E>,
+    /// `None` until it has been read, and after a failure, whose transaction may have committed.
+    cursor: Option<Cursor>,
+    ids: KnownIds,
+    rollup_due: Span,
+}
+
+/// Runs until the storage is no longer embedded or Raft has stopped.
+pub(super) async fn run<E: Env>(controller: &Controller<E>) {
+    const SUBJECT: &str = "the accounting store";
+    let mut applier = Applier { controller, cursor: None, ids: None, rollup_due: Span(0) };
+    let mut outage = Outage::default();
+    while storage(controller) == Storage::Embedded && controller.raft().status().stopped.is_none() {
+        recovery::expire_copies(controller);
+        match applier.step().await {
+            Ok(true) => outage.end(SUBJECT),
+            Ok(false) => {
+                outage.end(SUBJECT);
+                let urgent = controller.accounting().urgent.heard();
+                E::Rt::select2(Box::pin(urgent), Box::pin(E::Rt::sleep(LINGER))).await;
+            }
+            Err(error) => {
+                flurm_base::sometimes!("an accounting store failed");
+                outage.fail(SUBJECT, error.to_string());
+                (applier.cursor, applier.ids) = (None, None);
+                applier.publish(None);
+                E::Rt::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+    applier.publish(None);
+}
+
+impl<E: Env> Applier<'_, E> {
+    fn publish(&self, cursor: Option<Cursor>) {
+        self.controller.accounting().publish(|progress| progress.cursor = cursor);
+    }
+
+    async fn store(&self) -> Result<Store, StoreError> {
+        if let Some(store) = self.controller.accounting().lock().store.clone() {
+            return Ok(store);
+        }
+        let location = Location::Sqlite(self.controller.data_dir().join(FILE));
+        let store = Store::open(self.controller.env(), &location).await?;
+        self.controller.accounting().lock().store = Some(store.clone());
+        Ok(store)
+    }
+
+    /// Does one transaction, and returns whether more work is waiting.
+    async fn step(&mut self) -> Result<bool, StoreError> {
+        let (controller, store) = (self.controller, self.store().await?);
+        let cursor = match self.cursor {
+            Some(cursor) => cursor,
+            None => recovery::own_cursor(&store, cluster_name(controller)).await?,
+        };
+        self.cursor = Some(cursor);
+        let (window, entries) = {
+            let replica = controller.replica();
+            let window = window(replica.cluster());
+            let changes_ids = |record: &Record| {
+                matches!(record, Record::Registered { .. } | Record::Import(..) | Record::Write(_))
+            };
+            match replication::next(cursor, window) {
+                Next::Idle => (window, Some(Entries::new())),
+                Next::Apply(done) => {
+                    (window, Some(next_entries(replica.cluster(), done, changes_ids)))
+                }
+                Next::Recover => (window, None),
+            }
+        };
+        let Some(entries) = entries else {
+            self.publish(None);
+            (self.cursor, self.ids) = (None, None);
+            recovery::run(controller, &store, cursor, window).await?;
+            return Ok(true);
+        };
+        if cursor >= window.end() || window.last == 0 {
+            self.publish(Some(cursor));
+            return self.roll_up(&store).await;
+        }
+        // Without entries, the rest was discarded from a full outbox.
+        let sequence = entries.last().map_or(window.last, |(number, _)| *number);
+        self.apply(
+            &store,
+            Batch {
+                after: cursor,
+                through: Cursor { sequence, ..window.end() },
+                writes: Vec::new(),
+            },
+            entries,
+        )
+        .await?;
+        Ok(self.roll_up(&store).await? || sequence < window.last)
+    }
+
+    async fn apply(
+        &mut self,
+        store: &Store,
+        batch: Batch,
+        entries: Entries,
+    ) -> Result<(), StoreError> {
+        let (controller, through) = (self.controller, batch.through);
+        let flags = controller.replica().cluster().settings().recording.flags;
+        let transaction = Transaction {
+            cluster: cluster_name(controller),
+            flags,
+            settings: super::embedded::server_conf(controller).settings,
+            now: controller.env().clock().wall(),
+            batch,
+            entries,
+            ids: self.ids.take(),
+        };
+        let (outcomes, ids) =
+            store.write(move |catalog, tx| transaction.run(catalog, tx)).await?.result;
+        (self.cursor, self.ids) = (Some(through), ids);
+        super::embedded::hand_over(controller, outcomes);
+        self.publish(self.cursor);
+        Ok(())
+    }
+
+    async fn roll_up(&mut self, store: &Store) -> Result<bool, StoreError> {
+        let (env, now) = (self.controller.env(), self.controller.env().clock().monotonic());
+        if now < self.rollup_due {
+            return Ok(false);
+        }
+        let conf = super::embedded::server_conf(self.controller);
+        let has_more =
+            !conf.file.flag("DisableRollups") && store.roll_up(env, &conf.settings).await?;
+        self.rollup_due = if has_more { now } else { now + ROLLUP_INTERVAL };
+        Ok(has_more)
+    }
+}

@@ -1,0 +1,230 @@
+//! Accounting on a controller: moves the outboxes to their destinations, and brings the storage's
+//! associations to the scheduler.
+//!
+//! With embedded storage every replica runs `applier` and `embedded`, and the leader `trimming`. With
+//! external storage the leader runs `agent`. A cluster without accounting runs no task here.
+
+mod agent;
+mod applier;
+mod completions;
+mod delivery;
+mod embedded;
+mod peer;
+mod policy;
+mod recovery;
+mod trimming;
+pub(crate) mod updates;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flurm_base::Span;
+use flurm_ctld::accounting::Tables;
+use flurm_dbd::replication::{Cursor, Window};
+use flurm_dbd::write::Outcome;
+use flurm_model::{Cluster, Command, OutboxAct, Queue, Reply, Storage};
+use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchSender};
+
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::dbd::Store;
+use crate::notify::Notify;
+use crate::task::detach;
+
+pub(crate) use peer::{RELEASE as PEER_RELEASE, serve as serve_peer};
+
+type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Sender<T>;
+type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<T>;
+
+/// The progress of the tasks, for those who wait for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Progress {
+    /// The embedded store's cursor; `None` while the store is failing or being rebuilt.
+    cursor: Option<Cursor>,
+    /// The last of [`Shared::refreshes_wanted`] that the agent has served.
+    refreshed: u64,
+}
+
+/// The mutable part of [`Accounting`].
+#[derive(Default)]
+struct Shared {
+    /// The addresses that the controller listens on.
+    addrs: Vec<IpAddr>,
+    is_embedded: bool,
+    store: Option<Store>,
+    /// The writes that sessions of this controller wait for.
+    outcomes: BTreeMap<[u8; 16], Option<Outcome>>,
+    /// Since when queries have found no leader, on the monotonic clock.
+    leaderless_since: Option<Span>,
+    /// The snapshots that peers are copying, by peer.
+    copies: BTreeMap<u64, recovery::Source>,
+    /// The storage's tables as the leader last read them.
+    tables: Arc<Tables>,
+    /// Counts the requests to read them again.
+    refreshes_wanted: u64,
+    /// Whether the agent is free to serve such a request.
+    agent_is_ready: bool,
+}
+
+/// The accounting state of one controller.
+pub(crate) struct Accounting<E: Env> {
+    shared: Mutex<Shared>,
+    publisher: Mutex<Sender<E, Progress>>,
+    progress: Receiver<E, Progress>,
+    /// Wakes the applier or the agent when someone waits for it.
+    urgent: Notify,
+    /// Held from reading the storage's tables until their changes have committed.
+    policy: futures_util::lock::Mutex<()>,
+}
+
+impl<E: Env> Default for Accounting<E> {
+    fn default() -> Self {
+        let (publisher, progress) = <E::Rt as AsyncRuntime>::Watch::channel(Progress::default());
+        Self {
+            shared: Mutex::default(),
+            publisher: Mutex::new(publisher),
+            progress,
+            urgent: Notify::default(),
+            policy: futures_util::lock::Mutex::new(()),
+        }
+    }
+}
+
+impl<E: Env> Accounting<E> {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn publish(&self, change: impl FnOnce(&mut Progress)) {
+        let publisher = self.publisher.lock().unwrap_or_else(PoisonError::into_inner);
+        publisher.send_if_modified(|progress| {
+            let before = *progress;
+            change(progress);
+            *progress != before
+        });
+    }
+
+    /// Sets the addresses at which embedded storage will listen.
+    pub(crate) fn listen_at(&self, mut addrs: Vec<IpAddr>) {
+        addrs.sort();
+        addrs.dedup();
+        self.lock().addrs = addrs;
+    }
+}
+
+fn storage<E: Env>(controller: &Controller<E>) -> Storage {
+    controller.replica().cluster().settings().recording.storage
+}
+
+fn cluster_name<E: Env>(controller: &Controller<E>) -> String {
+    controller.replica().cluster().settings().cluster_name.to_lowercase()
+}
+
+fn window(cluster: &Cluster) -> Window {
+    let outbox = cluster.outbox(Queue::Accounting);
+    Window { epoch: outbox.epoch(), trimmed: outbox.trimmed(), last: outbox.last() }
+}
+
+async fn propose<E: Env>(
+    controller: &Controller<E>,
+    act: OutboxAct,
+) -> Result<Reply, ProposeFailure> {
+    controller
+        .propose(&Command::OfOutbox { at: controller.env().clock().wall(), act: Box::new(act) })
+        .await
+}
+
+/// Starts the embedded store once the replicated configuration asks for it. Every replica calls
+/// this when its state changes.
+pub(crate) fn poll<E: Env>(controller: &Controller<E>) {
+    if storage(controller) != Storage::Embedded
+        || std::mem::replace(&mut controller.accounting().lock().is_embedded, true)
+    {
+        return;
+    }
+    let controller = controller.clone();
+    detach::<E>(async move {
+        let (apply, serve) = (applier::run(&controller), embedded::serve(&controller));
+        E::Rt::select2(Box::pin(apply), Box::pin(serve)).await;
+        let mut shared = controller.accounting().lock();
+        (shared.is_embedded, shared.store) = (false, None);
+    });
+}
+
+/// The leader's tasks, which end with its term or with their setting.
+#[derive(Default)]
+pub(crate) struct LeaderTasks {
+    /// A task holds a clone of its token while it runs.
+    storage: Arc<()>,
+    completions: Arc<()>,
+    discarded: Option<[u64; 2]>,
+    is_crowded: bool,
+}
+
+impl LeaderTasks {
+    pub(crate) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
+        let recording = controller.replica().cluster().settings().recording.clone();
+        poll(controller);
+        if recording.storage != Storage::None && Arc::strong_count(&self.storage) == 1 {
+            let (controller, token) = (controller.clone(), self.storage.clone());
+            detach::<E>(async move {
+                match recording.storage {
+                    Storage::Embedded => trimming::run(&controller, term).await,
+                    Storage::External | Storage::None => agent::run(&controller, term).await,
+                }
+                drop(token);
+            });
+        }
+        if recording.completions && Arc::strong_count(&self.completions) == 1 {
+            let (controller, token) = (controller.clone(), self.completions.clone());
+            detach::<E>(async move {
+                completions::run(&controller, term).await;
+                drop(token);
+            });
+        }
+        self.report_backlog(controller.replica().cluster(), recording.backlog_max);
+    }
+
+    /// Logs when an outbox is half full, and as it discards records.
+    fn report_backlog(&mut self, cluster: &Cluster, backlog_max: u32) {
+        let outboxes = [Queue::Accounting, Queue::Completions].map(|queue| cluster.outbox(queue));
+        let backlog = outboxes.iter().map(|outbox| outbox.backlog()).max().unwrap_or(0);
+        let is_crowded = backlog > backlog_max as usize / 2;
+        if is_crowded && !self.is_crowded {
+            tracing::warn!(
+                "{backlog} accounting records are not stored yet; MaxDBDMsgs is {backlog_max}"
+            );
+        }
+        self.is_crowded = is_crowded;
+        let discarded = outboxes.map(|outbox| outbox.discarded());
+        let logged = self.discarded.get_or_insert(discarded);
+        for (logged, count) in logged.iter_mut().zip(discarded) {
+            // The first loss, and then whenever the count has grown by a tenth.
+            if count > *logged + *logged / 10 {
+                tracing::error!(
+                    "the backlog has reached MaxDBDMsgs; {count} records were discarded so far"
+                );
+                *logged = count;
+            }
+        }
+    }
+}
+
+/// Logs a recurring failure once, and its end.
+#[derive(Default)]
+struct Outage(Option<String>);
+
+impl Outage {
+    fn fail(&mut self, subject: &str, cause: String) {
+        if self.0.as_ref() != Some(&cause) {
+            tracing::error!("{subject}: {cause}; retrying");
+        }
+        self.0 = Some(cause);
+    }
+
+    fn end(&mut self, subject: &str) {
+        if self.0.take().is_some() {
+            tracing::info!("{subject} works again");
+        }
+    }
+}

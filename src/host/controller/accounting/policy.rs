@@ -1,0 +1,76 @@
+//! Puts the storage's associations, QOS and privileges in force.
+
+use std::sync::Arc;
+
+use flurm_ctld::accounting::{Tables, policy};
+use flurm_dbd::Catalog;
+use flurm_model::{AssociationAct, Command, Reply};
+use flurm_rt::{Clock, Env};
+use flurm_wire::Release;
+
+use super::{applier, cluster_name, embedded, window};
+use crate::controller::leader::uids;
+use crate::controller::state::Controller;
+
+/// The catalog version in this controller's store; `None` if it cannot be read.
+pub(super) async fn catalog_version<E: Env>(controller: &Controller<E>) -> Option<u64> {
+    let store = controller.accounting().lock().store.clone()?;
+    store.database().snapshot().await.ok()?.read(|tx| Catalog::stored_version(tx)).await.ok()
+}
+
+/// Enforces the leader's own store once it has every entry, and returns the catalog's version.
+pub(super) async fn enforce_embedded<E: Env>(controller: &Controller<E>) -> Result<u64, String> {
+    let _serialized = controller.accounting().policy.lock().await;
+    let term = controller.leading().ok_or("this controller does not lead")?;
+    let (end, cluster) = (window(controller.replica().cluster()).end(), cluster_name(controller));
+    let store =
+        embedded::caught_up(controller, end).await.map_err(|refusal| refusal.to_string())?;
+    let view = store.view().await.map_err(|error| error.to_string())?;
+    let read = view.read(move |catalog, tx| {
+        Ok((catalog.version(), applier::tables(catalog, tx, &cluster, false)?))
+    });
+    let (version, tables) = read.await.map_err(|error| error.to_string())?;
+    drop(view);
+    enforce(controller, term, tables, Release::NEWEST).await?;
+    Ok(version)
+}
+
+/// Commits the difference between `tables`, which were read in `term`, and the replicated state.
+pub(super) async fn enforce<E: Env>(
+    controller: &Controller<E>,
+    term: u64,
+    tables: Tables,
+    release: Release,
+) -> Result<(), String> {
+    let wanted = policy::associations(&tables, release);
+    controller.accounting().lock().tables = Arc::new(tables);
+    let mut users = policy::user_names(&wanted);
+    {
+        let replica = controller.replica();
+        let accounting = &replica.cluster().settings().accounting;
+        // The background lookups take care of users who were not found before.
+        let known = policy::user_names(&accounting.associations);
+        users.retain(|name| !accounting.uids.contains_key(name) && !known.contains(name));
+    }
+    let uids = uids::find(controller, users).await;
+    if controller.leading() != Some(term) {
+        return Err("leadership was lost".into());
+    }
+    let act = policy::changes(controller.replica().cluster(), &wanted, &uids);
+    let Some(act) = act else { return Ok(()) };
+    policy::unenforced(&wanted).iter().for_each(|text| tracing::warn!("{text}"));
+    commit(controller, act).await
+}
+
+pub(super) async fn commit<E: Env>(
+    controller: &Controller<E>,
+    act: AssociationAct,
+) -> Result<(), String> {
+    let command =
+        Command::OfAssociations { at: controller.env().clock().wall(), act: Box::new(act) };
+    match controller.propose(&command).await {
+        Ok(Reply::Refused(refusal)) => Err(refusal.text),
+        Ok(_) => Ok(()),
+        Err(failure) => Err(failure.to_string()),
+    }
+}

@@ -1,0 +1,94 @@
+//! The leader's part of embedded accounting: trims the outbox, follows the catalog, and purges.
+
+use std::time::Duration;
+
+use flurm_base::Span;
+use flurm_dbd::replication;
+use flurm_model::{OutboxAct, Queue, Storage};
+use flurm_rt::{AsyncRuntime, Clock, Env};
+
+use super::embedded::Embedded;
+use super::{Outage, peer, policy, propose, storage, window};
+use crate::controller::state::Controller;
+use crate::dbd::archive;
+
+/// Interval between rounds, and the same while the backlog exceeds [`BUSY_BACKLOG`].
+const INTERVAL: Duration = Duration::from_millis(500);
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+const BUSY_BACKLOG: usize = 1_000;
+/// Time from an election to the first purge, and between purges.
+const PURGE_DELAY: Duration = Duration::from_secs(60);
+const PURGE_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Interval between checks of the catalog, which commits announce as well.
+const POLICY_INTERVAL: Span = Span::secs(1);
+
+/// Runs until `term` ends or the storage is no longer embedded.
+pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
+    let background = futures_util::future::join(follow_catalog(controller), purge(controller));
+    E::Rt::select2(Box::pin(trim(controller, term)), Box::pin(background)).await;
+}
+
+async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
+    // Trimming lags by a round, so that a healthy follower need not recover from a peer.
+    let (mut stored_before, mut is_first) = (0, true);
+    while controller.leading() == Some(term) && storage(controller) == Storage::Embedded {
+        let before = window(controller.replica().cluster());
+        let is_busy =
+            controller.replica().cluster().outbox(Queue::Accounting).backlog() > BUSY_BACKLOG;
+        if std::mem::take(&mut is_first) || before.trimmed < before.last {
+            let cursors = peer::cursors(controller, &controller.raft().status().voters).await;
+            let window = window(controller.replica().cluster());
+            let stored = replication::stored_by_majority(window, &cursors);
+            let through = std::mem::replace(&mut stored_before, stored).min(stored);
+            let act = match cursors
+                .iter()
+                .flatten()
+                .any(|cursor| replication::is_ahead(*cursor, window))
+            {
+                true => Some(OutboxAct::Restart { epoch: window.epoch }),
+                false if through <= window.trimmed => None,
+                false => {
+                    Some(OutboxAct::Trim { queue: Queue::Accounting, epoch: window.epoch, through })
+                }
+            };
+            if let Some(act) = act {
+                // The next round repeats a proposal that fails.
+                let _ = propose(controller, act).await;
+            }
+        }
+        E::Rt::sleep(if is_busy { BUSY_INTERVAL } else { INTERVAL }).await;
+    }
+}
+
+/// Puts the catalog in force after an election or a reconfiguration, and after a commit whose
+/// session could not ask for that.
+async fn follow_catalog<E: Env>(controller: &Controller<E>) {
+    const SUBJECT: &str = "updating the associations";
+    let (mut enforced, mut outage) = (None, Outage::default());
+    loop {
+        let began = controller.env().clock().monotonic();
+        let configured = controller.replica().configured();
+        let version = policy::catalog_version(controller).await;
+        if version.is_none() || enforced != version.map(|version| (version, configured)) {
+            match policy::enforce_embedded(controller).await {
+                Ok(version) => {
+                    enforced = Some((version, configured));
+                    outage.end(SUBJECT);
+                }
+                Err(text) => outage.fail(SUBJECT, text),
+            }
+        }
+        E::Rt::sleep((began + POLICY_INTERVAL - controller.env().clock().monotonic()).duration())
+            .await;
+    }
+}
+
+async fn purge<E: Env>(controller: &Controller<E>) {
+    E::Rt::sleep(PURGE_DELAY).await;
+    loop {
+        if let Err(refusal) = archive::enforce_retention(&Embedded(controller.clone())).await {
+            tracing::error!("could not archive and purge old accounting records: {refusal}");
+        }
+        E::Rt::sleep(PURGE_INTERVAL).await;
+    }
+}

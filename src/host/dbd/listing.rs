@@ -1,0 +1,130 @@
+//! Streams the reply to a job query with bounded memory.
+//!
+//! A reply begins with its length. A listing that outgrows the buffer is therefore read twice from
+//! one snapshot: first to measure it, then to send it.
+
+use std::time::Duration;
+
+use flurm_base::Span;
+use flurm_dbd::Refusal;
+use flurm_dbd::history::JobQuery;
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
+use flurm_store::StoreError;
+use flurm_wire::dbd::JobCond;
+use flurm_wire::frame::REPLY_BYTES_MAX;
+use flurm_wire::{Errno, Release, Wire, Writer, names};
+use tokio::io::AsyncWriteExt;
+
+use super::Backend;
+use super::server::Server;
+use super::session::{REPLY_MAX, Request};
+use super::store::View;
+use crate::net::frame_io::write_frame;
+
+/// The part of a listing that is kept from the first pass.
+const BUFFER_BYTES_MAX: usize = 8 << 20;
+/// Concurrent listings of one user. Each holds one of the database's few snapshots.
+const USER_LISTINGS_MAX: usize = 2;
+/// Pause before a listing tries again to begin.
+const QUEUE_PAUSE: Duration = Duration::from_millis(5);
+/// How long one listing may take to send, however slowly its client reads.
+const SEND_MAX: Span = Span::secs(900);
+/// The type, the record count and the return code.
+const ENVELOPE_BYTES: usize = 2 + 4 + 4;
+
+/// The encoded records of one page.
+struct Page {
+    count: usize,
+    bytes: Vec<u8>,
+    /// The query for the following pages.
+    rest: JobQuery,
+}
+
+async fn next_page(
+    view: &View,
+    mut query: JobQuery,
+    release: Release,
+) -> Result<Option<Page>, StoreError> {
+    view.read(move |catalog, tx| {
+        let Some(jobs) = query.next_page(catalog, tx)? else { return Ok(None) };
+        let mut writer = Writer::new(release);
+        jobs.iter().for_each(|job| job.encode(&mut writer));
+        Ok(Some(Page { count: jobs.len(), bytes: writer.into_bytes(), rest: query }))
+    })
+    .await
+}
+
+/// Sends the jobs that match `cond`. After an error nothing has been sent. A failure in the middle
+/// of the reply closes the stream instead.
+pub(super) async fn send<E: Env>(
+    server: &Server,
+    backend: &impl Backend<E>,
+    request: Request,
+    cond: JobCond,
+    stream: &mut <E::Net as Net>::Stream,
+) -> Result<(), Refusal> {
+    let (release, store) = (request.caller.release(), backend.store().await?);
+    let _permit = loop {
+        match server.listings.take(request.caller.uid, USER_LISTINGS_MAX) {
+            Some(permit) => break permit,
+            None => E::Rt::sleep(QUEUE_PAUSE).await,
+        }
+    };
+    let view = store.view().await?;
+    let mut query = view
+        .read(move |catalog, _| Ok(JobQuery::new(&request.context(), catalog, &cond)))
+        .await??;
+    let (mut head, mut overflow) = (Vec::new(), None);
+    let (mut count, mut length) = (0, ENVELOPE_BYTES);
+    while let Some(page) = next_page(&view, query, release).await? {
+        (count, length) = (count + page.count, length + page.bytes.len());
+        if length > REPLY_BYTES_MAX as usize {
+            let text =
+                "the result exceeds 1 GiB, which is the most that clients accept; narrow the query";
+            return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, text));
+        }
+        if <E::Net as Net>::hung_up(stream) {
+            return Ok(());
+        }
+        if overflow.is_none() {
+            head.extend(page.bytes);
+            overflow = (head.len() > BUFFER_BYTES_MAX).then(|| page.rest.clone());
+        }
+        query = page.rest;
+    }
+    let (length, count) = ((length as u32).to_be_bytes(), (count as u32).to_be_bytes());
+    let first = [&length[..], &names::DBD_GOT_JOBS.to_be_bytes(), &count, &head].concat();
+    // A short listing needs the snapshot no longer, so a slow client cannot hold it.
+    let rest = overflow.map(|query| (view, query));
+    if let Err(text) = stream_pages(backend.env(), stream, first, rest, release).await {
+        tracing::info!("could not send a job listing: {text}");
+        // The client sees a truncated reply whether or not this succeeds.
+        let _ = stream.shutdown().await;
+    }
+    Ok(())
+}
+
+async fn stream_pages<E: Env>(
+    env: &E,
+    stream: &mut <E::Net as Net>::Stream,
+    mut bytes: Vec<u8>,
+    rest: Option<(View, JobQuery)>,
+    release: Release,
+) -> Result<(), String> {
+    let deadline = env.clock().monotonic() + SEND_MAX;
+    if let Some((view, mut query)) = rest {
+        while let Some(page) =
+            next_page(&view, query, release).await.map_err(|error| error.to_string())?
+        {
+            write_frame::<E, _>(stream, &bytes, REPLY_MAX)
+                .await
+                .map_err(|error| error.to_string())?;
+            if env.clock().monotonic() > deadline {
+                return Err("the client reads too slowly".into());
+            }
+            (bytes, query) = (page.bytes, page.rest);
+        }
+    }
+    bytes.extend(0_u32.to_be_bytes());
+    write_frame::<E, _>(stream, &bytes, REPLY_MAX).await.map_err(|error| error.to_string())
+}

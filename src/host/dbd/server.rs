@@ -1,0 +1,191 @@
+//! Accepts and authenticates persistent connections.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use flurm_dbd::{Caller, Refusal};
+use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net, Peer};
+use flurm_wire::persist::{self, PersistInit, PersistRc, persist_types};
+use flurm_wire::{DbdMessage, Errno, Frame, Message, Release, frame};
+
+use super::session::Session;
+use super::statistics::Statistics;
+use super::{Backend, GREETING};
+use crate::net::frame_io::write_frame;
+use crate::net::sessions::{Connection, Connections};
+use crate::task::detach;
+
+/// Open connections of all users, and of one who is not root or SlurmUser.
+const CONNECTIONS_MAX: usize = 4_096;
+const USER_CONNECTIONS_MAX: usize = 512;
+/// Timeout for the first message, and for its reply.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// Pause while no connection can be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// persist_conn.h, `PERSIST_FLAG_P_USER_CASE`.
+const PRESERVE_USER_CASE: u16 = 1 << 3;
+
+/// Counts something per user.
+#[derive(Clone, Default)]
+pub(super) struct Quota(Arc<Mutex<BTreeMap<u32, usize>>>);
+
+/// One unit of a [`Quota`], until it is dropped.
+pub(super) struct Permit(Quota, u32);
+
+impl Quota {
+    /// Takes a unit unless the user has `most`.
+    pub(super) fn take(&self, uid: u32, most: usize) -> Option<Permit> {
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = counts.entry(uid).or_default();
+        (*count < most).then(|| {
+            *count += 1;
+            Permit(self.clone(), uid)
+        })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = counts.remove(&self.1).unwrap_or(1) - 1;
+        counts.extend((left > 0).then_some((self.1, left)));
+    }
+}
+
+/// The state that the connections of a server share.
+#[derive(Clone, Default)]
+pub(crate) struct Server {
+    connections: Quota,
+    pub(super) listings: Quota,
+    pub(super) statistics: Statistics,
+}
+
+impl Server {
+    /// Serves the connections of one of `listeners` sockets. Never returns; dropping the future
+    /// closes the socket and leaves open connections running.
+    pub(crate) async fn accept<E: Env>(
+        &self,
+        backend: &impl Backend<E>,
+        mut listener: <E::Net as Net>::Listener,
+        listeners: usize,
+    ) {
+        let pool = backend.env().net().connections_max().div_ceil(listeners.max(1));
+        let connections = Connections::new(CONNECTIONS_MAX, pool);
+        let user_max = USER_CONNECTIONS_MAX.min(pool.div_ceil(2));
+        loop {
+            if connections.is_full() {
+                E::Rt::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+            match listener.accept().await {
+                Ok((stream, peer)) => {
+                    let (server, backend, connection) =
+                        (self.clone(), backend.clone(), connections.add());
+                    detach::<E>(server.serve(backend, connection, stream, peer, user_max));
+                }
+                Err(error) => {
+                    tracing::warn!("could not accept an accounting connection: {error}");
+                    E::Rt::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn serve<E: Env, B: Backend<E>>(
+        self,
+        backend: B,
+        mut connection: Connection,
+        mut stream: <E::Net as Net>::Stream,
+        peer: Peer,
+        user_max: usize,
+    ) {
+        let Ok(bytes) = connection.read_request::<E, _>(&mut stream, HANDSHAKE_MAX).await else {
+            return;
+        };
+        let admitted = match frame::split(&bytes) {
+            Ok(frame) => authenticate(&backend, &frame).await,
+            Err(error) => Err(Refusal::new(Errno::SLURM_PROTOCOL_VERSION_ERROR, error.to_string())),
+        };
+        let admitted = admitted.and_then(|(caller, init)| {
+            let most = if caller.is_daemon { usize::MAX } else { user_max };
+            let text = format!("user {} has {user_max} open accounting connections", caller.name);
+            let permit = self.connections.take(caller.uid, most);
+            Ok((
+                permit.ok_or_else(|| Refusal::new(Errno::ESLURM_DB_CONNECTION, text))?,
+                caller,
+                init,
+            ))
+        });
+        let reply = match &admitted {
+            Ok((_, caller, _)) => PersistRc {
+                comment: Some(GREETING.into()),
+                flags: if backend.conf().settings.preserve_user_case {
+                    PRESERVE_USER_CASE
+                } else {
+                    0
+                },
+                rc: 0,
+                ret_info: caller.version,
+            },
+            Err(refusal) => {
+                tracing::info!("refused an accounting connection: {refusal}");
+                refusal_reply(refusal, flurm_wire::names::REQUEST_PERSIST_INIT)
+            }
+        };
+        let reply = persist::build_message(&DbdMessage::PersistRc(reply), Release::NEWEST);
+        let sent = write_frame::<E, _>(&mut stream, &reply, HANDSHAKE_MAX).await;
+        let (Ok(()), Ok((_permit, caller, init))) = (sent, admitted) else { return };
+        let host = match peer.addr {
+            Addr::Ip(addr) => addr.ip().to_canonical().to_string(),
+            Addr::Local(_) => String::new(),
+        };
+        let is_controller = caller.is_daemon && init.port != 0;
+        Session::new(self, backend, caller, host, is_controller).run(stream).await;
+    }
+}
+
+async fn authenticate<E: Env>(
+    backend: &impl Backend<E>,
+    frame: &Frame<'_>,
+) -> Result<(Caller, PersistInit), Refusal> {
+    let auth = backend.auth();
+    let verified = auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
+    let verified = verified.map_err(|refused| Refusal::new(refused.errno, refused.text))?;
+    if verified.replayed {
+        return Err(Refusal::new(
+            Errno::SLURM_PROTOCOL_AUTHENTICATION_ERROR,
+            "replayed credential",
+        ));
+    }
+    let init = match frame.message() {
+        Ok(Message::RequestPersistInit(init)) if init.persist_type == persist_types::DBD => init,
+        _ => {
+            let text = "expected a connection to the accounting storage, without TLS";
+            return Err(Refusal::new(Errno::SLURM_UNEXPECTED_MSG_ERROR, text));
+        }
+    };
+    let uid = verified.identity.uid;
+    let is_daemon = auth.is_slurm_user(uid);
+    let name = match auth.users().user_by_id(uid).await {
+        Ok(Some(user)) => user.name,
+        Err(error) if !is_daemon => {
+            let text = format!("could not look up uid {uid}: {error}");
+            return Err(Refusal::new(Errno::ESLURM_DB_CONNECTION, text));
+        }
+        Ok(None) | Err(_) => verified.user.map_or_else(|| uid.to_string(), |user| user.name),
+    };
+    let version = Release::from_version(init.version).unwrap_or(frame.header.release).version();
+    let cluster = init.cluster_name.as_deref().unwrap_or_default().to_lowercase();
+    Ok((Caller { uid, name, is_daemon, cluster, version }, init))
+}
+
+/// The reply to a request of type `msg_type` that was refused.
+pub(super) fn refusal_reply(refusal: &Refusal, msg_type: u16) -> PersistRc {
+    let errno = match refusal {
+        Refusal::Request { errno, .. } => *errno,
+        Refusal::Store(_) => Errno::ESLURM_DB_CONNECTION,
+    };
+    let comment = Some(refusal.to_string()).filter(|text| !text.is_empty());
+    PersistRc { comment, flags: 0, rc: errno.0, ret_info: msg_type }
+}

@@ -1,0 +1,290 @@
+//! The requests of one authenticated connection.
+
+use std::collections::BTreeSet;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flurm_base::Time;
+use flurm_dbd::write::{self, Messages, Operation, Outcome, Write};
+use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, history};
+use flurm_rt::{Clock, Env, Net};
+use flurm_store::Tx;
+use flurm_wire::persist::{self, Parts, PersistRc};
+use flurm_wire::{DbdMessage, Errno, Registry};
+
+use super::server::{Server, refusal_reply};
+use super::{Backend, SEQUENCED_BATCH, ServerConf, archive, daemon, listing};
+use crate::net::frame_io::{read_frame, write_frame};
+
+/// How long a connection may be idle. Clients reconnect by themselves.
+const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Timeout for writing a reply, or a part of a job listing.
+pub(super) const REPLY_MAX: Duration = Duration::from_secs(30);
+
+/// An owned [`Context`], for work that runs on the database's thread.
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) caller: Arc<Caller>,
+    pub(super) conf: Arc<ServerConf>,
+    pub(super) now: Time,
+}
+
+impl Request {
+    pub(super) fn context(&self) -> Context<'_> {
+        Context { caller: &self.caller, settings: &self.conf.settings, now: self.now }
+    }
+
+    /// The write of `operation`, with a key of its own.
+    pub(super) fn write<E: Env>(&self, env: &E, operation: Operation) -> Write {
+        let mut key = [0; 16];
+        env.random(&mut key);
+        let settings = Some(Box::new(self.conf.settings.clone()));
+        Write { key: Some(key), caller: (*self.caller).clone(), at: self.now, settings, operation }
+    }
+}
+
+pub(super) struct Session<E, B> {
+    server: Server,
+    backend: B,
+    caller: Arc<Caller>,
+    /// The peer's address.
+    host: String,
+    /// A controller's changes commit at once.
+    is_controller: bool,
+    draft: Draft,
+    env: PhantomData<E>,
+}
+
+fn done(msg_type: u16, comment: Option<String>) -> DbdMessage {
+    DbdMessage::PersistRc(PersistRc { comment, flags: 0, rc: 0, ret_info: msg_type })
+}
+
+fn denied() -> Refusal {
+    Refusal::new(
+        Errno::ESLURM_ACCESS_DENIED,
+        "Your user doesn't have privilege to perform this action",
+    )
+}
+
+impl<E: Env, B: Backend<E>> Session<E, B> {
+    pub(super) fn new(
+        server: Server,
+        backend: B,
+        caller: Caller,
+        host: String,
+        is_controller: bool,
+    ) -> Self {
+        let (caller, draft) = (Arc::new(caller), Draft::default());
+        Self { server, backend, caller, host, is_controller, draft, env: PhantomData }
+    }
+
+    /// Answers requests until the connection ends, which rolls back an open transaction.
+    pub(super) async fn run(mut self, mut stream: <E::Net as Net>::Stream) {
+        let (env, release) = (self.backend.env().clone(), self.caller.release());
+        while let Ok(bytes) = read_frame::<E, _>(&mut stream, IDLE_MAX).await {
+            let Ok(parts) = persist::split(&bytes) else { return };
+            let began = env.clock().monotonic();
+            let reply = match self.answer(parts, &mut stream).await {
+                Ok(reply) => reply,
+                Err(refusal) => {
+                    tracing::debug!(
+                        uid = self.caller.uid,
+                        "refused request {}: {refusal:?}",
+                        parts.msg_type
+                    );
+                    Some(DbdMessage::PersistRc(refusal_reply(&refusal, parts.msg_type)))
+                }
+            };
+            if DbdMessage::registered(parts.msg_type, release).is_some() {
+                self.server.statistics.count(
+                    parts.msg_type,
+                    self.caller.uid,
+                    env.clock().monotonic() - began,
+                );
+            }
+            let Some(reply) = reply else { continue };
+            let reply = persist::build_message(&reply, release);
+            if write_frame::<E, _>(&mut stream, &reply, REPLY_MAX).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn request(&self) -> Request {
+        let now = self.backend.env().clock().wall();
+        Request { caller: self.caller.clone(), conf: self.backend.conf(), now }
+    }
+
+    /// Returns the reply; `None` if it was streamed.
+    async fn answer(
+        &mut self,
+        parts: Parts<'_>,
+        stream: &mut <E::Net as Net>::Stream,
+    ) -> Result<Option<DbdMessage>, Refusal> {
+        if parts.msg_type == SEQUENCED_BATCH {
+            self.require_daemon()?;
+            let cursor =
+                self.backend.deliver(&self.caller.cluster, write::decode(parts.body)?).await?;
+            return Ok(Some(done(
+                SEQUENCED_BATCH,
+                Some(format!("{} {}", cursor.epoch, cursor.sequence)),
+            )));
+        }
+        let message: DbdMessage = parts.message(self.caller.release()).map_err(|error| {
+            Refusal::new(
+                Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET,
+                format!("unreadable request: {error}"),
+            )
+        })?;
+        match message {
+            DbdMessage::DbdGetJobsCond(cond) => {
+                listing::send(&self.server, &self.backend, self.request(), *cond, stream).await?;
+                Ok(None)
+            }
+            message if history::is_record(&message) => {
+                self.require_daemon()?;
+                Ok(self.write(Operation::Records(self.messages(vec![message]))).await?.pop())
+            }
+            message => self.control(message).await.map(Some),
+        }
+    }
+
+    /// Handles the requests that concern the connection or the daemon, and passes on the others.
+    async fn control(&mut self, message: DbdMessage) -> Result<DbdMessage, Refusal> {
+        let (msg_type, request) = (message.msg_type(), self.request());
+        match message {
+            DbdMessage::DbdFini(fini) if fini.commit == 1 && fini.close_conn == 0 => {
+                self.commit().await?
+            }
+            DbdMessage::DbdFini(_) => drop(self.draft.take()),
+            DbdMessage::DbdRegisterCtld(register) => {
+                self.require_daemon()?;
+                let (host, port, flags) = (self.host.clone(), register.port, register.flags);
+                self.write(Operation::Register { host, port, flags }).await?;
+                self.is_controller = true;
+            }
+            DbdMessage::DbdGetConfig(_) => {
+                let boot = Time::from_secs(request.conf.settings.zone.local(request.conf.started));
+                return Ok(daemon::config_reply(&request.conf.file, self.caller.release(), boot));
+            }
+            DbdMessage::DbdGetStats
+            | DbdMessage::DbdClearStats
+            | DbdMessage::DbdReconfig
+            | DbdMessage::DbdShutdown
+            | DbdMessage::DbdArchiveDump(_)
+            | DbdMessage::DbdArchiveLoad(_) => return self.administer(message, request).await,
+            message => return self.query_or_change(message, request).await,
+        }
+        Ok(done(msg_type, None))
+    }
+
+    async fn administer(
+        &self,
+        message: DbdMessage,
+        request: Request,
+    ) -> Result<DbdMessage, Refusal> {
+        if !self.caller.is_daemon {
+            let (view, caller) = (self.backend.store().await?.view().await?, self.caller.clone());
+            if !view.read(move |catalog, _| Ok(catalog.is_administrator(&caller))).await? {
+                return Err(denied());
+            }
+        }
+        match &message {
+            DbdMessage::DbdArchiveDump(_) | DbdMessage::DbdArchiveLoad(_)
+                if request.conf.file.flag("DisableArchiveCommands") =>
+            {
+                return Err(Refusal::new(
+                    Errno::ESLURM_DISABLED,
+                    "slurmdbd.conf sets DisableArchiveCommands",
+                ));
+            }
+            DbdMessage::DbdGetStats => {
+                return Ok(DbdMessage::DbdGotStats(Box::new(
+                    self.server.statistics.report(request.conf.started),
+                )));
+            }
+            DbdMessage::DbdClearStats => self.server.statistics.clear(request.now),
+            DbdMessage::DbdReconfig => self.backend.reconfigure().await?,
+            DbdMessage::DbdArchiveDump(cond) => {
+                archive::dump(&self.backend, &request, cond).await?
+            }
+            DbdMessage::DbdArchiveLoad(record) => {
+                archive::load(&self.backend, &request, record).await?
+            }
+            _ => self.backend.shut_down()?,
+        }
+        Ok(done(message.msg_type(), None))
+    }
+
+    async fn query_or_change(
+        &mut self,
+        message: DbdMessage,
+        request: Request,
+    ) -> Result<DbdMessage, Refusal> {
+        let rolls_up = matches!(message, DbdMessage::DbdRollUsage(_));
+        // slurmctld adds its TRES before it registers.
+        let commits =
+            self.is_controller || rolls_up || matches!(message, DbdMessage::DbdAddTres(_));
+        let store = self.backend.store().await?;
+        let unknown_users = match message {
+            DbdMessage::DbdGetProbs(_) => self.unknown_users(&store).await?,
+            _ => BTreeSet::new(),
+        };
+        let (view, mut draft) = (store.view().await?, std::mem::take(&mut self.draft));
+        let was_open = draft.is_open();
+        let work = move |committed: &Catalog, tx: &mut dyn Tx| {
+            let (cx, catalog) = (&request.context(), draft.catalog(committed));
+            let reply = catalog.query(cx, tx, &unknown_users, &message);
+            let reply = reply.or_else(|| history::query(cx, catalog, tx, &message));
+            let reply = reply.or_else(|| draft.change(cx, committed, tx, &message));
+            let unsupported = || format!("{} is not a request", message.name());
+            Ok((reply.unwrap_or_else(|| Err(Refusal::new(Errno(22), unsupported()))), draft))
+        };
+        let read = view.read(work).await;
+        drop(view);
+        let (reply, draft) = read.inspect_err(|_| self.draft = Draft::lost(was_open))?;
+        self.draft = draft;
+        let mut reply = reply?;
+        if commits {
+            self.commit().await?;
+        }
+        if rolls_up {
+            while store.roll_up(self.backend.env(), &self.backend.conf().settings).await? {}
+        }
+        self.backend.amend(&self.caller, &mut reply);
+        Ok(reply)
+    }
+
+    /// The users of the catalog who have no uid on this machine.
+    async fn unknown_users(&self, store: &super::Store) -> Result<BTreeSet<String>, Refusal> {
+        let names = store.view().await?.read(|catalog, _| Ok(catalog.user_names())).await?;
+        let (auth, mut unknown) = (self.backend.auth(), BTreeSet::new());
+        for name in names {
+            if matches!(auth.users().user_ids(&name).await, Ok(None)) {
+                unknown.insert(name);
+            }
+        }
+        Ok(unknown)
+    }
+
+    async fn commit(&mut self) -> Result<(), Refusal> {
+        let requests = self.draft.take()?;
+        if !requests.is_empty() {
+            self.write(Operation::Commit(self.messages(requests))).await?;
+        }
+        Ok(())
+    }
+
+    fn messages(&self, list: Vec<DbdMessage>) -> Messages {
+        Messages { release: self.caller.release(), list }
+    }
+
+    async fn write(&self, operation: Operation) -> Outcome {
+        self.backend.write(self.request().write(self.backend.env(), operation)).await
+    }
+
+    fn require_daemon(&self) -> Result<(), Refusal> {
+        if self.caller.is_daemon { Ok(()) } else { Err(denied()) }
+    }
+}

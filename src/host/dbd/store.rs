@@ -1,0 +1,115 @@
+//! An accounting database with its catalog cached in memory.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use flurm_dbd::{Caller, Catalog, Context, SCHEMA, Settings, history};
+use flurm_rt::{Clock, Database, Env, Location, Snapshot};
+use flurm_store::{StoreError, Tx};
+
+/// A shared handle to a database.
+#[derive(Clone)]
+pub(crate) struct Store {
+    database: Arc<dyn Database>,
+    cache: Cache,
+}
+
+/// The newest committed catalog that this process has seen. Every transaction validates it, because
+/// another process may share the database.
+#[derive(Clone, Default)]
+struct Cache(Arc<Mutex<Option<Catalog>>>);
+
+impl Cache {
+    fn catalog(&self, tx: &mut dyn Tx) -> Result<Catalog, StoreError> {
+        let version = Catalog::stored_version(tx)?;
+        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(cached) = cached.filter(|cached| cached.version() == version) {
+            return Ok(cached);
+        }
+        let loaded = Catalog::load(tx)?;
+        self.offer(&loaded);
+        Ok(loaded)
+    }
+
+    fn offer(&self, catalog: &Catalog) {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached.as_ref().is_none_or(|cached| cached.version() < catalog.version()) {
+            *cached = Some(catalog.clone());
+        }
+    }
+}
+
+/// The result of a write transaction.
+pub(crate) struct Written<T> {
+    pub(crate) result: T,
+    /// The catalog before the transaction, and after it.
+    pub(crate) catalogs: (Catalog, Catalog),
+}
+
+/// A consistent, read-only state of a store.
+pub(crate) struct View {
+    snapshot: Box<dyn Snapshot>,
+    cache: Cache,
+}
+
+impl View {
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let cache = self.cache.clone();
+        self.snapshot.read(move |tx| work(&cache.catalog(tx)?, tx)).await
+    }
+}
+
+impl Store {
+    pub(crate) async fn open<E: Env>(env: &E, location: &Location) -> Result<Self, StoreError> {
+        let database = env.open_database(location, &SCHEMA).await?;
+        Ok(Self { database, cache: Cache::default() })
+    }
+
+    /// The database, for work that bypasses the catalog. Call [`Self::forget_catalog`] after
+    /// changing its tables.
+    pub(crate) fn database(&self) -> &dyn Database {
+        &*self.database
+    }
+
+    pub(crate) fn forget_catalog(&self) {
+        *self.cache.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    pub(crate) async fn view(&self) -> Result<View, StoreError> {
+        Ok(View { snapshot: self.database.snapshot().await?, cache: self.cache.clone() })
+    }
+
+    /// Runs `work` in a write transaction, and saves its changes to the catalog.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<Written<T>, StoreError> {
+        let cache = self.cache.clone();
+        let transaction = move |tx: &mut dyn Tx| {
+            let before = cache.catalog(tx)?;
+            let mut after = before.clone();
+            let result = work(&mut after, tx)?;
+            after.save(&before, tx)?;
+            Ok(Written { result, catalogs: (before, after) })
+        };
+        let written = self.database.write(transaction).await?;
+        self.cache.offer(&written.catalogs.1);
+        Ok(written)
+    }
+
+    /// Runs one piece of the rollups that are due, and returns whether more remains.
+    pub(crate) async fn roll_up<E: Env>(
+        &self,
+        env: &E,
+        settings: &Settings,
+    ) -> Result<bool, StoreError> {
+        let (settings, now) = (settings.clone(), env.clock().wall());
+        let piece = move |catalog: &mut Catalog, tx: &mut dyn Tx| {
+            let cx = Context { caller: &Caller::daemon(""), settings: &settings, now };
+            history::roll_up(&cx, catalog, tx)
+        };
+        Ok(self.write(piece).await?.result)
+    }
+}

@@ -1,0 +1,322 @@
+//! Records of jobs. Each attempt has one, which is rewritten as it changes and ended exactly once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use flurm_base::kangaroo_twelve;
+use flurm_base::{AttemptId, JobId, Time};
+use serde::{Deserialize, Serialize};
+
+use super::steps::OpenStep;
+use super::tracker::{counts, fingerprint};
+use crate::{
+    Amounts, ArrayPart, Cluster, Digests, EndCause, Job, JobBase, JobEnd, JobFlags, JobKey,
+    JobRecord, JobRequest, JobSpec, Reason, Record, TresCounts, store_flags,
+};
+
+/// Length at which a recorded text is cut, so that the tasks of an array cannot multiply it.
+pub(super) const TEXT_BYTES_MAX: usize = 8 << 10;
+/// The same for the comments and the command line of a job that is not an array task.
+const LONG_TEXT_BYTES_MAX: usize = 65_535;
+/// `AccountingStorageEnforce=nojobs`.
+const NO_JOBS: u16 = 1 << 5;
+
+/// The recorded state of a job's current attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TrackedJob {
+    pub(super) attempt: AttemptId,
+    pub(super) key: JobKey,
+    digests: Digests,
+    /// Of the last record; `None` if there is none yet.
+    content: Option<u64>,
+    reason: Reason,
+    restarts: u16,
+    resized: Option<Time>,
+    suspended: bool,
+    ended: bool,
+    /// Whether the batch and extern steps were opened.
+    pub(super) launched: bool,
+    pub(super) steps: BTreeMap<u32, OpenStep>,
+    /// Joules used by its finished steps.
+    pub(super) energy: u64,
+}
+
+impl TrackedJob {
+    /// Makes an unfinished attempt be recorded again, for a new storage.
+    pub(super) fn forget_recorded(&mut self) {
+        if !self.ended {
+            (self.content, self.launched, self.suspended) = (None, false, false);
+            self.steps.clear();
+        }
+    }
+}
+
+/// `text`, cut at a character boundary.
+pub(super) fn cut(text: &str, bytes_max: usize) -> String {
+    text[..text.floor_char_boundary(bytes_max)].to_owned()
+}
+
+fn request(job: &Job) -> JobRequest {
+    let spec: &JobSpec = &job.spec;
+    let is_task = job.array.as_ref().is_some_and(|array| array.task.is_some());
+    let long_max = if is_task { TEXT_BYTES_MAX } else { LONG_TEXT_BYTES_MAX };
+    let short = |text: &Option<String>| text.as_deref().map(|text| cut(text, TEXT_BYTES_MAX));
+    let long = |text: &Option<String>| text.as_deref().map(|text| cut(text, long_max));
+    JobRequest {
+        name: cut(&spec.name, TEXT_BYTES_MAX),
+        uid: spec.uid,
+        gid: spec.gid,
+        user_name: short(&spec.user_name),
+        account: short(&spec.account),
+        qos: short(&spec.qos),
+        wckey: short(&spec.requests.wckey),
+        comment: long(&spec.comment),
+        admin_comment: long(&spec.admin_comment),
+        extra: long(&spec.requests.extra),
+        features: short(&spec.features),
+        licenses: short(&spec.requests.licenses),
+        mcs_label: short(&spec.requests.mcs_label),
+        container: short(&spec.requests.container),
+        dependency: short(&spec.requests.dependency),
+        reservation: short(&spec.requests.reservation),
+        work_dir: cut(&spec.work_dir, TEXT_BYTES_MAX),
+        streams: [&spec.streams.std_in, &spec.streams.std_out, &spec.streams.std_err].map(short),
+        submit_line: long(&spec.submit_line),
+        cpus: spec.size.cpus_min,
+        memory: spec.size.memory,
+        sharing: spec.sharing,
+        segment: spec.requests.segment,
+        is_batch: job.is_batch(),
+    }
+}
+
+/// The fields whose change is worth a new record: those that sacct shows for an unfinished job.
+fn content(job: &Job) -> u64 {
+    let spec = &job.spec;
+    let head = |text: &str| (text.len(), cut(text, 256));
+    let texts = [&spec.account, &spec.qos, &spec.requests.wckey, &spec.requests.reservation];
+    let texts = texts.map(|text| text.as_deref().map(head));
+    let size = (spec.size.cpus_min, spec.size.nodes_min, spec.size.memory);
+    let times = (job.eligible, job.start, job.time_limit);
+    fingerprint(&(texts, head(&spec.name), size, times, &job.partitions, &job.array))
+}
+
+/// The end of the attempt; `None` while it is pending or running.
+fn end_of(job: &Job, at: Time) -> Option<JobEnd> {
+    let state = match job.base {
+        JobBase::Running | JobBase::Suspended => return None,
+        JobBase::Pending if job.start.is_none() || job.end.is_none() => return None,
+        JobBase::Pending if flurm_base::planted::is("model_omits_requeued_attempts") => {
+            return None;
+        }
+        JobBase::Pending if job.end_cause == Some(EndCause::Preempted) || job.preempt.is_some() => {
+            JobBase::Preempted.number()
+        }
+        JobBase::Pending if matches!(job.reason, Reason::NodeDown | Reason::Launch) => {
+            JobBase::NodeFail.number()
+        }
+        JobBase::Pending => JobFlags::REQUEUE,
+        terminal => terminal.number(),
+    };
+    Some(ended(job, state, job.end.unwrap_or(at)))
+}
+
+fn ended(job: &Job, state: u32, at: Time) -> JobEnd {
+    JobEnd {
+        at,
+        state,
+        exit_status: job.exit_status,
+        derived_exit_status: job.derived_exit_status,
+        ended_by: job.ended_by,
+        failed_node: job.failed_node.clone().filter(|_| state == JobBase::NodeFail.number()),
+    }
+}
+
+impl Cluster {
+    /// Brings the records of a job up to date.
+    pub(crate) fn record_job(&mut self, at: Time, id: JobId) {
+        if !self.is_recording() || !self.jobs.contains_key(&id) {
+            return;
+        }
+        let script = self.track(id);
+        self.record_resize(id);
+        let job = &self.jobs[&id];
+        let (end, content) = (end_of(job, at), Some(content(job)));
+        let tracked = self.tracker.jobs.get_mut(&id).expect("tracked above");
+        let waits = job.base == JobBase::Pending && job.start.is_none();
+        if waits && !matches!(job.reason, Reason::None | Reason::Priority | Reason::Resources) {
+            tracked.reason = job.reason;
+        }
+        if !tracked.ended && (end.is_some() || tracked.content != content) {
+            tracked.content = content;
+            self.write_job(id, end);
+        }
+        if let Some(script) = script {
+            self.record_of_job(script);
+        }
+        self.record_suspension(id, at);
+        self.record_own_steps(at, id);
+    }
+
+    /// Ends the records of an attempt that is about to be replaced or removed.
+    pub(crate) fn record_last(&mut self, at: Time, id: JobId, removed: bool) {
+        if !self.tracker.jobs.contains_key(&id) {
+            return;
+        }
+        self.record_job(at, id);
+        if !self.tracker.jobs[&id].ended
+            && !flurm_base::planted::is("model_omits_requeued_attempts")
+        {
+            let state = if removed { JobBase::Cancelled.number() } else { JobFlags::REQUEUE };
+            self.write_job(id, Some(ended(&self.jobs[&id], state, at)));
+        }
+        self.close_steps(at, id);
+        if removed {
+            self.tracker.jobs.remove(&id);
+        }
+    }
+
+    /// Like [`Self::record`], subject to `AccountingStorageEnforce=nojobs`.
+    pub(super) fn record_of_job(&mut self, record: Record) {
+        if self.settings.accounting.enforce & NO_JOBS == 0 {
+            self.record(record);
+        }
+    }
+
+    /// Starts to track the job's current attempt. Returns the record of its script, if that is new.
+    fn track(&mut self, id: JobId) -> Option<Record> {
+        let job = &self.jobs[&id];
+        let earlier = self.tracker.jobs.get(&id);
+        if earlier.is_some_and(|earlier| earlier.attempt == job.attempt) {
+            return None;
+        }
+        let related = earlier.or_else(|| self.tracker.jobs.get(&job.array.as_ref()?.job));
+        let digests = related.map_or_else(|| self.digests(job), |related| related.digests);
+        let batch =
+            job.spec.batch.clone().filter(|_| related.is_none() && digests != Digests::default());
+        let submit_s = job.submit.secs().max(earlier.map_or(1, |earlier| earlier.key.submit_s + 1));
+        let tracked = TrackedJob {
+            attempt: job.attempt,
+            key: JobKey { job: id, index: job.attempt.0, submit_s },
+            digests,
+            content: None,
+            reason: related
+                .filter(|_| earlier.is_none())
+                .map_or(Reason::None, |array| array.reason),
+            restarts: job.restarts,
+            resized: job.resized,
+            suspended: false,
+            ended: false,
+            launched: false,
+            steps: BTreeMap::new(),
+            energy: 0,
+        };
+        self.tracker.jobs.insert(id, tracked);
+        batch.map(|batch| Record::Script { digests, batch })
+    }
+
+    fn digests(&self, job: &Job) -> Digests {
+        let Some(batch) = job.spec.batch.as_deref() else { return Digests::default() };
+        let stores = |flag| self.has_storage() && self.settings.recording.flags & flag != 0;
+        let digest = |text: &str| kangaroo_twelve(text.as_bytes(), b"");
+        Digests {
+            script: stores(store_flags::SCRIPT).then(|| digest(&batch.script)),
+            environment: stores(store_flags::ENVIRONMENT)
+                .then(|| digest(&batch.environment[..].join("\n"))),
+        }
+    }
+
+    /// Ends the record of a job that has shrunk and begins another, as Slurm does.
+    fn record_resize(&mut self, id: JobId) {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let resized = job.resized.filter(|_| job.resized != tracked.resized && !tracked.ended);
+        let (Some(end), Some(start)) = (resized, start_of(job, tracked)) else { return };
+        let key = tracked.key;
+        self.record_of_job(Record::Resized { key, start, end });
+        let index = self.next_attempt(end).0;
+        let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
+        tracked.key = JobKey { job: id, index, submit_s: end.secs().max(key.submit_s + 1) };
+        (tracked.resized, tracked.content, tracked.suspended) = (resized, None, false);
+    }
+
+    fn record_suspension(&mut self, id: JobId, at: Time) {
+        let job = &self.jobs[&id];
+        let (suspended, at) = (job.base == JobBase::Suspended, job.suspend.unwrap_or(at));
+        let tracked = self.tracker.jobs.get_mut(&id).expect("the job is tracked");
+        if std::mem::replace(&mut tracked.suspended, suspended) != suspended {
+            let key = tracked.key;
+            self.record_of_job(Record::Suspension { key, at, suspended });
+        }
+    }
+
+    /// The TRES allocated to a job, with the energy that it has used.
+    pub(super) fn allocated(&self, job: &Job) -> TresCounts {
+        if job.start.is_none() || job.allocation.is_none() {
+            return TresCounts::new();
+        }
+        let mut amounts = Amounts::held(job);
+        amounts.billing = self.billing(&job.partition, &amounts);
+        amounts.others.insert("energy".into(), self.tracker.jobs[&job.id].energy);
+        counts(&amounts)
+    }
+
+    fn write_job(&mut self, id: JobId, end: Option<JobEnd>) {
+        let is_last = end.is_some();
+        if let Some(end) = &end {
+            // The storage takes the state of a resumption, so it must precede the end.
+            self.record_suspension(id, end.at);
+        }
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let mut requested = Amounts::asked(&job.spec);
+        requested.billing = self.billing(&job.partition, &requested);
+        let start = start_of(job, tracked);
+        let shares = job.allocation.iter().filter(|_| start.is_some()).flat_map(|all| &all.shares);
+        let reservation = job.spec.requests.reservation.as_ref();
+        let reservation = reservation.and_then(|name| self.tracker.reservations.get(name));
+        let record = Record::Job(Box::new(JobRecord {
+            key: tracked.key,
+            request: request(job),
+            digests: tracked.digests,
+            array: job.array.as_deref().map(|array| ArrayPart {
+                job: array.job,
+                task: array.task,
+                pending: array.undivided.clone(),
+                running_max: array.running_max,
+            }),
+            het: job.het.as_ref().map(|het| (het.leader, het.offset)),
+            partitions: if start.is_some() {
+                vec![job.partition.clone()]
+            } else {
+                job.partitions.clone()
+            },
+            reservation_id: reservation.map_or(0, |reservation| reservation.id),
+            priority: job.priority,
+            time_limit: job.time_limit,
+            reason: tracked.reason,
+            restarts: tracked.restarts,
+            eligible: if tracked.key.index == job.attempt.0 {
+                job.eligible.or(start)
+            } else {
+                start
+            },
+            start,
+            suspended: tracked.suspended,
+            nodes: self.indexed(shares.map(|share| &share.node)),
+            requested: counts(&requested),
+            allocated: self.allocated(job),
+            end,
+        }));
+        self.tracker.jobs.get_mut(&id).expect("looked up above").ended = is_last;
+        if is_last && self.settings.recording.completions {
+            let backlog_max = self.settings.recording.backlog_max;
+            self.tracker.completions.push(Arc::new(record.clone()), backlog_max);
+        }
+        self.record_of_job(record);
+    }
+}
+
+/// The start of the current record: of the attempt, or of its last resize.
+fn start_of(job: &Job, tracked: &TrackedJob) -> Option<Time> {
+    let start = job.start.filter(|_| job.allocation.is_some())?;
+    Some(if tracked.key.index == job.attempt.0 { start } else { tracked.resized.unwrap_or(start) })
+}

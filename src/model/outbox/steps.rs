@@ -1,0 +1,226 @@
+//! Records of steps. The batch and extern steps exist only here; the others follow [`crate::Step`].
+
+use flurm_base::{AttemptId, BitSet, JobId, Time};
+use serde::{Deserialize, Serialize};
+
+use super::jobs::{TEXT_BYTES_MAX, cut};
+use super::tracker::counts;
+use crate::{
+    Amounts, Cluster, Command, GresHeld, JobBase, JobKey, Launch, NodeAllocation, Record, StepEnd,
+    StepStart, StepUsage, TresCounts, prolog_flags,
+};
+
+/// slurm.h, `SLURM_BATCH_SCRIPT`.
+const BATCH_STEP: u32 = 0xffff_fffb;
+/// slurm.h, `SLURM_EXTERN_CONT`.
+const EXTERN_STEP: u32 = 0xffff_fffc;
+/// `AccountingStorageEnforce=nosteps`.
+const NO_STEPS: u16 = 1 << 6;
+/// The wait status of a step that the OOM killer ended.
+const SIG_OOM: u32 = 253;
+
+/// A step whose start was recorded and whose end was not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OpenStep {
+    key: JobKey,
+    start: Time,
+    tasks: u32,
+    nodes: u32,
+    /// Indexes of the nodes whose usage is in `usage`.
+    reported: BitSet,
+    usage: Option<Box<StepUsage>>,
+}
+
+/// The TRES of a step from its CPUs, memory and GRES on each node.
+fn step_tres<'a>(parts: impl Iterator<Item = (u32, u64, &'a [GresHeld])>) -> TresCounts {
+    let mut all = Amounts::default();
+    for (cpus, memory_mb, gres) in parts {
+        all.cpus += u64::from(cpus);
+        all.memory_mb = all.memory_mb.saturating_add(memory_mb);
+        all.nodes += 1;
+        for held in gres {
+            let typed = held.kind.as_ref().map(|kind| format!("gres/{}:{kind}", held.name));
+            for name in typed.into_iter().chain([format!("gres/{}", held.name)]) {
+                let sum = all.others.entry(name.to_lowercase()).or_default();
+                *sum = sum.saturating_add(held.count);
+            }
+        }
+    }
+    counts(&all)
+}
+
+impl Cluster {
+    fn records_steps(&self) -> bool {
+        self.has_storage() && self.settings.accounting.enforce & NO_STEPS == 0
+    }
+
+    fn open_step(&mut self, start: StepStart) {
+        let nodes = u32::try_from(start.nodes.len()).unwrap_or(u32::MAX);
+        let (key, tasks, reported) = (start.key, start.tasks, BitSet::new());
+        let open = OpenStep { key, start: start.start, tasks, nodes, reported, usage: None };
+        let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
+        tracked.steps.insert(start.step, open);
+        self.record_of_job(Record::StepStart(Box::new(start)));
+    }
+
+    /// Opens the batch and extern steps of a job that has started, and closes the steps that are
+    /// left once its nodes are free.
+    pub(super) fn record_own_steps(&mut self, at: Time, id: JobId) {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let (Some(allocation), Some(start)) = (job.allocation.as_deref(), job.start) else {
+            return;
+        };
+        if !allocation.is_open() {
+            return self.close_steps(at, id);
+        }
+        let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
+        if tracked.launched
+            || !runs
+            || job.flags.has(crate::JobFlags::CONFIGURING)
+            || !self.records_steps()
+        {
+            return;
+        }
+        let own = |step, name: &str, shares: &[&NodeAllocation], allocated| StepStart {
+            key: tracked.key,
+            step,
+            name: name.to_owned(),
+            start,
+            nodes: self.indexed(shares.iter().map(|share| &share.node)),
+            tasks: u32::try_from(shares.len()).unwrap_or(u32::MAX),
+            distribution: 0,
+            time_limit: None,
+            allocated,
+            submit_line: None,
+            container: job.spec.requests.container.as_deref().map(|it| cut(it, TEXT_BYTES_MAX)),
+            work_dir: None,
+            streams: Default::default(),
+        };
+        let host = allocation.share(allocation.batch_host()).filter(|_| job.launch != Launch::None);
+        let batch = host.map(|host| {
+            let tres = step_tres([(host.cpus, host.memory_mb, &host.gres[..])].into_iter());
+            own(BATCH_STEP, "batch", &[host], tres)
+        });
+        let contained = self.settings.programs.has(prolog_flags::CONTAIN).then(|| {
+            let shares: Vec<&NodeAllocation> = allocation.shares.iter().collect();
+            own(EXTERN_STEP, "extern", &shares, self.allocated(job))
+        });
+        self.tracker.jobs.get_mut(&id).expect("looked up above").launched = true;
+        batch.into_iter().chain(contained).for_each(|start| self.open_step(start));
+    }
+
+    /// Records the start of a step unless that has been done.
+    pub(super) fn record_step_start(&mut self, id: JobId, number: u32) {
+        let tracked = self.tracker.jobs.get(&id).filter(|job| !job.steps.contains_key(&number));
+        let (Some(tracked), Some(step), Some(job)) = (tracked, self.step(id, number), self.job(id))
+        else {
+            return;
+        };
+        if !self.records_steps() {
+            return;
+        }
+        let text = |text: &Option<String>| text.as_deref().map(|text| cut(text, TEXT_BYTES_MAX));
+        let memory = |part: &crate::StepPart| match (part.memory_mb, &job.allocation) {
+            (0, Some(all)) => all.share(&part.node).map_or(0, |share| share.memory_mb),
+            (own, _) => own,
+        };
+        let spec = &step.spec;
+        let name = match step.is_interactive() {
+            true => "interactive",
+            false if spec.name.is_empty() => &job.spec.name,
+            false => &spec.name,
+        };
+        let start = StepStart {
+            key: tracked.key,
+            step: number,
+            name: cut(name, TEXT_BYTES_MAX),
+            start: step.start,
+            nodes: self.indexed(step.parts.iter().map(|part| &part.node)),
+            tasks: step.parts.iter().map(|part| part.tasks.len() as u32).sum(),
+            distribution: spec.distribution,
+            time_limit: spec.time_limit,
+            allocated: step_tres(
+                step.parts.iter().map(|part| (part.cpus, memory(part), &part.gres[..])),
+            ),
+            submit_line: text(&spec.submit_line),
+            container: text(&spec.container),
+            work_dir: text(&spec.work_dir),
+            streams: spec.std_streams.each_ref().map(text),
+        };
+        self.open_step(start);
+    }
+
+    /// Takes the usage from a node's report, before the report is applied. A repeated report counts
+    /// once.
+    pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {
+        match report {
+            Command::BatchComplete { at, end } if !end.node_restarted => {
+                if self.add_usage((end.job, end.attempt), BATCH_STEP, (0, 0), usage) {
+                    let status = if end.out_of_memory { SIG_OOM } else { end.status };
+                    self.record_step_end(*at, end.job, BATCH_STEP, status);
+                }
+            }
+            Command::StepPartEnded { at, job, attempt, step, range, .. } => {
+                let is_whole = self.add_usage((*job, *attempt), *step, *range, usage);
+                if is_whole && *step == EXTERN_STEP {
+                    self.record_step_end(*at, *job, EXTERN_STEP, 0);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether all nodes of the step have now reported.
+    fn add_usage(
+        &mut self,
+        (id, attempt): (JobId, AttemptId),
+        step: u32,
+        (first, last): (u32, u32),
+        usage: Option<&StepUsage>,
+    ) -> bool {
+        let tracked = self.tracker.jobs.get_mut(&id).filter(|job| job.attempt == attempt);
+        let Some(open) = tracked.and_then(|job| job.steps.get_mut(&step)) else { return false };
+        if first > last || last >= open.nodes || open.reported.contains(first as usize) {
+            return false;
+        }
+        for node in first..=last {
+            open.reported.insert(node as usize);
+        }
+        if let Some(usage) = usage {
+            open.usage.get_or_insert_default().merge(usage);
+        }
+        open.reported.len() == open.nodes as usize
+    }
+
+    pub(crate) fn record_step_end(&mut self, at: Time, id: JobId, step: u32, status: u32) {
+        self.close_step(at, id, step, None, status);
+    }
+
+    fn close_step(&mut self, at: Time, id: JobId, step: u32, state: Option<JobBase>, status: u32) {
+        let Some(tracked) = self.tracker.jobs.get_mut(&id) else { return };
+        let Some(OpenStep { key, start, tasks, usage, .. }) = tracked.steps.remove(&step) else {
+            return;
+        };
+        // The batch and extern steps span the others, so their energy includes that of the others.
+        let energy = usage.as_ref().map_or(0, |usage| usage.energy);
+        tracked.energy = match step {
+            BATCH_STEP | EXTERN_STEP => tracked.energy.max(energy),
+            _ => tracked.energy.saturating_add(energy),
+        };
+        let is_current = tracked.key == key;
+        let job_allocated =
+            if energy > 0 && is_current { self.allocated(&self.jobs[&id]) } else { Vec::new() };
+        let (end, state) = (at.max(start), state.map(JobBase::number));
+        let end = StepEnd { key, step, start, end, tasks, state, status, usage, job_allocated };
+        self.record_of_job(Record::StepEnd(Box::new(end)));
+    }
+
+    /// Closes the steps that no node has reported, at the end of their job.
+    pub(super) fn close_steps(&mut self, at: Time, id: JobId) {
+        let at = self.jobs[&id].end.unwrap_or(at);
+        for step in self.tracker.jobs[&id].steps.keys().copied().collect::<Vec<_>>() {
+            let state = if step == EXTERN_STEP { JobBase::Completed } else { JobBase::Cancelled };
+            self.close_step(at, id, step, Some(state), 0);
+        }
+    }
+}

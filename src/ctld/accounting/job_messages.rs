@@ -2,8 +2,8 @@
 
 use flurm_base::{Time, hex};
 use flurm_model::{
-    ArrayPart, Batch, Digests, JobBase, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing, StepEnd,
-    StepStart, store_flags,
+    Batch, Digests, JobBase, JobEnd, JobKey, JobRecord, Limit, Memory, Sharing, StepEnd, StepStart,
+    store_flags,
 };
 use flurm_wire::dbd::{JobComplete, JobHeavy, JobStart, JobSuspend, StepCompleted, StepStarted};
 use flurm_wire::{DbdMessage, INFINITE, NO_VAL, StepId, UnixTime};
@@ -39,14 +39,6 @@ fn digest_text(digest: Option<[u8; 32]>) -> Option<String> {
     digest.map(|digest| format!("2:{}", hex::encode(&digest)))
 }
 
-/// The pending tasks as a hexadecimal mask.
-fn task_mask(array: &ArrayPart) -> Option<String> {
-    let mut digits = vec![0_u32; array.pending.last()? as usize / 4 + 1];
-    array.pending.iter().for_each(|task| digits[task as usize / 4] |= 1 << (task % 4));
-    let digits = digits.iter().rev().filter_map(|digit| char::from_digit(*digit, 16));
-    Some(format!("0x{}", digits.collect::<String>().to_uppercase()))
-}
-
 pub(super) fn job(job: &JobRecord, target: &Target<'_>) -> Vec<DbdMessage> {
     let start = DbdMessage::DbdJobStart(Box::new(start(job, target)));
     let end = job
@@ -71,7 +63,7 @@ fn start(job: &JobRecord, target: &Target<'_>) -> JobStart {
             .and_then(|it| it.running_max)
             .unwrap_or(0),
         array_task_id: array.and_then(|array| array.task).unwrap_or(NO_VAL),
-        array_task_str: array.and_then(task_mask),
+        array_task_str: array.filter(|it| it.task.is_none()).map(|it| it.pending.hex_mask()),
         array_task_pending: array.map_or(0, |array| array.pending.count()),
         assoc_id: target.ids.association(request, job.partitions.first()),
         constraints: request.features.clone(),

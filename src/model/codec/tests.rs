@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 13] = [
+const GOLDEN: [&str; 14] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -31,6 +31,7 @@ const GOLDEN: [&str; 13] = [
     include_str!("../golden/v11.txt"),
     include_str!("../golden/v12.txt"),
     include_str!("../golden/v13.txt"),
+    include_str!("../golden/v14.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {

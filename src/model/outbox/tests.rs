@@ -1,1 +1,206 @@
-//! Tests of the outboxes.
+//! Tests of the records that commands leave in the outboxes.
+
+use std::sync::Arc;
+
+use flurm_base::{JobId, Span};
+
+use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::{
+    ArrayRequest, Cluster, Command, JobBase, JobFlags, JobRecord, JobSpec, NodeStateChange,
+    OutboxAct, Queue, Record, Recording, Reply, Reservation, ReservationChange, StepUsage, Storage,
+    TaskSet, store_flags,
+};
+
+fn configure(kit: &mut Kit, change: impl FnOnce(&mut Recording)) {
+    let mut config = config(2);
+    config.settings.recording =
+        Recording { storage: Storage::Embedded, backlog_max: 1_000, flags: 0, completions: true };
+    change(&mut config.settings.recording);
+    kit.configure(config);
+}
+
+/// A cluster whose first records have been trimmed.
+fn kit_with(change: impl FnOnce(&mut Recording)) -> Kit {
+    let mut kit = Kit::new(2);
+    configure(&mut kit, change);
+    take(&mut kit);
+    kit
+}
+
+fn act(kit: &mut Kit, act: OutboxAct) -> Reply {
+    kit.apply(&Command::OfOutbox { at: kit.now, act: Box::new(act) }).reply
+}
+
+/// Returns the backlog and trims it, after checking that a snapshot keeps it.
+fn take(kit: &mut Kit) -> Vec<Arc<Record>> {
+    assert!(Cluster::restore(&kit.cluster.snapshot()).unwrap() == kit.cluster);
+    let outbox = kit.cluster.outbox(Queue::Accounting);
+    let records = outbox.after(0).map(|(_, record)| record.clone()).collect();
+    let (epoch, through) = (outbox.epoch(), outbox.last());
+    act(kit, OutboxAct::Trim { queue: Queue::Accounting, epoch, through });
+    records
+}
+
+fn jobs(records: &[Arc<Record>]) -> Vec<&JobRecord> {
+    records
+        .iter()
+        .filter_map(|it| if let Record::Job(job) = &**it { Some(&**job) } else { None })
+        .collect()
+}
+
+fn ends(records: &[Arc<Record>]) -> Vec<u32> {
+    jobs(records).iter().filter_map(|job| Some(job.end.as_ref()?.state)).collect()
+}
+
+fn kinds(records: &[Arc<Record>]) -> Vec<String> {
+    let kind = |record: &Arc<Record>| match &**record {
+        Record::Job(job) if job.end.is_some() => "ended".to_owned(),
+        Record::Job(job) if job.start.is_some() => "started".to_owned(),
+        Record::Job(_) => "pending".to_owned(),
+        other => format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
+    };
+    records.iter().map(kind).collect()
+}
+
+#[test]
+fn a_job_is_recorded_at_submission_start_and_end_only() {
+    let mut kit = kit_with(|_| {});
+    let id = kit.runs("n1");
+    kit.passes(5);
+    let report =
+        Box::new(Command::BatchComplete { at: kit.now, end: kit.end_of(id, "n1", 3 << 8) });
+    let usage = Box::new(StepUsage { user_us: 7, ..StepUsage::default() });
+    let report = Command::WithUsage { report, usage };
+    kit.apply(&report);
+    kit.apply(&report);
+    kit.epilog(id, "n1");
+    kit.passes(1_000);
+    kit.apply(&Command::Purge { at: kit.now });
+    let records = take(&mut kit);
+    assert_eq!(kinds(&records), ["pending", "started", "StepStart", "StepEnd", "ended"]);
+    let Record::StepEnd(step) = &*records[3] else { unreachable!() };
+    assert_eq!((step.status, step.usage.as_ref().unwrap().user_us), (3 << 8, 7));
+    assert_eq!(ends(&records), [JobBase::Failed.number()]);
+    assert_eq!(kit.cluster.outbox(Queue::Completions).backlog(), 1);
+    assert!(kit.cluster.tracker.jobs.is_empty(), "a purged job leaves nothing behind");
+}
+
+#[test]
+fn each_attempt_has_a_record_with_its_own_submit_time() {
+    let mut kit = kit_with(|_| {});
+    let id = kit.runs("n1");
+    kit.requeues(id);
+    kit.epilog(id, "n1");
+    kit.cancels(id, ALICE);
+    let records = take(&mut kit);
+    assert_eq!(ends(&records), [JobFlags::REQUEUE, JobBase::Cancelled.number()]);
+    let all = jobs(&records);
+    let (first, last) = (all[0], all[all.len() - 1]);
+    assert!(first.key.index < last.key.index && first.key.submit_s < last.key.submit_s);
+    assert_eq!((first.restarts, last.restarts, last.start), (0, 1, None));
+    assert_eq!(kinds(&records).iter().filter(|kind| *kind == "StepEnd").count(), 1);
+}
+
+#[test]
+fn a_job_that_ends_while_suspended_is_resumed_first() {
+    let mut kit = kit_with(|_| {});
+    let id = kit.runs("n1");
+    take(&mut kit);
+    kit.suspends(id);
+    kit.cancels(id, ROOT);
+    assert_eq!(kinds(&take(&mut kit)), ["Suspension", "Suspension", "ended"]);
+}
+
+#[test]
+fn an_array_stores_its_script_once() {
+    let mut kit = kit_with(|recording| recording.flags = store_flags::SCRIPT);
+    let tasks = TaskSet::parse("0-2", 100).unwrap();
+    let array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
+    let id = kit.try_submit(JobSpec { array, ..spec() }).unwrap();
+    kit.schedule(vec![kit.start_of(id, &["n1"])]);
+    let records = take(&mut kit);
+    assert_eq!(kinds(&records), ["pending", "Script", "pending", "started", "StepStart"]);
+    let all = jobs(&records);
+    let parts =
+        all.iter().map(|job| job.array.as_ref().map(|it| (it.task, it.pending.count())).unwrap());
+    assert_eq!(parts.collect::<Vec<_>>(), [(None, 3), (None, 2), (Some(0), 0)]);
+    assert!(all.iter().all(|job| job.digests == all[0].digests && job.digests.script.is_some()));
+}
+
+#[test]
+fn a_full_outbox_keeps_the_ends_of_jobs_and_never_stops_scheduling() {
+    let mut kit = kit_with(|recording| recording.backlog_max = 4);
+    for _ in 0..5 {
+        let id = kit.runs("n1");
+        kit.ends(id, "n1", 0);
+        kit.epilog(id, "n1");
+        assert!(kit.job(id).is_finished());
+    }
+    assert_eq!(kit.cluster.outbox(Queue::Accounting).discarded(), 21);
+    assert!(matches!(act(&mut kit, OutboxAct::Write(vec![1])), Reply::Refused(_)));
+    let records = take(&mut kit);
+    assert_eq!(kinds(&records), ["ended"; 4]);
+    assert_eq!(jobs(&records)[0].key.job, JobId(1));
+    assert_eq!(act(&mut kit, OutboxAct::Write(vec![1])), Reply::Done);
+}
+
+#[test]
+fn a_new_storage_learns_of_the_running_jobs() {
+    let mut kit = Kit::new(2);
+    kit.runs("n1");
+    assert_eq!(kit.cluster.tracker, Default::default());
+    configure(&mut kit, |_| {});
+    let (epoch, expected) =
+        (kit.cluster.outbox(Queue::Accounting).epoch(), ["started", "StepStart"]);
+    assert_eq!(
+        kinds(&take(&mut kit)),
+        [&["Registered", "Import", "Resources"][..], &expected].concat()
+    );
+    configure(&mut kit, |_| {});
+    assert_eq!(take(&mut kit), []);
+    configure(&mut kit, |recording| recording.storage = Storage::External);
+    assert_eq!(
+        act(&mut kit, OutboxAct::Trim { queue: Queue::Accounting, epoch, through: 9 }),
+        Reply::Stale
+    );
+    assert_eq!(kinds(&take(&mut kit)), [&["Registered", "Resources"][..], &expected].concat());
+}
+
+#[test]
+fn a_draining_node_is_down_once_its_jobs_have_ended() {
+    let mut kit = kit_with(|_| {});
+    let id = kit.runs("n1");
+    kit.operator("n1", NodeStateChange::Drain);
+    kit.ends(id, "n1", 0);
+    assert!(!kinds(&take(&mut kit)).contains(&"Node".to_owned()));
+    kit.epilog(id, "n1");
+    kit.operator("n1", NodeStateChange::Resume);
+    let is_down =
+        |record: &Arc<Record>| matches!(&**record, Record::Node(node) if node.down.is_some());
+    assert_eq!(take(&mut kit).iter().map(is_down).collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
+fn a_change_of_an_active_reservation_begins_a_new_record() {
+    let mut kit = kit_with(|_| {});
+    let (start, users) = (kit.now, vec!["root".to_owned()]);
+    let end = start + Span::secs(3_600);
+    let one = Reservation { name: "r".into(), start, end, users, ..Reservation::default() };
+    for (create, node) in [(true, "n1"), (false, "n2")] {
+        let reservation = Box::new(Reservation { nodes: vec![node.into()], ..one.clone() });
+        kit.apply(&Command::PutReservation { at: kit.now, by: ROOT, create, reservation });
+        kit.passes(10);
+    }
+    kit.apply(&Command::DeleteReservation { at: kit.now, by: ROOT, name: "r".into() });
+    let change = |record: &Arc<Record>| match &**record {
+        Record::Reservation(one) => Some((one.change, one.id, one.start)),
+        _ => None,
+    };
+    let changed = start + Span::secs(10);
+    let expected = [
+        (ReservationChange::Created, 1, start),
+        (ReservationChange::Changed(start), 1, changed),
+        (ReservationChange::Deleted(kit.now), 1, changed),
+    ];
+    assert_eq!(take(&mut kit).iter().filter_map(change).collect::<Vec<_>>(), expected);
+}

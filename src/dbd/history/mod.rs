@@ -1,115 +1,37 @@
 //! Jobs, steps, events, reservations, transactions and usage.
+//!
+//! [`record`] stores the reports of controllers, [`roll_up`] sums them by hour, day and month,
+//! [`JobQuery`] and [`query`] read them, and [`archive`] removes old ones.
 
-use std::collections::BTreeMap;
+pub mod archive;
+mod change;
+mod codes;
+mod ingest;
+mod listing;
+mod period;
+mod reports;
+mod rollup;
+mod rows;
+mod terms;
+#[cfg(test)]
+mod tests;
+mod tres;
 
 use flurm_store::{StoreError, Tx};
-use flurm_wire::dbd::{
-    AccountingRecord, ClusterAccounting, DbdMessage, JobCond, JobRecord, Transaction,
+use flurm_wire::persist::PersistRc;
+use flurm_wire::{DbdMessage, Errno, Registry as _};
+
+pub use change::change;
+pub use ingest::{is_record, record};
+pub use listing::JobQuery;
+pub use reports::{
+    association_usage, cluster_usage, log_transactions, qos_usage, query, wckey_usage,
 };
+pub use rollup::roll_up;
+pub(crate) use rows::TABLES;
 
-use crate::{Catalog, Context, Refusal};
+use crate::Refusal;
 
-pub(crate) const TABLES: &[&flurm_store::Table] = &[];
-
-type Stored<T> = Result<T, StoreError>;
-type Usage = BTreeMap<u32, Vec<AccountingRecord>>;
-
-/// Returns whether [`record`] takes the message.
-pub fn is_record(_: &DbdMessage) -> bool {
-    false
-}
-/// Stores a controller's reports.
-pub fn record(
-    _: &Context,
-    _: &mut Catalog,
-    _: &mut dyn Tx,
-    _: &[DbdMessage],
-) -> Stored<Vec<DbdMessage>> {
-    Ok(Vec::new())
-}
-/// Answers a query.
-pub fn query(
-    _: &Context,
-    _: &Catalog,
-    _: &mut dyn Tx,
-    _: &DbdMessage,
-) -> Option<Result<DbdMessage, Refusal>> {
-    None
-}
-/// A listing of jobs.
-#[derive(Clone)]
-pub struct JobQuery;
-impl JobQuery {
-    /// Starts a listing.
-    pub fn new(_: &Context, _: &Catalog, _: &JobCond) -> Result<Self, Refusal> {
-        Ok(Self)
-    }
-    /// Returns the next page.
-    pub fn next_page(&mut self, _: &Catalog, _: &mut dyn Tx) -> Stored<Option<Vec<JobRecord>>> {
-        Ok(None)
-    }
-}
-/// Changes history.
-pub fn change(
-    _: &Context,
-    _: &Catalog,
-    _: &mut dyn Tx,
-    _: &DbdMessage,
-    _: bool,
-) -> Option<Result<(DbdMessage, bool), Refusal>> {
-    None
-}
-/// Logs transactions.
-pub fn log_transactions(_: &mut dyn Tx, _: Vec<Transaction>) -> Stored<()> {
-    Ok(())
-}
-/// Rolls up usage.
-pub fn roll_up(_: &Context, _: &Catalog, _: &mut dyn Tx) -> Stored<bool> {
-    Ok(false)
-}
-/// Returns the usage of associations.
-pub fn association_usage(
-    _: &Context,
-    _: &Catalog,
-    _: &mut dyn Tx,
-    _: &str,
-    _: &[u32],
-    _: i64,
-    _: i64,
-) -> Stored<Usage> {
-    Ok(Usage::new())
-}
-/// Returns the usage of wckeys.
-pub fn wckey_usage(
-    _: &Context,
-    _: &Catalog,
-    _: &mut dyn Tx,
-    _: &str,
-    _: &[u32],
-    _: i64,
-    _: i64,
-) -> Stored<Usage> {
-    Ok(Usage::new())
-}
-/// Returns the usage of a cluster.
-pub fn cluster_usage(
-    _: &Context,
-    _: &Catalog,
-    _: &mut dyn Tx,
-    _: &str,
-    _: i64,
-    _: i64,
-) -> Stored<Vec<ClusterAccounting>> {
-    Ok(Vec::new())
-}
-/// Returns the nodes and TRES of a cluster.
-pub fn cluster_resources(_: &mut dyn Tx, _: &str) -> Stored<Option<(String, String)>> {
-    Ok(None)
-}
-/// Returns the unfinished jobs.
-pub fn active_jobs(_: &mut dyn Tx, _: &str) -> Stored<Vec<ActiveJob>> {
-    Ok(Vec::new())
-}
 /// A pending, running or suspended job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveJob {
@@ -121,35 +43,34 @@ pub struct ActiveJob {
     pub qos_id: u32,
 }
 
-/// Archive and purge.
-pub mod archive {
-    use super::{Catalog, Context, Refusal, Stored, Tx};
-    use flurm_wire::dbd::ArchiveCond;
-    /// Rows to delete or insert.
-    #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-    pub struct Edit;
-    /// Applies an edit.
-    pub fn apply(_: &mut dyn Tx, _: &Edit) -> Stored<()> {
-        Ok(())
-    }
-    /// A part of a purge.
-    pub struct Batch {
-        /// Name and content of the archive file.
-        pub file: Option<(String, Vec<u8>)>,
-        /// The rows to delete.
-        pub edit: Edit,
-    }
-    /// Returns the next batch.
-    pub fn next_batch(
-        _: &Context,
-        _: &Catalog,
-        _: &mut dyn Tx,
-        _: &ArchiveCond,
-    ) -> Result<Option<Batch>, Refusal> {
-        Ok(None)
-    }
-    /// Parses an archive file.
-    pub fn load(_: &[u8]) -> Result<Vec<Edit>, Refusal> {
-        Ok(Vec::new())
-    }
+/// Returns the pending, running and suspended jobs of `cluster`.
+pub fn active_jobs(tx: &mut dyn Tx, cluster: &str) -> Result<Vec<ActiveJob>, StoreError> {
+    let mut active = Vec::new();
+    rows::each(tx, [rows::Job::unfinished(cluster)], |job: rows::Job| {
+        if job.state < codes::state::COMPLETED {
+            let rows::Job { job_id, assoc_id, qos_id, .. } = job;
+            active.push(ActiveJob { job_id, assoc_id, qos_id });
+        }
+    })?;
+    Ok(active)
+}
+
+/// Returns the nodes and the TRES that `cluster` last reported.
+pub fn cluster_resources(
+    tx: &mut dyn Tx,
+    cluster: &str,
+) -> Result<Option<(String, String)>, StoreError> {
+    let event = rows::Event::of_node(cluster, "").last::<rows::Event>(tx)?;
+    Ok(event.map(|event| (event.cluster_nodes, event.tres)))
+}
+
+/// Returns the reply that carries only a return code.
+fn reply(request: &DbdMessage, errno: Errno, comment: Option<String>) -> DbdMessage {
+    let ret_info = request.msg_type();
+    DbdMessage::PersistRc(PersistRc { comment, flags: 0, rc: errno.0, ret_info })
+}
+
+fn denied() -> Refusal {
+    let comment = "Your user doesn't have privilege to perform this action";
+    Refusal::new(Errno::ESLURM_ACCESS_DENIED, comment)
 }

@@ -1,0 +1,80 @@
+//! The log of changes made with sacctmgr.
+
+use flurm_store::{StoreError, Tx};
+use flurm_wire::dbd::{self as wire, TransactionCond};
+use flurm_wire::{List, UnixTime};
+
+use super::non_empty;
+use crate::Refusal;
+use crate::history::period::{or_open, seconds};
+use crate::history::rows::{self, Counter, Range, Record, Transaction};
+use crate::history::terms::{Names, Numbers, items, mentions};
+
+/// Appends to the log, with consecutive IDs.
+pub fn log_transactions(
+    tx: &mut dyn Tx,
+    transactions: Vec<wire::Transaction>,
+) -> Result<(), StoreError> {
+    if transactions.is_empty() {
+        return Ok(());
+    }
+    let name = Transaction::TABLE.name;
+    let counted = Counter::get(tx, &[name.into()])?.map_or(0, |counter| counter.last_id);
+    // An archive from another store may have brought higher IDs.
+    let last = Range::of(Transaction::TABLE, Vec::new()).last::<Transaction>(tx)?;
+    let mut id = counted.max(last.map_or(0, |last| last.id));
+    for one in transactions {
+        id = id.wrapping_add(1);
+        let row = Transaction {
+            id,
+            time_made: seconds(one.timestamp),
+            action: one.action,
+            actor: one.actor_name.unwrap_or_default(),
+            target: one.where_query.unwrap_or_default(),
+            info: one.set_info.unwrap_or_default(),
+            clusters: one.clusters.unwrap_or_default(),
+            accounts: one.accts.unwrap_or_default(),
+            users: one.users.unwrap_or_default(),
+        };
+        row.put(tx)?;
+    }
+    Counter { name: name.into(), last_id: id }.put(tx)
+}
+
+pub(super) fn transactions(
+    tx: &mut dyn Tx,
+    cond: &TransactionCond,
+) -> Result<Vec<wire::Transaction>, Refusal> {
+    let (ids, actions) = (Numbers::new(&cond.id_list), Numbers::new(&cond.action_list));
+    let (actors, clusters) = (Names::new(&cond.actor_list), Names::new(&cond.cluster_list));
+    let (accounts, users) = (Names::new(&cond.acct_list), Names::new(&cond.user_list));
+    let lists = |names: &Names, list: &str| list.split(',').any(|name| names.accepts(name));
+    let has_part = |parts: &List<String>, text: &str| {
+        items(parts).is_empty() || items(parts).iter().any(|part| mentions(text, part))
+    };
+    let accepts = |row: &Transaction| {
+        ids.accepts(row.id)
+            && actions.accepts(row.action.into())
+            && actors.accepts(&row.actor)
+            && lists(&clusters, &row.clusters)
+            && lists(&accounts, &row.accounts)
+            && lists(&users, &row.users)
+            && has_part(&cond.info_list, &row.info)
+            && has_part(&cond.name_list, &row.target)
+    };
+    let range = Range::indexed(Transaction::TABLE, "by_time", Vec::new());
+    let range = range.between(seconds(cond.time_start), or_open(seconds(cond.time_end)));
+    let detail = |names: String| non_empty(names).filter(|_| cond.with_assoc_info != 0);
+    let record = |row: Transaction| wire::Transaction {
+        accts: detail(row.accounts),
+        action: row.action,
+        actor_name: Some(row.actor),
+        clusters: Some(row.clusters),
+        id: row.id,
+        set_info: non_empty(row.info),
+        timestamp: UnixTime(row.time_made),
+        users: detail(row.users),
+        where_query: Some(row.target),
+    };
+    Ok(rows::select(tx, [range], accepts)?.into_iter().map(record).collect())
+}

@@ -1,0 +1,127 @@
+//! The reading of records and the writing of usage for one piece of a rollup.
+
+use std::collections::BTreeMap;
+
+use flurm_base::Zone;
+use flurm_store::{Row, StoreError, Table, Tx, Value};
+
+use super::hour::Hour;
+use crate::history::period::{Period, or_open};
+use crate::history::rows::{
+    self, Event, Job, PAGE_ROWS, Range, Record, Reservation, Suspension, USAGE_TABLES,
+};
+
+/// A piece extends to the end of its day if it has fewer jobs than this, and else is one hour.
+const DAY_JOBS_MAX: usize = if cfg!(test) { 8 } else { 2048 };
+
+/// Rolls up one or more hours of one day from `from` on, and returns where it stopped.
+pub(super) fn roll_hours(
+    zone: &Zone,
+    tx: &mut dyn Tx,
+    cluster: &str,
+    from: i64,
+    until: i64,
+) -> Result<i64, StoreError> {
+    let first_end = Period::Hour.end(zone, from);
+    let mut until = until.min(Period::Day.end(zone, from)).max(first_end);
+    let mut ranges = Job::by_end(cluster).overlapping(from, until);
+    let mut jobs = Vec::new();
+    if until > first_end {
+        let rows = rows::first_rows(tx, ranges.clone(), DAY_JOBS_MAX)?;
+        if rows.len() < DAY_JOBS_MAX {
+            jobs = rows.into_iter().map(Job::from_row).collect::<Result<_, _>>()?;
+            ranges.clear();
+        } else {
+            until = first_end;
+            ranges = Job::by_end(cluster).overlapping(from, until);
+        }
+    }
+    let touches = |start: i64, end: i64| start < until && or_open(end) > from;
+    let events = Event::by_end(cluster).overlapping(from, until);
+    let mut events = rows::select(tx, events, |row: &Event| touches(row.time_start, row.time_end))?;
+    events.sort_by_key(|event| event.time_start);
+    let reservations = Reservation::by_end(cluster).overlapping(from, until);
+    let reservations =
+        rows::select(tx, reservations, |row: &Reservation| touches(row.time_start, row.time_end))?;
+
+    let (mut hours, mut start) = (Vec::new(), from);
+    while start < until {
+        let end = Period::Hour.end(zone, start);
+        hours.push(Hour::new((start, end), &events, &reservations));
+        start = end;
+    }
+    add_jobs(tx, &mut hours, &jobs)?;
+    for mut range in ranges {
+        while !range.is_done() {
+            let jobs = range.page(tx)?;
+            add_jobs(tx, &mut hours, &jobs)?;
+        }
+    }
+    for hour in hours {
+        clear(tx, cluster, Period::Hour, hour.start())?;
+        hour.save(tx, cluster)?;
+    }
+    Ok(start)
+}
+
+fn add_jobs(tx: &mut dyn Tx, hours: &mut [Hour], jobs: &[Job]) -> Result<(), StoreError> {
+    let suspensions = Suspension::of(tx, jobs)?;
+    for job in jobs {
+        let own = suspensions.get(&(job.job_id, job.time_submit)).map_or(&[][..], Vec::as_slice);
+        hours.iter_mut().for_each(|hour| hour.add_job(job, own));
+    }
+    Ok(())
+}
+
+/// Sums the day and the month that contain `time`, if their hours end by `complete_until`.
+pub(super) fn roll_periods(
+    zone: &Zone,
+    tx: &mut dyn Tx,
+    cluster: &str,
+    time: i64,
+    complete_until: i64,
+) -> Result<(), StoreError> {
+    for (period, part) in [(Period::Day, Period::Hour), (Period::Month, Period::Day)] {
+        let (start, end) = (period.start(zone, time).max(0), period.end(zone, time));
+        if end > complete_until {
+            break;
+        }
+        clear(tx, cluster, period, start)?;
+        for table in USAGE_TABLES {
+            let parts = Range::of(table, vec![cluster.into(), part.name().into()]);
+            for (ids, sums) in sum(tx, table, parts.between(start, end))? {
+                let key =
+                    [cluster.into(), period.name().into(), start.into()].into_iter().chain(ids);
+                tx.put(table, key.chain(sums.into_iter().map(Value::Int)).collect())?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Sums rows of usage by the key columns that follow the time.
+fn sum(
+    tx: &mut dyn Tx,
+    table: &Table,
+    mut range: Range,
+) -> Result<BTreeMap<Row, Vec<i64>>, StoreError> {
+    let columns = &table.columns[table.key..];
+    let mut sums = BTreeMap::<Row, Vec<i64>>::new();
+    while !range.is_done() {
+        for row in range.rows(tx, PAGE_ROWS)? {
+            let ids = row[3..table.key].to_vec();
+            let totals = sums.entry(ids).or_insert_with(|| vec![0; columns.len()]);
+            for ((total, value), column) in totals.iter_mut().zip(&row[table.key..]).zip(columns) {
+                let value = value.int().unwrap_or_default();
+                let is_count = column.name == "tres_count";
+                *total = if is_count { value.max(*total) } else { total.saturating_add(value) };
+            }
+        }
+    }
+    Ok(sums)
+}
+
+fn clear(tx: &mut dyn Tx, cluster: &str, period: Period, start: i64) -> Result<(), StoreError> {
+    let prefix = [cluster.into(), period.name().into(), start.into()];
+    USAGE_TABLES.into_iter().try_for_each(|table| tx.delete(table, &prefix))
+}

@@ -63,6 +63,8 @@ pub enum Operation {
         port: u16,
         /// Its `CLUSTER_FLAG_*` bits.
         flags: u32,
+        /// The ID that it proposes for a new cluster; 0 for none.
+        cluster_id: u32,
     },
     /// The content of associations.conf; `None` if it was removed.
     Import(Option<Box<(Associations, Rights)>>),
@@ -141,11 +143,12 @@ impl Write {
             Operation::Commit(requests) => {
                 return Ok(split(commit(cx, catalog, tx, &requests.list))?.map(|()| Vec::new()));
             }
-            Operation::Register { host, port, flags } => {
+            Operation::Register { host, port, flags, cluster_id } => {
                 let request = RegisterController {
                     dimensions: 1,
                     flags: *flags,
                     port: *port,
+                    cluster_id: *cluster_id,
                     ..Default::default()
                 };
                 catalog.register(cx, host, &request);

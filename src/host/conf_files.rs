@@ -151,6 +151,11 @@ pub(crate) async fn read_dbd_conf<E: Env>(
     if !exists(env, &path).await? {
         return Ok(Arc::default());
     }
+    read_dbd_file(env, &path).await
+}
+
+/// Reads slurmdbd.conf at `path`.
+pub(crate) async fn read_dbd_file<E: Env>(env: &E, path: &Path) -> Result<Arc<DbdConf>, String> {
     let root = path.to_string_lossy().into_owned();
     let conf =
         read(env, &root, None, &DBD_CONFS, |load: Loader<'_>| DbdConf::parse(load, &root)).await?;

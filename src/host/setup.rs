@@ -173,6 +173,11 @@ impl<E: Env> Setup<E> {
         self.auth.now()
     }
 
+    /// The authenticator for the accounting storage (`AccountingStoragePass`).
+    pub(crate) fn storage_auth(&self) -> Arc<Auth<E>> {
+        self.auth().for_storage(&self.conf())
+    }
+
     /// A handle to the authenticator that follows key reloads.
     pub(crate) fn auth_cell(&self) -> &AuthCell<E> {
         &self.auth

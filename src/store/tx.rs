@@ -8,7 +8,7 @@ pub enum StoreError {
     /// The database cannot be reached, read or written; a later attempt may succeed.
     #[error("the accounting database is unavailable: {0}")]
     Unavailable(String),
-    /// A row or the schema is not what this release can read.
+    /// A row or the schema is not what this release can read, or the server denies access.
     #[error("the accounting database is unreadable: {0}")]
     Unreadable(String),
     /// The work asked for a rollback.

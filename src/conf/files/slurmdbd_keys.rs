@@ -29,7 +29,7 @@ pub const SLURMDBD: &[Key] = &[
     key("AuthInfo", Text).honoured(),
     key("AuthType", Text).default("auth/munge").honoured(),
     key("CommitDelay", U16).default("0").given("every batch is committed before its reply"),
-    key("CommunicationParameters", Text).partly(&["DisableIPv4", "EnableIPv6", "NoInAddrAny"]),
+    key("CommunicationParameters", Text).partly(&["EnableIPv6", "NoInAddrAny"]),
     key("DbdAddr", Text).honoured(),
     key("DbdBackupHost", Text).given("all instances are active"),
     key("DbdHost", Text).default("localhost").honoured(),

@@ -80,7 +80,7 @@ pub const GLOBAL: &[Key] = &[
     key("AccountingStorageHost", Text).default("localhost").honoured(),
     key("AccountingStorageLoc", Text).until(V25_05).defunct(REMOVED),
     key("AccountingStorageParameters", Text),
-    key("AccountingStoragePass", Text),
+    key("AccountingStoragePass", Text).honoured(),
     key("AccountingStoragePort", U16).default("0").honoured(),
     key("AccountingStorageTRES", Text)
         .default("cpu,mem,energy,node,billing,fs/disk,vmem,pages")

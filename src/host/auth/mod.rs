@@ -18,7 +18,10 @@ pub mod slurm_token;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use flurm_base::{RequestKey, Span};
+use flurm_conf::{Conf, Parameters};
 use flurm_ctld::Identity;
 use flurm_rt::{Clock, Env, PeerCredential};
 use flurm_wire::hash::{Coverage, HashKind, check_hash, hash_block};
@@ -145,6 +148,13 @@ impl<E: Env> Auth<E> {
             false => None,
         };
         Ok(Self { users: Users::new(env.clone()), env, settings, munge, jwt, slurm })
+    }
+
+    /// Returns the authenticator for the accounting storage, whose munged may be another.
+    pub(crate) fn for_storage(self: Arc<Self>, conf: &Conf) -> Arc<Self> {
+        let options = Parameters(conf.text("AccountingStoragePass").to_owned());
+        let Some(socket) = settings::named_socket(&options) else { return self };
+        Arc::new(Self { munge: Munge::new(self.env.clone(), socket), ..Self::clone(&self) })
     }
 
     /// The daemon's user and group lookups.

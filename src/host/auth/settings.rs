@@ -1,8 +1,8 @@
-//! Authentication settings and key file locations from slurm.conf.
+//! Authentication settings and key file locations from slurm.conf or slurmdbd.conf.
 
 use std::path::{Path, PathBuf};
 
-use flurm_conf::Conf;
+use flurm_conf::{Conf, DbdConf, Parameters};
 use flurm_ctld::Identity;
 use flurm_rt::Env;
 use flurm_wire::AuthBlock;
@@ -127,11 +127,11 @@ pub struct JwtFiles {
 }
 
 impl JwtFiles {
-    fn of(conf: &Conf) -> Self {
-        let parameter = |name: &str| conf.auth_alt_parameters.value(name);
+    /// `state` is the directory of the default key, if there is one.
+    fn of(parameters: &Parameters, state: Option<&Path>) -> Self {
+        let parameter = |name: &str| parameters.value(name);
         let jwks = parameter("jwks").map(PathBuf::from);
-        let state = Path::new(&conf.paths.state_save_location);
-        let usual = || jwks.is_none().then(|| state.join(JWT_KEY_NAME));
+        let usual = || state.filter(|_| jwks.is_none()).map(|state| state.join(JWT_KEY_NAME));
         Self {
             key: parameter("jwt_key").map(PathBuf::from).or_else(usual),
             user_claim: parameter("userclaimfield").map(str::to_owned),
@@ -201,7 +201,7 @@ impl AuthSettings {
         own: &Own,
         role: Role,
     ) -> Result<Self, String> {
-        let primary = primary(conf, &own.keys)?;
+        let primary = primary(&conf.auth_type, &own.keys)?;
         let mut also = Vec::new();
         if role == Role::Controller {
             for name in &conf.auth_alt_types {
@@ -209,24 +209,61 @@ impl AuthSettings {
             }
         }
         let info = &conf.auth_info;
-        if info.has("use_jwt_client_ids") || info.has("use_jwt_client_ids_only") {
-            return Err("AuthInfo=use_jwt_client_ids is not supported".into());
-        }
+        check_info(info)?;
+        let state = Path::new(&conf.paths.state_save_location);
         let mut settings = Self {
             primary,
             also,
             credential: credential(conf, primary)?,
             munge_socket: PathBuf::from(conf.munge_socket().unwrap_or(munge::SOCKET_DEFAULT)),
-            ttl_s: ttl(conf)?,
+            ttl_s: ttl(info)?,
             use_client_ids: info.has("use_client_ids"),
             sack_disabled: info.has("disable_sack"),
             hash: hash(conf.text("HashPlugin"))?,
-            jwt: JwtFiles::of(conf),
+            jwt: JwtFiles::of(&conf.auth_alt_parameters, Some(state)),
             slurm_keys: None,
             cluster: Some(conf.cluster_name.clone()),
             slurm_uid,
             own: own.identity,
         };
+        if settings.wants_slurm_keys() {
+            settings.slurm_keys = own.keys.find(env, path).await;
+        }
+        Ok(settings)
+    }
+
+    /// Derives flurmdbd's settings from the slurmdbd.conf read from `path`. It accepts the tokens of
+    /// every cluster.
+    pub(crate) async fn of_dbd<E: Env>(
+        env: &E,
+        conf: &DbdConf,
+        path: &Path,
+        slurm_uid: u32,
+        own: &Own,
+    ) -> Result<Self, String> {
+        let text = |key| conf.text(key).unwrap_or_default();
+        let info = conf.parameters("AuthInfo");
+        check_info(&info)?;
+        let alternatives = conf.list("AuthAltTypes");
+        let mut settings = Self {
+            primary: primary(&text("AuthType"), &own.keys)?,
+            also: alternatives.iter().map(|name| alternative(name)).collect::<Result<_, _>>()?,
+            credential: CredentialKind::None,
+            munge_socket: named_socket(&info).unwrap_or(Path::new(munge::SOCKET_DEFAULT)).into(),
+            ttl_s: ttl(&info)?,
+            use_client_ids: info.has("use_client_ids"),
+            sack_disabled: true,
+            hash: hash(&text("HashPlugin"))?,
+            jwt: JwtFiles::of(&conf.parameters("AuthAltParameters"), None),
+            slurm_keys: None,
+            cluster: None,
+            slurm_uid,
+            own: own.identity,
+        };
+        if settings.accepts(Kind::Jwt) && settings.jwt.key.is_none() && settings.jwt.jwks.is_none()
+        {
+            return Err("AuthAltTypes=auth/jwt needs AuthAltParameters=jwt_key= or jwks=".into());
+        }
         if settings.wants_slurm_keys() {
             settings.slurm_keys = own.keys.find(env, path).await;
         }
@@ -280,12 +317,25 @@ impl AuthSettings {
     }
 }
 
-fn primary(conf: &Conf, keys: &KeyFiles) -> Result<Kind, String> {
+/// Returns the munged socket of `socket=PATH`, or of the older form that is the path alone.
+pub(super) fn named_socket(options: &Parameters) -> Option<&Path> {
+    let path = Some(options.text()).filter(|text| text.starts_with('/'));
+    options.value("socket").or(path).map(Path::new)
+}
+
+fn check_info(info: &Parameters) -> Result<(), String> {
+    if info.has("use_jwt_client_ids") || info.has("use_jwt_client_ids_only") {
+        return Err("AuthInfo=use_jwt_client_ids is not supported".into());
+    }
+    Ok(())
+}
+
+fn primary(auth_type: &str, keys: &KeyFiles) -> Result<Kind, String> {
     // An explicit key path implies auth/slurm, as in Slurm (`auth_g_init`).
     if keys.any() {
         return Ok(Kind::Slurm);
     }
-    let name = if conf.auth_type.is_empty() { Kind::Munge.name() } else { &conf.auth_type };
+    let name = if auth_type.is_empty() { Kind::Munge.name() } else { auth_type };
     match Kind::named(name) {
         Some(Kind::Jwt) => Err("AuthType=auth/jwt: daemons cannot sign with it; use \
                                 AuthAltTypes=auth/jwt"
@@ -315,8 +365,8 @@ fn credential(conf: &Conf, primary: Kind) -> Result<CredentialKind, String> {
     kind.ok_or_else(|| format!("CredType={name}: unknown type"))
 }
 
-fn ttl(conf: &Conf) -> Result<u32, String> {
-    let Some(text) = conf.auth_info.value("ttl") else { return Ok(0) };
+fn ttl(info: &Parameters) -> Result<u32, String> {
+    let Some(text) = info.value("ttl") else { return Ok(0) };
     let ttl = text.parse::<u64>().ok().filter(|ttl| *ttl <= TTL_MAX_S);
     let ttl = ttl.and_then(|ttl| u32::try_from(ttl).ok());
     ttl.ok_or_else(|| format!("AuthInfo=ttl={text}: expected seconds up to {TTL_MAX_S}"))

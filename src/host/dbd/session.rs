@@ -10,8 +10,9 @@ use flurm_dbd::write::{self, Messages, Operation, Outcome, Write};
 use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, history};
 use flurm_rt::{Clock, Env, Net};
 use flurm_store::Tx;
+use flurm_wire::dbd::RegisterController;
 use flurm_wire::persist::{self, Parts, PersistRc};
-use flurm_wire::{DbdMessage, Errno, Registry};
+use flurm_wire::{DbdMessage, Errno, Registry, Release, names};
 
 use super::server::{Server, refusal_reply};
 use super::{Backend, SEQUENCED_BATCH, ServerConf, archive, daemon, listing};
@@ -19,6 +20,8 @@ use crate::net::frame_io::{read_frame, write_frame};
 
 /// How long a connection may be idle. Clients reconnect by themselves.
 const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// slurmdbd_defs.h: marks a return code that is a cluster's ID.
+const RC_AS_CLUSTER_ID: u32 = 1 << 31;
 /// Timeout for writing a reply, or a part of a job listing.
 pub(super) const REPLY_MAX: Duration = Duration::from_secs(30);
 
@@ -158,12 +161,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
                 self.commit().await?
             }
             DbdMessage::DbdFini(_) => drop(self.draft.take()),
-            DbdMessage::DbdRegisterCtld(register) => {
-                self.require_daemon()?;
-                let (host, port, flags) = (self.host.clone(), register.port, register.flags);
-                self.write(Operation::Register { host, port, flags }).await?;
-                self.is_controller = true;
-            }
+            DbdMessage::DbdRegisterCtld(request) => return self.register(request).await,
             DbdMessage::DbdGetConfig(_) => {
                 let boot = Time::from_secs(request.conf.settings.zone.local(request.conf.started));
                 return Ok(daemon::config_reply(&request.conf.file, self.caller.release(), boot));
@@ -177,6 +175,21 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             message => return self.query_or_change(message, request).await,
         }
         Ok(done(msg_type, None))
+    }
+
+    /// Registers a controller. From 24.11 on, the return code carries the cluster's ID.
+    async fn register(&mut self, request: RegisterController) -> Result<DbdMessage, Refusal> {
+        self.require_daemon()?;
+        let RegisterController { port, flags, cluster_id, .. } = request;
+        self.write(Operation::Register { host: self.host.clone(), port, flags, cluster_id })
+            .await?;
+        self.is_controller = true;
+        let (view, caller) = (self.backend.store().await?.view().await?, self.caller.clone());
+        let id = view.read(move |catalog, _| Ok(catalog.cluster_id(&caller.cluster))).await?;
+        let id = id.filter(|id| *id != 0 && self.caller.release() >= Release::V24_11);
+        let rc = id.map_or(0, |id| RC_AS_CLUSTER_ID | u32::from(id));
+        let ret_info = names::DBD_REGISTER_CTLD;
+        Ok(DbdMessage::PersistRc(PersistRc { comment: None, flags: 0, rc, ret_info }))
     }
 
     async fn administer(

@@ -32,6 +32,15 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Pending writes of a table that are sent without waiting for the commit.
 const BUFFER_BYTES_MAX: usize = 8 << 20;
+/// Errors that waiting does not fix.
+const LASTING_ERRORS: [SqlState; 6] = [
+    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+    SqlState::INVALID_PASSWORD,
+    SqlState::INVALID_CATALOG_NAME,
+    SqlState::INSUFFICIENT_PRIVILEGE,
+    SqlState::DATA_CORRUPTED,
+    SqlState::INDEX_CORRUPTED,
+];
 
 /// Every statement is an index seek, whatever the statistics say. The server notices a lost client
 /// host within 30 seconds.
@@ -150,12 +159,8 @@ fn fault(label: &str, error: &postgres::Error) -> StoreError {
         (None, Some(cause)) => format!("{label}: {error}: {cause}"),
         (None, None) => format!("{label}: {error}"),
     };
-    match error.code() {
-        Some(&SqlState::DATA_CORRUPTED | &SqlState::INDEX_CORRUPTED) => {
-            StoreError::Unreadable(text)
-        }
-        _ => StoreError::Unavailable(text),
-    }
+    let is_lasting = error.code().is_some_and(|code| LASTING_ERRORS.contains(code));
+    if is_lasting { StoreError::Unreadable(text) } else { StoreError::Unavailable(text) }
 }
 
 fn unnest(columns: &[Column]) -> String {

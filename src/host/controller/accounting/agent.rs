@@ -103,7 +103,7 @@ impl<E: Env> Agent<'_, E> {
             let mut error = None;
             for release in releases {
                 let own = (cluster.as_str(), conf.slurmctld_ports.first);
-                match Client::open(setup.env(), &setup.auth(), addr, release, own).await {
+                match Client::open(setup.env(), &setup.storage_auth(), addr, release, own).await {
                     Ok(client) => {
                         self.release = client.release;
                         return Ok(client);

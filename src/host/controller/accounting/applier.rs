@@ -98,7 +98,8 @@ fn writes(record: &Record, target: &Target<'_>, now: Time) -> Result<Vec<Write>,
         Record::Write(bytes) => vec![unpack(bytes)?],
         Record::Import(at, file) => vec![own(*at, Operation::Import(file.clone()))],
         Record::Registered { at, tres } => {
-            let register = Operation::Register { host: String::new(), port: 0, flags: 0 };
+            let register =
+                Operation::Register { host: String::new(), port: 0, flags: 0, cluster_id: 0 };
             let add = tres_to_add(tres, target.ids).map(|add| Operation::Commit(newest(vec![add])));
             [register].into_iter().chain(add).map(|operation| own(*at, operation)).collect()
         }

@@ -186,7 +186,7 @@ impl<E: Env> Backend<E> for Embedded<E> {
     }
 
     fn auth(&self) -> Arc<Auth<E>> {
-        self.0.setup().auth()
+        self.0.setup().storage_auth()
     }
 
     fn conf(&self) -> Arc<ServerConf> {

@@ -12,6 +12,7 @@ use flurm_base::{RequestKey, Span};
 use flurm_ctld::Refused;
 use flurm_raft::{ForwardError, ForwardFuture};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Listener, Net, Peer, Select2};
+use flurm_wire::header::flags;
 use flurm_wire::messages::ReturnCode;
 use flurm_wire::{AuthBlock, Errno, Frame, Header, Message, Release, frame, names};
 
@@ -113,6 +114,16 @@ enum Recipient {
     Unknown,
     /// The auth type and uid of the request's credential.
     User(Kind, u32),
+    /// The same for the accounting daemon, whose munged may be another.
+    Storage(Kind, u32),
+}
+
+/// Whether the accounting daemon signed the request with its own key. That key is valid only for
+/// accounting messages.
+fn is_from_storage(header: &Header) -> bool {
+    let accounting = names::ACCOUNTING_UPDATE_MSG..=names::ACCOUNTING_NODES_CHANGE_DB;
+    header.flags & flags::GLOBAL_AUTH_KEY != 0
+        && (accounting.contains(&header.msg_type) || header.msg_type == names::REQUEST_PERSIST_INIT)
 }
 
 async fn session<E: Env>(
@@ -145,7 +156,9 @@ async fn session<E: Env>(
             return persistent(controller, &mut stream, &frame, &verified).await;
         }
         Ok(verified) => {
-            let recipient = Recipient::User(verified.kind, verified.identity.uid);
+            let signer =
+                if is_from_storage(&frame.header) { Recipient::Storage } else { Recipient::User };
+            let recipient = signer(verified.kind, verified.identity.uid);
             let reply = respond(controller, &stream, &frame, verified, peer).await;
             reply.map(|(msg_type, body)| (msg_type, body, recipient))
         }
@@ -200,7 +213,8 @@ async fn verify<E: Env>(
     controller: &Controller<E>,
     frame: &Frame<'_>,
 ) -> Result<Verified, Refused> {
-    let auth = controller.setup().auth();
+    let setup = controller.setup();
+    let auth = if is_from_storage(&frame.header) { setup.storage_auth() } else { setup.auth() };
     let msg_type = frame.header.msg_type;
     let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
     verified.map_err(|unverified| {
@@ -416,6 +430,9 @@ async fn send<E: Env>(
         let block = match recipient {
             Recipient::Unknown => signer.sign(release, msg_type, body, UID_ANY).await,
             Recipient::User(kind, uid) => signer.sign_as(kind, release, msg_type, body, uid).await,
+            Recipient::Storage(kind, uid) => {
+                controller.setup().storage_auth().sign_as(kind, release, msg_type, body, uid).await
+            }
         };
         match block {
             Ok(block) => auth = Some(block),

@@ -116,7 +116,7 @@ fn shown(conf: &DbdConf, key: &Key, release: Release) -> Option<String> {
     }
 }
 
-fn address(conf: &DbdConf) -> Option<String> {
+pub(super) fn address(conf: &DbdConf) -> Option<String> {
     conf.text("DbdAddr").or_else(|| conf.text("DbdHost"))
 }
 

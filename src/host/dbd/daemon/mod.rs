@@ -1,5 +1,103 @@
-//! `flurmdbd`.
+//! `flurmdbd`: the accounting server on a database of its own.
+//!
+//! It keeps no state outside the database, so several instances can serve one PostgreSQL at once.
 
+mod backend;
 mod config;
+mod startup;
+mod updates;
 
-pub use config::{config_reply, retention, settings};
+use std::path::PathBuf;
+use std::pin::pin;
+use std::time::Duration;
+
+use flurm_conf::DbdConf;
+use flurm_dbd::Refusal;
+use flurm_rt::{AsyncRuntime, Env};
+use futures_util::future::{Either, join4, select};
+
+use self::backend::Daemon;
+pub use self::config::{config_reply, retention, settings};
+use super::server::Server;
+use super::{Backend, archive};
+use crate::{LogControl, Notify, Own};
+
+/// Time between two checks for rollups that are due.
+const ROLLUP_INTERVAL: Duration = Duration::from_secs(60);
+/// Rollup intervals between two runs of archive and purge.
+const PURGE_EVERY: u64 = 60;
+/// Time for the reply to `sacctmgr shutdown` to be sent.
+const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
+
+/// The arguments of [`run`].
+pub struct Options {
+    /// Path of slurmdbd.conf.
+    pub path: PathBuf,
+    /// Its content, read before privileges were dropped.
+    pub conf: DbdConf,
+    /// The process's identity and key files.
+    pub own: Own,
+    /// Notified to reload slurmdbd.conf.
+    pub reload: Notify,
+    /// Receives the log level after a reload.
+    pub log: LogControl,
+}
+
+/// Serves until `stop` completes or an administrator shuts the daemon down.
+pub async fn run<E: Env>(
+    env: E,
+    options: Options,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), String> {
+    match select(pin!(serve(env, options)), pin!(stop)).await {
+        Either::Left((ended, _)) => ended,
+        Either::Right(_) => Ok(()),
+    }
+}
+
+async fn serve<E: Env>(env: E, options: Options) -> Result<(), String> {
+    let reload = options.reload.clone();
+    let daemon = Daemon::start(env, options).await?;
+    // Listening only now lets clients fail over while the database is unreachable.
+    let listener = startup::listen(daemon.env(), &daemon.conf().file).await?;
+    let server = Server::default();
+    let accepting = server.accept(&daemon, listener, 1);
+    let reloading = async {
+        loop {
+            reload.heard().await;
+            // The failure has been logged.
+            let _ = daemon.reconfigure().await;
+        }
+    };
+    let work = join4(accepting, reloading, maintain(&daemon), updates::retry(&daemon));
+    let shutdown = async {
+        daemon.shutdown.heard().await;
+        tracing::info!("shutting down at an administrator's request");
+        E::Rt::sleep(SHUTDOWN_DELAY).await;
+    };
+    select(pin!(work), pin!(shutdown)).await;
+    Ok(())
+}
+
+/// Rolls up usage, and archives and purges old records. Never returns.
+async fn maintain<E: Env>(daemon: &Daemon<E>) {
+    for round in 0_u64.. {
+        if let Err(refusal) = roll_up(daemon).await {
+            tracing::error!("could not roll up usage: {refusal}");
+        }
+        if round % PURGE_EVERY == 0
+            && let Err(refusal) = archive::enforce_retention(daemon).await
+        {
+            tracing::error!("could not archive and purge: {refusal}");
+        }
+        E::Rt::sleep(ROLLUP_INTERVAL).await;
+    }
+}
+
+async fn roll_up<E: Env>(daemon: &Daemon<E>) -> Result<(), Refusal> {
+    let conf = daemon.conf();
+    if !conf.file.flag("DisableRollups") {
+        while daemon.store.roll_up(daemon.env(), &conf.settings).await? {}
+    }
+    Ok(())
+}

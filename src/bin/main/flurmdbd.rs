@@ -1,0 +1,128 @@
+//! `flurmdbd`: the accounting daemon, a replacement for slurmdbd on PostgreSQL or SQLite.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use flurm_bin::arguments::{Getopt, UsageError};
+use flurm_bin::daemon::{Daemon, Mode};
+use flurm_bin::logging::{Settings, Verbosity};
+use flurm_bin::{conf_files, startup};
+use flurm_conf::DbdConf;
+use flurm_host::dbd::daemon;
+use flurm_host::{LogControl, Notify};
+
+const PROGRAM: &str = "flurmdbd";
+
+const HELP: &str = "Usage: flurmdbd [OPTIONS]
+  -D                Run in the foreground.
+  -f FILE           slurmdbd.conf to use (default: beside $SLURM_CONF, else in /etc/slurm).
+  -h, --help        Print this help.
+  -n VALUE          Run at this nice value.
+  -s                With -D, change to the directory of LogFile, or to /var/tmp.
+      --systemd     Run as a systemd service of Type=notify.
+  -t                Validate slurmdbd.conf, print its warnings and exit.
+  -v                Increase verbosity. Repeatable.
+  -V, --version     Print the version.";
+
+/// The parsed command line; see [`HELP`].
+#[derive(Default)]
+struct Args {
+    foreground: bool,
+    conf: Option<String>,
+    nice: Option<String>,
+    change_directory: bool,
+    systemd: bool,
+    validate: bool,
+    verbose: usize,
+    /// Text to print instead of running.
+    print: Option<&'static str>,
+}
+
+impl Args {
+    fn parse(mut getopt: Getopt) -> Result<Self, UsageError> {
+        let mut args = Self::default();
+        while let Some(option) = getopt.next_option()? {
+            match option.as_str() {
+                "-D" => args.foreground = true,
+                "-f" => args.conf = Some(getopt.value()?),
+                "-n" => args.nice = Some(getopt.value()?),
+                "-s" => args.change_directory = true,
+                "--systemd" => args.systemd = true,
+                "-t" => args.validate = true,
+                "-v" => args.verbose += 1,
+                "-h" | "--help" => args.print = Some(HELP),
+                "-V" | "--version" => args.print = Some(startup::VERSION),
+                "-R" => startup::fail(PROGRAM, "-R is not needed: lft and rgt are never stored"),
+                "-u" => startup::fail(PROGRAM, "-u is not supported: startup upgrades the schema"),
+                _ => return Err(getopt.unknown()),
+            }
+        }
+        getopt.finish()?;
+        Ok(args)
+    }
+}
+
+fn main() -> ExitCode {
+    let args = Args::parse(Getopt::new(std::env::args().skip(1)))
+        .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
+    if let Some(text) = args.print {
+        println!("{text}");
+        return ExitCode::SUCCESS;
+    }
+    let (path, conf) = read_conf(&args).unwrap_or_else(|text| startup::fail(PROGRAM, &text));
+    if args.validate {
+        conf.warnings.iter().for_each(|warning| println!("{warning}"));
+        return ExitCode::SUCCESS;
+    }
+    let process = process(&args, &conf);
+    if args.change_directory {
+        let directory = process.log.file.as_deref().and_then(Path::parent);
+        let directory = directory.unwrap_or(Path::new("/var/tmp"));
+        if let Err(error) = std::env::set_current_dir(directory) {
+            startup::fail(
+                PROGRAM,
+                &format!("could not change to {}: {error}", directory.display()),
+            );
+        }
+    }
+    let (reload, log) = (process.bell.clone().unwrap_or_default(), process.dial.clone());
+    process.run(move |env, stop| {
+        daemon::run(env, daemon::Options { path, conf, own: startup::own(), reload, log }, stop)
+    })
+}
+
+fn read_conf(args: &Args) -> Result<(PathBuf, DbdConf), String> {
+    let mut path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
+    if args.conf.is_none() {
+        path.set_file_name("slurmdbd.conf");
+    }
+    let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
+    let conf = conf.map_err(|found| conf_files::errors(&found))?;
+    conf.storage().map_err(|error| error.to_string())?;
+    Ok((path, conf))
+}
+
+fn process(args: &Args, conf: &DbdConf) -> Daemon {
+    let mode = Mode::of(args.foreground, args.systemd);
+    let file = |key| conf.text(key).and_then(|path| startup::file(&path));
+    let level = conf.text("DebugLevel").and_then(|level| Verbosity::parse(&level));
+    Daemon {
+        program: PROGRAM,
+        mode,
+        pid_file: file("PidFile"),
+        log: Settings {
+            program: PROGRAM,
+            file: file("LogFile"),
+            scheduler_file: None,
+            stderr: mode.keeps_stderr(),
+            verbosity: level.unwrap_or(Verbosity::INFO),
+            raised: args.verbose,
+        },
+        user: conf.text("SlurmUser"),
+        nice: args.nice.clone(),
+        small: false,
+        files_in_place: false,
+        bell: Some(Notify::default()),
+        dial: LogControl::default(),
+    }
+}

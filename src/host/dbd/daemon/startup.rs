@@ -1,0 +1,85 @@
+//! The steps between reading slurmdbd.conf and serving.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use flurm_conf::{DbdConf, DbdStorage};
+use flurm_rt::{Addr, AsyncRuntime, Env, Fs, Ident, Location, Net};
+use flurm_store::StoreError;
+
+use super::config;
+use crate::dbd::Store;
+use crate::lookup::Resolver;
+
+/// Pause between attempts to reach PostgreSQL at startup.
+const CONNECT_PAUSE: Duration = Duration::from_secs(2);
+/// Permission bits that slurmdbd.conf must not have: all but read for its group.
+const FORBIDDEN_MODE: u32 = 0o037;
+
+/// Validates the owner and mode of slurmdbd.conf and its includes, and returns SlurmUser's uid.
+pub(super) async fn check_files<E: Env>(env: &E, conf: &DbdConf) -> Result<u32, String> {
+    let name = conf.text("SlurmUser").unwrap_or_default();
+    let user = env.ident().user_by_name(&name).await;
+    let user = user.map_err(|error| format!("could not look up SlurmUser {name}: {error}"))?;
+    let uid = user.ok_or_else(|| format!("SlurmUser: unknown user {name}"))?.uid;
+    for file in &conf.files {
+        let access = env.fs().access(Path::new(file)).await;
+        let access = access.map_err(|error| format!("could not examine {file}: {error}"))?;
+        if access.unix_mode & FORBIDDEN_MODE != 0 {
+            let mode = access.unix_mode & 0o777;
+            return Err(format!("{file} has mode {mode:o}; set it to 600 or 640"));
+        }
+        if access.uid != 0 && access.uid != uid {
+            let owner = access.uid;
+            return Err(format!(
+                "{file} is owned by uid {owner}, not by SlurmUser ({uid}) or root"
+            ));
+        }
+    }
+    Ok(uid)
+}
+
+/// Opens the database, and waits for a server that is down.
+pub(super) async fn open_store<E: Env>(env: &E, conf: &DbdConf) -> Result<Store, String> {
+    let location = match conf.storage().map_err(|error| error.to_string())? {
+        DbdStorage::Sqlite(path) => Location::Sqlite(path.into()),
+        DbdStorage::Postgresql { hosts, port, user, password, name } => {
+            Location::Postgres { host: hosts.join(","), port, user, password, name }
+        }
+    };
+    let (is_server, mut logged) = (matches!(location, Location::Postgres { .. }), None);
+    loop {
+        match Store::open(env, &location).await {
+            Err(error @ StoreError::Unavailable(_)) if is_server => {
+                if logged.as_ref() != Some(&error) {
+                    tracing::error!("{error}; retrying every {CONNECT_PAUSE:?}");
+                }
+                logged = Some(error);
+            }
+            opened => return opened.map_err(|error| error.to_string()),
+        }
+        E::Rt::sleep(CONNECT_PAUSE).await;
+    }
+}
+
+/// Binds `DbdPort` on all addresses, or with `NoInAddrAny` on `DbdAddr`.
+pub(super) async fn listen<E: Env>(
+    env: &E,
+    conf: &DbdConf,
+) -> Result<<E::Net as Net>::Listener, String> {
+    let (parameters, port) = (conf.parameters("CommunicationParameters"), conf.port());
+    let addr = if parameters.has("NoInAddrAny") {
+        let host = config::address(conf).unwrap_or_default();
+        let resolved = Resolver::new(env.clone()).resolve(&host, port).await;
+        resolved.map_err(|error| format!("DbdAddr: {error}"))?
+    } else if parameters.has("EnableIPv6") {
+        SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
+    } else {
+        SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))
+    };
+    let listener = env.net().listen(&Addr::Ip(addr)).await;
+    let listener = listener.map_err(|error| format!("could not listen on {addr}: {error}"))?;
+    tracing::info!("listening for accounting connections on {addr}");
+    Ok(listener)
+}

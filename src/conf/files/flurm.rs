@@ -70,6 +70,8 @@ pub struct FlurmConf {
     pub user_job_data_max_mb: u64,
     /// `AccountingStorage=embedded`: the controllers serve the slurmdbd protocol themselves.
     pub embedded_accounting: bool,
+    /// `AccountingDir`, where `%h` expands to the controller's name; `None` for the data directory.
+    pub accounting_dir_pattern: Option<String>,
     /// Warnings from parsing.
     pub warnings: Vec<Diagnostic>,
 }
@@ -172,6 +174,7 @@ fn resolve(
         dependency_work_max: number("MaxDependencyWork").unwrap_or(0),
         job_data_max_mb: number("MaxJobDataMB").unwrap_or(0),
         user_job_data_max_mb: number("MaxUserJobDataMB").unwrap_or(0),
+        accounting_dir_pattern: given("AccountingDir"),
         embedded_accounting: is_embedded(source, conf, &mut report),
         warnings: Vec::new(),
     };

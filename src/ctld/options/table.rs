@@ -66,9 +66,9 @@ pub(crate) const ROWS: &[Row] = rows! {
         "with `oci.conf`, see oci.conf(5); no effect without it, as in Slurm",
         "containers::jobs_and_steps_run_in_their_bundles";
     "container-id" "container-type" ["container_id" "container_type"] Recorded, "";
-    "clusters" "cluster" ["clusters"]
-        refused!(ESLURM_NOT_SUPPORTED, desc: is_set(&desc.clusters), ""),
-        "clients ask slurmdbd for other clusters";
+    "clusters" "cluster" ["clusters"] Honoured,
+        "the client finds the cluster through the accounting storage; there is no federation",
+        "embedded::associations_conf_is_authoritative_until_it_is_removed";
     "reboot" ["reboot"] Honoured,
         "with `RebootProgram`; administrators only; others are refused: Access/permission denied",
         "power::a_job_may_have_its_nodes_restarted_first";
@@ -123,8 +123,8 @@ pub(crate) const ROWS: &[Row] = rows! {
          `associations.conf` refused: Invalid account or account/partition combination specified",
         "accounts::a_job_needs_an_account_and_a_service_that_are_its_users",
         "administration::a_partition_is_opened_to_some_and_closed_to_others", "shapes::remarks_are_shown";
-    "acctg-freq" ["acctg_freq"] Recorded,
-        "as with `JobAcctGatherType=none`; refused with a memory limit if less frequent than \
+    "acctg-freq" ["acctg_freq"] Honoured,
+        "the `task` interval; refused with a memory limit if less frequent than \
          `JobAcctGatherFrequency`: Invalid accounting frequency requested",
         "shapes::who_has_a_limit_of_memory_is_looked_at_as_often_as_the_site_wants";
     "array" ["array_inx"] Honoured, "with `1-7:2,20` and `%N`",

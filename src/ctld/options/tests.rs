@@ -105,7 +105,6 @@ fn only_unsupported_options_are_refused() {
     type Change = fn(&mut JobDesc);
     let changes: [(Change, &str); 2] = [
         (|desc| desc.resv_port_cnt = 5, "--resv-ports"),
-        (|desc| desc.clusters = Some("other".into()), "--clusters"),
     ];
     for (change, option) in changes {
         let mut desc = JobDesc::default();

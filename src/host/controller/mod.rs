@@ -91,7 +91,11 @@ pub async fn run_over<E: Env>(
         Ok(Addr::Ip(addr)) => Some(addr.ip()),
         Ok(Addr::Local(_)) | Err(_) => None,
     };
-    controller.accounting().listen_at(listeners.iter().filter_map(own_ip).collect());
+    let directory = match &controller.setup().flurm().accounting_dir_pattern {
+        Some(pattern) => pattern.replace("%h", &own_identity.member.name).into(),
+        None => controller.data_dir().to_owned(),
+    };
+    controller.accounting().locate(directory, listeners.iter().filter_map(own_ip).collect());
     for listener in listeners {
         detach::<E>(session::accept(controller.clone(), listener));
     }

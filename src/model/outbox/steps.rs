@@ -155,8 +155,9 @@ impl Cluster {
     pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {
         match report {
             Command::BatchComplete { at, end } if !end.node_restarted => {
-                if self.add_usage((end.job, end.attempt), BATCH_STEP, (0, 0), usage) {
-                    let status = if end.out_of_memory { SIG_OOM } else { end.status };
+                let is_whole = self.add_usage((end.job, end.attempt), BATCH_STEP, (0, 0), usage);
+                let status = if end.out_of_memory { SIG_OOM } else { end.status };
+                if is_whole {
                     self.record_step_end(*at, end.job, BATCH_STEP, status);
                 }
             }

@@ -94,7 +94,9 @@ fn associations_conf_is_authoritative_until_it_is_removed() {
     ended(&user, user.sbatch(&[], "true"));
     sacctmgr(&root, "add account music").ok();
     sacctmgr(&root, &format!("add user {ALICE} account=music")).ok();
-    ended(&user, user.sbatch(&["-A", "music"], "true"));
+    let elsewhere =
+        user.run("sbatch", &["-A", "music", "--clusters=try", "--wait", "--wrap", "true"]);
+    assert_eq!(elsewhere.ok(), "Submitted batch job 3 on cluster try\n");
     shows(&user, "1|art|COMPLETED\n2|art|COMPLETED\n3|music|COMPLETED\n");
 
     // A store that is lost on the only controller does not stop the cluster.

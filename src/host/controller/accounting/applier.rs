@@ -19,7 +19,7 @@ use super::{Outage, cluster_name, recovery, storage, window};
 use crate::controller::state::Controller;
 use crate::dbd::Store;
 
-/// The store's file in the data directory.
+/// The store's file.
 const FILE: &str = "accounting.db";
 /// Pause between transactions when nobody waits, so that they are few and large.
 const LINGER: Duration = Duration::from_millis(200);
@@ -190,7 +190,7 @@ impl<E: Env> Applier<'_, E> {
         if let Some(store) = self.controller.accounting().lock().store.clone() {
             return Ok(store);
         }
-        let location = Location::Sqlite(self.controller.data_dir().join(FILE));
+        let location = Location::Sqlite(self.controller.accounting().lock().directory.join(FILE));
         let store = Store::open(self.controller.env(), &location).await?;
         self.controller.accounting().lock().store = Some(store.clone());
         Ok(store)

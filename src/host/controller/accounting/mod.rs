@@ -17,6 +17,7 @@ pub(crate) mod updates;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::Span;
@@ -50,6 +51,8 @@ struct Progress {
 struct Shared {
     /// The addresses that the controller listens on.
     addrs: Vec<IpAddr>,
+    /// The directory of the embedded store.
+    directory: PathBuf,
     is_embedded: bool,
     store: Option<Store>,
     /// The writes that sessions of this controller wait for.
@@ -104,11 +107,12 @@ impl<E: Env> Accounting<E> {
         });
     }
 
-    /// Sets the addresses at which embedded storage will listen.
-    pub(crate) fn listen_at(&self, mut addrs: Vec<IpAddr>) {
+    /// Sets the directory of the embedded store, and the addresses at which it will listen.
+    pub(crate) fn locate(&self, directory: PathBuf, mut addrs: Vec<IpAddr>) {
         addrs.sort();
         addrs.dedup();
-        self.lock().addrs = addrs;
+        let mut shared = self.lock();
+        (shared.directory, shared.addrs) = (directory, addrs);
     }
 }
 

@@ -87,6 +87,8 @@ fn job(number: u32, rng: &mut Lcg) -> JobView {
     JobView {
         het: None,
         elsewhere: Vec::new(),
+        exemptions: flurm_model::Exemptions::default(),
+        may_reserve: true,
         depends: None,
         tasks: 1,
         tasks_startable: 1,

@@ -29,6 +29,7 @@ mod test_support;
 pub use amounts::{Limit, Memory};
 pub use assoc::association::{Accounting, AssociationSource, QOS_GRANTED, enforce};
 pub use assoc::changes::{AssociationAct, AssociationChanges, in_tree_order, user_names};
+pub use assoc::exemptions::Exemptions;
 pub use assoc::in_use::{InUse, QosInUse};
 pub use assoc::limits::LimitUsage;
 pub use assoc::usage::Usage;

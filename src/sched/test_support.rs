@@ -95,6 +95,8 @@ pub(crate) fn add_job(
         tasks_startable: 1,
         het: None,
         elsewhere: Vec::new(),
+        exemptions: flurm_model::Exemptions::default(),
+        may_reserve: true,
         id: JobId(number),
         attempt: AttemptId(u64::from(number)),
         spec: Arc::new(JobSpec::default()),

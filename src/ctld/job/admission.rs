@@ -41,12 +41,13 @@ pub(crate) fn check_access(
     spec: &JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
+    let (account, qos) = cluster.account_and_qos(spec);
     let applicant = Applicant {
         caller: request.identity,
         owner_uid: spec.uid,
         groups: &request.group_names,
-        account: spec.account.as_deref(),
-        qos: spec.qos.as_deref(),
+        account: account.as_deref(),
+        qos: qos.as_deref(),
     };
     cluster.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))?;
     if !spec.partitions.is_empty() {

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use flurm_conf::associations::{AdminLevel, Association, Limits, Qos, Tres, USE_PARENT};
-use flurm_model::{FairShare, InUse, Multifactor, QosInUse, Usage, preempt_bits, standings};
+use flurm_conf::associations::{AdminLevel, Association, Limits, Qos, Tres, USE_PARENT, qos_flags};
+use flurm_model::{
+    BUILT_IN_TRES, Cluster, FairShare, InUse, Multifactor, QosInUse, Usage, preempt_bits, standings,
+};
 use flurm_wire::dbd::{
     self, AssocMgrInfo, AssociationUsage, AssociationWithUsage, QosUsage, QosWithUsage, UsedLimits,
 };
@@ -12,7 +14,6 @@ use flurm_wire::{List, LongDouble, Message, NO_VAL};
 
 use crate::access::visibility::Visibility;
 use crate::view::context::ViewContext;
-use crate::view::priority::TRACKED;
 
 /// Request flags (slurm.h, `ASSOC_MGR_INFO_FLAG_*`).
 const ASSOCIATIONS: u32 = 1;
@@ -27,31 +28,22 @@ const FIRST_ADDED: usize = 1_001;
 const NO_ADMIN: u16 = 1;
 const OPERATOR: u16 = 2;
 const ADMINISTRATOR: u16 = 3;
-/// QOS flag names in bit order (slurmdb.h, `QOS_FLAG_*`).
-const QOS_FLAGS: [&str; 10] = [
-    "partitionminnodes",
-    "partitionmaxnodes",
-    "partitiontimelimit",
-    "enforceusagethreshold",
-    "noreserve",
-    "requiresreservation",
-    "denyonlimit",
-    "overpartqos",
-    "nodecay",
-    "usagefactorsafe",
-];
 
 /// The TRES that index every array in the reply.
 struct TresNames(Vec<String>);
 
 impl TresNames {
-    /// Collects the built-in TRES and all that are in use or limited.
-    fn of<'h>(lists: [&[&'h Limits]; 2], held: impl Iterator<Item = &'h InUse>) -> Self {
+    /// Collects the tracked TRES and all that are in use or limited.
+    fn of<'h>(
+        tracked: &[&'h str],
+        lists: [&[&'h Limits]; 2],
+        held: impl Iterator<Item = &'h InUse>,
+    ) -> Self {
         let limits = lists.into_iter().flatten().flat_map(|limits| tres_limits(limits));
         let limited = limits.flatten().map(|(name, _)| name.as_str());
         let others = limited.chain(held.flat_map(InUse::other_names));
-        let others: BTreeSet<&str> = others.filter(|name| !TRACKED.contains(name)).collect();
-        Self(TRACKED.into_iter().chain(others).map(String::from).collect())
+        let others: BTreeSet<&str> = others.filter(|name| !tracked.contains(name)).collect();
+        Self(tracked.iter().copied().chain(others).map(String::from).collect())
     }
 
     fn each<T>(&self, count: impl Fn(&str) -> T) -> Vec<T> {
@@ -67,15 +59,13 @@ impl TresNames {
 
     /// Formats limits by TRES ID: `1=4,1001=2`.
     fn text(&self, table: &Tres) -> Option<String> {
-        let number = |at: usize| match at < TRACKED.len() {
+        let number = |at: usize| match at < BUILT_IN_TRES.len() {
             true => at + 1,
-            false => at - TRACKED.len() + FIRST_ADDED,
+            false => at - BUILT_IN_TRES.len() + FIRST_ADDED,
         };
-        let row = |(name, most): &(String, u64)| {
-            let at = self.0.iter().position(|known| known == name)?;
-            Some(format!("{}={most}", number(at)))
-        };
-        let rows: Vec<String> = table.iter().filter_map(row).collect();
+        let set =
+            self.limits(table).into_iter().enumerate().filter(|(_, most)| *most != UNLIMITED_64);
+        let rows: Vec<String> = set.map(|(at, most)| format!("{}={most}", number(at))).collect();
         (!rows.is_empty()).then(|| rows.join(","))
     }
 
@@ -93,8 +83,10 @@ impl TresNames {
     }
 }
 
-fn tres_limits(limits: &Limits) -> [&Tres; 9] {
+fn tres_limits(limits: &Limits) -> [&Tres; 11] {
     [
+        &limits.max_tres_run_mins,
+        &limits.max_tres_run_mins_per_account,
         &limits.grp_tres,
         &limits.grp_tres_mins,
         &limits.grp_tres_run_mins,
@@ -113,6 +105,32 @@ fn most(limit: Option<u32>) -> u32 {
 
 fn number(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX).saturating_add(1)
+}
+
+/// The ID of the association or QOS at index `at`. Those of a file have none and are numbered.
+pub(crate) fn id_of(stored: u32, at: usize) -> u32 {
+    if stored == 0 { number(at) } else { stored }
+}
+
+/// The limits of an association with those that it inherits.
+fn inherited_limits(cluster: &Cluster, at: usize) -> Limits {
+    let mut own = cluster.associations()[at].limits.clone();
+    for up in
+        std::iter::successors(cluster.association_above(at), |at| cluster.association_above(*at))
+    {
+        let above = &cluster.associations()[up].limits;
+        own.max_jobs = own.max_jobs.or(above.max_jobs);
+        own.max_jobs_accrue = own.max_jobs_accrue.or(above.max_jobs_accrue);
+        own.max_submit = own.max_submit.or(above.max_submit);
+        own.max_wall_min = own.max_wall_min.or(above.max_wall_min);
+        own.min_priority = own.min_priority.or(above.min_priority);
+        // A lookup finds the first entry of a name, which is the nearest.
+        own.max_tres_per_job.extend_from_slice(&above.max_tres_per_job);
+        own.max_tres_per_node.extend_from_slice(&above.max_tres_per_node);
+        own.max_tres_mins_per_job.extend_from_slice(&above.max_tres_mins_per_job);
+        own.max_tres_run_mins.extend_from_slice(&above.max_tres_run_mins);
+    }
+    own
 }
 
 fn some(text: &str) -> Option<String> {
@@ -137,7 +155,7 @@ impl ViewContext<'_> {
         let own: Vec<&Limits> = list.iter().map(|one| &one.limits).collect();
         let of_qos: Vec<&Limits> = all_qos.iter().map(|one| &one.limits).collect();
         let all = held.iter().chain(qos_held.iter().map(|one| &one.all));
-        let names = TresNames::of([&own, &of_qos], all);
+        let names = TresNames::of(&self.tracked().collect::<Vec<_>>(), [&own, &of_qos], all);
         let fallback = Multifactor::default();
         let rules = self.calculator().rules().unwrap_or(&fallback);
         let rows = standings(self.cluster, rules, self.now);
@@ -157,7 +175,7 @@ impl ViewContext<'_> {
         });
         let shown = all_qos.iter().zip(&qos_held).enumerate();
         let shown = shown.filter(|(_, (one, _))| is_among(&msg.qos_list, &one.name));
-        let qos = shown.map(|(at, (one, held))| with_usage(at, one, held, &names));
+        let qos = shown.map(|(at, (one, held))| with_usage(self.cluster, at, one, held, &names));
         let qos = if msg.flags & QOS != 0 { qos.collect() } else { Vec::new() };
         let users = if msg.flags & USERS != 0 { self.users(msg, visibility) } else { Vec::new() };
         let info = AssocMgrInfo { assocs: assocs.collect(), qos, users, tres_names: names.0 };
@@ -171,10 +189,9 @@ impl ViewContext<'_> {
         names: &TresNames,
         (row, held): (&FairShare, &InUse),
     ) -> AssociationWithUsage {
-        let one = &self.cluster.associations()[at];
-        let limits = &one.limits;
+        let limits = &inherited_limits(self.cluster, at);
         AssociationWithUsage {
-            assoc: self.record(at, position, names),
+            assoc: self.record(at, position, limits, names),
             usage: AssociationUsage {
                 accrue_cnt: held.accruing,
                 grp_used_tres: names.held(held),
@@ -196,33 +213,45 @@ impl ViewContext<'_> {
             grp_tres_run_mins_ctld: names.limits(&limits.grp_tres_run_mins),
             grp_tres_ctld: names.limits(&limits.grp_tres),
             max_tres_mins_ctld: names.limits(&limits.max_tres_mins_per_job),
-            max_tres_run_mins_ctld: names.limits(&Tres::new()),
+            max_tres_run_mins_ctld: names.limits(&limits.max_tres_run_mins),
             max_tres_ctld: names.limits(&limits.max_tres_per_job),
             max_tres_pn_ctld: names.limits(&limits.max_tres_per_node),
         }
     }
 
-    fn record(&self, at: usize, position: usize, names: &TresNames) -> dbd::Association {
+    fn record(
+        &self,
+        at: usize,
+        position: usize,
+        limits: &Limits,
+        names: &TresNames,
+    ) -> dbd::Association {
         let accounting = &self.cluster.settings().accounting;
         let one = &accounting.associations.list[at];
-        let limits = &one.limits;
-        let qos_index =
-            |name: &String| self.cluster.qos_all().iter().position(|qos| qos.name == *name);
-        let allowed = one.qos.iter().filter_map(qos_index).map(|at| number(at).to_string());
+        let qos_id = |name: &String| {
+            let (at, qos) =
+                self.cluster.qos_all().iter().enumerate().find(|(_, qos)| qos.name == *name)?;
+            Some(id_of(qos.id, at))
+        };
+        let allowed = self.cluster.allowed_qos(at).unwrap_or_default().iter();
+        let allowed = allowed.filter_map(qos_id).map(|id| id.to_string());
+        let mut up = std::iter::successors(Some(at), |at| self.cluster.association_above(*at));
+        let default_qos = up.find_map(|at| accounting.associations.list[at].qos_default.as_ref());
         let default = accounting.associations.default_accounts.get(&one.user);
         dbd::Association {
             acct: some(&one.account),
             cluster: Some(self.cluster.settings().cluster_name.clone()),
-            def_qos_id: one.qos_default.as_ref().and_then(qos_index).map_or(0, number),
+            def_qos_id: default_qos.and_then(qos_id).unwrap_or(0),
             shares_raw: one.shares,
             grp_tres_mins: names.text(&limits.grp_tres_mins),
             grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
             grp_tres: names.text(&limits.grp_tres),
             grp_jobs: most(limits.grp_jobs),
-            grp_jobs_accrue: UNLIMITED,
+            grp_jobs_accrue: most(limits.grp_jobs_accrue),
             grp_submit_jobs: most(limits.grp_submit),
             grp_wall: most(limits.grp_wall_min),
-            id: number(at),
+            id: id_of(one.id, at),
+            comment: some(&one.comment),
             is_def: u16::from(default == Some(&one.account)),
             lft: number(position),
             lineage: Some(self.lineage(at)),
@@ -230,12 +259,15 @@ impl ViewContext<'_> {
             max_tres_pj: names.text(&limits.max_tres_per_job),
             max_tres_pn: names.text(&limits.max_tres_per_node),
             max_jobs: most(limits.max_jobs),
-            max_jobs_accrue: UNLIMITED,
-            min_prio_thresh: UNLIMITED,
+            max_jobs_accrue: most(limits.max_jobs_accrue),
+            min_prio_thresh: most(limits.min_priority),
             max_submit_jobs: most(limits.max_submit),
             max_wall_pj: most(limits.max_wall_min),
             parent_acct: some(&one.parent),
-            parent_id: self.cluster.association_above(at).map_or(0, number),
+            parent_id: self
+                .cluster
+                .association_above(at)
+                .map_or(0, |up| id_of(accounting.associations.list[up].id, up)),
             partition: some(&one.partition),
             priority: one.priority,
             qos_list: List::from(allowed.collect::<Vec<String>>()),
@@ -277,6 +309,18 @@ impl ViewContext<'_> {
         let names: BTreeSet<String> =
             names.chain(accounting.rights.admins.keys().cloned()).collect();
         let shown = names.into_iter().filter(|name| is_among(&msg.user_list, name));
+        let details = |name: &String| accounting.associations.users.get(name);
+        let coordinated = |name: &String| -> Vec<dbd::Coordinator> {
+            let Some(user) = details(name) else { return Vec::new() };
+            let own =
+                accounting.rights.coordinators.iter().filter(|(_, users)| users.contains(name));
+            let direct = |account| u16::from(user.coordinates.contains(account));
+            own.map(|(account, _)| dbd::Coordinator {
+                name: some(account),
+                direct: direct(account),
+            })
+            .collect()
+        };
         let user = |name: String| dbd::User {
             admin_level: match accounting.rights.admins.get(&name) {
                 None => NO_ADMIN,
@@ -284,7 +328,10 @@ impl ViewContext<'_> {
                 Some(AdminLevel::Administrator) => ADMINISTRATOR,
             },
             default_acct: accounting.associations.default_accounts.get(&name).cloned(),
-            default_wckey: Some(String::new()),
+            default_wckey: Some(
+                details(&name).and_then(|user| user.default_wckey.clone()).unwrap_or_default(),
+            ),
+            coord_accts: Some(coordinated(&name)).filter(|accounts| !accounts.is_empty()),
             uid: accounting.uids.get(&name).copied().unwrap_or(NO_VAL),
             name: Some(name),
             ..dbd::User::default()
@@ -293,8 +340,14 @@ impl ViewContext<'_> {
     }
 }
 
-fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &TresNames) -> QosWithUsage {
-    let limits = &one.limits;
+fn with_usage(
+    cluster: &Cluster,
+    at: usize,
+    one: &Qos,
+    held: &QosInUse,
+    names: &TresNames,
+) -> QosWithUsage {
+    let limits = &*cluster.absolute_limits(one);
     let used = |part: &InUse| UsedLimits {
         accrue_cnt: part.accruing,
         acct: None,
@@ -313,8 +366,8 @@ fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &TresNames) -> QosWi
         grp_tres_run_mins_ctld: names.limits(&limits.grp_tres_run_mins),
         grp_tres_ctld: names.limits(&limits.grp_tres),
         max_tres_mins_pj_ctld: names.limits(&limits.max_tres_mins_per_job),
-        max_tres_run_mins_pa_ctld: names.limits(&Tres::new()),
-        max_tres_run_mins_pu_ctld: names.limits(&Tres::new()),
+        max_tres_run_mins_pa_ctld: names.limits(&limits.max_tres_run_mins_per_account),
+        max_tres_run_mins_pu_ctld: names.limits(&limits.max_tres_run_mins),
         max_tres_pa_ctld: names.limits(&limits.max_tres_per_account),
         max_tres_pj_ctld: names.limits(&limits.max_tres_per_job),
         max_tres_pn_ctld: names.limits(&limits.max_tres_per_node),
@@ -338,18 +391,21 @@ fn with_usage(at: usize, one: &Qos, held: &QosInUse, names: &TresNames) -> QosWi
 
 fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
     let limits = &one.limits;
-    let flags = QOS_FLAGS.iter().enumerate();
+    let flags = qos_flags::ALL.iter().enumerate();
     let flags = flags.filter(|(_, name)| one.flags.iter().any(|flag| flag == *name));
+    let fraction = |millionths: Option<u64>| {
+        millionths.map_or(f64::from(UNLIMITED), |value| value as f64 / 1e6)
+    };
     dbd::Qos {
-        description: Some(one.name.clone()),
-        id: number(at),
+        description: some(&one.description).or_else(|| some(&one.name)),
+        id: id_of(one.id, at),
         flags: flags.fold(0, |bits, (at, _)| bits | 1 << at),
         grace_time: one.grace_s,
         grp_tres_mins: names.text(&limits.grp_tres_mins),
         grp_tres_run_mins: names.text(&limits.grp_tres_run_mins),
         grp_tres: names.text(&limits.grp_tres),
         grp_jobs: most(limits.grp_jobs),
-        grp_jobs_accrue: UNLIMITED,
+        grp_jobs_accrue: most(limits.grp_jobs_accrue),
         grp_submit_jobs: most(limits.grp_submit),
         grp_wall: most(limits.grp_wall_min),
         max_tres_mins_pj: names.text(&limits.max_tres_mins_per_job),
@@ -359,9 +415,9 @@ fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
         max_tres_pu: names.text(&limits.max_tres_per_user),
         max_jobs_pa: most(limits.max_jobs_per_account),
         max_jobs_pu: most(limits.max_jobs),
-        max_jobs_accrue_pa: UNLIMITED,
-        max_jobs_accrue_pu: UNLIMITED,
-        min_prio_thresh: UNLIMITED,
+        max_jobs_accrue_pa: most(limits.max_jobs_accrue_per_account),
+        max_jobs_accrue_pu: most(limits.max_jobs_accrue),
+        min_prio_thresh: most(limits.min_priority),
         max_submit_jobs_pa: most(limits.max_submit_per_account),
         max_submit_jobs_pu: most(limits.max_submit),
         max_wall_pj: most(limits.max_wall_min),
@@ -372,6 +428,10 @@ fn qos_record(at: usize, one: &Qos, names: &TresNames) -> dbd::Qos {
         preempt_exempt_time: most(one.exempt_s),
         priority: one.priority,
         usage_factor: f64::from(one.usage_thousandths) / 1_000.0,
+        usage_thres: fraction(one.usage_threshold_millionths),
+        limit_factor: fraction(one.limit_factor_millionths),
+        max_tres_run_mins_pa: names.text(&limits.max_tres_run_mins_per_account),
+        max_tres_run_mins_pu: names.text(&limits.max_tres_run_mins),
         ..dbd::Qos::default()
     }
 }

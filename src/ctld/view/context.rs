@@ -134,44 +134,14 @@ pub(crate) fn given(value: Option<u32>) -> u32 {
     value.unwrap_or(NO_VAL)
 }
 
-/// Trackable resources in Slurm's readable form, such as `cpu=4,mem=1000M,node=1,billing=4`.
+/// The TRES of a step in Slurm's readable form, such as `cpu=4,mem=1000M,node=1,billing=4`.
 pub(crate) fn tres(cpus: u32, memory_mb: u64, nodes: Option<u32>) -> String {
-    let memory = if memory_mb > 0 { megabytes(memory_mb) } else { (0, "") };
-    match (memory, nodes) {
-        ((0, _), None) => format!("cpu={cpus},billing={cpus}"),
-        ((0, _), Some(nodes)) => format!("cpu={cpus},node={nodes},billing={cpus}"),
-        ((mem, unit), None) => format!("cpu={cpus},mem={mem}{unit},billing={cpus}"),
-        ((mem, unit), Some(nodes)) => {
-            format!("cpu={cpus},mem={mem}{unit},node={nodes},billing={cpus}")
-        }
-    }
-}
-
-/// Converts megabytes to the largest unit that represents them exactly.
-fn megabytes(mb: u64) -> (u64, &'static str) {
-    let units = ["M", "G", "T", "P"];
-    let mut value = mb;
-    let mut unit = 0;
-    while value >= 1024 && value.is_multiple_of(1024) && unit + 1 < units.len() {
-        value /= 1024;
-        unit += 1;
-    }
-    (value, units[unit])
+    let memory = (memory_mb > 0).then(|| format!(",mem={}", super::tres::megabytes(memory_mb)));
+    let nodes = nodes.map(|nodes| format!(",node={nodes}"));
+    format!("cpu={cpus}{}{},billing={cpus}", memory.unwrap_or_default(), nodes.unwrap_or_default())
 }
 
 /// Converts to the wire's signed whole seconds.
 pub(crate) fn seconds(span: flurm_base::Span) -> i64 {
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn memory_is_shown_in_the_largest_exact_unit() {
-        assert_eq!(tres(4, 1000, Some(1)), "cpu=4,mem=1000M,node=1,billing=4");
-        assert_eq!(tres(1, 2048, None), "cpu=1,mem=2G,billing=1");
-        assert_eq!(tres(1, 1536, None), "cpu=1,mem=1536M,billing=1");
-    }
 }

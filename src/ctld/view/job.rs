@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
-use flurm_model::{Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing};
+use flurm_model::{
+    Amounts, Hold, Job, JobBase, JobSpec, Limit, NodeName, Reason, Requests, Sharing,
+};
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release, StepId, Text, UnixTime};
 
 use crate::job::submit::NICE_OFFSET;
 use crate::view::context::{
-    SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, memory, seconds, tres, unix,
+    SHOWN_BYTES_MAX, ViewContext, clipped, given, limit, memory, seconds, unix,
 };
 use crate::view::estimates::Expected;
 
@@ -167,7 +169,7 @@ impl ViewContext<'_> {
         let spec = &job.spec;
         info.submit_time = unix(Some(job.submit));
         info.eligible_time = unix(job.eligible);
-        info.accrue_time = unix(job.accrue.or(job.eligible));
+        info.accrue_time = unix(job.accrues_since());
         info.start_time = unix(job.start.or_else(|| self.expected_start(job)));
         info.suspend_time = unix(job.suspend);
         info.resize_time = unix(job.resized);
@@ -333,12 +335,26 @@ impl ViewContext<'_> {
         let asked = size.memory.map_or(0, |memory| memory.on_node(size.cpus_asked(), 0));
         let per_node = matches!(size.memory, Some(flurm_model::Memory::PerNode(_)));
         let asked = if per_node { asked.saturating_mul(u64::from(size.nodes_min)) } else { asked };
-        info.tres_req_str = Some(tres(size.cpus_asked(), asked, Some(size.nodes_min)).into());
+        let counts_all = self.counts_all_tres(&job.partition);
+        let billed = |others: &dyn Fn() -> Amounts, cpus: u32, memory_mb, nodes| {
+            let others = if counts_all { others() } else { Amounts::default() };
+            let mut all = Amounts { cpus: cpus.into(), memory_mb, nodes, ..others };
+            all.billing = self.cluster.billing(&job.partition, &all);
+            all
+        };
+        let requested =
+            billed(&|| Amounts::asked(&job.spec), size.cpus_asked(), asked, size.nodes_min.into());
+        info.tres_req_str = Some(self.tres_text(&requested).into());
         if let Some(allocation) = &job.allocation {
             let mb = allocation.shares.iter().map(|share| share.memory_mb).sum();
-            let nodes = u32::try_from(allocation.shares.len()).unwrap_or(u32::MAX);
-            info.tres_alloc_str = Some(tres(allocation.cpus(), mb, Some(nodes)).into());
-            info.billable_tres = f64::from(allocation.cpus());
+            let held = billed(
+                &|| Amounts::held(job),
+                allocation.cpus(),
+                mb,
+                allocation.shares.len() as u64,
+            );
+            info.tres_alloc_str = Some(self.tres_text(&held).into());
+            info.billable_tres = held.billing as f64 / 1_000.0;
         } else {
             info.billable_tres = f64::from(NO_VAL);
         }

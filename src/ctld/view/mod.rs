@@ -15,3 +15,4 @@ pub(crate) mod node;
 pub(crate) mod partition;
 pub(crate) mod priority;
 pub(crate) mod shares;
+mod tres;

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use flurm_base::{BitSet, Time};
-use flurm_model::{CoreMap, JobSpec, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing};
+use flurm_model::{
+    Amounts, CoreMap, JobSpec, Node, NodeConf, NodeFacts, NodeUse, PowerUse, Sharing,
+};
 use flurm_wire::records::{Energy, ExtSensors, NodeInfo, PowerCap, SelectNodeInfo};
 use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 
-use crate::view::context::{ViewContext, limit, tres, unix};
+use crate::view::context::{ViewContext, limit, unix};
 
 /// Node state flag `NODE_STATE_PLANNED` (slurm.h).
 const PLANNED: u32 = 1 << 21;
@@ -32,6 +34,14 @@ impl ViewContext<'_> {
         }
     }
 
+    /// Formats the node's allocated TRES, without billing.
+    fn alloc_tres(&self, node: &Node, used: &NodeUse) -> Option<String> {
+        (used.cpus > 0).then(|| {
+            let gres = self.cluster.allocated_gres(&node.conf.name);
+            self.tres_text(&Amounts { cpus: used.cpus.into(), memory_mb: used.memory_mb, ..gres })
+        })
+    }
+
     /// Builds the record of one node.
     pub fn node(&self, node: &Node) -> NodeInfo {
         let conf = &node.conf;
@@ -41,7 +51,7 @@ impl ViewContext<'_> {
         let (owner, label) = self.tenant(node);
         let list = |features: &[String]| (!features.is_empty()).then(|| features.join(","));
         let extra = node.extra.clone().or_else(|| facts.extra.clone());
-        let alloc_tres = alloc_tres(&used);
+        let alloc_tres = self.alloc_tres(node, &used);
         NodeInfo {
             name: Some(conf.name.to_string().into()),
             node_hostname: Some(conf.hostname.clone().into()),
@@ -97,7 +107,9 @@ impl ViewContext<'_> {
             energy: node.energy.as_ref().map(energy).unwrap_or_default(),
             ext_sensors: no_sensors(),
             power: PowerCap { cap_watts: NO_VAL },
-            tres_fmt_str: Some(tres(conf.cpus, conf.real_memory_mb, None).into()),
+            tres_fmt_str: Some(
+                self.tres_text(&Amounts { nodes: 0, ..self.cluster.node_tres(node) }).into(),
+            ),
             ..crate::node::gres::of_node(self.cluster, conf)
         }
     }
@@ -142,12 +154,6 @@ fn no_sensors() -> ExtSensors {
 
 fn non_empty(text: &str) -> Option<Text> {
     (!text.is_empty()).then(|| text.into())
-}
-
-/// Formats the node's allocated TRES, without billing.
-fn alloc_tres(used: &NodeUse) -> Option<String> {
-    let text = (used.cpus > 0).then(|| tres(used.cpus, used.memory_mb, None));
-    text.map(|text| text.rsplit_once(',').map_or(text.clone(), |(text, _)| text.into()))
 }
 
 /// Formats `CPUSpecList`, if it is configured.

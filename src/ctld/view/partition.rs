@@ -4,7 +4,7 @@ use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
 
-use crate::view::context::{ViewContext, limit, memory, tres};
+use crate::view::context::{ViewContext, limit, memory};
 
 // Bits of a partition's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: u32 = 1;
@@ -25,10 +25,9 @@ impl ViewContext<'_> {
     pub fn partition(&self, partition: &Partition) -> PartitionInfo {
         let conf = &partition.conf;
         let nodes = conf.nodes.iter().filter_map(|name| self.cluster.node(name));
-        let (mut cpus, mut memory_mb, mut count) = (0u32, 0u64, 0u32);
+        let (mut cpus, mut count) = (0u32, 0u32);
         for node in nodes {
             cpus = cpus.saturating_add(node.conf.cpus);
-            memory_mb = memory_mb.saturating_add(node.conf.real_memory_mb);
             count += 1;
         }
         let all = self.release >= Release::V26_05 && conf.nodes_text.eq_ignore_ascii_case("ALL");
@@ -86,7 +85,7 @@ impl ViewContext<'_> {
             nodesets: all.then(|| "ALL".into()),
             node_inx: self.bits(conf.nodes.iter().map(|name| name.as_str())),
             billing_weights_str: conf.billing_weights.clone(),
-            tres_fmt_str: Some(tres(cpus, memory_mb, Some(count))),
+            tres_fmt_str: Some(self.tres_text(&self.cluster.partition_tres(conf))),
             job_defaults_list: job_defaults(conf),
             ..PartitionInfo::default()
         }

@@ -10,10 +10,6 @@ use crate::access::visibility::Visibility;
 use crate::job::submit::NICE_OFFSET;
 use crate::view::context::ViewContext;
 
-/// The built-in TRES, in Slurm's order.
-pub(crate) const TRACKED: [&str; 8] =
-    ["cpu", "mem", "energy", "node", "billing", "fs/disk", "vmem", "pages"];
-
 impl ViewContext<'_> {
     /// Lists the factors of each eligible job in each of its partitions
     /// (`priority_p_get_priority_factors_list`). Empty with `priority/basic`.
@@ -57,7 +53,11 @@ impl ViewContext<'_> {
         let direct = if computed.is_none() { f64::from(job.priority) } else { 0.0 };
         let factors = computed.unwrap_or_default();
         let is_weighed = !rules.tres.is_empty() && direct == 0.0;
-        let tres = if is_weighed { resources(rules, &factors) } else { Vec::new() };
+        let tres = if is_weighed {
+            resources(self.tracked().collect(), rules, &factors)
+        } else {
+            Vec::new()
+        };
         let nice = if direct == 0.0 { job.spec.nice } else { 0 };
         JobPriority {
             account: job.spec.account.clone(),
@@ -88,11 +88,15 @@ fn is_named(msg: &PriorityFactorsRequest, partition: &PartitionName) -> bool {
 }
 
 /// Returns each TRES with its priority contribution and its weight.
-fn resources(rules: &Multifactor, factors: &Factors) -> Vec<(String, f64, f64)> {
+fn resources(
+    tracked: Vec<&str>,
+    rules: &Multifactor,
+    factors: &Factors,
+) -> Vec<(String, f64, f64)> {
     let weighed = || rules.tres.iter().zip(&factors.tres);
     let others = rules.tres.iter().map(|(name, _)| name.as_str());
-    let others = others.filter(|name| !TRACKED.contains(name));
-    let names = TRACKED.into_iter().chain(others);
+    let others = others.filter(|name| !tracked.contains(name));
+    let names = tracked.iter().copied().chain(others);
     let row = |name: &str| {
         let found = weighed().find(|((weighed, _), _)| weighed == name);
         let (part, weight) =

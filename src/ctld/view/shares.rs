@@ -5,9 +5,8 @@ use flurm_wire::messages::{AssociationShares, SharesRequest, SharesResponse};
 use flurm_wire::{List, LongDouble, Message, NO_VAL};
 
 use crate::access::visibility::Visibility;
-use crate::view::assoc::is_among;
+use crate::view::assoc::{id_of, is_among};
 use crate::view::context::ViewContext;
-use crate::view::priority::TRACKED;
 
 /// No limit, in lists of limits (slurm.h, `INFINITE64`).
 const UNLIMITED: u64 = u64::MAX;
@@ -30,7 +29,7 @@ impl ViewContext<'_> {
         let associations: Vec<AssociationShares> =
             shown.map(|at| self.shares_of(at, &rows[at], &to_come[at])).collect();
         Message::ResponseShareInfo(SharesResponse {
-            tres_names: TRACKED.map(String::from).to_vec(),
+            tres_names: self.tracked().map(String::from).collect(),
             associations: List::from(associations),
             tot_shares: 0,
         })
@@ -62,15 +61,15 @@ impl ViewContext<'_> {
     fn shares_of(&self, at: usize, row: &FairShare, to_come: &Usage) -> AssociationShares {
         let one = &self.cluster.associations()[at];
         let is_user = !one.user.is_empty();
-        let each = |count: &dyn Fn(&str) -> u64| TRACKED.iter().map(|name| count(name)).collect();
+        let each = |count: &dyn Fn(&str) -> u64| self.tracked().map(count).collect();
         let limit = |name: &str| {
             let found = one.limits.grp_tres_mins.iter().find(|(known, _)| known == name);
             found.map_or(UNLIMITED, |(_, minutes)| *minutes)
         };
-        let used = TRACKED.iter().map(|name| LongDouble::from(row.usage.seconds(name)));
+        let used = self.tracked().map(|name| LongDouble::from(row.usage.seconds(name)));
         let parent = Some(one.parent.clone()).filter(|parent| !parent.is_empty());
         AssociationShares {
-            assoc_id: u32::try_from(at).unwrap_or(u32::MAX).saturating_add(1),
+            assoc_id: id_of(one.id, at),
             cluster: Some(self.cluster.settings().cluster_name.clone()),
             name: Some(if is_user { one.user.clone() } else { one.account.clone() }),
             parent,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::Time;
+use flurm_base::{AttemptId, JobId, Time};
 use flurm_conf::associations::{Account, Association, Associations, Qos, ROOT, Resource, User};
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,11 @@ pub enum AssociationAct {
         associations: Vec<(String, String, String)>,
         /// QOS names, each with its new raw usage in seconds.
         qos: Vec<(String, u64)>,
+    },
+    /// The result of [`Cluster::review_limits`].
+    Review {
+        /// Attempts whose association or QOS has used up a limit.
+        exhausted: Vec<(JobId, AttemptId)>,
     },
 }
 
@@ -195,6 +200,11 @@ impl Cluster {
                 return Ok(Reply::Stale);
             }
             AssociationAct::Change(changes) => self.change_associations(at, changes),
+            AssociationAct::Review { exhausted } => {
+                self.end_exhausted(at, exhausted, events);
+                self.settle_accrual(at);
+                return Ok(Reply::Done);
+            }
             AssociationAct::ResetUsage { associations, qos } => {
                 self.reset_usage(at, associations, qos)
             }
@@ -214,9 +224,10 @@ impl Cluster {
         self.follow_associations(at, &earlier);
     }
 
-    /// Adjusts usage and licenses after the associations changed from `earlier`.
+    /// Adjusts usage, licenses and accrual after the associations changed from `earlier`.
     pub(crate) fn follow_associations(&mut self, at: Time, earlier: &Associations) {
         self.move_usage(at, earlier);
         self.measure_license_deficits(&earlier.remote);
+        self.settle_accrual(at);
     }
 }

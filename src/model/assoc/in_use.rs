@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Span, Time};
 
-use crate::assoc::usage::Rates;
 use crate::{Amounts, Cluster, Hold, Job, JobBase, NodeName, Usage};
 
 /// Job counts and total resources of a group of jobs.
@@ -84,15 +83,14 @@ impl Cluster {
             JobBase::Pending => {
                 let submitted = job.tasks_waiting().max(1);
                 let is_eligible = job.eligible.is_some_and(|since| since <= now);
-                let accrues = is_eligible && job.hold == Hold::None;
+                let accrues =
+                    is_eligible && job.hold == Hold::None && job.accrues_since().is_some();
                 let accruing = if accrues { submitted } else { 0 };
                 Some(InUse { submitted, accruing, ..InUse::default() })
             }
             JobBase::Running | JobBase::Suspended => {
-                let mut amounts = Amounts::held(job);
-                amounts.billing = self.billing(&job.partition, &amounts);
-                let places = amounts.places.iter().cloned().collect();
-                let rates = Rates { amounts, factor: 1_000 };
+                let rates = self.rates(job);
+                let places = rates.amounts.places.iter().cloned().collect();
                 let end = job.time_limit_end().unwrap_or(now).max(now);
                 let to_come = Usage::of_run(now, end, &rates, Span(0));
                 let held = rates.amounts;

@@ -1,7 +1,9 @@
 //! Associations and QOS, with their limits and usage.
 
+pub(crate) mod accrual;
 pub(crate) mod association;
 pub(crate) mod changes;
+pub(crate) mod exemptions;
 pub(crate) mod in_use;
 pub(crate) mod limits;
 #[cfg(test)]

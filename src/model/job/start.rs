@@ -80,6 +80,9 @@ impl Cluster {
         for (id, reason) in reasons {
             self.set_pending_reason(at, *id, *reason, events);
         }
+        if self.limits_accrual() {
+            self.settle_accrual(at);
+        }
         Reply::Scheduled { started, refused }
     }
 
@@ -151,7 +154,7 @@ impl Cluster {
         spec: &JobSpec,
     ) -> Result<NodeBounds, Reason> {
         let job = &self.jobs[&start.job];
-        let time_max = self.partitions[&start.partition].conf.time_max;
+        let time_max = self.exemptions(spec).time_max(&self.partitions[&start.partition].conf);
         let limit = match (start.time_limit, job.time_limit_fixed) {
             (Some(minutes), _) => Limit::Max(minutes),
             (None, true) => job.time_limit,
@@ -204,8 +207,11 @@ impl Cluster {
         let conf = &self.partitions[&start.partition].conf;
         let count = u32::try_from(start.placements.len()).unwrap_or(u32::MAX);
         let shortest = job.spec.time_min.map_or(job.time_limit, Limit::Max);
-        let too_long = !job.time_limit_fixed && !conf.time_max.allows(shortest);
-        too_long || !conf.nodes_max.allows(Limit::Max(count)) || count < conf.nodes_min
+        let exempt = self.exemptions(&job.spec);
+        let too_long = !job.time_limit_fixed && !exempt.time_max(conf).allows(shortest);
+        too_long
+            || !exempt.nodes_max(conf).allows(Limit::Max(count))
+            || count < exempt.nodes_min(conf)
     }
 
     fn check_free_resources(
@@ -385,7 +391,7 @@ impl Cluster {
     pub(crate) fn start(&mut self, at: Time, start: &Start, events: &mut Events) {
         let conf = &self.partitions[&start.partition].conf;
         let job = &self.jobs[&start.job];
-        let time_max = conf.time_max;
+        let time_max = self.exemptions(&job.spec).time_max(conf);
         let bounds = self.bounds_of(at, start, &job.spec).unwrap_or_default();
         let fences = self.availability_for(&bounds, &start.partition);
         let shares = start.placements.iter().map(|part| self.share_of(job, part, conf, &fences));

@@ -240,7 +240,9 @@ impl Cluster {
             spec.size.tasks_per_core = spec.size.tasks_per_core.or(Some(1));
         }
         spec.size.core_spec = spec.size.core_spec.filter(|_| self.settings.core_spec_by_jobs);
-        let least = partitions.iter().map(|partition| partition.conf.nodes_min).min().unwrap_or(0);
+        let exempt = self.exemptions(&spec);
+        let least =
+            partitions.iter().map(|partition| exempt.nodes_min(&partition.conf)).min().unwrap_or(0);
         let most = spec.size.nodes_max.unwrap_or(u32::MAX);
         if spec.size.nodes_min < least && least <= most {
             spec.size.nodes_min = least;
@@ -342,22 +344,22 @@ impl Cluster {
 
     /// The refusal for the first partition limit that a job violates.
     pub(crate) fn limit_broken(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Refusal> {
-        let name = &conf.name;
+        let (name, exempt) = (&conf.name, self.exemptions(spec));
         let wanted = spec.time_min.map_or(spec.time_limit, |min| Some(Limit::Max(min)));
-        if let (Some(wanted), Limit::Max(max)) = (wanted, conf.time_max)
+        if let (Some(wanted), Limit::Max(max)) = (wanted, exempt.time_max(conf))
             && !conf.time_max.allows(wanted)
         {
             let text = format!("partition {name} allows at most {max} minutes");
             return Some(Refusal::new(Errno::InvalidTimeLimit, text));
         }
-        if let Limit::Max(max) = conf.nodes_max
+        if let Limit::Max(max) = exempt.nodes_max(conf)
             && spec.size.nodes_min > max
         {
             let text = format!("partition {name} allows at most {max} nodes");
             return Some(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let most = spec.size.nodes_max.unwrap_or(u32::MAX);
-        if most < conf.nodes_min {
+        if most < exempt.nodes_min(conf) {
             let text = format!("partition {name} requires at least {} nodes", conf.nodes_min);
             return Some(Refusal::new(Errno::InvalidNodeCount, text));
         }

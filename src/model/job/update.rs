@@ -164,7 +164,9 @@ impl Cluster {
     /// and up to the partition's `MaxTime`.
     fn may_set_time_limit(&self, job: &Job, limit: Limit) -> bool {
         let partition = self.partitions.get(&job.partition);
-        let allowed = partition.is_some_and(|partition| partition.conf.time_max.allows(limit));
+        let exempt = self.exemptions(&job.spec);
+        let allowed =
+            partition.is_some_and(|partition| exempt.time_max(&partition.conf).allows(limit));
         limit < job.time_limit || (job.base == JobBase::Pending && allowed)
     }
 

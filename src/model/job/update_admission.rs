@@ -133,6 +133,7 @@ impl Cluster {
     fn may_set_time_limit_in(&self, spec: &JobSpec) -> bool {
         let partition = spec.partitions.first().and_then(|name| self.partition(name));
         let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
-        partition.is_some_and(|partition| partition.conf.time_max.allows(limit))
+        partition
+            .is_some_and(|partition| self.exemptions(spec).time_max(&partition.conf).allows(limit))
     }
 }

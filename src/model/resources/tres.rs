@@ -64,7 +64,7 @@ impl Amounts {
     }
 
     /// The TRES allocated to a job.
-    pub(crate) fn held(job: &Job) -> Self {
+    pub fn held(job: &Job) -> Self {
         let mut all = Self::default();
         for share in job.allocation.iter().flat_map(|allocation| &allocation.shares) {
             all.add_node(&share.node, share.cpus, share.memory_mb);
@@ -131,7 +131,7 @@ impl Amounts {
     }
 
     /// The amount of TRES `name`; zero if absent.
-    pub(crate) fn of(&self, name: &str) -> u64 {
+    pub fn of(&self, name: &str) -> u64 {
         match name {
             "cpu" => self.cpus,
             "mem" => self.memory_mb,
@@ -157,10 +157,28 @@ impl Amounts {
 }
 
 impl Cluster {
+    /// The TRES of a node. Its billing is the highest among its partitions.
+    pub fn node_tres(&self, node: &Node) -> Amounts {
+        let mut all = Amounts::of_nodes(self, std::iter::once(node), true);
+        let own = self.partitions().filter(|one| self.has_member(&one.conf.name, node));
+        let most = own.map(|one| self.billing(&one.conf.name, &all)).max();
+        all.billing = most.unwrap_or(all.cpus.saturating_mul(1_000));
+        all
+    }
+
+    /// The GRES that are allocated on a node.
+    pub fn allocated_gres(&self, node: &str) -> Amounts {
+        let mut all = Amounts::default();
+        for ((name, kind), used) in self.gres_use(node).into_iter().flatten() {
+            all.add_gres(name, kind.as_deref(), used.count);
+        }
+        all
+    }
+
     /// Billing in thousandths (`calc_job_billable_tres`, `assoc_mgr_tres_weighted`): the sum of
     /// TRES weighted by the partition's `TRESBillingWeights`. `MAX_TRES` takes the highest node
     /// TRES plus the global ones. Without weights it is the CPU count.
-    pub(crate) fn billing(&self, partition: &PartitionName, amounts: &Amounts) -> u64 {
+    pub fn billing(&self, partition: &PartitionName, amounts: &Amounts) -> u64 {
         let conf = self.partition(partition).map(|partition| &*partition.conf);
         let text = conf.and_then(|conf| conf.billing_weights.as_deref()).unwrap_or_default();
         if text.is_empty() {

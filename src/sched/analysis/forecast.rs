@@ -90,6 +90,8 @@ fn view_of(spec: &JobSpec, partitions: &[PartitionName], now: Time) -> JobView {
         tasks_startable: 1,
         het: None,
         elsewhere: Vec::new(),
+        exemptions: flurm_model::Exemptions::default(),
+        may_reserve: true,
     }
     .in_each_reservation()
 }

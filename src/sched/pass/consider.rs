@@ -218,7 +218,7 @@ impl<'a> Pass<'a> {
         over: Limit,
     ) -> Option<(Placed, u32)> {
         let least = job.spec.time_min?;
-        let most = job.time_limit.min(partition.conf.time_max).or(MINUTES_MAX);
+        let most = job.time_limit.min(job.exemptions.time_max(&partition.conf)).or(MINUTES_MAX);
         if least >= most {
             return None;
         }

@@ -34,12 +34,12 @@ impl<'a> Pass<'a> {
             PartitionState::Inactive => return Some(Reason::PartitionInactive),
         }
         let shortest = job.spec.time_min.map_or(job.time_limit, Limit::Max);
-        if !job.time_limit_fixed && !conf.time_max.allows(shortest) {
+        if !job.time_limit_fixed && !job.exemptions.time_max(conf).allows(shortest) {
             return Some(Reason::PartitionTimeLimit);
         }
         let least = Limit::Max(job.spec.size.nodes_min);
         let most = job.spec.size.nodes_max.unwrap_or(u32::MAX);
-        if !conf.nodes_max.allows(least) || most < conf.nodes_min {
+        if !job.exemptions.nodes_max(conf).allows(least) || most < job.exemptions.nodes_min(conf) {
             return Some(Reason::PartitionNodeLimit);
         }
         self.limited(job, partition, Amounts::asked(&job.spec))
@@ -83,7 +83,7 @@ impl<'a> Pass<'a> {
         };
         let gate = self.gate(job, partition);
         let backfill = self.backfill.as_mut().expect("backfill is enabled");
-        let planned = backfill.plan(&wish, &gate, &open);
+        let planned = job.may_reserve && backfill.plan(&wish, &gate, &open);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
         let look = || place(&fenced[0], &self.vacant, &allowed).is_some();

@@ -45,7 +45,13 @@ impl<'a> Pass<'a> {
     /// Returns the job's alternative demands, most preferred first.
     pub(crate) fn demands(&self, job: &JobView, partition: &PartitionView) -> Vec<Demand> {
         fault_point(Place::Placement, &job.spec.name);
-        let demands = self.snapshot.demands(&job.spec, &partition.conf, Some(job.submit));
+        let mut conf = Cow::Borrowed(&*partition.conf);
+        if job.exemptions.nodes_min || job.exemptions.nodes_max {
+            let own = conf.to_mut();
+            (own.nodes_min, own.nodes_max) =
+                (job.exemptions.nodes_min(own), job.exemptions.nodes_max(own));
+        }
+        let demands = self.snapshot.demands(&job.spec, &conf, Some(job.submit));
         match self.is_closed {
             true => demands.into_iter().map(|demand| demand.of_user(job.spec.tenant())).collect(),
             false => demands,
@@ -73,7 +79,7 @@ impl<'a> Pass<'a> {
     ) -> ReservationFilter<'a> {
         let limit = match job.time_limit_fixed {
             true => job.time_limit,
-            false => job.time_limit.min(partition.conf.time_max),
+            false => job.time_limit.min(job.exemptions.time_max(&partition.conf)),
         };
         ReservationFilter::new(self.snapshot, &job.spec, limit)
     }

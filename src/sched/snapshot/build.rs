@@ -8,7 +8,7 @@ use flurm_base::panics::{Place, fault_point};
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeName,
-    PriorityCalculator, ReservedParts,
+    PriorityCalculator, Reason, ReservedParts,
 };
 
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
@@ -261,7 +261,12 @@ pub(crate) fn job_view(
     now: Time,
 ) -> JobView {
     fault_point(Place::Snapshot, &job.spec.name);
-    let invalid = |partition: &_| cluster.association_reason(&job.spec, partition);
+    let invalid = |partition: &_| {
+        let reason = cluster.association_reason(&job.spec, partition);
+        reason.or_else(|| {
+            calculator.is_below_threshold(job, partition).then_some(Reason::QosUsageThreshold)
+        })
+    };
     let mut partitions = job.partitions.clone();
     partitions.retain(|partition| invalid(partition).is_none());
     let mut depends = job.dependency_reason(now).or_else(|| cluster.burst_reason(job));
@@ -271,11 +276,14 @@ pub(crate) fn job_view(
     }
     let each = || partitions.iter().map(|partition| calculator.priority_in(job, partition));
     let differ = partitions.len() > 1 && calculator.rules().is_some();
+    let priority = calculator.priority(job);
     JobView {
         id: job.id,
         attempt: job.attempt,
         spec: Arc::clone(&job.spec),
-        priority: calculator.priority(job),
+        priority,
+        exemptions: cluster.exemptions(&job.spec),
+        may_reserve: cluster.may_reserve(&job.spec, &job.partition, priority),
         priorities: if differ { each().collect() } else { Vec::new() },
         submit: job.submit,
         hold: job.hold,

@@ -213,6 +213,10 @@ pub struct JobView {
     pub het: Option<Box<flurm_model::Het>>,
     /// Copies of the job for its alternative reservations.
     pub elsewhere: Vec<JobView>,
+    /// The partition limits from which its QOS exempts it.
+    pub exemptions: flurm_model::Exemptions,
+    /// Whether backfill may book resources for it.
+    pub may_reserve: bool,
 }
 
 impl JobView {

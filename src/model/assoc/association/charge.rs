@@ -1,11 +1,11 @@
 //! Charging the usage of jobs to associations and QOS.
 
 use flurm_base::{JobId, Span, Time};
-use flurm_conf::associations::Qos;
+use flurm_conf::associations::{Qos, qos_flags};
 
 use super::{Key, key_of};
 use crate::assoc::usage::{Rates, Usage};
-use crate::{Amounts, Cluster, Job};
+use crate::{Amounts, Cluster, Job, JobBase, JobSpec};
 
 fn last_reset(usage: Option<&Usage>) -> Time {
     usage.map(Usage::reset).unwrap_or_default()
@@ -16,31 +16,56 @@ impl Cluster {
     pub(crate) fn rates(&self, job: &Job) -> Rates {
         let mut amounts = Amounts::held(job);
         amounts.billing = self.billing(&job.partition, &amounts);
-        let qos = job.spec.qos.as_deref().and_then(|name| self.qos(name));
-        let factor = qos.map_or(1_000, |qos| u64::from(qos.usage_thousandths));
-        Rates { amounts, factor }
+        Rates { amounts, factor: self.usage_factor(&job.spec) }
+    }
+
+    /// The `UsageFactor` of a job's QOS, in thousandths.
+    pub(crate) fn usage_factor(&self, spec: &JobSpec) -> u64 {
+        let qos = spec.qos.as_deref().and_then(|name| self.qos(name));
+        qos.map_or(1_000, |qos| u64::from(qos.usage_thousandths))
+    }
+
+    /// The interval for which a job is charged up to `now`, shortened by its suspensions.
+    fn charged_run(&self, job: &Job, now: Time) -> Option<(Time, Time)> {
+        let start = job.start?;
+        if !self.settings.accounting.is_current() {
+            return Some((start, now));
+        }
+        let stopped = job.suspend.filter(|_| job.base == JobBase::Suspended);
+        Some((job.counts_from(start), stopped.unwrap_or(now)))
+    }
+
+    /// Like [`Self::use_counts_since`], for a QOS: `NoDecay` also exempts it from periodic resets.
+    fn qos_counts_since(&self, qos: &str, at: Time) -> Time {
+        let stays = self.qos(qos).is_some_and(|qos| qos.has(qos_flags::NO_DECAY));
+        if stays && self.settings.accounting.is_current() {
+            Time::default()
+        } else {
+            self.use_counts_since(at)
+        }
     }
 
     /// Charges a finished attempt to its association, that association's ancestors and its QOS.
     pub(crate) fn charge_usage(&mut self, id: JobId) {
         let job = &self.jobs[&id];
-        let (Some(start), Some(end)) = (job.start, job.end) else { return };
+        let Some((start, end)) = job.end.and_then(|end| self.charged_run(job, end)) else { return };
         let rates = self.rates(job);
         let names = self.applicable_qos(&job.spec, &job.partition).into_iter();
         let names: Vec<String> = names.map(|at| self.qos_all()[at].name.clone()).collect();
         let up = self.association_of(job).into_iter().flat_map(|at| self.associations_up(at));
         let keys: Vec<Key> = up.map(|at| key_of(&self.associations()[at])).collect();
         let (since, half_life) = (self.use_counts_since(end), self.half_life());
-        let start = start.max(since);
-        let from = start.max(last_reset(keys.first().and_then(|key| self.usage.get(key))));
-        let used = Usage::of_run(from.min(end.max(start)), end, &rates, half_life);
+        let from =
+            start.max(since).max(last_reset(keys.first().and_then(|key| self.usage.get(key))));
+        let used = Usage::of_run(from.min(end), end, &rates, half_life);
         for key in keys {
             let sum = self.usage.entry(key).or_default();
             *sum = sum.since(since).plus(&used, half_life);
         }
         for name in names {
             let half_life = self.half_life_of(&name);
-            let from = start.max(last_reset(self.qos_usage.get(&name)).min(end));
+            let since = self.qos_counts_since(&name, end);
+            let from = start.max(since).max(last_reset(self.qos_usage.get(&name))).min(end);
             let used = Usage::of_run(from, end, &rates, half_life);
             let sum = self.qos_usage.entry(name).or_default();
             *sum = sum.since(since).plus(&used, half_life);
@@ -59,6 +84,7 @@ impl Cluster {
         });
         let mut all = std::mem::take(&mut self.qos_usage);
         all.retain(|name, usage| {
+            let since = self.qos_counts_since(name, at);
             matters(usage) || !usage.since(since).decayed(at, self.half_life_of(name)).is_gone()
         });
         self.qos_usage = all;
@@ -78,19 +104,20 @@ impl Cluster {
 
     /// Usage of each QOS at `now`, including running jobs, indexed like [`Self::qos_all`].
     pub(crate) fn qos_usage_at(&self, now: Time) -> Vec<Usage> {
-        let since = self.use_counts_since(now);
         let known = |qos: &Qos| {
+            let since = self.qos_counts_since(&qos.name, now);
             let used = self.qos_usage.get(&qos.name).cloned().unwrap_or_default();
             used.since(since).decayed(now, self.half_life_of(&qos.name))
         };
         let mut all: Vec<Usage> = self.qos_all().iter().map(known).collect();
         for job in self.holding().filter(|job| job.end.is_none()) {
-            let Some(start) = job.start.map(|start| start.max(since)) else { continue };
+            let Some((start, end)) = self.charged_run(job, now) else { continue };
             let rates = self.rates(job);
             for at in self.applicable_qos(&job.spec, &job.partition) {
-                let half_life = self.half_life_of(&self.qos_all()[at].name);
-                let start = start.max(all[at].reset());
-                let used = Usage::of_run(start, now.max(start), &rates, half_life);
+                let name = &self.qos_all()[at].name;
+                let half_life = self.half_life_of(name);
+                let start = start.max(self.qos_counts_since(name, now)).max(all[at].reset());
+                let used = Usage::of_run(start, end.max(start), &rates, half_life);
                 all[at] = all[at].plus(&used, half_life);
             }
         }
@@ -129,9 +156,12 @@ impl Cluster {
             return all;
         }
         for job in self.holding().filter(|job| job.end.is_none()) {
-            let (Some(start), Some(at)) = (job.start, self.association_of(job)) else { continue };
+            let Some(((start, end), at)) = self.charged_run(job, now).zip(self.association_of(job))
+            else {
+                continue;
+            };
             let start = start.max(since).max(all[at].reset());
-            let used = Usage::of_run(start, now.max(start), &self.rates(job), half_life);
+            let used = Usage::of_run(start, end.max(start), &self.rates(job), half_life);
             for at in self.associations_up(at) {
                 all[at] = all[at].plus(&used, half_life);
             }

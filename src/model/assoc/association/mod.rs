@@ -99,6 +99,12 @@ pub(crate) struct Directory {
     indexes: BTreeMap<Key, usize>,
     parents: Vec<Option<usize>>,
     names: BTreeMap<u32, String>,
+    /// Whether any association or QOS limits the number of accruing jobs.
+    pub(crate) limits_accrual: bool,
+    /// Whether any has `GrpTRESMins` or `GrpWall`.
+    pub(crate) limits_usage: bool,
+    /// Whether any has a `MinPrioThreshold`.
+    pub(crate) has_priority_thresholds: bool,
 }
 
 impl Directory {
@@ -113,7 +119,18 @@ impl Directory {
         };
         let parents = list.iter().enumerate().map(parent).collect();
         let names = accounting.uids.iter().map(|(name, uid)| (*uid, name.clone())).collect();
-        Self { indexes, parents, names }
+        let of_qos = accounting.associations.qos.iter().map(|qos| &qos.limits);
+        let all = list.iter().map(|one| &one.limits).chain(of_qos);
+        Self {
+            indexes,
+            parents,
+            names,
+            limits_accrual: all.clone().any(crate::assoc::accrual::limits_accrual),
+            limits_usage: all
+                .clone()
+                .any(|one| one.grp_wall_min.is_some() || !one.grp_tres_mins.is_empty()),
+            has_priority_thresholds: all.clone().any(|one| one.min_priority.is_some()),
+        }
     }
 }
 

@@ -122,6 +122,18 @@ impl Cluster {
         self.resolve_qos(spec, found.first().copied().flatten(), any_qos)
     }
 
+    /// The account and QOS that a submission gets, for checks that precede it.
+    pub fn account_and_qos(&self, spec: &JobSpec) -> (Option<String>, Option<String>) {
+        let default = self.partition_default().map(|partition| &partition.conf.name);
+        let partition = spec.partitions.first().or(default);
+        let found = partition
+            .and_then(|name| self.association_for(spec.uid, spec.account.as_deref(), name));
+        let account = found.map(|at| self.associations()[at].account.clone());
+        let named = spec.qos.clone().or_else(|| self.default_qos(found?).cloned());
+        let normal = || self.qos(QOS_NORMAL).map(|qos| qos.name.clone());
+        (account.or_else(|| spec.account.clone()), named.or_else(normal))
+    }
+
     /// Refuses a job if associations are enforced and there are none.
     fn check_unenforced(&self) -> Result<(), Refusal> {
         let accounting = &self.settings.accounting;

@@ -4,24 +4,28 @@
 //! unless the job's has the `OverPartQOS` flag. `Grp` limits apply at an association and all its
 //! ancestors; other limits come from the nearest association that sets them.
 
+mod exhausted;
 pub(crate) mod reasons;
+mod submission;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
-use flurm_conf::associations::{Limits, Qos, Tres};
+use flurm_base::Time;
+use flurm_conf::associations::{Limits, Qos, Tres, qos_flags};
+
+pub(crate) use submission::Incoming;
 
 use crate::assoc::association::enforce;
-use crate::assoc::limits::reasons::{ASSOC, QOS, ReasonTable, Row, reason_for};
-use crate::assoc::usage::Rates;
-use crate::{
-    Amounts, Cluster, Errno, Job, JobBase, JobSpec, Limit, NodeName, PartitionName, Reason,
-    Refusal, Usage,
+use crate::assoc::limits::reasons::{
+    ASSOC, QOS, RUN_MINS_PER_ACCOUNT, RUN_MINS_PER_USER, ReasonTable, Row, reason_for,
 };
+use crate::assoc::usage::Rates;
+use crate::{Amounts, Cluster, JobSpec, Limit, NodeName, PartitionName, Reason, Usage};
 
 /// Count and resources of a group of running jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,6 +101,8 @@ pub struct LimitUsage<'a> {
     used: Vec<Usage>,
     /// Usage by QOS; empty unless a QOS has `GrpWall` or `GrpTRESMins`.
     qos_used: Vec<Usage>,
+    /// The absolute limits of each QOS with the `Relative` flag.
+    relative: BTreeMap<usize, Limits>,
     associations: Vec<Held>,
     qos: BTreeMap<usize, Held>,
     users: BTreeMap<(usize, u32), Held>,
@@ -124,6 +130,8 @@ struct LimitCheck<'l> {
     asked: &'l Amounts,
     /// Time limit in minutes; `None` if unlimited.
     minutes: Option<u64>,
+    /// The minutes that count against usage: `minutes`, scaled if the QOS has `UsageFactorSafe`.
+    charged: Option<u64>,
     reasons: &'l ReasonTable,
     held: &'l Held,
     used: Option<&'l Usage>,
@@ -131,7 +139,7 @@ struct LimitCheck<'l> {
 
 impl LimitCheck<'_> {
     fn minutes_of(&self, resource: &str) -> u64 {
-        self.minutes.unwrap_or(u64::MAX).saturating_mul(self.asked.of(resource).min(u64::MAX / 2))
+        self.charged.unwrap_or(u64::MAX).saturating_mul(self.asked.of(resource).min(u64::MAX / 2))
     }
 }
 
@@ -166,7 +174,12 @@ impl<'a> LimitUsage<'a> {
                 [&limits.grp_tres, &limits.max_tres_per_user, &limits.max_tres_per_account];
             tables.into_iter().flatten()
         });
+        let absolute = |(at, qos)| match cluster.absolute_limits(qos) {
+            Cow::Owned(limits) => Some((at, limits)),
+            Cow::Borrowed(_) => None,
+        };
         Self {
+            relative: cluster.qos_all().iter().enumerate().filter_map(absolute).collect(),
             now,
             is_enforced: enforced & enforce::LIMITS != 0 && !list.is_empty(),
             is_safe: enforced & enforce::SAFE != 0,
@@ -193,6 +206,7 @@ impl<'a> LimitUsage<'a> {
             counts_nodes: here.counts_nodes,
             used: here.used,
             qos_used: here.qos_used,
+            relative: here.relative,
             associations: here.associations,
             qos: here.qos,
             users: here.users,
@@ -222,7 +236,7 @@ impl<'a> LimitUsage<'a> {
         }
         let scope = self.scope(spec, partition);
         amounts.billing = self.cluster.billing(partition, &amounts);
-        let rates = Rates { amounts, factor: 1_000 };
+        let rates = Rates { amounts, factor: self.cluster.usage_factor(spec) };
         let to_come = Usage::of_run(self.now, end, &rates, flurm_base::Span(0));
         let (amounts, places) = (&rates.amounts, self.counts_nodes);
         if let Some(own) = scope.association {
@@ -237,6 +251,10 @@ impl<'a> LimitUsage<'a> {
             let account = (at, scope.account.clone());
             self.accounts.entry(account).or_default().add(amounts, &to_come, places);
         }
+    }
+
+    fn qos_limits(&self, at: usize) -> &Limits {
+        self.relative.get(&at).unwrap_or(&self.cluster.qos_all()[at].limits)
     }
 
     fn scope(&self, spec: &JobSpec, partition: &PartitionName) -> LimitScope {
@@ -268,23 +286,33 @@ impl<'a> LimitUsage<'a> {
             Limit::Max(minutes) => Some(u64::from(minutes)),
             Limit::Unlimited => None,
         };
+        let scales =
+            self.cluster.flagged_qos(spec).filter(|qos| qos.has(qos_flags::USAGE_FACTOR_SAFE));
+        let charged = match scales.map(|qos| u64::from(qos.usage_thousandths)) {
+            None => minutes,
+            Some(0) => Some(0),
+            Some(factor) => minutes.map(|minutes| minutes.saturating_mul(factor) / 1_000),
+        };
         let none = Held::default();
         let mut checked = CheckedLimits::default();
-        let check = LimitCheck { asked: &asked, minutes, reasons: &QOS, held: &none, used: None };
+        let check =
+            LimitCheck { asked: &asked, minutes, charged, reasons: &QOS, held: &none, used: None };
         for at in &scope.qos {
             let held = self.qos.get(at).unwrap_or(&none);
             let check = LimitCheck { held, used: self.qos_used.get(*at), ..check };
             let user = self.users.get(&(*at, scope.uid)).unwrap_or(&none);
             let account = self.accounts.get(&(*at, scope.account.clone())).unwrap_or(&none);
-            let qos = &self.cluster.qos_all()[*at];
-            let reason = self.qos_refuses(qos, &check, user, account, &mut checked);
+            let reason =
+                self.qos_refuses(self.qos_limits(*at), &check, user, account, &mut checked);
             if reason.is_some() {
                 return reason;
             }
         }
         let own = scope.association?;
+        let factor =
+            scope.qos.iter().find_map(|at| self.cluster.qos_all()[*at].limit_factor_millionths);
         self.cluster.associations_up(own).find_map(|at| {
-            let limits = &self.cluster.associations()[at].limits;
+            let limits = &*scaled(&self.cluster.associations()[at].limits, factor);
             let (held, used) = (&self.associations[at], self.used.get(at));
             let check = LimitCheck { reasons: &ASSOC, held, used, ..check };
             let group =
@@ -296,13 +324,12 @@ impl<'a> LimitUsage<'a> {
     /// Checks the limits of one QOS (`_qos_job_runnable_pre_select`, `…_post_select`).
     fn qos_refuses(
         &self,
-        qos: &Qos,
+        limits: &Limits,
         check: &LimitCheck<'_>,
         user: &Held,
         account: &Held,
         checked: &mut CheckedLimits,
     ) -> Option<Reason> {
-        let limits = &qos.limits;
         let counts = [
             ("grp_jobs", limits.grp_jobs, check.held.jobs, Reason::QosGrpJobs),
             (
@@ -326,15 +353,39 @@ impl<'a> LimitUsage<'a> {
         }
         let group = self.group_refuses(limits, check, checked, None);
         let single = || single_refuses(limits, check, checked);
-        group.or_else(single).or_else(|| {
-            let tables = [
-                ("per_account", &limits.max_tres_per_account, account, &check.reasons.per_account),
-                ("per_user", &limits.max_tres_per_user, user, &check.reasons.per_user),
-            ];
-            tables.into_iter().find_map(|(kind, table, held, reasons)| {
-                over(table, kind, reasons, checked, |name| held.with(check.asked, name))
+        group
+            .or_else(single)
+            .or_else(|| {
+                let tables = [
+                    (
+                        "per_account",
+                        &limits.max_tres_per_account,
+                        account,
+                        &check.reasons.per_account,
+                    ),
+                    ("per_user", &limits.max_tres_per_user, user, &check.reasons.per_user),
+                ];
+                tables.into_iter().find_map(|(kind, table, held, reasons)| {
+                    over(table, kind, reasons, checked, |name| held.with(check.asked, name))
+                })
             })
-        })
+            .or_else(|| {
+                let tables = [
+                    (
+                        "account_run_mins",
+                        &limits.max_tres_run_mins_per_account,
+                        account,
+                        &RUN_MINS_PER_ACCOUNT,
+                    ),
+                    ("user_run_mins", &limits.max_tres_run_mins, user, &RUN_MINS_PER_USER),
+                ];
+                tables.into_iter().find_map(|(kind, table, held, reasons)| {
+                    let running = |name: &str| (held.to_come.seconds(name) / 60.0) as u64;
+                    over(table, kind, reasons, checked, |name| {
+                        check.minutes_of(name).saturating_add(running(name))
+                    })
+                })
+            })
     }
 
     /// Checks the `Grp` limits. For an association, `qos_overrides` holds the limits that a QOS has
@@ -358,7 +409,7 @@ impl<'a> LimitUsage<'a> {
             && is_open("grp_wall", "")
         {
             let minutes = (used.wall_s() / 60.0) as u64;
-            let next = if self.is_safe { check.minutes.unwrap_or(u64::MAX) } else { 0 };
+            let next = if self.is_safe { check.charged.unwrap_or(u64::MAX) } else { 0 };
             let over = minutes >= u64::from(most) || minutes.saturating_add(next) > u64::from(most);
             if over {
                 let of_qos = qos_overrides.is_none();
@@ -416,6 +467,19 @@ impl<'a> LimitUsage<'a> {
     }
 }
 
+/// An association's limits under the `LimitFactor` of a QOS, which scales `GrpTRES` and `MaxTRES`.
+fn scaled(limits: &Limits, millionths: Option<u64>) -> Cow<'_, Limits> {
+    let Some(factor) = millionths.filter(|factor| *factor > 0) else {
+        return Cow::Borrowed(limits);
+    };
+    let mut limits = limits.clone();
+    for (_, most) in limits.grp_tres.iter_mut().chain(&mut limits.max_tres_per_job) {
+        *most =
+            u64::try_from(u128::from(*most) * u128::from(factor) / 1_000_000).unwrap_or(u64::MAX);
+    }
+    Cow::Owned(limits)
+}
+
 /// Checks the per-job TRES limits.
 fn single_refuses(
     limits: &Limits,
@@ -460,31 +524,6 @@ fn over(
     reason
 }
 
-/// Jobs about to count against the submit limits of an association or QOS.
-#[derive(Clone, Copy)]
-pub(crate) enum Incoming<'a> {
-    /// This many new jobs or array tasks.
-    Submitted(u32),
-    /// Existing jobs, with the number of tasks moved from each record.
-    Moved(&'a BTreeMap<JobId, u32>),
-}
-
-impl Incoming<'_> {
-    fn count(self) -> u32 {
-        match self {
-            Self::Submitted(count) => count,
-            Self::Moved(records) => records.values().sum(),
-        }
-    }
-
-    fn taken_from(self, job: JobId) -> u32 {
-        match self {
-            Self::Submitted(_) => 0,
-            Self::Moved(records) => records.get(&job).copied().unwrap_or(0),
-        }
-    }
-}
-
 impl Cluster {
     /// Indexes of the QOS that apply to a job, in order of precedence
     /// (`acct_policy_set_qos_order`).
@@ -507,116 +546,20 @@ impl Cluster {
         if self.settings.accounting.enforce & enforce::LIMITS == 0 {
             return None;
         }
+        self.nearest_limit(spec, partition, |limits| limits.max_wall_min)
+    }
+
+    /// A limit from the first QOS or association that sets it.
+    pub(crate) fn nearest_limit(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+        limit: impl Fn(&Limits) -> Option<u32>,
+    ) -> Option<u32> {
         let of_qos = self.applicable_qos(spec, partition).into_iter();
-        let of_qos = of_qos.map(|at| self.qos_all()[at].limits.max_wall_min);
+        let of_qos = of_qos.map(|at| &self.qos_all()[at].limits);
         let own = self.association_for(spec.uid, spec.account.as_deref(), partition).into_iter();
         let up = own.flat_map(|own| self.associations_up(own));
-        let of_accounts = up.map(|at| self.associations()[at].limits.max_wall_min);
-        of_qos.chain(of_accounts).flatten().next()
-    }
-
-    /// Checks the submit limits, which also count pending jobs (`_acct_policy_validate`).
-    pub(crate) fn check_submit_limits(
-        &self,
-        spec: &JobSpec,
-        partition: &PartitionName,
-        new: Incoming<'_>,
-    ) -> Result<(), Refusal> {
-        let is_enforced = self.settings.accounting.enforce & enforce::LIMITS != 0;
-        if !is_enforced || self.associations().is_empty() {
-            return Ok(());
-        }
-        let mut checked = CheckedLimits::default();
-        for at in self.applicable_qos(spec, partition) {
-            let (qos, name) = (&self.qos_all()[at], &self.qos_all()[at].name);
-            let of_qos = |job: &Job| self.applicable_qos(&job.spec, &job.partition).contains(&at);
-            let limits = &qos.limits;
-            let user = |job: &Job| of_qos(job) && job.spec.uid == spec.uid;
-            let account = |job: &Job| of_qos(job) && job.spec.account == spec.account;
-            self.check_submit_limit(limits.grp_submit, "grp", new, name, &mut checked, of_qos)?;
-            self.check_submit_limit(
-                limits.max_submit_per_account,
-                "account",
-                new,
-                name,
-                &mut checked,
-                account,
-            )?;
-            self.check_submit_limit(limits.max_submit, "own", new, name, &mut checked, user)?;
-        }
-        let found = self.association_for(spec.uid, spec.account.as_deref(), partition);
-        let Some(own) = found else { return Ok(()) };
-        let grp_checked = checked.has("grp", "");
-        for at in self.associations_up(own) {
-            let one = &self.associations()[at];
-            let below = |job: &Job| {
-                let found = self.association_of(job);
-                found.is_some_and(|found| self.associations_up(found).any(|up| up == at))
-            };
-            if !grp_checked {
-                let mut fresh = CheckedLimits::default();
-                self.check_submit_limit(
-                    one.limits.grp_submit,
-                    "grp",
-                    new,
-                    &one.account,
-                    &mut fresh,
-                    below,
-                )?;
-            }
-            if !checked.has("account", "") {
-                let mine = |job: &Job| self.association_of(job) == Some(own);
-                self.check_submit_limit(
-                    one.limits.max_submit,
-                    "own",
-                    new,
-                    &one.account,
-                    &mut checked,
-                    mine,
-                )?;
-            }
-        }
-        Ok(())
-    }
-
-    /// With a `DenyOnLimit` QOS, refuses a job that exceeds a limit on its own.
-    pub(crate) fn check_limits_alone(
-        &self,
-        spec: &JobSpec,
-        partition: &PartitionName,
-    ) -> Result<(), Refusal> {
-        let denies = |at: usize| self.qos_all()[at].flags.iter().any(|flag| flag == "denyonlimit");
-        if !self.applicable_qos(spec, partition).into_iter().any(denies) {
-            return Ok(());
-        }
-        let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
-        let alone = LimitUsage::idle(self, Time::default());
-        match alone.refuses(spec, partition, Amounts::asked(spec), limit) {
-            Some(reason) => Err(Refusal::new(Errno::AccountingPolicy, reason.text())),
-            None => Ok(()),
-        }
-    }
-
-    fn check_submit_limit(
-        &self,
-        limit: Option<u32>,
-        kind: &'static str,
-        new: Incoming<'_>,
-        name: &str,
-        checked: &mut CheckedLimits,
-        counts: impl Fn(&Job) -> bool,
-    ) -> Result<(), Refusal> {
-        let Some(most) = limit.filter(|_| checked.first(kind, "")) else { return Ok(()) };
-        let live = |job: &&Job| match job.base {
-            JobBase::Pending | JobBase::Running | JobBase::Suspended => counts(job),
-            _ => false,
-        };
-        let staying = |job: &Job| job.tasks_waiting().max(1).saturating_sub(new.taken_from(job.id));
-        let jobs: u32 = self.jobs.values().filter(live).map(staying).sum();
-        if jobs.saturating_add(new.count()) > most {
-            let text = format!("{name} is limited to {most} pending and running jobs");
-            return Err(Refusal::new(Errno::AccountingPolicy, text));
-        }
-        Ok(())
+        of_qos.chain(up.map(|at| &self.associations()[at].limits)).find_map(limit)
     }
 }

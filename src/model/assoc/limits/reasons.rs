@@ -163,6 +163,26 @@ pub(crate) const QOS: ReasonTable = ReasonTable {
         Reason::QosMinOther,
     ],
 };
+/// Reasons for `MaxTRESRunMinsPerAccount` of a QOS.
+pub(crate) const RUN_MINS_PER_ACCOUNT: Row = [
+    Reason::QosMaxCpuRunMinutesPerAccount,
+    Reason::QosMaxMemoryRunMinutesPerAccount,
+    Reason::QosMaxNodeRunMinutesPerAccount,
+    Reason::QosMaxBillingRunMinutesPerAccount,
+    Reason::QosMaxGresRunMinutesPerAccount,
+    Reason::QosMaxLicenseRunMinutesPerAccount,
+    Reason::QosMaxOtherRunMinutesPerAccount,
+];
+/// Reasons for `MaxTRESRunMinsPerUser` of a QOS.
+pub(crate) const RUN_MINS_PER_USER: Row = [
+    Reason::QosMaxCpuRunMinutesPerUser,
+    Reason::QosMaxMemoryRunMinutesPerUser,
+    Reason::QosMaxNodeRunMinutesPerUser,
+    Reason::QosMaxBillingRunMinutesPerUser,
+    Reason::QosMaxGresRunMinutesPerUser,
+    Reason::QosMaxLicenseRunMinutesPerUser,
+    Reason::QosMaxOtherRunMinutesPerUser,
+];
 
 /// The reason for one resource of a row.
 pub(crate) fn reason_for(row: &Row, resource: &str) -> Reason {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
+use flurm_conf::associations::{Qos, qos_flags};
 
 use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
@@ -71,7 +72,12 @@ impl<'a> PriorityCalculator<'a> {
             assoc_max: 0,
             standings: Vec::new(),
         };
-        let Some(rules) = rules else { return calculator };
+        let Some(rules) = rules else {
+            if cluster.qos_all().iter().any(|qos| threshold(qos).is_some()) {
+                calculator.standings = crate::standings(cluster, &Multifactor::default(), now);
+            }
+            return calculator;
+        };
         calculator.total = Amounts::of_nodes(cluster, cluster.nodes(), false);
         let factors = cluster.partitions().map(|one| one.conf.priority_job_factor);
         calculator.job_factor_max = factors.max().unwrap_or(0);
@@ -79,7 +85,7 @@ impl<'a> PriorityCalculator<'a> {
         calculator.qos_max = qos.max().unwrap_or(0);
         let assoc = cluster.associations().iter().map(|one| one.priority);
         calculator.assoc_max = assoc.max().unwrap_or(0);
-        if rules.fairshare > 0 {
+        if rules.fairshare > 0 || cluster.qos_all().iter().any(|qos| threshold(qos).is_some()) {
             calculator.standings = crate::standings(cluster, rules, now);
         }
         if !rules.tres.is_empty() {
@@ -116,6 +122,15 @@ impl<'a> PriorityCalculator<'a> {
     pub fn factors(&self, job: &Job, partition: &PartitionName) -> Option<Factors> {
         let rules = self.rules.filter(|_| !job.priority_fixed)?;
         Some(self.compute_factors(job, partition, rules))
+    }
+
+    /// Whether a job's fair-share factor is below the enforced `UsageThreshold` of its QOS.
+    pub fn is_below_threshold(&self, job: &Job, partition: &PartitionName) -> bool {
+        let Some(least) = self.cluster.flagged_qos(&job.spec).and_then(threshold) else {
+            return false;
+        };
+        let share = self.association(job, partition).and_then(|at| self.standings.get(at));
+        share.is_some_and(|share| share.factor < least)
     }
 
     fn compute_factors(
@@ -155,7 +170,7 @@ impl<'a> PriorityCalculator<'a> {
         if job.hold != Hold::None || job.dependency_reason(self.now).is_some() {
             return None;
         }
-        job.accrue.or(job.eligible).filter(|since| *since <= self.now)
+        job.accrues_since().filter(|since| *since <= self.now)
     }
 
     /// The job size factor (`set_priority_factors`).
@@ -232,6 +247,11 @@ impl<'a> PriorityCalculator<'a> {
         };
         rules.tres.iter().map(part).collect()
     }
+}
+
+fn threshold(qos: &Qos) -> Option<f64> {
+    let millionths = qos.usage_threshold_millionths?;
+    qos.has(qos_flags::ENFORCE_USAGE_THRESHOLD).then(|| millionths as f64 / 1e6)
 }
 
 /// `own` as a fraction of `most`, or unchanged if `is_plain`.

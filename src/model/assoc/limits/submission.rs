@@ -1,0 +1,142 @@
+//! The limits that refuse a submission.
+
+use std::collections::BTreeMap;
+
+use flurm_base::{JobId, Time};
+
+use super::{CheckedLimits, LimitUsage};
+use crate::{
+    Amounts, Cluster, Errno, Job, JobBase, JobSpec, Limit, PartitionName, Refusal, enforce,
+};
+
+/// Jobs about to count against the submit limits of an association or QOS.
+#[derive(Clone, Copy)]
+pub(crate) enum Incoming<'a> {
+    /// This many new jobs or array tasks.
+    Submitted(u32),
+    /// Existing jobs, with the number of tasks moved from each record.
+    Moved(&'a BTreeMap<JobId, u32>),
+}
+
+impl Incoming<'_> {
+    fn count(self) -> u32 {
+        match self {
+            Self::Submitted(count) => count,
+            Self::Moved(records) => records.values().sum(),
+        }
+    }
+
+    fn taken_from(self, job: JobId) -> u32 {
+        match self {
+            Self::Submitted(_) => 0,
+            Self::Moved(records) => records.get(&job).copied().unwrap_or(0),
+        }
+    }
+}
+
+impl Cluster {
+    /// Checks the submit limits, which also count pending jobs (`_acct_policy_validate`).
+    pub(crate) fn check_submit_limits(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+        new: Incoming<'_>,
+    ) -> Result<(), Refusal> {
+        let is_enforced = self.settings.accounting.enforce & enforce::LIMITS != 0;
+        if !is_enforced || self.associations().is_empty() {
+            return Ok(());
+        }
+        let mut checked = CheckedLimits::default();
+        for at in self.applicable_qos(spec, partition) {
+            let (qos, name) = (&self.qos_all()[at], &self.qos_all()[at].name);
+            let of_qos = |job: &Job| self.applicable_qos(&job.spec, &job.partition).contains(&at);
+            let limits = &qos.limits;
+            let user = |job: &Job| of_qos(job) && job.spec.uid == spec.uid;
+            let account = |job: &Job| of_qos(job) && job.spec.account == spec.account;
+            self.check_submit_limit(limits.grp_submit, "grp", new, name, &mut checked, of_qos)?;
+            self.check_submit_limit(
+                limits.max_submit_per_account,
+                "account",
+                new,
+                name,
+                &mut checked,
+                account,
+            )?;
+            self.check_submit_limit(limits.max_submit, "own", new, name, &mut checked, user)?;
+        }
+        let found = self.association_for(spec.uid, spec.account.as_deref(), partition);
+        let Some(own) = found else { return Ok(()) };
+        let grp_checked = checked.has("grp", "");
+        for at in self.associations_up(own) {
+            let one = &self.associations()[at];
+            let below = |job: &Job| {
+                let found = self.association_of(job);
+                found.is_some_and(|found| self.associations_up(found).any(|up| up == at))
+            };
+            if !grp_checked {
+                let mut fresh = CheckedLimits::default();
+                self.check_submit_limit(
+                    one.limits.grp_submit,
+                    "grp",
+                    new,
+                    &one.account,
+                    &mut fresh,
+                    below,
+                )?;
+            }
+            if !checked.has("account", "") {
+                let mine = |job: &Job| self.association_of(job) == Some(own);
+                self.check_submit_limit(
+                    one.limits.max_submit,
+                    "own",
+                    new,
+                    &one.account,
+                    &mut checked,
+                    mine,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// With a `DenyOnLimit` QOS, refuses a job that exceeds a limit on its own.
+    pub(crate) fn check_limits_alone(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+    ) -> Result<(), Refusal> {
+        let denies = |at: usize| self.qos_all()[at].flags.iter().any(|flag| flag == "denyonlimit");
+        if !self.applicable_qos(spec, partition).into_iter().any(denies) {
+            return Ok(());
+        }
+        let limit = spec.time_limit.unwrap_or(Limit::Unlimited);
+        let alone = LimitUsage::idle(self, Time::default());
+        match alone.refuses(spec, partition, Amounts::asked(spec), limit) {
+            Some(reason) => Err(Refusal::new(Errno::AccountingPolicy, reason.text())),
+            None => Ok(()),
+        }
+    }
+
+    fn check_submit_limit(
+        &self,
+        limit: Option<u32>,
+        kind: &'static str,
+        new: Incoming<'_>,
+        name: &str,
+        checked: &mut CheckedLimits,
+        counts: impl Fn(&Job) -> bool,
+    ) -> Result<(), Refusal> {
+        let Some(most) = limit.filter(|_| checked.first(kind, "")) else { return Ok(()) };
+        let live = |job: &&Job| match job.base {
+            JobBase::Pending | JobBase::Running | JobBase::Suspended => counts(job),
+            _ => false,
+        };
+        let staying = |job: &Job| job.tasks_waiting().max(1).saturating_sub(new.taken_from(job.id));
+        let jobs: u32 = self.jobs.values().filter(live).map(staying).sum();
+        if jobs.saturating_add(new.count()) > most {
+            let text = format!("{name} is limited to {most} pending and running jobs");
+            return Err(Refusal::new(Errno::AccountingPolicy, text));
+        }
+        Ok(())
+    }
+}

@@ -15,8 +15,9 @@ const USAGE: &str =
                             [--accounting KIND]
        flurm-cluster leader|stop FOLDER
        flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…|dbd|dbd2|db
-KIND is none, embedded, sqlite, postgresql, postgresql-pair (flurmdbd), or slurmdbd-22.05,
-slurmdbd-24.11, slurmdbd-26.05.";
+KIND is embedded (slurmdbd with --real), none, flurmdbd on sqlite, postgresql or postgresql-pair, or
+slurmdbd-22.05, slurmdbd-24.11 or slurmdbd-26.05 on MariaDB. The default is embedded, unless a LINE
+sets AccountingStorageType.";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -57,6 +58,9 @@ fn run(arguments: &[String]) -> Result<(), String> {
 
 fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
     let mut shape = Shape::replicated();
+    if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
+        shape = shape.accounting(Accounting::Embedded);
+    }
     let mut rest = options;
     loop {
         rest = match rest {

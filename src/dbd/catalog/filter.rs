@@ -214,10 +214,10 @@ impl Catalog {
         let organizations = Wanted::of(&cond.organization_list);
         let mut accounts = names.entries(&self.accounts);
         accounts.retain(|(_, it)| {
-            (!it.deleted || cond.with_deleted != 0 || cond.flags & DELETED != 0)
+            (!it.deleted || cond.with_deleted != 0 || account_flags(cond) & DELETED != 0)
                 && descriptions.has(&it.description)
                 && organizations.has(&it.organization)
-                && users_are_coordinators(cond.flags)
+                && users_are_coordinators(account_flags(cond))
                     .is_none_or(|is| is == it.users_are_coordinators)
         });
         accounts
@@ -312,6 +312,12 @@ pub(super) fn select_wckeys<'a>(
     });
     wckeys.sort_by_cached_key(|(_, it)| (collated(&it.name), collated(&it.user)));
     wckeys
+}
+
+/// Returns the flags of an account condition. From 24.05 on, clients send `NO_VAL` if they have no
+/// condition.
+pub(super) const fn account_flags(cond: &AccountCond) -> u32 {
+    if cond.flags == NO_VAL { 0 } else { cond.flags }
 }
 
 /// Returns what the flags of a request say about `UsersAreCoords`.

@@ -10,6 +10,8 @@ mod query;
 mod records;
 mod rights;
 mod stored;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod updates;
 

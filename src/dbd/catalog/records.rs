@@ -69,7 +69,7 @@ impl View {
             user: present(&own.user),
             partition: present(&own.partition),
             parent_acct: parent.map(|parent| parent.account.clone()),
-            parent_id: own.parent,
+            parent_id: if self.without_parent && !has_lineage { 0 } else { own.parent },
             lineage: has_lineage.then(|| tree.lineage(id)),
             lft,
             rgt,

@@ -1,1 +1,153 @@
-//! sacctmgr
+//! sacctmgr with the embedded store: the same output as with slurmdbd, and changes that last.
+
+use std::fs;
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{
+    Accounting, Client, Cluster, Daemons, Ran, Release, Shape, eventually, releases, skip,
+};
+
+use crate::{ALICE, alice};
+
+const SESSION: &str = include_str!("sacctmgr/session.sh");
+
+fn shape() -> Shape {
+    Shape::small().nodes(1).accounting(Accounting::Embedded)
+}
+
+fn sacctmgr(client: &Client, words: &str) -> Ran {
+    client.run("sacctmgr", &[&["-inP"], &words.split(' ').collect::<Vec<_>>()[..]].concat())
+}
+
+/// Runs [`SESSION`], and returns the lines of each command without those that depend on chance or
+/// on a quirk of slurmdbd.
+fn transcript(shape: &Shape, release: Release) -> Vec<Vec<String>> {
+    let cluster = Cluster::start(shape);
+    let client = cluster.client().release(release);
+    eventually("the cluster has registered", || {
+        let shown = sacctmgr(&client, "show cluster format=cluster").out;
+        if shown == "try\n" { Ok(()) } else { Err(shown) }
+    });
+    let output = client.run_with_input("sh", &["-s"], SESSION).ok();
+    let lines = |command: &str| {
+        // slurmdbd closes the connection after a denial, which may disturb the rollback.
+        let is_chance =
+            |line: &str| line.contains("DBD_FINI") || line.contains("Error rolling back");
+        // 24.11 does not list the users that inherit a change.
+        let omits_users = release == Release::V24_11 && command.starts_with("modify account");
+        let is_noise = |line: &&str| {
+            line.is_empty() || is_chance(line) || omits_users && line.contains("U = ")
+        };
+        let mut lines: Vec<String> =
+            command.lines().filter(|line| !is_noise(line)).map(str::to_owned).collect();
+        if release == Release::V22_05 {
+            // Siblings that one request added are numbered in the opposite order.
+            lines[1..].sort();
+        }
+        lines
+    };
+    output.strip_prefix("$ ").expect("a command comes first").split("\n$ ").map(lines).collect()
+}
+
+#[test]
+fn session_prints_the_same_as_with_slurmdbd() {
+    if against_slurm() {
+        return skip("starts both kinds of daemons");
+    }
+    for release in releases(&Release::ALL) {
+        let shape = shape().line("TrackWCKey=yes");
+        let ours = transcript(&Shape { daemons: Daemons::Flurm, ..shape.clone() }, release);
+        let theirs = transcript(&shape.real_of(release), release);
+        for (ours, theirs) in ours.iter().zip(&theirs) {
+            assert_eq!(ours, theirs, "FLURM (left) and Slurm {}", release.number());
+        }
+        assert_eq!(ours.len(), theirs.len());
+        assert!(ours.len() > 100, "the session ended early");
+    }
+}
+
+#[test]
+fn dump_and_load_round_trip_and_a_declined_change_is_rolled_back() {
+    let cluster = Cluster::start(&shape());
+    let all = if against_slurm() { releases(&Release::ALL) } else { Release::ALL.to_vec() };
+    for (nth, release) in all.into_iter().enumerate() {
+        let root = cluster.client().release(release);
+        let commands = [
+            "add qos q# priority=5",
+            "add cluster c# maxjobs=9 qos=normal,q#",
+            "add account top# cluster=c# description=science organization=uni grptres=cpu=64",
+            "add account sub# cluster=c# parent=top# fairshare=7 qos-=q# maxwall=90",
+            "add user u# cluster=c# account=top#,sub# defaultaccount=sub# adminlevel=operator",
+            "add user v# cluster=c# account=top# partition=gpu defaultqos=q# maxtres=node=2",
+            "add coordinator account=sub# names=v#",
+            "dump c# file=first.cfg",
+            "delete cluster c#",
+            "delete user u#,v#",
+            "delete account top#,sub#",
+            "load first.cfg",
+            "dump c# file=second.cfg",
+        ];
+        for command in commands {
+            sacctmgr(&root, &command.replace('#', &nth.to_string())).ok();
+        }
+        let [first, second] = ["first.cfg", "second.cfg"]
+            .map(|name| fs::read_to_string(cluster.work().join(name)).unwrap());
+        assert!(
+            first.contains(&format!("QOS='-q{nth}'")) && first.contains("Partition='gpu'"),
+            "{first}"
+        );
+        assert_eq!(second, first, "release {}", release.number());
+
+        let account = format!("sub{nth}");
+        let declined = root.run_with_input(
+            "sacctmgr",
+            &["modify", "account", &account, "set", "maxjobs=1"],
+            "n\n",
+        );
+        assert!(declined.out.contains("Changes Discarded"), "{declined:?}");
+        let shown = sacctmgr(&root, &format!("show assoc account={account} format=maxjobs")).ok();
+        assert_eq!(shown, "9\n9\n");
+    }
+}
+
+#[test]
+fn rights_follow_the_catalog_and_jobs_hold_their_association() {
+    let lines = ["PrivateData=users,accounts", "AccountingStorageEnforce=associations,limits"];
+    let cluster = Cluster::start(&lines.into_iter().fold(shape(), Shape::line));
+    for release in releases(&[Release::V24_11, Release::V26_05]).into_iter().take(1) {
+        let (root, user) = (cluster.client().release(release), alice(&cluster).release(release));
+        sacctmgr(&root, "add account lab,other maxjobs=10").ok();
+        sacctmgr(&root, &format!("add user {ALICE},colleague account=lab")).ok();
+        sacctmgr(&root, "add user stranger account=other").ok();
+        let visible = || sacctmgr(&user, "show assoc format=account,user").ok();
+        assert_eq!(visible(), format!("lab|{ALICE}\n"));
+        sacctmgr(&user, "modify user colleague set maxjobs=5").refused();
+
+        sacctmgr(&root, &format!("add coordinator account=lab names={ALICE}")).ok();
+        assert!(visible().contains("lab|colleague") && !visible().contains("stranger"));
+        assert_eq!(sacctmgr(&user, "show account format=account").ok(), "lab\n");
+        let refusal = sacctmgr(&user, "modify user colleague set maxjobs=11").refused();
+        assert!(refusal.contains("can not increase job limits"), "{refusal}");
+        sacctmgr(&user, "modify user colleague set maxjobs=5").ok();
+        sacctmgr(&user, "modify user stranger set maxjobs=5").refused();
+        let logged =
+            sacctmgr(&root, &format!("show transaction actor={ALICE} format=action,info")).ok();
+        assert_eq!(logged, "Modify Associations|max_jobs=5\n");
+
+        let id = eventually("the scheduler knows the user", || {
+            let ran = user.try_sbatch(&["-H"], "true");
+            flurm_tests::client::submitted(&ran.out).ok_or(ran.err)
+        });
+        eventually("the job is recorded", || {
+            let shown = root.run("sacct", &["-nX", "-j", &id.to_string()]).ok();
+            if shown.is_empty() { Err(shown) } else { Ok(()) }
+        });
+        let refusal = sacctmgr(&root, "delete account lab").err;
+        assert!(refusal.contains(&format!("JobID = {id}")), "{refusal}");
+        root.run("scancel", &[&id.to_string()]).ok();
+        eventually("the account can be deleted", || {
+            let ran = sacctmgr(&root, "delete account lab");
+            if ran.out.contains("Deleting accounts") { Ok(()) } else { Err(ran.err) }
+        });
+    }
+}

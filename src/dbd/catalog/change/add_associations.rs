@@ -12,6 +12,9 @@ use crate::catalog::entities::{Association, ROOT};
 use crate::catalog::tree::DEPTH_MAX;
 use crate::catalog::user_key;
 
+const DEFAULT_QOS_FORBIDDEN: &str = "This request would make it so some associations would not have \
+                                     access to their default qos.\n";
+
 /// By cluster and user: the account for a user without a default, and whether the request chose it.
 type Defaults = BTreeMap<(String, String), (String, bool)>;
 
@@ -78,12 +81,11 @@ impl Edit<'_> {
             has_account |= exists;
             let parent = match (users.is_empty(), exists) {
                 (true, true) => {
-                    report +=
-                        &format!(" Already existing account {account} on cluster {cluster}\n");
+                    report += &format!("Already existing account {account} on cluster {cluster}\n");
                     continue;
                 }
                 (false, false) => {
-                    report += &format!(" No account {account} on cluster {cluster}, skipping.\n");
+                    report += &format!("No account {account} on cluster {cluster}, skipping.\n");
                     continue;
                 }
                 (true, false) => cond.assoc.parent_acct.as_deref().unwrap_or(ROOT),
@@ -168,7 +170,10 @@ impl Edit<'_> {
         self.check_coordinator(cluster, None, &new, settings)?;
         let id = self.catalog.tree_mut(cluster).add(new);
         if !names.user.is_empty() {
-            self.check_default_qos(cluster, &[id])?;
+            self.check_default_qos(cluster, &[id]).map_err(|refusal| match refusal {
+                Refusal::Request { errno, .. } => Refusal::new(errno, DEFAULT_QOS_FORBIDDEN),
+                other => other,
+            })?;
         }
         let place = match names.user.is_empty() {
             true => format!("acct='{}', parent_acct='{parent}'", names.account),

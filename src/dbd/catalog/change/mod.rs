@@ -49,7 +49,7 @@ enum Reply {
     Done,
     /// The entities that were changed or removed.
     List(Vec<String>),
-    /// The jobs or default associations that prevent a removal.
+    /// A removal that active jobs or default accounts prevent, with the lines for the client.
     Blocked(Errno, Vec<String>),
 }
 
@@ -87,6 +87,13 @@ impl Catalog {
             DbdMessage::DbdGotList(Listing { records: Some(lines), return_code: errno.0 })
         };
         let reply = match self.check_file(request).and_then(|()| apply(&mut edit)) {
+            // Before 23.11 sacctmgr would print this as an error.
+            Err(Refusal::Request { errno: errno @ Errno::SLURM_NO_CHANGE_IN_DATA, .. })
+                if cx.caller.release() < Release::V23_11 =>
+            {
+                edit.log.clear();
+                list(errno, Vec::new())
+            }
             Err(refusal) => return Some(Err(refusal)),
             Ok(Reply::Done) => {
                 let (comment, ret_info) = (present(&edit.report), request.msg_type());

@@ -165,7 +165,7 @@ impl Edit<'_> {
                 changed.push(id);
                 lines.push(place);
                 let release = self.release();
-                let reach = Reach::of(&settings, is_move);
+                let reach = Reach::of(&settings, is_move && release >= Release::V23_11);
                 reach.list(&cluster, self.catalog.tree_mut(&cluster), id, release, &mut lines);
                 if is_def == 1 && !it.user.is_empty() {
                     default_accounts.insert(it.user, it.account);

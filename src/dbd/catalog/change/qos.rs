@@ -151,7 +151,8 @@ impl Edit<'_> {
 }
 
 impl Catalog {
-    /// Deletes QOS and all references to them.
+    /// Deletes QOS and removes them from all lists. Defaults stay: sacctmgr looks for them after the
+    /// removal, and rolls back if it finds any.
     pub(in crate::catalog) fn delete_qos(&mut self, ids: &BTreeSet<u32>) {
         for (id, old) in self.qos.clone().iter() {
             let mut qos = old.clone();
@@ -169,9 +170,8 @@ impl Catalog {
         for (cluster, before) in self.trees.clone().iter() {
             for (id, old) in before.associations().iter() {
                 let sets = [&old.qos.list, &old.qos.added, &old.qos.removed];
-                if sets.into_iter().flatten().chain(&old.default_qos).any(|id| ids.contains(id)) {
+                if sets.into_iter().flatten().any(|id| ids.contains(id)) {
                     self.tree_mut(cluster).update(*id, |it| {
-                        it.default_qos.take_if(|id| ids.contains(id));
                         for set in [&mut it.qos.list, &mut it.qos.added, &mut it.qos.removed] {
                             set.retain(|id| !ids.contains(id));
                         }

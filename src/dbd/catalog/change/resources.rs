@@ -1,7 +1,7 @@
 //! Remote licenses and their division among clusters.
 
 use flurm_wire::dbd::{self as wire, ResourceCond};
-use flurm_wire::{Errno, NO_VAL, names};
+use flurm_wire::{Errno, NO_VAL, NO_VAL16, Release, names};
 
 use super::qos::set_flags;
 use super::{Edit, Outcome, Reply, items, no_change, require, set_text, valid_name};
@@ -91,7 +91,8 @@ impl Edit<'_> {
         record: &wire::Resource,
     ) -> Outcome {
         require(self.is_operator)?;
-        let part = Some(record.allocated).filter(|part| *part != NO_VAL);
+        let unset = if self.release() == Release::V22_05 { NO_VAL16.into() } else { NO_VAL };
+        let part = Some(record.allocated).filter(|part| ![unset, NO_VAL].contains(part));
         let names_clusters = part.is_some() || names_clusters(cond);
         let has_flags = record.flags & wire::RES_FLAG_NOTSET == 0;
         let concerns_clusters =

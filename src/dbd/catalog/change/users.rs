@@ -154,7 +154,8 @@ impl Edit<'_> {
         Ok(Reply::List(users))
     }
 
-    /// Sets the default account and wckey on each cluster where a user has them.
+    /// Sets the default account and wckey on each cluster where a user has them. sacctmgr reports
+    /// the other clusters and rolls back.
     fn set_defaults(
         &mut self,
         users: &[String],
@@ -162,7 +163,10 @@ impl Edit<'_> {
         record: &wire::User,
     ) -> Result<(), Refusal> {
         let account = record.default_acct.as_deref().map(str::to_ascii_lowercase);
-        let mut has_account = false;
+        if account.as_deref() == Some("") {
+            let text = "You can not remove the default account of a user";
+            return Err(Refusal::new(Errno::ESLURM_NO_REMOVE_DEFAULT_ACCOUNT, text));
+        }
         for cluster in self.cluster_names(clusters) {
             let tree = self.catalog.tree_mut(&cluster);
             for user in users {
@@ -171,7 +175,6 @@ impl Edit<'_> {
                 };
                 if let Some(account) = account.as_ref().filter(is_member) {
                     tree.set_default_account(user, account);
-                    has_account = true;
                 }
                 let Some(name) = &record.default_wckey else { continue };
                 let wckey = tree
@@ -182,17 +185,7 @@ impl Edit<'_> {
                 }
             }
         }
-        match account {
-            Some(account) if account.is_empty() => Err(Refusal::new(
-                Errno::ESLURM_NO_REMOVE_DEFAULT_ACCOUNT,
-                "You can not remove the default account of a user",
-            )),
-            Some(account) if !has_account => {
-                let text = format!("The user has no association with account '{account}'");
-                Err(Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, text))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// The associations and wckeys keep their IDs, and with them their history.

@@ -6,7 +6,7 @@ use flurm_wire::dbd::{self as wire, AccountCond, UserCond, WcKeyCond, assoc_flag
 use flurm_wire::{Errno, Release};
 
 use super::Query;
-use crate::catalog::filter::{AssocFilter, Wanted};
+use crate::catalog::filter::{AssocFilter, Wanted, account_flags};
 use crate::catalog::present;
 use crate::catalog::records::{DELETED, USERS_ARE_COORDINATORS, flag};
 use crate::{Refusal, history, private};
@@ -67,7 +67,17 @@ impl Query<'_> {
     ) -> Result<BTreeMap<u32, Vec<wire::AccountingRecord>>, Refusal> {
         let (start, end) = filter.period;
         if filter.has(assoc_flags::QOS_USAGE) {
-            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, "Usage is not recorded by QOS"));
+            let qos: Vec<u32> = filter.qos.0.iter().filter_map(|id| id.parse().ok()).collect();
+            return Ok(history::qos_usage(
+                self.cx,
+                self.catalog,
+                self.tx,
+                cluster,
+                ids,
+                &qos,
+                start,
+                end,
+            )?);
         }
         Ok(history::association_usage(self.cx, self.catalog, self.tx, cluster, ids, start, end)?)
     }
@@ -83,15 +93,17 @@ impl Query<'_> {
             accounts.retain(|(name, _)| coordinated.contains(*name));
         }
         let mut associations = BTreeMap::new();
-        if (cond.with_assocs != 0 || cond.flags & WITH_ASSOCIATIONS != 0) && !accounts.is_empty() {
+        if (cond.with_assocs != 0 || account_flags(cond) & WITH_ASSOCIATIONS != 0)
+            && !accounts.is_empty()
+        {
             let mut filter = AssocFilter::new(cx, cond.assoc_cond.as_ref());
             filter.accounts = Wanted(accounts.iter().map(|(name, _)| (*name).to_owned()).collect());
-            let with_deleted = cond.with_deleted != 0 || cond.flags & DELETED != 0;
+            let with_deleted = cond.with_deleted != 0 || account_flags(cond) & DELETED != 0;
             filter.flags |= flag(with_deleted, assoc_flags::WITH_DELETED);
             associations = grouped(self.associations(&filter)?, |it| &it.acct);
         }
         let mut coordinators = BTreeMap::<&str, Vec<wire::Coordinator>>::new();
-        if cond.with_coords != 0 || cond.flags & WITH_COORDINATORS != 0 {
+        if cond.with_coords != 0 || account_flags(cond) & WITH_COORDINATORS != 0 {
             for (user, _) in catalog.users.iter() {
                 for (account, reason) in catalog.coordinated_by(user) {
                     let coordinator =

@@ -70,7 +70,7 @@ fn two_instances_outlive_a_killed_peer_and_a_database_crash() {
 
     cluster.kill(DATABASE);
     jobs.push(user.sbatch(&["--wait"], "true"));
-    assert_eq!(user.job(jobs[2])["TimeLimit"], *"00:10:00");
+    assert_eq!(user.job(jobs[2]).get("TimeLimit"), "00:10:00");
     run(&admin, "sacct").refused();
     cluster.start_daemon(DATABASE);
     wait_recorded(&admin, &jobs);

@@ -50,6 +50,7 @@ struct State {
     active: Vec<Active>,
     next_fault: u64,
     members: Vec<u64>,
+    stores: Vec<MachineId>,
 }
 
 /// The machines and services of a simulated cluster.
@@ -111,6 +112,21 @@ impl Cluster {
     /// Sets the configured controllers.
     pub fn set_members(&self, members: Vec<u64>) {
         self.state.borrow_mut().members = members;
+    }
+
+    /// The machines that serve the slurmdbd protocol.
+    pub(crate) fn stores(&self) -> Vec<MachineId> {
+        self.state.borrow().stores.clone()
+    }
+
+    /// Sets the machines that serve the slurmdbd protocol.
+    pub(crate) fn set_stores(&self, stores: Vec<MachineId>) {
+        self.state.borrow_mut().stores = stores;
+    }
+
+    /// The machine of flurmdbd, if the scenario has one.
+    pub(crate) fn dbd_host(&self) -> MachineId {
+        *self.logins.last().expect("there is a login host")
     }
 
     /// Adds a service and starts it.

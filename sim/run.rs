@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use flurm_base::{Rng, knob, mark, planted};
 
@@ -13,7 +14,7 @@ use crate::fault::{self, Planned};
 use crate::histories::{Histories, histories};
 use crate::inspect;
 use crate::oracle::{self, Violation};
-use crate::scenario::{Knobs, Scenario};
+use crate::scenario::{Accounting, Knobs, Scenario};
 use crate::situation::{Situation, situations};
 use crate::world::history::{Answer, Content, Effect};
 use crate::world::process::ProcKey;
@@ -28,6 +29,10 @@ const CLIENT_PORT: u16 = 6817;
 const PEER_PORT: u16 = 6830;
 /// Number of login hosts, on which clients run.
 pub const LOGINS: u8 = 2;
+/// Time after the last job within which the accounting stores must be complete.
+const AUDIT_MAX: Nanos = 90 * SECOND;
+/// Pause between two readings of the accounting stores.
+const AUDIT_PAUSE: Nanos = 5 * SECOND;
 
 /// The kind of [`Failure::EnginesDiffer`].
 pub const ENGINES_DIFFER: &str = "engines_differ";
@@ -164,10 +169,14 @@ struct Built {
 fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
     let spec = &scenario.cluster;
     let mut clocks = rng.child("clocks");
+    let starts_at_s =
+        (scenario.world.starts_at.draw(&mut rng.child("time of day")) / SECOND) as i64;
+    world.history.starts_at_s = starts_at_s;
     let mut add = |name: String, ip: [u8; 4], cpus, memory_mib| {
         let id = world.add_machine(&name, IpAddr::from(ip), cpus, memory_mib);
         let (skew_us, drift_ppm) = skewed(&mut clocks, &scenario.world);
         let clock = &mut world.machine_mut(id).clock;
+        clock.origin_us = starts_at_s * 1_000_000;
         clock.jump(0, skew_us);
         clock.set_drift(0, drift_ppm);
         id
@@ -343,7 +352,7 @@ pub fn plan_of(scenario: &Scenario, seed: u64) -> (Nanos, Vec<Planned>) {
 async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
     let Built { controllers, nodes, logins } = built;
     let cluster = Cluster::new(controllers, nodes, logins, CLIENT_PORT, PEER_PORT);
-    cluster::set_current(Some(std::rc::Rc::clone(&cluster)));
+    cluster::set_current(Some(Rc::clone(&cluster)));
     system::start(&scenario, &cluster, &rng);
     let working = system::start_clients(&scenario, &cluster, &rng);
     let trouble = trouble_of(&scenario, &rng);
@@ -365,11 +374,34 @@ async fn drive(scenario: Scenario, built: Built, rng: Rng) -> Vec<String> {
         if is_late || !is_waiting(&working) {
             let missing = missing(&cluster, &working);
             if is_late || missing.is_empty() {
+                if missing.is_empty() && scenario.cluster.accounting != Accounting::None {
+                    audit(&scenario, &cluster, &rng).await;
+                }
                 world::with(read_outputs);
                 return missing;
             }
         }
         world::wait(SECOND).await;
+    }
+}
+
+/// Reads the accounting stores until the oracles pass, or [`AUDIT_MAX`] has elapsed: the stores are
+/// written and rolled up in the background.
+async fn audit(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
+    let limit = world::with(|w| w.now()) + AUDIT_MAX;
+    loop {
+        let auditor = system::start_auditor(cluster, rng);
+        while world::with(|w| w.processes.get(auditor).is_some()) {
+            world::wait(SECOND / 2).await;
+        }
+        let is_done = world::with(|w| {
+            let passes = |name: &String| oracle::judge(name, &w.history).is_none();
+            w.now() >= limit || scenario.expect.oracles.iter().all(passes)
+        });
+        if is_done {
+            return;
+        }
+        world::wait(AUDIT_PAUSE).await;
     }
 }
 

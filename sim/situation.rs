@@ -93,6 +93,7 @@ impl<'h> Observer<'h> {
             | Effect::PowerLost(_)
             | Effect::DiskLost(_)
             | Effect::NodeDaemonKilled
+            | Effect::Audited(_)
             | Effect::Wanted { .. }
             | Effect::Cancelling { .. }
             | Effect::Ordering(_)

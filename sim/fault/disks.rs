@@ -109,6 +109,45 @@ impl Fault for DiskSlow {
     }
 }
 
+/// The accounting database of a machine fails, while its daemon keeps running.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StoreOutage {
+    /// Fail every store at once, including flurmdbd's, instead of one controller's.
+    #[serde(default)]
+    everywhere: bool,
+    /// Percent of operations that fail.
+    #[serde(default = "all")]
+    percent: CountRange,
+    /// Number of occurrences.
+    #[serde(default = "once_to_thrice")]
+    times: CountRange,
+    /// Duration.
+    #[serde(default = "seconds")]
+    lasts: SpanRange,
+}
+
+fn all() -> CountRange {
+    CountRange::new(100, 100)
+}
+
+impl Fault for StoreOutage {
+    fn plan(&self, planner: &mut Planner<'_>) {
+        for _ in 0..self.times.draw(planner.rng()) {
+            let (at, lasts) = (planner.moment(), self.lasts.draw(planner.rng()));
+            let trouble =
+                Trouble { store_percent: percent(self.percent, planner), ..Trouble::default() };
+            let machines = match self.everywhere {
+                true => [planner.group(Group::Controllers), vec![planner.dbd_host()]].concat(),
+                false => vec![planner.controller()],
+            };
+            for machine in machines {
+                planner.push(at, lasts, Act::Trouble(machine, trouble));
+            }
+        }
+    }
+}
+
 /// Writes to a node's scratch mount block, as on an unreachable NFS server.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

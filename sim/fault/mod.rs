@@ -73,6 +73,7 @@ kinds! {
     "disk_errors" => disks::DiskErrors,
     "disk_full" => disks::DiskFull,
     "disk_slow" => disks::DiskSlow,
+    "store_outage" => disks::StoreOutage,
     "writes_hang" => disks::WritesHang,
     "disk_loss" => disks::DiskLoss,
     "spool_loss" => disks::SpoolLoss,

@@ -134,6 +134,11 @@ impl<'a> Planner<'a> {
         self.victim
     }
 
+    /// The machine of flurmdbd, if the scenario has one.
+    pub(super) fn dbd_host(&self) -> MachineId {
+        self.cluster.dbd_host()
+    }
+
     /// Picks a random node.
     pub fn node(&mut self) -> Option<MachineId> {
         self.rng.pick(&self.cluster.nodes).copied()

@@ -27,11 +27,11 @@ pub trait Oracle {
 }
 
 macro_rules! oracles {
-    ($($file:ident::$oracle:ident),* $(,)?) => {
+    ($($file:ident::$oracle:ident $(+ $other:ident)*),* $(,)?) => {
         $(mod $file;)*
 
         /// Names of all oracles.
-        pub const NAMES: &[&str] = &[$($file::$oracle::NAME),*];
+        pub const NAMES: &[&str] = &[$($file::$oracle::NAME, $($file::$other::NAME,)*)*];
 
         /// Runs the named oracle.
         ///
@@ -39,7 +39,10 @@ macro_rules! oracles {
         /// If the name is unknown; scenario files are validated on load.
         pub fn judge(name: &str, history: &History) -> Option<Violation> {
             match name {
-                $($file::$oracle::NAME => one::<$file::$oracle>(history),)*
+                $(
+                    $file::$oracle::NAME => one::<$file::$oracle>(history),
+                    $($file::$other::NAME => one::<$file::$other>(history),)*
+                )*
                 other => unreachable!("scenario files name known oracles only, not {other}"),
             }
         }
@@ -74,6 +77,7 @@ oracles! {
     room_is_made_in_time::RoomIsMadeInTime,
     sleep_comes_last::SleepComesLast,
     turns_are_taken::TurnsAreTaken,
+    accounting::AttemptsAreRecorded + RollupsAddUp + StoresAgree,
 }
 
 fn one<O: Oracle>(history: &History) -> Option<Violation> {

@@ -100,6 +100,19 @@ pub enum Knobs {
     Drawn,
 }
 
+/// Where accounting records are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Accounting {
+    /// Nowhere.
+    #[default]
+    None,
+    /// In a store on every controller.
+    Embedded,
+    /// By flurmdbd, on the last login host.
+    Flurmdbd,
+}
+
 /// Cluster size and configuration.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -126,6 +139,8 @@ pub struct ClusterSpec {
     pub flurm_conf: Vec<String>,
     /// Lines of gres.conf; the file is omitted if there are none.
     pub gres_conf: Vec<String>,
+    /// The accounting storage.
+    pub accounting: Accounting,
 }
 
 impl Default for ClusterSpec {
@@ -143,6 +158,7 @@ impl Default for ClusterSpec {
             conf: Vec::new(),
             flurm_conf: Vec::new(),
             gres_conf: Vec::new(),
+            accounting: Accounting::None,
         }
     }
 }
@@ -165,6 +181,8 @@ pub struct WorldSpec {
     pub heartbeat: SpanRange,
     /// Probability that an unsynced sector or directory entry survives a power loss.
     pub unsynced_survive: f64,
+    /// Time of day at which the run begins.
+    pub starts_at: SpanRange,
 }
 
 impl Default for WorldSpec {
@@ -177,6 +195,7 @@ impl Default for WorldSpec {
             clock_drift_ppm: 0,
             heartbeat: SpanRange::micros(100_000, 300_000),
             unsynced_survive: 0.5,
+            starts_at: SpanRange::micros(0, 0),
         }
     }
 }

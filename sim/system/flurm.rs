@@ -13,7 +13,7 @@ use flurm_raft::Replicated;
 
 use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::light::Light;
-use crate::scenario::{ConsensusMode, Scenario};
+use crate::scenario::{Accounting, ConsensusMode, Scenario};
 use crate::steps::Tap;
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::process::Start;
@@ -21,6 +21,10 @@ use crate::world::{self, MILLI, MachineId, TaskFuture};
 
 /// Path of slurm.conf on every machine.
 pub(crate) const CONF: &str = "/etc/slurm/slurm.conf";
+/// `ClusterName`.
+pub(crate) const CLUSTER: &str = "sim";
+/// `AccountingStoragePort`.
+pub(super) const DBD_PORT: u16 = 6819;
 /// Path of the auth/slurm key.
 pub(crate) const KEY: &str = "/etc/slurm/slurm.key";
 /// The initial auth/slurm key.
@@ -31,7 +35,7 @@ const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
 const SLURM: (u32, u32) = (64030, 64030);
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
-    let mut text = String::from("ClusterName=sim\n");
+    let mut text = format!("ClusterName={CLUSTER}\n");
     let facts = |id: MachineId| {
         world::with(|w| {
             let machine = w.machine(id);
@@ -58,6 +62,12 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
         "DefMemPerCPU=1",
     ] {
         line(format_args!("{fixed}"));
+    }
+    for (store, key) in cluster.stores().into_iter().zip(["Host", "BackupHost"]) {
+        line(format_args!("AccountingStorage{key}={}", facts(store).1));
+    }
+    if scenario.cluster.accounting != Accounting::None {
+        line(format_args!("AccountingStorageType=accounting_storage/slurmdbd"));
     }
     for extra in &scenario.cluster.conf {
         line(format_args!("{extra}"));
@@ -140,6 +150,9 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
     );
     if scenario.cluster.spare_controllers > 0 {
         text.push_str(&peer_lines(cluster));
+    }
+    if scenario.cluster.accounting == Accounting::Embedded {
+        text.push_str("AccountingStorage=embedded\n");
     }
     for extra in &scenario.cluster.flurm_conf {
         text.push_str(extra);

@@ -4,6 +4,7 @@ mod fence;
 mod flurm;
 pub mod log;
 mod power;
+mod sacct;
 mod sbcast;
 mod site_program;
 mod slurm_client;
@@ -14,12 +15,12 @@ use std::rc::Rc;
 use flurm_base::Rng;
 
 pub(crate) use self::fence::NODE_FENCE;
-pub(crate) use self::flurm::{CONF, KEY};
+pub(crate) use self::flurm::{CLUSTER, CONF, KEY};
 pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
 use crate::cluster::{self, Cluster, MUNGED};
-use crate::scenario::{ConsensusMode, Scenario, System};
+use crate::scenario::{Accounting, ConsensusMode, Scenario, System};
 use crate::workload::{ClientApi, ClientContext, WorkloadSpec};
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::process::{self, ProcKey};
@@ -65,6 +66,11 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     let spec = &scenario.cluster;
     let members = 1..=u64::from(spec.controllers.saturating_sub(spec.spare_controllers));
     cluster.set_members(members.collect());
+    cluster.set_stores(match spec.accounting {
+        Accounting::None => Vec::new(),
+        Accounting::Embedded => cluster.controllers.clone(),
+        Accounting::Flurmdbd => vec![cluster.dbd_host()],
+    });
     match scenario.cluster.system {
         System::Log => log::start(scenario, cluster),
         System::Flurm => flurm::start(scenario, cluster, &mut rng.child("flurm.conf")),
@@ -91,6 +97,14 @@ pub fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> V
 
 /// Client ID of the built-in queue observer.
 const OBSERVER: u32 = 1_000;
+/// Client ID of the auditor.
+const AUDITOR: u32 = 1_001;
+
+/// Starts a client that reads every accounting store once.
+pub(crate) fn start_auditor(cluster: &Rc<Cluster>, rng: &Rng) -> ProcKey {
+    let who = ClientIdentity { client: AUDITOR, nth: 0, of: 1, uid: 0 };
+    start_workload_client(cluster, &WorkloadSpec::auditor(), who, rng, SlurmClient::new)
+}
 
 fn clients_with<C: ClientApi + 'static>(
     scenario: &Scenario,

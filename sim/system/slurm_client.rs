@@ -16,7 +16,7 @@ use flurm_wire::records::{
     UpdateReservation,
 };
 use flurm_wire::{
-    AuthBlock, Errno, Header, JobRef, List, Message, Release, StepId, UnixTime, frame,
+    AuthBlock, DbdMessage, Errno, Header, JobRef, List, Message, Release, StepId, UnixTime, frame,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
@@ -55,7 +55,7 @@ pub(super) struct SlurmClient<E: Env> {
     pub(super) env: E,
     addrs: Vec<SocketAddr>,
     pub(super) next: usize,
-    release: Release,
+    pub(super) release: Release,
     pub(super) uid: u32,
 }
 
@@ -73,12 +73,18 @@ impl<E: Env> SlurmClient<E> {
     }
 
     pub(super) async fn frame(&self, message: &Message) -> Option<Vec<u8>> {
+        self.frame_with(message, 0).await
+    }
+
+    /// Like [`Self::frame`], with header flags.
+    pub(super) async fn frame_with(&self, message: &Message, flags: u16) -> Option<Vec<u8>> {
         let body = message.to_bytes(self.release);
         let payload = hash_block(HashKind::K12, &body, message.msg_type());
         let munge = Munge::new(self.env.clone(), Path::new(SOCKET_DEFAULT));
         let credential = munge.make(&payload, UID_ANY, 0).await.ok()?;
         let auth = AuthBlock::Munge { credential: Some(credential) };
-        let header = Header::new(self.release, message.msg_type());
+        let mut header = Header::new(self.release, message.msg_type());
+        header.flags |= flags;
         Some(frame::build(header, Some(&auth), &body))
     }
 
@@ -154,6 +160,7 @@ fn job_desc(wanted: &JobRequest, uid: u32) -> JobDesc {
         user_id: uid,
         group_id: uid,
         partition: wanted.partition.clone().map(Into::into),
+        account: wanted.account.clone().map(Into::into),
         time_limit: wanted.time_limit_min.unwrap_or(flurm_wire::NO_VAL),
         priority: if wanted.held { 0 } else { flurm_wire::NO_VAL },
         pn_min_memory: memory.unwrap_or(flurm_wire::NO_VAL64),
@@ -433,6 +440,14 @@ impl<E: Env> ClientApi for SlurmClient<E> {
     fn give_back(&mut self, job: u32, status: u32) -> ClientFuture<'_, Response<()>> {
         let end = CompleteJobAllocation { job: JobRef(StepId::job(job)), job_rc: status };
         Box::pin(async move { self.done(&Message::RequestCompleteJobAllocation(end)).await })
+    }
+
+    fn accounting<'a>(
+        &'a mut self,
+        store: MachineId,
+        requests: &'a [DbdMessage],
+    ) -> ClientFuture<'a, Vec<DbdMessage>> {
+        Box::pin(self.session(store, requests))
     }
 
     fn nap(&self, span: Nanos) -> ClientFuture<'static, ()> {

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 
-use crate::world::Nanos;
+use flurm_wire::DbdMessage;
+
 use crate::world::history::{Order, SeenJob, SeenNode};
 use crate::world::script::Plan;
+use crate::world::{MachineId, Nanos};
 
 /// The future of a client operation.
 pub type ClientFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -55,6 +57,8 @@ pub struct JobRequest {
     pub nodes: u32,
     /// CPUs of each additional heterogeneous component.
     pub components: Vec<u32>,
+    /// `--account`.
+    pub account: Option<String>,
 }
 
 /// A step to run.
@@ -151,6 +155,16 @@ pub trait ClientApi: Send {
     /// Releases an allocation. A system without allocations refuses.
     fn give_back(&mut self, _job: u32, _status: u32) -> ClientFuture<'_, Response<()>> {
         Box::pin(async { Response::Refused(0) })
+    }
+
+    /// Sends `requests` on one connection to the accounting store on a machine, until one fails.
+    /// Returns the replies that arrived.
+    fn accounting<'a>(
+        &'a mut self,
+        _store: MachineId,
+        _requests: &'a [DbdMessage],
+    ) -> ClientFuture<'a, Vec<DbdMessage>> {
+        Box::pin(async { Vec::new() })
     }
 
     /// Sleeps on the client's local clock.

@@ -3,10 +3,12 @@
 //! To add one, implement [`Workload`] for a type that holds its scenario keys and register it in
 //! [`KINDS`].
 
+mod audit;
 mod broadcast_files;
 mod change_controllers;
 mod client;
 mod hang_up;
+mod manage_accounts;
 mod operate;
 mod partitions;
 mod provoke_panics;
@@ -141,6 +143,7 @@ kinds! {
     "mend_nodes" => resume_nodes::ResumeNodes,
     "broadcast_files" => broadcast_files::BroadcastFiles,
     "run_steps" => run_steps::RunSteps,
+    "manage_accounts" => manage_accounts::ManageAccounts,
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,
     "change_controllers" => change_controllers::ChangeControllers,
@@ -161,6 +164,11 @@ impl WorkloadSpec {
     pub fn observer() -> Self {
         Self(Arc::new(read_queue::ReadQueue::observer()))
     }
+
+    /// The implicit workload that reads every accounting store once.
+    pub(crate) fn auditor() -> Self {
+        Self(Arc::new(audit::Auditor))
+    }
 }
 
 impl<'de> Deserialize<'de> for WorkloadSpec {
@@ -175,6 +183,10 @@ fn record(lane: &str, effect: Effect) {
     world::with(|w| {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),
+            Effect::Audited(audits) => {
+                let counts = audits.iter().map(|(_, audit)| Some(audit.as_ref()?.attempts.len()));
+                format!("the stores have {:?} job records", counts.collect::<Vec<_>>())
+            }
             other => format!("client: {other:?}"),
         };
         let at = w.now();

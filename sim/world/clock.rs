@@ -27,6 +27,8 @@ pub struct MachineClock {
     wall_offset_us: i64,
     /// Monotonic time of the last boot. A world begins with machines that booted long ago.
     booted_local: Nanos,
+    /// Microseconds from `EPOCH` to the beginning of the world.
+    pub(crate) origin_us: i64,
 }
 
 impl MachineClock {
@@ -38,6 +40,7 @@ impl MachineClock {
             drift_ppm: 0,
             wall_offset_us: (now / MICRO) as i64,
             booted_local: 0,
+            origin_us: 0,
         }
     }
 
@@ -65,7 +68,7 @@ impl MachineClock {
     /// The wall clock.
     pub fn wall(&self, now: Nanos) -> Time {
         let ticked = (self.local(now) - MONOTONIC_START) / MICRO;
-        Time(EPOCH.0 + ticked as i64 + self.wall_offset_us)
+        Time(EPOCH.0 + self.origin_us + ticked as i64 + self.wall_offset_us)
     }
 
     /// Boot time according to the machine's own clocks.
@@ -77,7 +80,7 @@ impl MachineClock {
     /// Steps the wall clock and returns the applied offset. The sign is inverted if the error would
     /// exceed `WRONG_MAX_US`.
     pub fn jump(&mut self, now: Nanos, by_us: i64) -> i64 {
-        let off = self.wall(now).0 - truth(now);
+        let off = self.wall(now).0 - self.origin_us - truth(now);
         let by_us = if (off + by_us).abs() > WRONG_MAX_US { -by_us } else { by_us };
         self.wall_offset_us += by_us;
         by_us
@@ -93,7 +96,7 @@ impl MachineClock {
 
     /// Resets the wall clock to true time.
     pub fn correct(&mut self, now: Nanos) {
-        self.wall_offset_us += truth(now) - self.wall(now).0;
+        self.wall_offset_us += truth(now) + self.origin_us - self.wall(now).0;
     }
 
     /// Records a boot.

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use flurm_base::Rng;
 use flurm_rt::{Entry, OpenMode};
+use flurm_store::Memory;
 
 use super::process::ProcKey;
 use super::{MICRO, Nanos};
@@ -79,6 +80,7 @@ pub struct Disk {
     used: u64,
     /// The last process to lock each directory, and whether it still has the lock.
     locks: BTreeMap<Inode, (ProcKey, Weak<()>)>,
+    databases: BTreeMap<PathBuf, Memory>,
 }
 
 impl Default for Disk {
@@ -86,7 +88,8 @@ impl Default for Disk {
         let root = Inode(0);
         let item = Item { body: Body::Directory(Directory::default()), owner: (0, 0) };
         let items = BTreeMap::from([(root, item)]);
-        Self { items, root, next: 1, capacity: u64::MAX, used: 0, locks: BTreeMap::new() }
+        let (locks, databases) = Default::default();
+        Self { items, root, next: 1, capacity: u64::MAX, used: 0, locks, databases }
     }
 }
 
@@ -425,8 +428,14 @@ impl Disk {
         self.drop_unreachable();
     }
 
+    /// The committed tables of a database, which is created if it is missing.
+    pub(super) fn database(&mut self, path: &Path) -> &mut Memory {
+        self.databases.entry(path.to_owned()).or_default()
+    }
+
     /// Durably deletes a top-level directory and its contents.
     pub fn wipe_below(&mut self, folder: &Path) {
+        self.databases.retain(|path, _| !path.starts_with(folder));
         let root = self.root;
         for name in steps(folder).unwrap_or_default().into_iter().take(1) {
             if let Some(Body::Directory(top)) = self.items.get_mut(&root).map(|item| &mut item.body)

@@ -1,8 +1,10 @@
 //! `rt::Env` for a simulated process: its machine's clocks, disk, processes, users and network.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
-use flurm_rt::Env;
+use flurm_rt::{Database, Env, Location, Stored};
+use flurm_store::Schema;
 
 use super::MachineId;
 use super::clock::SimClock;
@@ -96,6 +98,14 @@ impl Env for SimEnv {
 
     fn hostname(&self) -> String {
         super::with(|w| w.machine(self.place.machine).name.clone())
+    }
+
+    fn open_database(
+        &self,
+        location: &Location,
+        _: &'static Schema,
+    ) -> Stored<'_, Arc<dyn Database>> {
+        Box::pin(super::database::open(self.place.machine, location.clone()))
     }
 }
 

@@ -82,6 +82,40 @@ pub struct SeenJob {
     pub unconfirmed: Vec<String>,
 }
 
+/// The accounting record of an attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SeenAttempt {
+    /// Job ID.
+    pub job: u32,
+    /// Slurm's job state.
+    pub state: u32,
+    /// Wait status of the script.
+    pub exit: u32,
+    /// Node list.
+    pub nodes: String,
+    /// Allocated CPUs.
+    pub cpus: u64,
+    /// Start time in seconds since the epoch; 0 if it never started.
+    pub start: i64,
+    /// End time; 0 if it has not ended.
+    pub end: i64,
+    /// State and end time of its batch step, for each record of one.
+    pub batch_steps: Vec<(u32, i64)>,
+}
+
+/// The content of an accounting store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Audit {
+    /// Job records, by job ID and submission time.
+    pub attempts: Vec<SeenAttempt>,
+    /// The subject of each logged transaction that added an account.
+    pub added_accounts: Vec<String>,
+    /// Rolled-up CPU seconds of the cluster, by the start of their hour.
+    pub cpu_seconds: BTreeMap<i64, u64>,
+    /// Hash of each kind of listing.
+    pub digests: Vec<(&'static str, u64)>,
+}
+
 /// A node in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenNode {
@@ -270,6 +304,8 @@ pub enum Effect {
     DiskLost(MachineId),
     /// The fault phase ended and the cluster was healed.
     Healed,
+    /// A client read each accounting store, by host name; `None` if it did not answer.
+    Audited(Vec<(String, Option<Audit>)>),
 }
 
 /// Length and hash of a byte string.
@@ -315,6 +351,8 @@ pub struct History {
     pub left_broken: BTreeSet<String>,
     /// Upper bound on the disagreement between wall clocks, including jumps.
     pub clocks_wrong: Nanos,
+    /// Seconds from midnight to the beginning of the run.
+    pub(crate) starts_at_s: i64,
 }
 
 impl History {
@@ -334,6 +372,11 @@ impl History {
     /// A machine's name.
     pub fn machine_name(&self, id: MachineId) -> &str {
         self.machines.get(&id).map_or("?", |(name, _, _)| name)
+    }
+
+    /// True wall time at `at`, in seconds since the epoch.
+    pub(crate) fn wall_s(&self, at: Nanos) -> i64 {
+        super::EPOCH.secs() + self.starts_at_s + (at / super::SECOND) as i64
     }
 
     /// Virtual time of healing, if it has happened.

@@ -5,6 +5,7 @@
 //! in virtual time, and the engine calls [`fire_next`].
 
 pub mod clock;
+mod database;
 pub mod disk;
 pub mod env;
 mod event_queue;
@@ -291,7 +292,8 @@ impl World {
 
     /// True wall time, which no machine can see.
     pub fn true_wall(&self) -> Time {
-        Time(EPOCH.0 + (self.now / MICRO) as i64)
+        let origin_us = self.machines.first().map_or(0, |machine| machine.clock.origin_us);
+        Time(EPOCH.0 + origin_us + (self.now / MICRO) as i64)
     }
 
     /// Records that a task is about to be polled.

@@ -40,6 +40,8 @@ pub struct Trouble {
     pub users_slower: Nanos,
     /// Reduced receive buffer size.
     pub buffer_bytes: Option<usize>,
+    /// Percent of database operations that fail. A commit may fail after it took effect.
+    pub store_percent: u8,
 }
 
 impl Trouble {
@@ -58,6 +60,7 @@ impl Trouble {
             users_fail: self.users_fail || other.users_fail,
             users_slower: self.users_slower.max(other.users_slower),
             buffer_bytes: self.buffer_bytes.into_iter().chain(other.buffer_bytes).min(),
+            store_percent: self.store_percent.max(other.store_percent),
         }
     }
 
@@ -69,6 +72,7 @@ impl Trouble {
             (self.read_percent, "of reads fail"),
             (self.write_percent, "of writes fail"),
             (self.fork_percent, "of processes cannot be made"),
+            (self.store_percent, "of database operations fail"),
         ];
         for (percent, what) in parts.into_iter().filter(|(percent, _)| *percent > 0) {
             words.push(format!("{percent} % {what}"));

@@ -1,0 +1,186 @@
+//! Checks the job records against the processes that ran and the queue listings.
+
+use std::collections::BTreeMap;
+
+use super::each_store;
+use crate::oracle::{Oracle, state};
+use crate::world::history::{Answer, Effect, Gone, History, JobProcess, SeenAttempt, SeenJob};
+use crate::world::{Nanos, SECOND};
+
+/// Every attempt of an accepted job has exactly one record, with the state, exit code, nodes and
+/// times that its script and squeue showed, also after the job is purged. Source: sacct(1),
+/// `--duplicates`.
+pub(in crate::oracle) struct AttemptsAreRecorded;
+
+/// A run of a batch script, in true seconds since the epoch.
+struct Run<'a> {
+    process: &'a JobProcess,
+    start: i64,
+    /// Time and wait status, unless its machine lost power.
+    exit: Option<(i64, u32)>,
+}
+
+/// The evidence about one job.
+#[derive(Default)]
+struct Evidence<'a> {
+    runs: Vec<Run<'a>>,
+    /// The last listing of each attempt, by restart count.
+    listed: BTreeMap<u32, &'a SeenJob>,
+}
+
+fn evidence(history: &History) -> BTreeMap<u32, Evidence<'_>> {
+    let mut jobs: BTreeMap<u32, Evidence<'_>> = BTreeMap::new();
+    let script = |process: &JobProcess| {
+        process.job.filter(|_| process.task.is_none() && !process.left_behind)
+    };
+    for (at, effect) in history.effects() {
+        let now = history.wall_s(*at);
+        match effect {
+            Effect::Submitted { answer: Answer::Accepted(job), .. } => {
+                jobs.entry(*job).or_default();
+            }
+            Effect::Started(process) => {
+                let Some(job) = script(process) else { continue };
+                jobs.entry(job).or_default().runs.push(Run { process, start: now, exit: None });
+            }
+            Effect::Gone(process, Gone::Ended(status)) => {
+                let Some(job) = script(process) else { continue };
+                let mut runs = jobs.entry(job).or_default().runs.iter_mut();
+                if let Some(run) = runs.rfind(|run| run.process == process) {
+                    run.exit = Some((now, *status));
+                }
+            }
+            Effect::Listed { jobs: listing, .. } => {
+                for seen in listing {
+                    jobs.entry(seen.job).or_default().listed.insert(seen.restarts, seen);
+                }
+            }
+            _ => {}
+        }
+    }
+    jobs
+}
+
+/// Checks that the records have ended, one after the other.
+fn check_order(records: &[&SeenAttempt], slack_s: i64) -> Result<(), String> {
+    let mut free_from = 0;
+    for record in records {
+        if record.end == 0 || record.state < state::COMPLETED {
+            return Err(format!("a record has not ended: {record:?}"));
+        }
+        if record.start != 0 && record.start + slack_s < free_from {
+            return Err(format!("a record overlaps the one before: {record:?}"));
+        }
+        if record.batch_steps.len() > 1 || record.batch_steps.iter().any(|(_, end)| *end == 0) {
+            return Err(format!("a batch step is open or repeated: {record:?}"));
+        }
+        free_from = record.end;
+    }
+    Ok(())
+}
+
+/// Checks that each listed attempt has its own record, and that a finished one agrees with it.
+fn check_listings(records: &[&SeenAttempt], job: &Evidence<'_>) -> Result<(), String> {
+    for (restarts, seen) in &job.listed {
+        let Some(record) = records.get(*restarts as usize) else {
+            return Err(format!("{} records after {restarts} restarts", records.len()));
+        };
+        let lasts_s = if record.start == 0 { 0 } else { record.end - record.start };
+        let recorded = (record.state, record.exit, lasts_s.unsigned_abs());
+        if state::is_over(seen.state) && recorded != (state::base(seen.state), seen.exit, seen.lasts_s) {
+            return Err(format!("listed as {seen:?} and recorded as {record:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that each run has its own record, and that a COMPLETED record has a successful run.
+fn check_runs(
+    history: &History,
+    records: &[&SeenAttempt],
+    runs: &[Run<'_>],
+    slack_s: i64,
+) -> Result<(), String> {
+    let began = |record: &SeenAttempt, run: &Run<'_>| {
+        (1..=run.start + slack_s).contains(&record.start)
+            && record.nodes == history.machine_name(run.process.machine)
+    };
+    let mut unused = records.iter();
+    for run in runs {
+        if !unused.any(|record| began(record, run) && record.batch_steps.len() == 1) {
+            return Err(format!("the run from {} has no record among {records:?}", run.start));
+        }
+    }
+    for record in records.iter().filter(|record| record.state == state::COMPLETED) {
+        let succeeded = |(at, status)| status == 0 && at <= record.end + slack_s;
+        if !runs.iter().any(|run| began(record, run) && run.exit.is_some_and(succeeded)) {
+            return Err(format!("no script succeeded during {record:?}"));
+        }
+    }
+    Ok(())
+}
+
+impl Oracle for AttemptsAreRecorded {
+    const NAME: &'static str = "attempts_are_recorded";
+
+    fn judge(history: &History) -> Result<(), (Nanos, String)> {
+        let jobs = evidence(history);
+        let slack_s = 1 + history.clocks_wrong.div_ceil(SECOND) as i64;
+        each_store(history, |_, audit| {
+            jobs.iter().try_for_each(|(id, job)| {
+                let records: Vec<_> = audit.attempts.iter().filter(|one| one.job == *id).collect();
+                if records.is_empty() {
+                    return Err(format!("job {id} has no record"));
+                }
+                check_order(&records, slack_s)
+                    .and_then(|()| check_listings(&records, job))
+                    .and_then(|()| check_runs(history, &records, &job.runs, slack_s))
+                    .map_err(|text| format!("job {id}: {text}"))
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::oracle::test_support::{HistoryBuilder, on, seen};
+    use crate::world::EPOCH;
+    use crate::world::history::Audit;
+
+    const REQUEUED: u32 = 0x400;
+
+    fn record(state: u32, start: i64, end: i64) -> SeenAttempt {
+        let (start, end) = (EPOCH.secs() + start, EPOCH.secs() + end);
+        let batch_steps = vec![(state, end)];
+        SeenAttempt { job: 7, state, exit: 0, nodes: "n1".into(), cpus: 2, start, end, batch_steps }
+    }
+
+    /// Judges the records of a job that ran from 1 s to 12 s, and again from 13 s to 24 s.
+    fn verdict(attempts: &[SeenAttempt]) -> String {
+        let (first, second) = (on(1, 7, "a"), on(1, 7, "b"));
+        let history = HistoryBuilder::new().starts(&first).later(10).ends(&first, 15);
+        let history = history.starts(&second).later(10).ends(&second, 0);
+        let history = history.listed(0, &[SeenJob { restarts: 1, lasts_s: 11, ..seen(7, 3) }]);
+        let audit = Audit { attempts: attempts.to_vec(), ..Audit::default() };
+        history.then(Effect::Audited(vec![("c1".into(), Some(audit))])).verdict::<AttemptsAreRecorded>()
+    }
+
+    #[test]
+    fn each_attempt_needs_one_true_record() {
+        let (first, second) = (record(REQUEUED, 1, 12), record(3, 13, 24));
+        assert_eq!(verdict(&[first.clone(), second.clone()]), "fine");
+        let wrong = [
+            (vec![], "has no record"),
+            (vec![second.clone()], "1 records after 1 restarts"),
+            (vec![first.clone(), second.clone(), second.clone()], "overlaps"),
+            (vec![record(1, 1, 12), second.clone()], "has not ended"),
+            (vec![first.clone(), record(5, 13, 24)], "listed as"),
+            (vec![first, record(3, 20, 31)], "has no record among"),
+            (vec![record(3, 1, 12), second], "no script succeeded"),
+        ];
+        for (attempts, text) in wrong {
+            assert!(verdict(&attempts).contains(text), "{}", verdict(&attempts));
+        }
+    }
+}

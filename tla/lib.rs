@@ -3,6 +3,7 @@
 //! Nothing is reimplemented here: state exploration runs the real `flurm_model::Cluster` and
 //! `flurm_node::ledger::Ledger`.
 
+mod accounting;
 mod allocation;
 mod alter;
 mod checkers;

@@ -4,6 +4,7 @@
 use serde::de::DeserializeOwned;
 use tla_eval::Value;
 
+use crate::accounting::Accounting;
 use crate::allocation::Allocation;
 use crate::checkers::Tools;
 use crate::dump::Graph;
@@ -18,6 +19,8 @@ use crate::walk::graph_of;
 /// A driver in its initial state.
 #[derive(Clone)]
 pub(crate) enum AnyWorld {
+    /// Of `Accounting.tla`.
+    Accounting(Box<Accounting>),
     /// Of `Allocation.tla`.
     Allocation(Box<Allocation>),
     /// Of `JobLife.tla`.
@@ -36,6 +39,10 @@ impl AnyWorld {
         let context = |error: String| format!("{}: {error}", path.display());
         let config = std::fs::read_to_string(&path).map_err(|error| context(error.to_string()))?;
         match check.spec.as_str() {
+            "Accounting" => {
+                let world = constants(&config).and_then(Accounting::new).map_err(context)?;
+                Ok(Self::Accounting(Box::new(world)))
+            }
             "Allocation" => {
                 let world = constants(&config).and_then(Allocation::new).map_err(context)?;
                 Ok(Self::Allocation(Box::new(world)))
@@ -58,6 +65,7 @@ impl AnyWorld {
     /// The state limit is exceeded.
     pub(crate) fn graph(self) -> Result<Graph, String> {
         match self {
+            Self::Accounting(world) => graph_of(*world),
             Self::Allocation(world) => graph_of(*world),
             Self::JobLife(world) => graph_of(*world),
             Self::Fence(world) => graph_of(*world),
@@ -68,6 +76,7 @@ impl AnyWorld {
     #[cfg(flurm_planted)]
     pub(crate) fn departs(self, spec: &Graph) -> bool {
         match self {
+            Self::Accounting(world) => departs(*world, spec),
             Self::Allocation(world) => departs(*world, spec),
             Self::JobLife(world) => departs(*world, spec),
             Self::Fence(world) => departs(*world, spec),

@@ -32,7 +32,7 @@ const SLURM_KEY: &[u8] = b"the key that all simulated machines share";
 /// Path of flurm.conf.
 const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
 /// uid and gid of SlurmUser in [`world::ident::Users`].
-const SLURM: (u32, u32) = (64030, 64030);
+pub(super) const SLURM: (u32, u32) = (64030, 64030);
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     let mut text = format!("ClusterName={CLUSTER}\n");
@@ -194,6 +194,9 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
         install_files(scenario, cluster, machine, &conf);
         install_machine_facts(machine);
     }
+    if scenario.cluster.accounting == Accounting::Flurmdbd {
+        super::flurmdbd::start(cluster);
+    }
     let agreement = scenario.cluster.consensus;
     world::with(|w| w.set_programs(Rc::new(program)));
     for machine in &cluster.controllers {
@@ -263,7 +266,7 @@ fn install_files(scenario: &Scenario, cluster: &Cluster, machine: MachineId, con
 }
 
 /// Logs the error with which a daemon exited.
-fn log_exit(daemon: &str, ended: Result<(), String>) {
+pub(super) fn log_exit(daemon: &str, ended: Result<(), String>) {
     if let Err(reason) = ended {
         tracing::error!("{daemon} ended: {reason}");
     }

@@ -2,6 +2,7 @@
 
 mod fence;
 mod flurm;
+mod flurmdbd;
 pub mod log;
 mod power;
 mod sacct;

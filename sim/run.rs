@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use flurm_base::{Rng, knob, mark, planted};
+use flurm_dbd::journal;
 
 use crate::cluster::{self, Cluster};
 use crate::engine::Engine;
@@ -200,6 +201,9 @@ fn build(world: &mut World, scenario: &Scenario, rng: &Rng) -> Built {
     (world.disk_knobs.sync_min, world.disk_knobs.sync_max) = draw(scenario.world.sync);
     (world.work_knobs.min, world.work_knobs.max) = draw(scenario.world.work);
     world.disk_knobs.survive = scenario.world.unsynced_survive;
+    if spec.no_journal {
+        world.emptied_tables = vec![&journal::JOURNAL, &journal::BATCHES];
+    }
     Built { controllers, nodes, logins }
 }
 

@@ -141,6 +141,8 @@ pub struct ClusterSpec {
     pub gres_conf: Vec<String>,
     /// The accounting storage.
     pub accounting: Accounting,
+    /// Whether embedded stores drop their journal, as if a long history had displaced its entries.
+    pub no_journal: bool,
 }
 
 impl Default for ClusterSpec {
@@ -159,6 +161,7 @@ impl Default for ClusterSpec {
             flurm_conf: Vec::new(),
             gres_conf: Vec::new(),
             accounting: Accounting::None,
+            no_journal: false,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use flurm_wire::dbd::{AssocCond, Cluster, JobCond, JobRecord, Usage};
-use flurm_wire::names::DBD_ADD_ACCOUNTS;
+use flurm_wire::names::DBD_MODIFY_ACCOUNTS;
 use flurm_wire::{BATCH_STEP, DbdMessage, UnixTime};
 
 use super::{ClientContext, Workload};
@@ -81,10 +81,11 @@ fn audit(replies: &[DbdMessage]) -> Option<Audit> {
     records.sort_by_key(|record| (record.jobid, record.submit.0));
     let digest = |listing: &dyn Debug| digest_bytes(format!("{listing:?}").as_bytes());
     let hours = usage.rec.accounting_list.iter().flatten().filter(|hour| hour.tres_rec.id == CPU);
-    let added = transactions.records.iter().flatten().filter(|one| one.action == DBD_ADD_ACCOUNTS);
+    let modified =
+        transactions.records.iter().flatten().filter(|one| one.action == DBD_MODIFY_ACCOUNTS);
     Some(Audit {
         attempts: records.into_iter().map(attempt).collect(),
-        added_accounts: added.filter_map(|one| one.where_query.clone()).collect(),
+        modified_accounts: modified.filter_map(|one| one.where_query.clone()).collect(),
         cpu_seconds: hours.map(|hour| (hour.period_start.0, hour.alloc_secs)).collect(),
         digests: vec![
             ("jobs", digest(jobs)),

@@ -1,6 +1,8 @@
 //! Adds accounts as sacctmgr does, submits jobs to them, and looks for the jobs as sacct does.
 
-use flurm_wire::dbd::{Account, Association, Fini, JobCond, Listing};
+use flurm_wire::dbd::{
+    Account, AccountCond, AssocCond, Association, Fini, JobCond, Listing, Modify,
+};
 use flurm_wire::{DbdMessage, Errno};
 use serde::Deserialize;
 
@@ -20,7 +22,7 @@ const LISTED: &str = "listed by sacct";
 const RUN: SpanRange = SpanRange::micros(100_000, 3_000_000);
 
 /// Operators who add an account for root, commit or roll back, and at once submit a job to it. The
-/// cluster must have `AccountingStorageEnforce=associations`.
+/// cluster must have `AccountingStorageEnforce=associations`. A used account is modified once.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ManageAccounts {
@@ -55,6 +57,17 @@ fn additions(name: &str, commit: bool) -> [DbdMessage; 4] {
         })),
         DbdMessage::DbdAddAssocs(listing(Association { user: text("root"), ..base })),
         DbdMessage::DbdFini(Fini { close_conn: 0, commit: u16::from(commit) }),
+    ]
+}
+
+/// The requests of `sacctmgr modify account`, which is logged each time that it takes effect.
+fn modification(name: &str) -> [DbdMessage; 2] {
+    let named = AssocCond { acct_list: Some(vec![name.to_owned()]), ..AssocCond::default() };
+    let cond = AccountCond { assoc_cond: Some(named), ..AccountCond::default() };
+    let rec = Account { description: Some("used".into()), ..Account::default() };
+    [
+        DbdMessage::DbdModifyAccounts(Box::new(Modify { cond, rec })),
+        DbdMessage::DbdFini(Fini { close_conn: 0, commit: 1 }),
     ]
 }
 
@@ -114,6 +127,8 @@ impl Workload for ManageAccounts {
                 let wanted = JobRequest { key, plan, account, ..JobRequest::default() };
                 if let Some(job) = ctx.submit(&wanted).await {
                     ctx.look_for(&wanted.key, job).await;
+                    let store = ctx.any_store();
+                    ctx.api.accounting(store, &modification(&wanted.key)).await;
                 }
             }
         })

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
-use flurm_store::{Memory, StoreError};
+use flurm_store::{Memory, StoreError, Tx};
 
 use super::fs::sync_time;
 use super::trace::Kind;
@@ -54,6 +54,9 @@ impl Database for SimDatabase {
             access(machine).await?;
             let mut tables = self.tables();
             work(&mut tables)?;
+            for table in with(|w| w.emptied_tables.clone()) {
+                tables.delete(table, &[])?;
+            }
             with(|w| {
                 trouble::writing(w, machine, true)?;
                 *w.machine_mut(machine).disk.database(&self.path) = tables;

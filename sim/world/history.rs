@@ -108,8 +108,8 @@ pub struct SeenAttempt {
 pub struct Audit {
     /// Job records, by job ID and submission time.
     pub attempts: Vec<SeenAttempt>,
-    /// The subject of each logged transaction that added an account.
-    pub added_accounts: Vec<String>,
+    /// The subject of each logged transaction that modified an account.
+    pub modified_accounts: Vec<String>,
     /// Rolled-up CPU seconds of the cluster, by the start of their hour.
     pub cpu_seconds: BTreeMap<i64, u64>,
     /// Hash of each kind of listing.

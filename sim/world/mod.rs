@@ -178,6 +178,8 @@ pub struct World {
     pub disk_knobs: disk::Knobs,
     /// Duration of blocking work.
     pub work_knobs: work::Knobs,
+    /// Tables that every commit empties.
+    pub(crate) emptied_tables: Vec<&'static flurm_store::Table>,
     seed: u64,
     /// Calls of [`with`] since a task was last polled.
     accesses: u32,
@@ -221,6 +223,7 @@ impl World {
             scene: None,
             disk_knobs: disk::Knobs::default(),
             work_knobs: work::Knobs::default(),
+            emptied_tables: Vec::new(),
             seed,
             accesses: 0,
             link_hook: None,

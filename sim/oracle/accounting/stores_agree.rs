@@ -6,7 +6,7 @@ use crate::world::Nanos;
 use crate::world::history::{Audit, History};
 
 /// Every store answers with the same jobs, associations, events and transactions, and has logged
-/// each account's addition once.
+/// each account's modification once.
 pub(in crate::oracle) struct StoresAgree;
 
 fn compare(audit: &Audit, host: &str, first: &Audit) -> Result<(), String> {
@@ -14,10 +14,10 @@ fn compare(audit: &Audit, host: &str, first: &Audit) -> Result<(), String> {
     if let Some(((kind, _), _)) = kinds.find(|(own, other)| own != other) {
         return Err(format!("its {kind} differ from those on {host}"));
     }
-    let mut added: Vec<&String> = audit.added_accounts.iter().collect();
-    added.sort();
-    let twice = added.windows(2).find(|pair| pair[0] == pair[1]);
-    twice.map_or(Ok(()), |pair| Err(format!("account {} was added twice", pair[0])))
+    let mut modified: Vec<&String> = audit.modified_accounts.iter().collect();
+    modified.sort();
+    let twice = modified.windows(2).find(|pair| pair[0] == pair[1]);
+    twice.map_or(Ok(()), |pair| Err(format!("account {} was modified twice", pair[0])))
 }
 
 impl Oracle for StoresAgree {
@@ -40,9 +40,9 @@ mod tests {
 
     #[test]
     fn detects_differing_silent_and_repeating_stores() {
-        let store = |digest, added| Audit {
+        let store = |digest, modified| Audit {
             digests: vec![("jobs", digest)],
-            added_accounts: vec!["a".into(); added],
+            modified_accounts: vec!["a".into(); modified],
             ..Audit::default()
         };
         let verdict = |second| {
@@ -51,7 +51,7 @@ mod tests {
         };
         assert_eq!(verdict(Some(store(1, 1))), "fine");
         assert_eq!(verdict(Some(store(2, 1))), "the store on c2: its jobs differ from those on c1");
-        assert_eq!(verdict(Some(store(1, 2))), "the store on c2: account a was added twice");
+        assert_eq!(verdict(Some(store(1, 2))), "the store on c2: account a was modified twice");
         assert_eq!(verdict(None), "the store on c2: no answer");
     }
 }

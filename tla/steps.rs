@@ -104,6 +104,8 @@ impl Steps {
         cluster: &Cluster,
         look: ScanScope,
     ) -> Vec<(JobId, Step)> {
+        let command =
+            if let Command::WithUsage { report, .. } = command { report } else { command };
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
         for id in &changed {

@@ -103,9 +103,7 @@ fn options_are_unique_and_tested() {
 fn only_unsupported_options_are_refused() {
     assert_eq!(refuse_unsupported(&JobDesc::default()), Ok(()));
     type Change = fn(&mut JobDesc);
-    let changes: [(Change, &str); 2] = [
-        (|desc| desc.resv_port_cnt = 5, "--resv-ports"),
-    ];
+    let changes: [(Change, &str); 2] = [(|desc| desc.resv_port_cnt = 5, "--resv-ports")];
     for (change, option) in changes {
         let mut desc = JobDesc::default();
         change(&mut desc);

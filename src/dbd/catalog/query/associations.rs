@@ -103,7 +103,8 @@ impl Query<'_> {
             associations = grouped(self.associations(&filter)?, |it| &it.acct);
         }
         let mut coordinators = BTreeMap::<&str, Vec<wire::Coordinator>>::new();
-        if cond.with_coords != 0 || account_flags(cond) & WITH_COORDINATORS != 0 {
+        let with_coords = cond.with_coords != 0 || account_flags(cond) & WITH_COORDINATORS != 0;
+        if with_coords {
             for (user, _) in catalog.users.iter() {
                 for (account, reason) in catalog.coordinated_by(user) {
                     let coordinator =
@@ -120,7 +121,8 @@ impl Query<'_> {
             flags: flag(it.deleted, DELETED)
                 | flag(it.users_are_coordinators && has_flags, USERS_ARE_COORDINATORS),
             assoc_list: associations.remove(name),
-            coordinators: coordinators.remove(name),
+            // slurmrestd 22.05 crashes on an absent list.
+            coordinators: with_coords.then(|| coordinators.remove(name).unwrap_or_default()),
         });
         Ok(records.collect())
     }

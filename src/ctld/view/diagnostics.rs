@@ -160,6 +160,7 @@ impl Diagnostics {
             req_time: unix(Some(now)),
             req_time_start: unix(self.since),
             server_thread_count: small(self.serving),
+            dbd_agent_queue_size: small(cluster.outbox(flurm_model::Queue::Accounting).backlog()),
             agent_queue_size: small(cluster.outstanding().count()),
             jobs_submitted: self.submitted,
             jobs_started: self.started,

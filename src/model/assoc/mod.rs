@@ -7,6 +7,8 @@ pub(crate) mod exemptions;
 pub(crate) mod in_use;
 pub(crate) mod limits;
 #[cfg(test)]
+mod storage_tests;
+#[cfg(test)]
 mod tests;
 pub(crate) mod update;
 pub(crate) mod usage;

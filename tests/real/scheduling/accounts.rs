@@ -426,3 +426,40 @@ fn job_update_is_validated_against_associations() {
         cluster.wait_idle();
     });
 }
+
+/// The forms that `sacctmgr dump` writes for relative QOS lists and descriptions.
+const DUMPED: &str = "\
+Cluster - 'try':Fairshare=1:QOS='normal'
+Parent - 'root'
+Account - 'chem':Description='grant #12: salts':Fairshare=1:GrpTRES=cpu=1:QOS='+high'
+Parent - 'chem'
+User - 'backup':DefaultAccount='chem':Comment='new':Fairshare=2147483647:QOS='-high'
+User - 'daemon':DefaultAccount='chem':Fairshare=1:MaxJobsAccrue=3:QOS='-high,-normal'
+";
+
+#[test]
+fn a_dump_is_enforced_and_its_absence_refuses_jobs() {
+    let shape = Shape::small().line("AccountingStorageEnforce=limits,qos");
+    with_releases(&[Release::ALL[0]], &shape, DUMPED, |cluster, release| {
+        let (alice, bob) = (of(cluster, ALICE, release), of(cluster, BOB, release));
+        for (client, qos) in [(&alice, "--qos=high"), (&bob, "--qos=high"), (&bob, "--qos=normal")]
+        {
+            let text = client.try_sbatch(&[qos], "exit 0").refused();
+            assert!(text.contains("Invalid qos specification"), "{text}");
+        }
+        let job = alice.sbatch(&["-n2"], "exit 0");
+        let waits_for = |reason: &str| {
+            eventually(reason, || {
+                let record = alice.job(job);
+                if record.get("Reason") == reason { Ok(()) } else { Err(record) }
+            });
+        };
+        waits_for("AssocGrpCpuLimit");
+        let file = cluster.slurm_conf().with_file_name("associations.conf");
+        std::fs::remove_file(file).expect("remove the file");
+        cluster.client().run("scontrol", &["reconfigure"]).ok();
+        waits_for("InvalidAccount");
+        let text = alice.try_sbatch(&[], "exit 0").refused();
+        assert!(text.contains("AccountingStorageEnforce is set, but there is neither"), "{text}");
+    });
+}

@@ -1,0 +1,258 @@
+//! Tests of associations that come from the accounting storage, and of the newer limits and flags.
+
+use std::collections::BTreeMap;
+
+use flurm_base::JobId;
+use flurm_conf::associations::{Associations, parse};
+
+use crate::test_support::{ALICE, Kit, ROOT, config, spec};
+use crate::{
+    Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Command, Config,
+    Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Reason, Reply, enforce,
+};
+
+const ENFORCED: u16 = enforce::ASSOCIATIONS | enforce::LIMITS | enforce::QOS;
+const TREE: &str = "Account - a\nAccount - b\nParent - a\nAccount - c\nParent - c\nUser - alice\n";
+
+fn parsed(text: &str) -> Associations {
+    parse(&|_: &str| Ok(text.to_owned()), "f").expect("the file is valid").associations
+}
+
+fn from_storage() -> Config {
+    let mut config = config(2);
+    let source = AssociationSource::Storage;
+    config.settings.accounting = Accounting { enforce: ENFORCED, source, ..Accounting::default() };
+    config
+}
+
+fn delta(kit: &Kit, wanted: &Associations) -> Option<AssociationChanges> {
+    let uids = BTreeMap::from([("alice".to_owned(), ALICE.uid)]);
+    AssociationChanges::between(&kit.cluster.settings().accounting, wanted, &uids)
+}
+
+fn acts(kit: &mut Kit, act: AssociationAct) -> Reply {
+    kit.apply(&Command::OfAssociations { at: kit.now, act: Box::new(act) }).reply
+}
+
+fn stores(kit: &mut Kit, text: &str) {
+    let wanted = parsed(text);
+    let changes = delta(kit, &wanted).expect("something differs");
+    assert_eq!(acts(kit, AssociationAct::Change(changes)), Reply::Done);
+    assert_eq!(delta(kit, &wanted), None, "the changes are complete");
+}
+
+fn stored_with(config: Config, text: &str) -> Kit {
+    let mut kit = Kit::new(2);
+    kit.configure(config);
+    stores(&mut kit, text);
+    kit
+}
+
+fn stored(text: &str) -> Kit {
+    stored_with(from_storage(), text)
+}
+
+/// Alice in an account with the options `of_account`, and a default QOS `q` with `of_qos`.
+fn one_user(of_account: &str, of_qos: &str) -> String {
+    format!("QOS - q:{of_qos}\nAccount - a:QOS=q:{of_account}\nParent - a\nUser - alice")
+}
+
+fn wall_s(kit: &Kit, account: &str, user: &str) -> f64 {
+    let all = kit.cluster.associations().iter().zip(kit.cluster.usage_at(kit.now));
+    let mut found = all.filter(|(one, _)| one.account == account && one.user == user);
+    found.next().expect("the association exists").1.wall_s()
+}
+
+fn limit_reached(kit: &Kit, cpus: u32, minutes: u32) -> Option<Reason> {
+    let mut spec = JobSpec { qos: Some("q".into()), account: Some("a".into()), ..spec() };
+    spec.size.cpus_min = cpus;
+    let usage = LimitUsage::new(&kit.cluster, kit.now);
+    usage.refuses(&spec, &"main".into(), Amounts::asked(&spec), Limit::Max(minutes))
+}
+
+#[test]
+fn enforcement_without_associations_refuses_jobs() {
+    let mut kit = Kit::new(2);
+    for (source, cause) in [
+        (AssociationSource::None, "neither an associations.conf"),
+        (AssociationSource::Storage, "has not sent"),
+    ] {
+        let mut config = from_storage();
+        config.settings.accounting.source = source;
+        kit.configure(config);
+        let refusal = kit.try_submit(spec()).expect_err("there are no associations");
+        assert!(refusal.text.contains(cause), "{refusal:?}");
+    }
+    let mut released = from_storage();
+    released.settings.accounting.source = AssociationSource::Unspecified;
+    kit.configure(released);
+    kit.try_submit(spec()).expect("a log of format 13 accepted this job");
+}
+
+#[test]
+fn a_reconfiguration_keeps_what_the_storage_sent() {
+    let resource = "Resource - x:Server=s:Count=40:Allowed=25:LastConsumed=38\n";
+    let mut kit =
+        stored(&format!("{TREE}User - boss:AdminLevel=Operator:Coordinator=a\n{resource}"));
+    let before = kit.cluster.settings().clone();
+    kit.configure(from_storage());
+    assert_eq!(*kit.cluster.settings(), before);
+    assert!(before.accounting.rights.coordinators["c"].contains("boss"));
+    let license = kit.cluster.licenses().next().expect("the resource is a license");
+    assert_eq!((license.name, license.total, kit.cluster.free_licenses(license)), ("x@s", 10, 2));
+    stores(&mut kit, TREE);
+    assert_eq!(kit.cluster.licenses().count(), 0);
+    assert!(kit.cluster.settings().accounting.rights.admins.is_empty());
+}
+
+#[test]
+fn adding_a_user_makes_a_small_log_entry() {
+    let users: String = (0..2_000).map(|number| format!("User - u{number}\n")).collect();
+    let kit = stored(&format!("{TREE}{users}"));
+    let changes = delta(&kit, &parsed(&format!("{TREE}{users}User - new"))).expect("one more user");
+    let command =
+        Command::OfAssociations { at: kit.now, act: Box::new(AssociationAct::Change(changes)) };
+    assert!(command.encode().len() < 200, "{}", command.encode().len());
+}
+
+#[test]
+fn cycles_and_dangling_names_are_harmless() {
+    let mut kit = stored(TREE);
+    let mut wanted = parsed(TREE);
+    wanted.list.iter_mut().filter(|one| one.account == "a").for_each(|one| one.parent = "c".into());
+    wanted.list[2].parent = "gone".into();
+    wanted.list[2].qos_default = Some("gone".into());
+    kit.runs("n1");
+    let changes = delta(&kit, &wanted).expect("parents differ");
+    acts(&mut kit, AssociationAct::Change(changes));
+    kit.passes(10);
+    assert_eq!(wall_s(&kit, "c", "alice"), 10.0);
+    assert_eq!(crate::standings(&kit.cluster, &crate::Multifactor::default(), kit.now).len(), 5);
+    assert_eq!(delta(&kit, &wanted), None);
+}
+
+#[test]
+fn a_job_waits_while_its_association_or_qos_is_gone() {
+    let text = "QOS - q\nQOS - r\nAccount - a:QOS=q\nParent - a\nUser - alice";
+    let mut kit = stored(text);
+    let (job, granted) = (kit.submits(), kit.submits());
+    kit.updates(granted, ROOT, JobChanges { qos: Some("r".into()), ..JobChanges::default() });
+    let reason = |kit: &Kit, id| kit.cluster.association_reason(&kit.job(id).spec, &"main".into());
+    stores(&mut kit, &text.replace("QOS=q", "QOS=normal"));
+    assert_eq!([reason(&kit, job), reason(&kit, granted)], [Some(Reason::InvalidQos), None]);
+    stores(&mut kit, "Account - a");
+    assert_eq!(reason(&kit, job), Some(Reason::InvalidAccount));
+    kit.schedule(vec![kit.start_of(job, &["n1"])]);
+    assert_eq!(kit.job(job).base, JobBase::Pending);
+    stores(&mut kit, text);
+    kit.starts(job, &["n1"]);
+}
+
+#[test]
+fn usage_follows_a_moved_account_and_can_be_reset() {
+    let mut kit = stored(TREE);
+    let first = kit.runs("n1");
+    kit.passes(100);
+    kit.ends(first, "n1", 0);
+    stores(&mut kit, &TREE.replace("Parent - a", "Parent - b"));
+    assert_eq!(
+        ["root", "a", "b", "c"].map(|name| wall_s(&kit, name, "")),
+        [100.0, 0.0, 100.0, 100.0]
+    );
+    let second = kit.runs("n2");
+    kit.passes(50);
+    let associations = vec![("c".to_owned(), String::new(), String::new())];
+    acts(&mut kit, AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] });
+    kit.apply(&Command::Purge { at: kit.now });
+    kit.passes(7);
+    assert_eq!([wall_s(&kit, "root", ""), wall_s(&kit, "c", "alice")], [7.0, 7.0]);
+    kit.suspends(second);
+    kit.passes(60);
+    assert_eq!(wall_s(&kit, "c", "alice"), 7.0, "a suspended job is not charged");
+    assert_eq!(kit.cluster.qos_usage_at(kit.now)[0].wall_s(), 7.0);
+}
+
+#[test]
+fn only_so_many_jobs_accrue_age() {
+    let mut kit = stored(&one_user("MaxJobsAccrue=3", "MaxJobsAccruePerUser=1"));
+    let jobs: [JobId; 3] = std::array::from_fn(|_| kit.submits());
+    let since = |kit: &Kit| jobs.map(|id| kit.job(id).accrues_since());
+    let submitted = kit.now;
+    kit.schedule(Vec::new());
+    assert_eq!(since(&kit), [Some(submitted), None, None]);
+    kit.passes(100);
+    kit.cancels(jobs[0], ALICE);
+    let review = kit.cluster.review_limits(kit.now).expect("a place is free");
+    acts(&mut kit, review);
+    assert_eq!(since(&kit)[1..], [Some(kit.now), None]);
+    assert_eq!(kit.cluster.review_limits(kit.now), None);
+    stores(&mut kit, &one_user("", ""));
+    assert_eq!(since(&kit)[2], Some(kit.now));
+}
+
+#[test]
+fn a_job_times_out_when_its_account_has_used_up_its_minutes() {
+    let mut kit = stored(&one_user("GrpWall=2", ""));
+    let job = kit.runs("n1");
+    kit.passes(119);
+    assert_eq!(kit.cluster.review_limits(kit.now), None);
+    kit.passes(1);
+    let review = kit.cluster.review_limits(kit.now).expect("two minutes are used");
+    acts(&mut kit, review);
+    assert_eq!(kit.job(job).base, JobBase::Timeout);
+}
+
+#[test]
+fn factors_and_percentages_scale_limits() {
+    for (of_account, of_qos, most, reason) in [
+        ("GrpTRES=cpu=2", "LimitFactor=1.5", 3, Reason::AssocGrpCpu),
+        ("MaxTRES=cpu=4", "LimitFactor=0.5", 2, Reason::AssocMaxCpuPerJob),
+        ("", "Flags=Relative:MaxTRESPerJob=cpu=25", 2, Reason::QosMaxCpuPerJob),
+        ("", "MaxTRESRunMinsPerUser=cpu=30", 3, Reason::QosMaxCpuRunMinutesPerUser),
+        ("", "MaxTRESRunMinsPerAccount=cpu=40", 4, Reason::QosMaxCpuRunMinutesPerAccount),
+        ("GrpTRESRunMins=cpu=40", "UsageFactor=2", 4, Reason::AssocGrpCpuRunMinutes),
+        (
+            "GrpTRESRunMins=cpu=40",
+            "UsageFactor=2:Flags=UsageFactorSafe",
+            2,
+            Reason::AssocGrpCpuRunMinutes,
+        ),
+    ] {
+        let kit = stored(&one_user(of_account, of_qos));
+        let found = [most, most + 1].map(|cpus| limit_reached(&kit, cpus, 10));
+        assert_eq!(found, [None, Some(reason)], "{of_account} {of_qos}");
+    }
+}
+
+#[test]
+fn flags_exempt_from_partition_limits() {
+    let mut config = from_storage();
+    config.settings.enforce_part_limits = crate::EnforcePartLimits::All;
+    (config.partitions[0].time_max, config.partitions[0].nodes_min) = (Limit::Max(5), 2);
+    let mut spec = JobSpec { time_limit: Some(Limit::Max(10)), ..spec() };
+    spec.size.nodes_max = Some(1);
+    for (flags, errno) in [
+        ("PartitionMinNodes", Errno::InvalidTimeLimit),
+        ("PartitionTimeLimit", Errno::InvalidNodeCount),
+        ("PartitionTimeLimit,PartitionMinNodes,RequiresReservation", Errno::InvalidQos),
+    ] {
+        let mut kit = stored_with(config.clone(), &one_user("", &format!("Flags={flags}")));
+        assert_eq!(kit.try_submit(spec.clone()).expect_err(flags).errno, errno);
+    }
+    let mut kit = stored_with(config, &one_user("", "Flags=PartitionTimeLimit,PartitionMinNodes"));
+    let job = kit.try_submit(spec).expect("both limits are lifted");
+    kit.starts(job, &["n1"]);
+    assert_eq!(kit.job(job).time_limit, Limit::Max(10));
+}
+
+#[test]
+fn backfill_reserves_only_above_the_threshold() {
+    let reserves = |of_account, of_qos, priority| {
+        let mut kit = stored(&one_user(of_account, of_qos));
+        let job = kit.submits();
+        kit.cluster.may_reserve(&kit.job(job).spec, &"main".into(), priority)
+    };
+    assert!(reserves("MinPrioThresh=50", "", 50) && !reserves("MinPrioThresh=50", "", 49));
+    assert!(reserves("MinPrioThresh=50", "MinPrioThresh=10", 10));
+    assert!(!reserves("", "Flags=NoReserve", u32::MAX));
+}

@@ -169,7 +169,7 @@ impl ViewContext<'_> {
         let shown = self.depth_first().into_iter().enumerate();
         let shown = shown.filter(|(_, at)| msg.flags & ASSOCIATIONS != 0 && is_wanted(at));
         let assocs = shown.map(|(position, at)| {
-            let above = self.cluster.association_above(at);
+            let above = self.fair_parent(at);
             let level = above.map_or(NO_VAL, |above| level_shares[above]);
             self.association((at, position), level, &names, (&rows[at], &held[at]))
         });
@@ -263,7 +263,7 @@ impl ViewContext<'_> {
             min_prio_thresh: most(limits.min_priority),
             max_submit_jobs: most(limits.max_submit),
             max_wall_pj: most(limits.max_wall_min),
-            parent_acct: some(&one.parent),
+            parent_acct: some(&one.parent).filter(|_| one.user.is_empty()),
             parent_id: self
                 .cluster
                 .association_above(at)
@@ -290,12 +290,19 @@ impl ViewContext<'_> {
         format!("{}{own}", above.unwrap_or_else(|| "/".to_owned()))
     }
 
-    /// Returns the sum of the direct children's shares for each association.
+    /// Returns the nearest ancestor without `Fairshare=parent`.
+    fn fair_parent(&self, at: usize) -> Option<usize> {
+        let above = |at: &usize| self.cluster.association_above(*at);
+        std::iter::successors(above(&at), above)
+            .find(|up| *up == 0 || self.cluster.associations()[*up].shares != USE_PARENT)
+    }
+
+    /// Returns, for each association, the sum of the shares that compete directly below it.
     fn level_shares(&self) -> Vec<u32> {
         let list = self.cluster.associations();
         let mut sums = vec![0_u32; list.len()];
         for (at, one) in list.iter().enumerate().filter(|(_, one)| one.shares != USE_PARENT) {
-            if let Some(above) = self.cluster.association_above(at) {
+            if let Some(above) = self.fair_parent(at) {
                 sums[above] = sums[above].saturating_add(one.shares);
             }
         }

@@ -83,7 +83,7 @@ impl ViewContext<'_> {
             usage_raw: row.usage.raw_s() as u64,
             usage_tres_raw: used.collect(),
             fs_factor: row.factor,
-            level_fs: row.level,
+            level_fs: if at == 0 { f64::from(NO_VAL) } else { row.level },
             user: u16::from(is_user),
         }
     }

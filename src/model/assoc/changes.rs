@@ -10,6 +10,9 @@ use crate::assoc::association::{Directory, Key, key_of};
 use crate::cluster::apply::{Events, Outcome};
 use crate::{Accounting, AssociationSource, Cluster, Event, Reply, Settings};
 
+/// Encoded size at which a difference is cut; half of the largest Raft entry.
+const CHANGES_BYTES_MAX: usize = 4 << 20;
+
 /// Entries to set, or to remove if they have no value.
 type Delta<K, V> = Vec<(K, Option<V>)>;
 
@@ -46,7 +49,19 @@ pub enum AssociationAct {
 
 impl AssociationChanges {
     /// Returns the changes that turn `now` into `wanted` and add `uids`; `None` if there are none.
+    /// Of a large difference it returns the first part; the caller applies that and asks again.
     pub fn between(
+        now: &Accounting,
+        wanted: &Associations,
+        uids: &BTreeMap<String, u32>,
+    ) -> Option<Self> {
+        Self::within(CHANGES_BYTES_MAX, now, wanted, uids)
+    }
+
+    /// Parents precede their children, and nothing is removed before everything has been added, so
+    /// no job loses its association between two parts.
+    pub(super) fn within(
+        bytes: usize,
         now: &Accounting,
         wanted: &Associations,
         uids: &BTreeMap<String, u32>,
@@ -56,18 +71,24 @@ impl AssociationChanges {
         let is_new = |(name, uid): &(&String, &u32)| {
             users.contains(name) && now.uids.get(*name) != Some(*uid)
         };
-        let changes = Self {
-            associations: delta(by_key(&own.list), by_key(&wanted.list)),
-            qos: delta(by_name(&own.qos), by_name(&wanted.qos)),
-            default_accounts: delta(
-                entries(&own.default_accounts),
-                entries(&wanted.default_accounts),
-            ),
-            accounts: delta(entries(&own.accounts), entries(&wanted.accounts)),
-            users: delta(entries(&own.users), entries(&wanted.users)),
+        let mut room = Room(bytes);
+        let mut changes = Self {
+            qos: room.differing(by_name(&own.qos), by_name(&wanted.qos)),
+            associations: room.differing(by_key(&own.list), by_key(&wanted.list)),
+            default_accounts: room
+                .differing(entries(&own.default_accounts), entries(&wanted.default_accounts)),
+            accounts: room.differing(entries(&own.accounts), entries(&wanted.accounts)),
+            users: room.differing(entries(&own.users), entries(&wanted.users)),
+            uids: room.take(uids.iter().filter(is_new).map(|(name, uid)| (name.clone(), *uid))),
             remote: (own.remote != wanted.remote).then(|| wanted.remote.clone()),
-            uids: uids.iter().filter(is_new).map(|(name, uid)| (name.clone(), *uid)).collect(),
         };
+        changes.associations.extend(room.absent(by_key(&own.list), by_key(&wanted.list)));
+        changes
+            .default_accounts
+            .extend(room.absent(entries(&own.default_accounts), entries(&wanted.default_accounts)));
+        changes.accounts.extend(room.absent(entries(&own.accounts), entries(&wanted.accounts)));
+        changes.users.extend(room.absent(entries(&own.users), entries(&wanted.users)));
+        changes.qos.extend(room.absent(by_name(&own.qos), by_name(&wanted.qos)));
         (changes != Self::default()).then_some(changes)
     }
 
@@ -101,27 +122,54 @@ pub fn user_names(all: &Associations) -> BTreeSet<&String> {
     members.chain(all.users.keys()).collect()
 }
 
-fn by_key(list: &[Association]) -> BTreeMap<Key, &Association> {
-    list.iter().map(|one| (key_of(one), one)).collect()
+fn by_key(list: &[Association]) -> impl Iterator<Item = (Key, &Association)> {
+    list.iter().map(|one| (key_of(one), one))
 }
 
-fn by_name(list: &[Qos]) -> BTreeMap<String, &Qos> {
-    list.iter().map(|qos| (qos.name.clone(), qos)).collect()
+fn by_name(list: &[Qos]) -> impl Iterator<Item = (String, &Qos)> {
+    list.iter().map(|qos| (qos.name.clone(), qos))
 }
 
-fn entries<V>(map: &BTreeMap<String, V>) -> BTreeMap<String, &V> {
-    map.iter().map(|(name, value)| (name.clone(), value)).collect()
+fn entries<V>(map: &BTreeMap<String, V>) -> impl Iterator<Item = (String, &V)> {
+    map.iter().map(|(name, value)| (name.clone(), value))
 }
 
-fn delta<K: Ord, V: Clone + PartialEq>(
-    mut now: BTreeMap<K, &V>,
-    wanted: BTreeMap<K, &V>,
-) -> Delta<K, V> {
-    let differing = wanted.into_iter().filter(|(key, value)| now.remove(key) != Some(*value));
-    let mut changes: Delta<K, V> =
-        differing.map(|(key, value)| (key, Some(value.clone()))).collect();
-    changes.extend(now.into_keys().map(|key| (key, None)));
-    changes
+/// The bytes that a difference may still grow by.
+struct Room(usize);
+
+impl Room {
+    /// Collects items until the room is used up. The last one may exceed it.
+    fn take<T: Serialize, C: FromIterator<T>>(&mut self, items: impl Iterator<Item = T>) -> C {
+        let fits = |item: &T| {
+            let left = self.0.saturating_sub(flurm_base::codec::encode(item).len());
+            std::mem::replace(&mut self.0, left) > 0
+        };
+        items.take_while(fits).collect()
+    }
+
+    /// The entries of `wanted` that are new or changed, in its order.
+    fn differing<'v, K: Clone + Ord + Serialize, V: Clone + PartialEq + Serialize + 'v>(
+        &mut self,
+        now: impl Iterator<Item = (K, &'v V)>,
+        wanted: impl Iterator<Item = (K, &'v V)>,
+    ) -> Delta<K, V> {
+        let now: BTreeMap<K, &V> = now.collect();
+        // Of two entries with one key the first counts, or the difference would never vanish.
+        let mut seen = BTreeSet::new();
+        let differs =
+            |(key, value): &(K, &V)| seen.insert(key.clone()) && now.get(key) != Some(value);
+        self.take(wanted.filter(differs).map(|(key, value)| (key, Some(value.clone()))))
+    }
+
+    /// The removals of the keys that `wanted` lacks.
+    fn absent<'v, K: Ord + Serialize, V: Serialize + 'v>(
+        &mut self,
+        now: impl Iterator<Item = (K, &'v V)>,
+        wanted: impl Iterator<Item = (K, &'v V)>,
+    ) -> Delta<K, V> {
+        let wanted: BTreeSet<K> = wanted.map(|(key, _)| key).collect();
+        self.take(now.filter(|(key, _)| !wanted.contains(key)).map(|(key, _)| (key, None)))
+    }
 }
 
 fn patch<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, changes: &Delta<K, V>) {

@@ -116,6 +116,30 @@ fn adding_a_user_makes_a_small_log_entry() {
 }
 
 #[test]
+fn a_large_difference_comes_in_parts_that_keep_jobs_valid() {
+    let mut kit = stored(&format!("{TREE}User - gone"));
+    let job = kit.submits();
+    let users: String = (0..50).map(|number| format!("User - u{number}\n")).collect();
+    let wanted =
+        parsed(&format!("Account - z\nParent - z\nAccount - c\n{users}Parent - c\nUser - alice"));
+    let uids = (0..50).map(|number| (format!("u{number}"), 2_000 + number)).collect();
+    let next = |kit: &Kit| {
+        AssociationChanges::within(300, &kit.cluster.settings().accounting, &wanted, &uids)
+    };
+    let mut parts = 0;
+    while let Some(changes) = next(&kit) {
+        assert!(flurm_base::codec::encode(&changes).len() < 450 && parts < 100);
+        acts(&mut kit, AssociationAct::Change(changes));
+        let own = kit.cluster.association_of(kit.job(job)).expect("the job keeps its association");
+        assert_eq!(kit.cluster.associations_up(own).last(), Some(0), "it hangs below the root");
+        parts += 1;
+    }
+    assert!(parts > 5, "{parts}");
+    assert_eq!(kit.cluster.associations(), crate::in_tree_order(wanted.list.clone()));
+    assert_eq!(kit.cluster.settings().accounting.uids.len(), 51);
+}
+
+#[test]
 fn cycles_and_dangling_names_are_harmless() {
     let mut kit = stored(TREE);
     let mut wanted = parsed(TREE);

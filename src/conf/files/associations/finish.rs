@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::reader::Reader;
 use super::values::unsigned;
-use super::{Parsed, Qos, ROOT, Resource, User};
+use super::{Associations, Parsed, Qos, ROOT, Resource, User};
 use crate::diagnostic::{Diagnostic, Place};
 
 /// The QOS that every cluster has.
@@ -12,6 +12,13 @@ const NORMAL: &str = "normal";
 
 impl Reader {
     pub(super) fn finish(mut self, whole: &Place) -> Result<Parsed, Vec<Diagnostic>> {
+        if self.found == Associations::default() {
+            self.report.warning(
+                whole,
+                "Cluster",
+                "the file is empty, so nobody has an association",
+            );
+        }
         if !self.accounts.contains(ROOT) {
             self.account(ROOT, "", &[], whole);
         }
@@ -57,7 +64,10 @@ impl Reader {
                 let is_known = self.accounts.contains(account);
                 if !is_known {
                     let text = format!("{name} coordinates unknown account {account}");
-                    self.report.warning(whole, "Coordinator", text);
+                    match self.is_dump {
+                        true => self.report.warning(whole, "Coordinator", text),
+                        false => self.report.error(whole, Some("Coordinator"), text),
+                    }
                 }
                 is_known
             });

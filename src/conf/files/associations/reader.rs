@@ -21,7 +21,7 @@ pub(super) struct Reader {
     keys: BTreeSet<(String, String, String)>,
     parent: String,
     /// Whether `sacctmgr dump` wrote the file.
-    is_dump: bool,
+    pub(super) is_dump: bool,
 }
 
 fn value_of<'o>(options: &'o [LineOption], name: &str) -> Option<&'o str> {

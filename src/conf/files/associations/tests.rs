@@ -71,7 +71,7 @@ fn a_dump_is_read_with_its_own_conventions() {
     assert!(all.rights.coordinators["sub"].contains("Ann"));
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     // `sacctmgr load` folds the case of names and reads a bare time as minutes.
-    let typed = parsed(body).associations;
+    let typed = parsed(&body.replace("elsewhere,", "")).associations;
     assert_eq!((typed.qos[1].exempt_s, user(&typed, "ann").shares), (Some(5_400), USE_PARENT));
 }
 
@@ -80,6 +80,7 @@ fn a_file_without_qos_lines_defines_the_qos_that_it_names() {
     let file = parsed("Cluster - 'lab':QOS='high,normal'");
     assert_eq!(file.associations.qos.len(), 2);
     assert!(file.warnings[0].message.contains("high has no limits"));
+    assert!(parsed("# a failed export").warnings[0].message.contains("empty"));
     assert!(error("QOS - low\nCluster - 'lab':QOS='high'").contains("unknown QOS high"));
 }
 

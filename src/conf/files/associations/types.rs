@@ -324,7 +324,7 @@ pub mod qos_flags {
     pub const PARTITION_MAX_NODES: &str = "partitionmaxnodes";
     /// Jobs are exempt from the partition's `MaxTime`.
     pub const PARTITION_TIME_LIMIT: &str = "partitiontimelimit";
-    /// `UsageThreshold` also applies at submission.
+    /// Jobs wait while their fair-share factor is below `UsageThreshold`.
     pub const ENFORCE_USAGE_THRESHOLD: &str = "enforceusagethreshold";
     /// Backfill reserves no resources for pending jobs.
     pub const NO_RESERVE: &str = "noreserve";

@@ -21,6 +21,8 @@ pub fn user_names(associations: &Associations) -> BTreeSet<String> {
 
 /// Returns the difference between the replicated associations and `wanted`; `None` if there is none,
 /// or if the storage is not their source. Users that are absent from `uids` keep theirs.
+///
+/// A large difference comes in parts: commit the result and call this again until it returns `None`.
 pub fn changes(
     cluster: &Cluster,
     wanted: &Associations,

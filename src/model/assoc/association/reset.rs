@@ -7,7 +7,7 @@ use flurm_conf::associations::{Association, Associations};
 
 use super::resolve::DEPTH_MAX;
 use super::{Key, key_of};
-use crate::{Cluster, Usage};
+use crate::{AssociationSource, Cluster, Usage};
 
 fn account_key(name: &str) -> Key {
     (name.to_owned(), String::new(), String::new())
@@ -49,8 +49,8 @@ impl Cluster {
         }
     }
 
-    /// Makes usage follow renamed users and moved accounts, and drops that of removed associations
-    /// and QOS. An account keeps the usage of its removed members.
+    /// Makes usage follow renamed users and moved accounts, and drops that of associations and QOS
+    /// that the storage removed. An account keeps the usage of its removed members.
     pub(crate) fn move_usage(&mut self, at: Time, earlier: &Associations) {
         let (since, half_life) = (self.use_counts_since(at), self.half_life());
         let now = &self.settings.accounting.associations;
@@ -85,8 +85,8 @@ impl Cluster {
                 self.usage.insert(key_of(one), usage);
             }
         }
-        // A file that is missing for a moment must not erase the fair-share history.
-        if !now.list.is_empty() {
+        // A mistake in associations.conf must not erase the fair-share history.
+        if self.settings.accounting.source == AssociationSource::Storage {
             self.usage.retain(|key, _| indexes.contains_key(key));
             self.qos_usage.retain(|name, _| now.qos.iter().any(|qos| qos.name == *name));
         }

@@ -11,6 +11,8 @@ pub mod history;
 pub mod journal;
 pub mod replication;
 mod schema;
+#[cfg(test)]
+mod tests;
 pub mod write;
 
 pub use catalog::Catalog;

@@ -48,6 +48,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     let mut all = user_commands(at, job);
     all.extend(nodes(at, job, attempt));
     all.extend(recovery(at, job, attempt));
+    all.extend(storage(at, job, attempt));
     let part = Placement {
         node: node.clone(),
         cpus: 2,
@@ -322,6 +323,44 @@ fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comm
     ]
 }
 
+/// Commands that come from the accounting storage or feed it.
+fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
+    let wanted = accounts().settings.accounting;
+    let changes =
+        crate::AssociationChanges::between(&Default::default(), &wanted.associations, &wanted.uids);
+    let change = Box::new(crate::AssociationAct::Change(changes.expect("they differ")));
+    let trim = crate::OutboxAct::Trim { queue: crate::Queue::Completions, epoch: 5, through: 6 };
+    let report = Command::StepPartEnded { at, job, attempt, step: 1, range: (0, 1), status: 9 };
+    let max = crate::TaskUsage { value: 4, node: 1, task: 2 };
+    let input = [(2, crate::TresUsage { max, total: 7, ..Default::default() })].into();
+    let usage = Box::new(crate::StepUsage { user_us: 3, input, ..Default::default() });
+    vec![
+        ("of_associations", Command::OfAssociations { at, act: change }),
+        ("trim_outbox", Command::OfOutbox { at, act: Box::new(trim) }),
+        (
+            "write_outbox",
+            Command::OfOutbox { at, act: Box::new(crate::OutboxAct::Write(vec![1, 2])) },
+        ),
+        ("with_usage", Command::WithUsage { report: Box::new(report), usage }),
+    ]
+}
+
+/// A cluster whose outboxes hold records of jobs, steps and nodes.
+fn cluster_with_backlog() -> Cluster {
+    let mut kit = kit_before_suspensions();
+    let mut config = config(2);
+    let (storage, flags) = (crate::Storage::Embedded, crate::store_flags::SCRIPT);
+    config.settings.recording =
+        crate::Recording { storage, backlog_max: 99, flags, completions: true };
+    kit.configure(config);
+    let job = kit.runs("n1");
+    kit.suspends(job);
+    kit.cancels(job, ROOT);
+    kit.epilog(job, "n1");
+    kit.operator("n2", NodeStateChange::Down);
+    kit.cluster
+}
+
 /// A cluster with a job in each stage of its life.
 fn cluster() -> Cluster {
     let mut kit = kit_before_suspensions();
@@ -388,7 +427,7 @@ fn every_kind_of_command_keeps_its_bytes() {
         }
     }
     assert!(differing.is_empty(), "the bytes of commands differ:{differing}");
-    assert_eq!(golden.len(), commands().len() + 1, "and one snapshot");
+    assert_eq!(golden.len(), commands().len() + 2, "and two snapshots");
 }
 
 #[test]
@@ -400,6 +439,14 @@ fn a_snapshot_keeps_its_bytes() {
     assert!(restored == cluster());
     assert_eq!(restored.check(), Ok(()));
     assert_eq!(restored.outstanding().count(), 4);
+}
+
+#[test]
+fn a_snapshot_with_a_backlog_keeps_its_bytes() {
+    let bytes = cluster_with_backlog().snapshot();
+    let stored = golden(GOLDEN.len()).remove("backlog").unwrap_or_default();
+    assert!(bytes == stored, "the bytes of a snapshot differ:\nbacklog {}", hex::encode(&bytes));
+    assert!(Cluster::restore(&stored).expect("it is readable") == cluster_with_backlog());
 }
 
 /// Formats before 12 do not record whether memory was requested explicitly.

@@ -1,6 +1,7 @@
 //! The embedded store survives the loss of a controller and of its data.
 
 use std::fs;
+use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Accounting, Client, Cluster, Shape, eventually, skip};
@@ -8,7 +9,7 @@ use flurm_tests::{Accounting, Client, Cluster, Shape, eventually, skip};
 use crate::{ALICE, alice, ended};
 
 fn states(client: &Client) -> Result<String, String> {
-    let ran = client.run("sacct", &["-XnPD", "-o", "JobID,Account,State"]);
+    let ran = client.run("sacct", &["-XnPD", "-j1,2,3,4", "-o", "JobID,Account,State"]);
     if ran.status == 0 { Ok(ran.out) } else { Err(ran.err) }
 }
 
@@ -22,6 +23,20 @@ fn shows(client: &Client, expected: &str) {
         shown if shown == expected => Ok(()),
         shown => Err(shown),
     });
+}
+
+fn drop_journal(cluster: &Cluster, name: &str) {
+    let program = "import sqlite3, sys\n\
+                   with sqlite3.connect(sys.argv[1], timeout=60) as db: db.execute('DELETE FROM outbox_batches')";
+    let file = cluster.folder.join(format!("state/flurm-{name}/accounting.db"));
+    assert!(
+        Command::new("/usr/bin/python3")
+            .args(["-c", program])
+            .arg(file)
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
@@ -53,7 +68,15 @@ fn history_and_accounts_survive_dead_and_wiped_controllers() {
     for (wiped, other) in [("c1", "c2"), ("c2", "c1")] {
         cluster.kill(wiped);
         let expected = submit_and_cancel();
+        eventually("the outbox is trimmed", || {
+            let report = root.run("sdiag", &[]).out;
+            report.contains("DBD Agent queue size: 0").then_some(()).ok_or(report)
+        });
         cluster.wipe(wiped);
+        if wiped == "c2" {
+            // As if the journals had been pruned, so that the tables must be copied.
+            ["c1", "c3"].into_iter().for_each(|name| drop_journal(&cluster, name));
+        }
         cluster.start_daemon(wiped);
         eventually("the controller votes again and has the history", || {
             let log = fs::read_to_string(cluster.log(wiped)).unwrap();
@@ -68,6 +91,9 @@ fn history_and_accounts_survive_dead_and_wiped_controllers() {
         cluster.start_daemon(other);
         root.run("squeue", &[]).ok();
     }
+    assert!(
+        fs::read_to_string(cluster.log("c2")).unwrap().contains("copying the accounting history")
+    );
     cluster.assert_no_panic();
 }
 

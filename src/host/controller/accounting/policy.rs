@@ -12,6 +12,9 @@ use super::{applier, cluster_name, embedded, window};
 use crate::controller::leader::uids;
 use crate::controller::state::Controller;
 
+/// Most log entries for one difference; enough for millions of associations.
+const PARTS_MAX: usize = 100;
+
 /// The catalog version in this controller's store; `None` if it cannot be read.
 pub(super) async fn catalog_version<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let store = controller.accounting().lock().store.clone()?;
@@ -53,13 +56,19 @@ pub(super) async fn enforce<E: Env>(
         users.retain(|name| !accounting.uids.contains_key(name) && !known.contains(name));
     }
     let uids = uids::find(controller, users).await;
-    if controller.leading() != Some(term) {
-        return Err("leadership was lost".into());
+    // A large difference comes in parts, each of which fits a Raft entry.
+    for part in 0..PARTS_MAX {
+        if controller.leading() != Some(term) {
+            return Err("leadership was lost".into());
+        }
+        let act = policy::changes(controller.replica().cluster(), &wanted, &uids);
+        let Some(act) = act else { return Ok(()) };
+        if part == 0 {
+            policy::unenforced(&wanted).iter().for_each(|text| tracing::warn!("{text}"));
+        }
+        commit(controller, act).await?;
     }
-    let act = policy::changes(controller.replica().cluster(), &wanted, &uids);
-    let Some(act) = act else { return Ok(()) };
-    policy::unenforced(&wanted).iter().for_each(|text| tracing::warn!("{text}"));
-    commit(controller, act).await
+    Err(format!("the associations still differ after {PARTS_MAX} changes"))
 }
 
 pub(super) async fn commit<E: Env>(

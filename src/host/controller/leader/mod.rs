@@ -49,6 +49,9 @@ static RETRY_DELAY: Knob<Duration> = Knob::new(
 /// How long `SlurmctldPrimaryOnProg` and `SlurmctldPrimaryOffProg` may run.
 const PRIMARY_PROGRAM_MAX: Duration = Duration::from_secs(60);
 
+/// Interval between checks of usage limits, which take time in proportion to the jobs.
+const REVIEW_INTERVAL: Span = Span::secs(10);
+
 /// Runs the leader's loop whenever this replica is elected. Returns when Raft stops.
 pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     let mut watch = controller.raft().watch();
@@ -120,6 +123,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     let mut peers = PeerLiveness::default();
     let mut energy = EnergyPoller::default();
     let mut accounting = accounting::LeaderTasks::default();
+    let mut review_due = Span(0);
     let began = controller.env().clock().wall();
     let mut watch = controller.raft().watch();
     while controller.leading() == Some(term) {
@@ -128,6 +132,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
             enforce(controller, began).await?;
             evaluate_triggers(controller, &mut peers).await?;
             power::poll(controller).await?;
+            review_limits(controller, &mut review_due).await?;
             scheduler.poll(controller).await
         };
         if duties.await.is_err() {
@@ -214,6 +219,24 @@ async fn enforce<E: Env>(controller: &Controller<E>, began: Time) -> Result<(), 
     let purge = controller.replica().cluster().purge_next();
     if purge.is_some_and(|at| at <= now) {
         controller.propose(&Command::Purge { at: now }).await?;
+    }
+    Ok(())
+}
+
+/// Ends the jobs that have used up a limit of their association or QOS, if the time `due` has come.
+async fn review_limits<E: Env>(
+    controller: &Controller<E>,
+    due: &mut Span,
+) -> Result<(), ProposeFailure> {
+    let clock = controller.env().clock();
+    if clock.monotonic() < *due {
+        return Ok(());
+    }
+    *due = clock.monotonic() + REVIEW_INTERVAL;
+    let at = clock.wall();
+    let act = controller.replica().cluster().review_limits(at);
+    if let Some(act) = act {
+        controller.propose(&Command::OfAssociations { at, act: Box::new(act) }).await?;
     }
     Ok(())
 }

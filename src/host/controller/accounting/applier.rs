@@ -162,7 +162,9 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>) {
     let mut outage = Outage::default();
     while storage(controller) == Storage::Embedded && controller.raft().status().stopped.is_none() {
         recovery::expire_copies(controller);
-        match applier.step().await {
+        let step = applier.step().await;
+        controller.accounting().publish(|progress| progress.is_failing = step.is_err());
+        match step {
             Ok(true) => outage.end(SUBJECT),
             Ok(false) => {
                 outage.end(SUBJECT);

@@ -64,7 +64,6 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
     let port = || flurm_ctld::accounting::storage_port(&controller.setup().conf());
     let mut progress = controller.accounting().progress.clone();
     loop {
-        let _ = progress.wait_until(|progress| progress.cursor.is_some()).await;
         let bound = port();
         let listeners = match listen(controller, bound).await {
             Ok(listeners) => listeners,
@@ -80,7 +79,7 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
             listeners.into_iter().map(|listener| server.accept(&backend, listener, count));
         let accepting = join_all(accepting.collect::<Vec<_>>());
         let obsolete = async {
-            // A short recovery does not interrupt the service: requests wait for it.
+            // Opening the store or a short recovery does not interrupt the service: requests wait for it.
             while port() == bound {
                 let was_usable = progress.borrow_watched().cursor.is_some();
                 E::Rt::sleep(LISTEN_CHECK).await;
@@ -90,6 +89,7 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
             }
         };
         E::Rt::select2(Box::pin(obsolete), Box::pin(accepting)).await;
+        let _ = progress.wait_until(|progress| progress.cursor.is_some()).await;
     }
 }
 
@@ -121,7 +121,9 @@ pub(super) async fn caught_up<E: Env>(
             let mut watch = controller.raft().watch();
             watch.until(|_| window(controller.replica().cluster()).end() >= end).await;
             accounting.urgent.ring();
-            progress.wait_until(|progress| has(progress.cursor)).await.is_ok()
+            let settled =
+                progress.wait_until(|progress| has(progress.cursor) || progress.is_failing);
+            settled.await.is_ok_and(|progress| has(progress.cursor))
         };
         if !matches!(E::Rt::timeout(CATCH_UP_MAX, wait).await, Ok(true)) {
             return Err(unavailable(

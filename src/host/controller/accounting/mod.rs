@@ -42,6 +42,8 @@ type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiv
 struct Progress {
     /// The embedded store's cursor; `None` while the store is failing or being rebuilt.
     cursor: Option<Cursor>,
+    /// Whether its last transaction or recovery failed.
+    is_failing: bool,
     /// The last of [`Shared::refreshes_wanted`] that the agent has served.
     refreshed: u64,
 }

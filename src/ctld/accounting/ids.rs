@@ -91,6 +91,14 @@ impl Ids {
         (!ids.is_empty()).then(|| format!(",{},", ids.join(",")))
     }
 
+    /// Completes counts with a zero for every other TRES of the storage.
+    pub(super) fn with_zeros(&self, counts: &[(String, u64)]) -> Vec<(String, u64)> {
+        let mut all: BTreeMap<String, u64> =
+            self.tres.keys().map(|name| (name.clone(), 0)).collect();
+        all.extend(counts.iter().cloned());
+        all.into_iter().collect()
+    }
+
     /// Formats counts as `1=4,2=1024`, leaving out the TRES that the storage does not track.
     pub(super) fn tres_text(&self, counts: &[(String, u64)]) -> Option<String> {
         let known = counts.iter().filter_map(|(name, count)| Some((*self.tres.get(name)?, *count)));

@@ -6,7 +6,7 @@ use flurm_model::{
     store_flags,
 };
 use flurm_wire::dbd::{JobComplete, JobHeavy, JobStart, JobSuspend, StepCompleted, StepStarted};
-use flurm_wire::{DbdMessage, INFINITE, NO_VAL, StepId, UnixTime};
+use flurm_wire::{DbdMessage, INFINITE, INTERACTIVE_STEP, NO_VAL, StepId, UnixTime};
 
 use super::messages::{Target, node_lists};
 use super::usage;
@@ -210,6 +210,8 @@ pub(super) fn step_start(step: &StepStart, target: &Target<'_>) -> DbdMessage {
     let (nodes, node_inx) = node_lists(&step.nodes);
     let stored = |path: Option<String>| path.filter(|_| target.flags & store_flags::NO_STDIO == 0);
     let [std_in, std_out, std_err] = step.streams.clone().map(stored);
+    // Only steps of srun can request a frequency, and show it as unknown.
+    let frequency = if step.step < INTERACTIVE_STEP { NO_VAL } else { 0 };
     DbdMessage::DbdStepStart(Box::new(StepStarted {
         assoc_id: 0,
         db_index: index(&step.key, target),
@@ -220,9 +222,9 @@ pub(super) fn step_start(step: &StepStart, target: &Target<'_>) -> DbdMessage {
         node_cnt: u32::try_from(step.nodes.len()).unwrap_or(u32::MAX),
         start_time: step.start.into(),
         job_submit_time: UnixTime(step.key.submit_s),
-        req_cpufreq_min: 0,
-        req_cpufreq_max: 0,
-        req_cpufreq_gov: 0,
+        req_cpufreq_min: frequency,
+        req_cpufreq_max: frequency,
+        req_cpufreq_gov: frequency,
         step_id: step_id(&step.key, step.step),
         cwd: stored(step.work_dir.clone()),
         state: JobBase::Running.number(),

@@ -32,7 +32,7 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
         Record::Resources { at, nodes, tres } => vec![DbdMessage::DbdClusterTres(ClusterTres {
             cluster_nodes: Some(hostlist::compress(nodes.iter().map(NodeName::as_str))),
             event_time: (*at).into(),
-            tres_str: target.ids.tres_text(tres),
+            tres_str: target.ids.tres_text(&target.ids.with_zeros(tres)),
         })],
         Record::Node(node) => vec![node_state(node, target)],
         Record::Reservation(record) => vec![reservation(record, target)],

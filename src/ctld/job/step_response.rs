@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::Span;
-use flurm_model::{Allocation, Job, Memory, NodeAllocation, Step};
+use flurm_model::{Allocation, Job, NodeAllocation, Step};
 use flurm_wire::launch_fields::ATTEMPT_MARK;
 use flurm_wire::records::{
     Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
@@ -14,27 +14,17 @@ use crate::view::context::ViewContext;
 
 /// Lifetime of an sbcast credential for a job without a time limit.
 const SBCAST_MAX: Span = Span::secs(365 * 24 * 3600);
-/// `SLURM_DIST_BLOCK`: replaces an unknown distribution if the step requests no memory.
-const DIST_BLOCK: u32 = 2;
-const DIST_UNKNOWN: u32 = 0x2000;
-const DIST_BASE: u32 = 0xffff;
 
 impl ViewContext<'_> {
     /// Returns the mapping of a step's tasks to nodes.
     pub(crate) fn layout(&self, step: &Step) -> StepLayout {
         let nodes = step.parts.iter().map(|part| &part.node);
-        let mut task_dist = step.spec.distribution;
-        let of_memory =
-            matches!(step.spec.memory, Some(Memory::PerNode(1..) | Memory::PerCpu(1..)));
-        if task_dist & DIST_BASE == DIST_UNKNOWN && !of_memory {
-            task_dist = task_dist & !DIST_BASE | DIST_BLOCK;
-        }
         StepLayout {
             node_list: Some(self.host_list(nodes)),
             node_cnt: u32::try_from(step.parts.len()).unwrap_or(u32::MAX),
             start_protocol_ver: step.spec.client_release,
             task_cnt: step.spec.tasks,
-            task_dist,
+            task_dist: step.spec.effective_distribution(),
             tids: step.parts.iter().map(|part| part.tasks.clone()).collect(),
             ..StepLayout::default()
         }

@@ -26,10 +26,7 @@ impl Cluster {
     pub fn apply(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
-        let (command, usage) = match command {
-            Command::WithUsage { report, usage } => (&**report, Some(&**usage)),
-            other => (other, None),
-        };
+        let (command, usage) = command.split_usage();
         self.record_report(command, usage);
         let outcome = self.dispatch(command, &mut events);
         let reply = outcome.unwrap_or_else(Reply::Refused);

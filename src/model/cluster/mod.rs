@@ -494,6 +494,14 @@ impl Cluster {
 }
 
 impl Command {
+    /// Separates a [`Command::WithUsage`] into its report and usage; other commands have no usage.
+    pub fn split_usage(&self) -> (&Self, Option<&crate::StepUsage>) {
+        match self {
+            Self::WithUsage { report, usage } => (report, Some(usage)),
+            other => (other, None),
+        }
+    }
+
     /// Serializes the command for the Raft log.
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(KIND_COMMAND, self)

@@ -29,6 +29,8 @@ pub(crate) struct OpenStep {
     /// Indexes of the nodes whose usage is in `usage`.
     reported: BitSet,
     usage: Option<Box<StepUsage>>,
+    /// Whether it reached its own time limit.
+    timed_out: bool,
 }
 
 /// The TRES of a step from its CPUs, memory and GRES on each node.
@@ -57,7 +59,15 @@ impl Cluster {
     fn open_step(&mut self, start: StepStart) {
         let nodes = u32::try_from(start.nodes.len()).unwrap_or(u32::MAX);
         let (key, tasks, reported) = (start.key, start.tasks, BitSet::new());
-        let open = OpenStep { key, start: start.start, tasks, nodes, reported, usage: None };
+        let open = OpenStep {
+            key,
+            start: start.start,
+            tasks,
+            nodes,
+            reported,
+            usage: None,
+            timed_out: false,
+        };
         let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
         tracked.steps.insert(start.step, open);
         self.record_of_job(Record::StepStart(Box::new(start)));
@@ -137,7 +147,7 @@ impl Cluster {
             start: step.start,
             nodes: self.indexed(step.parts.iter().map(|part| &part.node)),
             tasks: step.parts.iter().map(|part| part.tasks.len() as u32).sum(),
-            distribution: spec.distribution,
+            distribution: spec.effective_distribution(),
             time_limit: spec.time_limit,
             allocated: step_tres(
                 step.parts.iter().map(|part| (part.cpus, memory(part), &part.gres[..])),
@@ -193,13 +203,22 @@ impl Cluster {
         open.reported.len() == open.nodes as usize
     }
 
+    pub(crate) fn record_step_timeout(&mut self, id: JobId, step: u32) {
+        if let Some(open) = self.tracker.jobs.get_mut(&id).and_then(|job| job.steps.get_mut(&step))
+        {
+            open.timed_out = true;
+        }
+    }
+
     pub(crate) fn record_step_end(&mut self, at: Time, id: JobId, step: u32, status: u32) {
         self.close_step(at, id, step, None, status);
     }
 
     fn close_step(&mut self, at: Time, id: JobId, step: u32, state: Option<JobBase>, status: u32) {
         let Some(tracked) = self.tracker.jobs.get_mut(&id) else { return };
-        let Some(OpenStep { key, start, tasks, usage, .. }) = tracked.steps.remove(&step) else {
+        let Some(OpenStep { key, start, tasks, usage, timed_out, .. }) =
+            tracked.steps.remove(&step)
+        else {
             return;
         };
         // The batch and extern steps span the others, so their energy includes that of the others.
@@ -211,6 +230,7 @@ impl Cluster {
         let is_current = tracked.key == key;
         let job_allocated =
             if energy > 0 && is_current { self.allocated(&self.jobs[&id]) } else { Vec::new() };
+        let state = timed_out.then_some(JobBase::Timeout).or(state);
         let (end, state) = (at.max(start), state.map(JobBase::number));
         let end = StepEnd { key, step, start, end, tasks, state, status, usage, job_allocated };
         self.record_of_job(Record::StepEnd(Box::new(end)));

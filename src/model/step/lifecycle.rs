@@ -486,6 +486,7 @@ impl Cluster {
             return Reply::Stale;
         }
         flurm_base::sometimes!("a step ran out of time");
+        self.record_step_timeout(id, number);
         self.change_steps(at, id, |steps| {
             let step = steps.running.get_mut(&number).expect("looked up above");
             step.timed_out = true;

@@ -22,6 +22,17 @@ const DIST_ARBITRARY: u32 = 3;
 const DIST_PLANE: u32 = 4;
 const DIST_UNKNOWN: u32 = 0x2000;
 const DIST_PACK_NODES: u32 = 0x80_0000;
+
+impl StepSpec {
+    /// The distribution that the step shows: block, if it requests neither one nor memory.
+    pub fn effective_distribution(&self) -> u32 {
+        let has_memory = matches!(self.memory, Some(Memory::PerNode(1..) | Memory::PerCpu(1..)));
+        match self.distribution & DIST_BASE == DIST_UNKNOWN && !has_memory {
+            true => self.distribution & !DIST_BASE | DIST_BLOCK,
+            false => self.distribution,
+        }
+    }
+}
 /// Tasks a node may have (`MaxTasksPerNode`).
 const TASKS_PER_NODE_MAX: u32 = 512;
 

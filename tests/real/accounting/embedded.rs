@@ -110,7 +110,9 @@ fn associations_conf_is_authoritative_until_it_is_removed() {
             fs::write(folder.join("associations.conf"), text).unwrap();
         });
     let (root, user) = (cluster.client(), alice(&cluster));
-    ended(&user, user.sbatch(&[], "true"));
+    // The second step waits for the CPU. Without a wake-up it would ask again only after minutes.
+    let steps = "srun --exact -n1 sleep 1 & srun --exact -n1 sleep 1 & wait";
+    ended(&user, user.sbatch(&["-n1"], steps));
     assert_eq!(sacctmgr(&user, "show account art format=description").ok(), "a # b\n");
     let refused = sacctmgr(&root, "add account music");
     assert!(refused.status != 0 && refused.err.contains("associations.conf"), "{refused:?}");

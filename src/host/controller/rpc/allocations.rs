@@ -288,7 +288,7 @@ pub(crate) fn on_answer<E: Env>(
     command: &Command,
     reply: &flurm_model::Reply,
 ) {
-    match (command, reply) {
+    match (command.split_usage().0, reply) {
         (Command::CreateStep { job, spec, .. }, flurm_model::Reply::Refused(refusal))
             if is_busy(refusal) =>
         {

@@ -25,6 +25,9 @@ const RC_AS_CLUSTER_ID: u32 = 1 << 31;
 /// Timeout for writing a reply, or a part of a job listing.
 pub(super) const REPLY_MAX: Duration = Duration::from_secs(30);
 
+/// The errors whose cause is logged.
+const UNEXPLAINED: [Errno; 2] = [Errno::ESLURM_DISABLED, Errno::ESLURM_DB_CONNECTION];
+
 /// An owned [`Context`], for work that runs on the database's thread.
 #[derive(Clone)]
 pub(super) struct Request {
@@ -91,12 +94,13 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             let reply = match self.answer(parts, &mut stream).await {
                 Ok(reply) => reply,
                 Err(refusal) => {
-                    tracing::debug!(
-                        uid = self.caller.uid,
-                        "refused request {}: {refusal:?}",
-                        parts.msg_type
-                    );
-                    Some(DbdMessage::PersistRc(refusal_reply(&refusal, parts.msg_type)))
+                    let reply = refusal_reply(&refusal, parts.msg_type);
+                    // Clients print only the error number for most of these, and nothing for a commit.
+                    if parts.msg_type == names::DBD_FINI || UNEXPLAINED.contains(&Errno(reply.rc)) {
+                        let name = names::name(parts.msg_type).unwrap_or("a request");
+                        tracing::warn!(uid = self.caller.uid, "refused {name}: {refusal}");
+                    }
+                    Some(DbdMessage::PersistRc(reply))
                 }
             };
             if DbdMessage::registered(parts.msg_type, release).is_some() {

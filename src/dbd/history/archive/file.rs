@@ -3,7 +3,6 @@
 use flurm_base::codec;
 use flurm_store::{Row, Table, Value};
 use flurm_wire::Errno;
-use flurm_wire::dbd::ArchiveRecord;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -66,14 +65,6 @@ pub(super) fn encode(tables: Vec<(&'static Table, Vec<Row>)>) -> Vec<u8> {
 
 fn refusal(cause: impl std::fmt::Display) -> Refusal {
     Refusal::new(Errno::SLURM_ERROR, format!("cannot load the archive: {cause}"))
-}
-
-/// Returns the file that a `DBD_ARCHIVE_LOAD` names. SQL statements are refused.
-pub fn path(request: &ArchiveRecord) -> Result<&str, Refusal> {
-    if request.insert.is_some() {
-        return Err(refusal("SQL statements are not supported; give a file that FLURM wrote"));
-    }
-    request.archive_file.as_deref().ok_or_else(|| refusal("no file is given"))
 }
 
 /// Parses a file for `sacctmgr archive load`.

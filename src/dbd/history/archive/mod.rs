@@ -12,7 +12,7 @@ use flurm_base::Zone;
 use flurm_store::{Row, StoreError, Table, Tx};
 use serde::{Deserialize, Serialize};
 
-pub use file::{load, path};
+pub use file::load;
 pub use purge::next_batch;
 
 use super::{TABLES, rollup};

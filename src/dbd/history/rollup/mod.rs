@@ -14,7 +14,7 @@ use flurm_store::{StoreError, Tx};
 
 pub(super) use changes::Changes;
 
-use super::period::{Period, seconds};
+use super::period::{Period, TIME_MAX, seconds};
 use super::rows::{self, Progress, Range, Record};
 use crate::{Catalog, Context};
 
@@ -51,7 +51,10 @@ pub(super) fn finalize(
     progress.put(tx)
 }
 
-/// Marks `from..until` for a repetition that begins at once.
+/// Marks an interval for a repetition that begins at once.
+///
+/// If it has an end in the future, the hours up to there are rolled up provisionally, as slurmdbd
+/// does. That is the only way to see the usage of the current hour.
 pub(super) fn repeat(
     cx: &Context,
     tx: &mut dyn Tx,
@@ -62,6 +65,13 @@ pub(super) fn repeat(
     let (mut progress, _) = load(zone, tx, cluster, now)?;
     mark(&mut progress, zone, now, interval);
     progress.long_redo_hour = 0;
+    if interval.1 != TIME_MAX {
+        let mut from = Period::Hour.start(zone, now).max(progress.final_until);
+        let until = Period::Hour.start(zone, interval.1.min(now + DAY_S));
+        while from < until {
+            from = piece::roll_hours(zone, tx, cluster, from, until)?;
+        }
+    }
     progress.put(tx)
 }
 

@@ -2,8 +2,7 @@
 
 use flurm_base::Rng;
 use flurm_wire::dbd::{
-    ClusterTres, DbdMessage as M, EventCond, IdRc, JobHeavy, JobStart, Packed, ReservationCond,
-    ReservationRecord,
+    ClusterTres, DbdMessage as M, IdRc, JobHeavy, JobStart, Packed, ReservationRecord,
 };
 use flurm_wire::{BATCH_STEP, Errno, Gen, NO_VAL64, Release, Wire};
 
@@ -140,8 +139,8 @@ fn events_follow_nodes_and_resources() {
 
     store.settings.private_data = crate::private::EVENTS | crate::private::RESERVATIONS;
     store.log_in(1, "alice");
-    assert!(store.query(&M::DbdGetEvents(Box::new(EventCond::default()))).is_err());
-    assert!(store.query(&M::DbdGetResvs(Box::new(ReservationCond::default()))).is_err());
+    assert!(store.query(&M::DbdGetEvents(Box::default())).is_err());
+    assert!(store.query(&M::DbdGetResvs(Box::default())).is_err());
     assert_eq!(code(&store.record(&[resources(T0 + 9, 8)])[0]), Errno::ESLURM_ACCESS_DENIED.0);
 }
 

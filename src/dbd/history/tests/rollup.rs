@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::{Rng, Zone};
 use flurm_wire::Registry as _;
-use flurm_wire::dbd::{DbdMessage as M, JobStart, ReservationCond};
+use flurm_wire::dbd::{DbdMessage as M, JobStart, ReservationCond, RollUsage};
 
 use super::workload::*;
 use super::*;
@@ -206,4 +206,19 @@ fn a_time_in_1970_causes_bounded_work() {
     store.record(&[start(&JobStart { job_id: 2, ..job })]);
     let progress = store.all::<Progress>().remove(0);
     assert_eq!(progress.stale_until - progress.stale_from, 3653 * DAY);
+}
+
+#[test]
+fn the_current_hour_is_rolled_up_on_request_and_again_at_its_end() {
+    let mut store = Store::new();
+    let alice = store.owners[0];
+    let job = started(&submitted(1, T0, alice), T0, 1);
+    store.record(&[start(&job)]);
+    let range = RollUsage { start: UnixTime(T0), end: UnixTime(T0 + HOUR), archive_data: 0 };
+    store.change(&M::DbdRollUsage(range)).unwrap();
+    assert_eq!(charged(&mut store, alice.0, tres::CPU, T0, T0 + HOUR), 2 * 3600);
+    store.record(&[end(&job, T0 + 10, 3)]);
+    store.now = T0 + HOUR;
+    store.roll_up();
+    assert_eq!(charged(&mut store, alice.0, tres::CPU, T0, T0 + HOUR), 2 * 10);
 }

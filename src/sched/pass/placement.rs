@@ -51,7 +51,14 @@ impl<'a> Pass<'a> {
             (own.nodes_min, own.nodes_max) =
                 (job.exemptions.nodes_min(own), job.exemptions.nodes_max(own));
         }
-        let demands = self.snapshot.demands(&job.spec, &conf, Some(job.submit));
+        let mut demands = self.snapshot.demands(&job.spec, &conf, Some(job.submit));
+        // A job with a range of nodes aims at no more than its limits allow.
+        for demand in demands.iter_mut().filter(|demand| demand.nodes_wanted > demand.nodes_min) {
+            let most =
+                self.ledger.as_ref().and_then(|ledger| ledger.nodes_max(&job.spec, &conf.name));
+            let most = most.and_then(|most| u32::try_from(most).ok()).unwrap_or(u32::MAX);
+            demand.nodes_wanted = demand.nodes_wanted.min(most).max(demand.nodes_min);
+        }
         match self.is_closed {
             true => demands.into_iter().map(|demand| demand.of_user(job.spec.tenant())).collect(),
             false => demands,

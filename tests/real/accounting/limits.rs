@@ -89,6 +89,7 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
         .node_words("Gres=widget:2")
         .line("GresTypes=widget")
         .line("Licenses=lic:4")
+        .line("AccountingStorageEnforce=limits")
         .line("AccountingStorageTRES=gres/widget,license/lic")
         .line("PriorityType=priority/multifactor")
         .partition("PartitionName=dear Nodes=ALL TRESBillingWeights=CPU=1,Mem=2G,GRES/widget=20");
@@ -115,7 +116,7 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
             usage => Err(usage),
         });
     };
-    // slurmctld charges a running job only every PriorityCalcPeriod.
+    // slurmctld charges whole seconds: when a job ends under `limits`, else every PriorityCalcPeriod.
     eventually("the job has run for a second", || match alice.job(job) {
         record if record.get("RunTime") > "00:00:01" => Ok(()),
         record => Err(record),

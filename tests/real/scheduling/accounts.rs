@@ -203,6 +203,8 @@ fn limits_keep_jobs_pending_with_their_reason() {
         let jobs = ["jobs", "jobs"].map(|account| submit(&alice, &["-A", account]));
         let cpus = ["-n2", "-n2"].map(|tasks| submit(&alice, &["-A", "cpus", tasks]));
         let wide = submit(&alice, &["-A", "wide", "-N2"]);
+        let range = alice.sbatch(&["-A", "wide", "-N1-2"], "exit 0");
+        assert_eq!(ended(&alice, range).get("NumNodes"), "1", "the most that the account allows");
         let long = submit(&alice, &["-A", "short", "-t", "11"]);
         let cut = alice.sbatch(&["-A", "short"], "exit 0");
         assert_eq!(alice.job(cut).get("TimeLimit"), "00:10:00", "the account's MaxWall");

@@ -269,6 +269,33 @@ impl<'a> LimitUsage<'a> {
         }
     }
 
+    /// The most nodes that the limits could ever allow a job (`acct_policy_get_max_nodes`).
+    pub fn nodes_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u64> {
+        let scope = Some(self.scope(spec, partition)).filter(|_| self.is_enforced)?;
+        let nodes =
+            |table: &Tres| table.iter().find(|(name, _)| name == "node").map(|(_, most)| *most);
+        let of_qos = |table: fn(&Limits) -> &Tres| {
+            scope.qos.iter().find_map(|at| nodes(table(self.qos_limits(*at))))
+        };
+        let factor = self.limit_factor(&scope);
+        let up = scope.association.into_iter().flat_map(|own| self.cluster.associations_up(own));
+        let up: Vec<Cow<'_, Limits>> =
+            up.map(|at| scaled(&self.cluster.associations()[at].limits, factor)).collect();
+        let per_job = || up.iter().find_map(|limits| nodes(&limits.max_tres_per_job));
+        let group = || up.iter().filter_map(|limits| nodes(&limits.grp_tres)).min();
+        let all = [
+            of_qos(|limits| &limits.max_tres_per_job).or_else(per_job),
+            of_qos(|limits| &limits.grp_tres).or_else(group),
+            of_qos(|limits| &limits.max_tres_per_user),
+            of_qos(|limits| &limits.max_tres_per_account),
+        ];
+        all.into_iter().flatten().min()
+    }
+
+    fn limit_factor(&self, scope: &LimitScope) -> Option<u64> {
+        scope.qos.iter().find_map(|at| self.cluster.qos_all()[*at].limit_factor_millionths)
+    }
+
     /// The pending reason if starting a job with `asked` would violate a limit.
     pub fn refuses(
         &self,
@@ -309,8 +336,7 @@ impl<'a> LimitUsage<'a> {
             }
         }
         let own = scope.association?;
-        let factor =
-            scope.qos.iter().find_map(|at| self.cluster.qos_all()[*at].limit_factor_millionths);
+        let factor = self.limit_factor(&scope);
         self.cluster.associations_up(own).find_map(|at| {
             let limits = &*scaled(&self.cluster.associations()[at].limits, factor);
             let (held, used) = (&self.associations[at], self.used.get(at));

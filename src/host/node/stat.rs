@@ -25,7 +25,7 @@ pub(crate) async fn stat<E: Env>(
         Err(errno) => return refused(errno),
     };
     let tasks = tasks(daemon, &part, &pids).await;
-    let (uses, _) = procfs::sample(daemon.env(), &pids).await;
+    let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids).await;
     let node_id = steps::node_id(daemon, &part.dir).await;
     let joules = energy::since(daemon, &part.dir).await;
     Message::ResponseJobStepStat(Box::new(StepStat {

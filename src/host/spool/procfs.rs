@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use flurm_node::attach::RunningTask;
 use flurm_node::usage::ProcessUse;
 use flurm_rt::{Env, Fs};
 
@@ -11,14 +12,18 @@ const TEXT_MAX: usize = 64 * 1024;
 const PROCESSES_MAX: usize = 4_096;
 
 /// Returns the usage of those of `pids` that still exist, and the bytes read to learn it.
-pub(crate) async fn sample<E: Env>(env: &E, pids: &[u32]) -> (Vec<ProcessUse>, u64) {
+pub(crate) async fn sample<E: Env>(
+    env: &E,
+    tasks: &[RunningTask],
+    pids: &[u32],
+) -> (Vec<ProcessUse>, u64) {
     let (mut uses, mut read) = (Vec::new(), 0);
     for pid in pids.iter().take(PROCESSES_MAX) {
         let stat = text(env, &format!("{pid}/stat")).await;
         let status = text(env, &format!("{pid}/status")).await;
         let io = text(env, &format!("{pid}/io")).await;
         read += (stat.len() + status.len() + io.len()) as u64;
-        uses.extend(ProcessUse::parse(&stat, &status, &io));
+        uses.extend(ProcessUse::of_step(tasks, &stat, &status, &io));
     }
     (uses, read)
 }

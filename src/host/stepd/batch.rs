@@ -8,7 +8,7 @@ use flurm_base::knob::Knob;
 use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts, Start};
 use flurm_rt::{
     AsyncRuntime, Child, Clock, Container, Env, ExitStatus, Fs, Limit, Output, Proc, Spawn,
-    SpawnError, SpawnStage, User,
+    SpawnError, SpawnStage, Usage, User,
 };
 use flurm_wire::{BATCH_STEP, Errno};
 
@@ -93,14 +93,7 @@ async fn run_and_record<E: Env>(
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
     limits::apply(env, &scope, &name, &order.holds).await;
-    let mut end = BatchEnd {
-        status: 0,
-        slurm_rc: 0,
-        ended_at: env.clock().wall(),
-        user_us: 0,
-        system_us: 0,
-        max_rss_kib: 0,
-    };
+    let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
     match start(env, setup, dir, order, &name).await {
         Ok(Started { mut child, spawn, oci }) => {
@@ -110,7 +103,7 @@ async fn run_and_record<E: Env>(
             }
             let limits = (order.memory_mb, order.ends_together);
             let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
-            end.status = wait(&mut child).await?.0;
+            (wait_status, slurm_rc) = (wait(&mut child).await?.0, 0);
             if let Some(oci) = oci {
                 oci.leave(&oci.task(task_of(order, &spawn.argv)), &spawn, child.pid()).await;
             }
@@ -120,7 +113,7 @@ async fn run_and_record<E: Env>(
             }
             if let Some(text) = watch.oom_message(env, &format!("{}.batch", order.job)).await {
                 tracing::info!(job = order.job.0, "{text}");
-                end.status = OUT_OF_MEMORY;
+                wait_status = OUT_OF_MEMORY;
                 task_programs::write_last(env, &format!("{text}\n"), &spawn).await;
             }
             let conf = setup.conf();
@@ -131,19 +124,17 @@ async fn run_and_record<E: Env>(
         }
         Err(Failure { errno, status, text }) => {
             tracing::error!(job = order.job.0, "could not start the job: {text}");
-            end.slurm_rc = errno.0;
-            end.status = status;
+            (wait_status, slurm_rc) = (status, errno.0);
         }
     }
     let used = container.usage().await.unwrap_or_default();
-    (end.user_us, end.system_us, end.max_rss_kib) =
-        (used.user_us, used.system_us, used.max_rss_kib);
     kill_remaining::<E>(&container).await;
     if let Some(gather) = gather {
         gather.record(dir, used).await;
     }
     pam_session::close(setup).await;
-    end.ended_at = env.clock().wall();
+    let (Usage { user_us, system_us, max_rss_kib }, ended_at) = (used, env.clock().wall());
+    let end = BatchEnd { status: wait_status, slurm_rc, ended_at, user_us, system_us, max_rss_kib };
     let kept = env.fs().put(&dir.end(), &end.encode(), 0o600).await;
     if let Err(error) = kept {
         // The report is still sent; only a restart before it is accepted could lose the exit code.

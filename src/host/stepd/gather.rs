@@ -122,7 +122,8 @@ async fn sample<E: Env>(
     };
     let mut pause = FIRST_PAUSE;
     while let Some(samples) = samples.upgrade() {
-        let (uses, read) = procfs::sample(&env, &container.pids().await.unwrap_or_default()).await;
+        let (uses, read) =
+            procfs::sample(&env, &tasks, &container.pids().await.unwrap_or_default()).await;
         {
             let mut samples = lock(&samples);
             samples.tally.sample(&tasks, &uses);

@@ -39,7 +39,7 @@ const TICK_MS: u64 = 10;
 /// Resource usage of one process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessUse {
-    /// Session ID. Each task leads its own session.
+    /// The leader of its session; after [`ProcessUse::of_step`], of its task's process group.
     pub session: u32,
     /// CPU time including reaped children, milliseconds.
     pub cpu_ms: u64,
@@ -58,13 +58,17 @@ pub struct ProcessUse {
 }
 
 impl ProcessUse {
+    /// Like [`Self::parse`], for a process of a step with these `tasks`. A task leads a process
+    /// group, and a session too if it has a terminal.
+    pub fn of_step(tasks: &[RunningTask], stat: &str, status: &str, io: &str) -> Option<Self> {
+        let own = Self::parse(stat, status, io)?;
+        let leader = tasks.iter().find(|task| Some(task.pid.into()) == stat_field(stat, 5));
+        Some(Self { session: leader.map_or(own.session, |task| task.pid), ..own })
+    }
+
     /// Reads `/proc/<pid>/stat`, `status` and `io`. `None` when the process has vanished.
     pub fn parse(stat: &str, status: &str, io: &str) -> Option<Self> {
-        // The command name may hold blanks and brackets, so the fields count from the last ')'.
-        let (_, rest) = stat.rsplit_once(')')?;
-        let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-        // Field numbers as in proc(5), where the state is field 3.
-        let field = |number: usize| -> Option<u64> { fields.get(number - 3)?.parse().ok() };
+        let field = |number| stat_field(stat, number);
         let ticks = field(14)? + field(15)? + field(16)? + field(17)?;
         let kib = |name| named(status, name).saturating_mul(1024);
         Some(Self {
@@ -78,6 +82,12 @@ impl ProcessUse {
             written: named(io, "wchar"),
         })
     }
+}
+
+/// Returns a field of `/proc/<pid>/stat` by its number in proc(5).
+fn stat_field(stat: &str, number: usize) -> Option<u64> {
+    // The command name, field 2, may hold blanks and brackets, so count from the last ')'.
+    stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(number - 3)?.parse().ok()
 }
 
 /// Returns the number after `name:` in a file of `/proc`; 0 if there is none.
@@ -94,8 +104,7 @@ pub fn transferred(io: &str) -> (u64, u64) {
 
 /// Returns the major page faults of a process's reaped children from `/proc/<pid>/stat`.
 pub fn faults_of_children(stat: &str) -> u64 {
-    let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    rest.split_ascii_whitespace().nth(13 - 3).and_then(|field| field.parse().ok()).unwrap_or(0)
+    stat_field(stat, 13).unwrap_or(0)
 }
 
 /// Returns the resident set size in bytes from `/proc/<pid>/status`; 0 if the process is gone.
@@ -129,8 +138,8 @@ struct TaskUse {
 
 /// Builds the accounting record of a step on the node with index `node_id`.
 ///
-/// `container_cpu_ms` includes exited processes. The first task is charged with processes outside
-/// any task's session, and with `joules`, the node's energy since the step started.
+/// `container_cpu_ms` includes exited processes. The first task is charged with processes that
+/// belong to no task, and with `joules`, the node's energy since the step started.
 pub fn account(
     tasks: &[RunningTask],
     node_id: u32,
@@ -286,6 +295,8 @@ mod tests {
             written: 12,
         };
         assert_eq!(used, expected);
+        let leader = |pid| ProcessUse::of_step(&[task(0, pid)], stat, "", "").unwrap().session;
+        assert_eq!([12, 9].map(leader), [12, 9]);
         for damaged in ["", "12 (x) S", "no bracket at all"] {
             assert_eq!(ProcessUse::parse(damaged, "", ""), None, "{damaged}");
         }

@@ -58,6 +58,12 @@ fn finished_steps_report_their_usage() {
     assert_ne!(batch["TotalCPU"], "00:00:00");
     assert_eq!(step(&client, short, "extern")["State"], "COMPLETED");
 
+    // Tasks that share a node are told apart. The step lasts until task 1 has been sampled.
+    let task = format!("{}; sleep 2", hold("$((SLURM_PROCID * 20 + 1))"));
+    fs::write(cluster.work().join("pair.sh"), task).unwrap();
+    let pair = client.sbatch(&["-N1", "-n2"], "srun --acctg-freq=task=1 sh pair.sh");
+    assert_eq!(step(&client, pair, "0")["MaxRSSTask"], "1");
+
     // Task 1 is the larger, and both are cancelled.
     let task = format!(
         "{}\necho up > up.$SLURM_PROCID\nwhile :; do sleep 1; done",

@@ -30,8 +30,8 @@ const CLIENT_PORT: u16 = 6817;
 const PEER_PORT: u16 = 6830;
 /// Number of login hosts, on which clients run.
 pub const LOGINS: u8 = 2;
-/// Time after the last job within which the accounting stores must be complete.
-const AUDIT_MAX: Nanos = 90 * SECOND;
+/// Time after the last job within which the stores must be complete. They roll up once a minute.
+const AUDIT_MAX: Nanos = 75 * SECOND;
 /// Pause between two readings of the accounting stores.
 const AUDIT_PAUSE: Nanos = 5 * SECOND;
 

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use flurm_wire::dbd::{AssocCond, Cluster, JobCond, JobRecord, Usage};
 use flurm_wire::names::DBD_MODIFY_ACCOUNTS;
-use flurm_wire::{BATCH_STEP, DbdMessage, UnixTime};
+use flurm_wire::{BATCH_STEP, DbdMessage, NO_VAL, UnixTime};
 
 use super::{ClientContext, Workload};
 use crate::system::CLUSTER;
@@ -106,7 +106,7 @@ fn attempt(record: &JobRecord) -> SeenAttempt {
         exit: record.exitcode,
         nodes: record.nodes.clone().unwrap_or_default(),
         cpus: cpus.unwrap_or(0),
-        start: record.start.0,
+        start: if record.start.0 == i64::from(NO_VAL) { 0 } else { record.start.0 },
         end: record.end.0,
         batch_steps: batch.map(|step| (u32::from(step.state), step.end.0)).collect(),
     }

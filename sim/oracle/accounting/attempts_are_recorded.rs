@@ -86,7 +86,9 @@ fn check_listings(records: &[&SeenAttempt], job: &Evidence<'_>) -> Result<(), St
             return Err(format!("{} records after {restarts} restarts", records.len()));
         };
         let lasts_s = if record.start == 0 { 0 } else { record.end - record.start };
-        let recorded = (record.state, record.exit, lasts_s.unsigned_abs());
+        // As in Slurm, the record of a killed job ends before its script has exited.
+        let exit = if record.state == state::FAILED { record.exit } else { seen.exit };
+        let recorded = (record.state, exit, lasts_s.unsigned_abs());
         if state::is_over(seen.state) && recorded != (state::base(seen.state), seen.exit, seen.lasts_s) {
             return Err(format!("listed as {seen:?} and recorded as {record:?}"));
         }

@@ -21,11 +21,10 @@ fn sacctmgr(client: &Client, words: &str) -> Ran {
 
 /// Runs [`SESSION`], and returns the lines of each command without those that depend on chance or
 /// on a quirk of slurmdbd.
-fn transcript(shape: &Shape, release: Release) -> Vec<Vec<String>> {
-    let cluster = Cluster::start(shape);
-    let client = cluster.client().release(release);
+fn transcript(client: &Client) -> Vec<Vec<String>> {
+    let release = client.of_release();
     eventually("the cluster has registered", || {
-        let shown = sacctmgr(&client, "show cluster format=cluster").out;
+        let shown = sacctmgr(client, "show cluster format=cluster").out;
         if shown == "try\n" { Ok(()) } else { Err(shown) }
     });
     let output = client.run_with_input("sh", &["-s"], SESSION).ok();
@@ -35,8 +34,13 @@ fn transcript(shape: &Shape, release: Release) -> Vec<Vec<String>> {
             |line: &str| line.contains("DBD_FINI") || line.contains("Error rolling back");
         // 24.11 does not list the users that inherit a change.
         let omits_users = release == Release::V24_11 && command.starts_with("modify account");
+        // 22.05 does not show its configuration to users, which `add user` reports and ignores.
+        let reads_configuration = release == Release::V22_05 && command.starts_with("add user");
         let is_noise = |line: &&str| {
-            line.is_empty() || is_chance(line) || omits_users && line.contains("U = ")
+            line.is_empty()
+                || is_chance(line)
+                || omits_users && line.contains("U = ")
+                || reads_configuration && line.starts_with("sacctmgr: ")
         };
         let mut lines: Vec<String> =
             command.lines().filter(|line| !is_noise(line)).map(str::to_owned).collect();
@@ -56,11 +60,15 @@ fn session_prints_the_same_as_with_slurmdbd() {
     }
     for release in releases(&Release::ALL) {
         let shape = shape().line("TrackWCKey=yes");
-        let ours = transcript(&Shape { daemons: Daemons::Flurm, ..shape.clone() }, release);
-        let theirs = transcript(&shape.real_of(release), release);
-        for (ours, theirs) in ours.iter().zip(&theirs) {
-            assert_eq!(ours, theirs, "FLURM (left) and Slurm {}", release.number());
-        }
+        let shapes = [Shape { daemons: Daemons::Flurm, ..shape.clone() }, shape.real_of(release)];
+        let clusters = shapes.each_ref().map(Cluster::start);
+        let clients = clusters.each_ref().map(|cluster| cluster.client().release(release));
+        let [ours, theirs] = std::thread::scope(|scope| {
+            let sessions = clients.each_ref().map(|client| scope.spawn(|| transcript(client)));
+            sessions.map(|session| session.join().unwrap())
+        });
+        let differing: Vec<_> = ours.iter().zip(&theirs).filter(|pair| pair.0 != pair.1).collect();
+        assert!(differing.is_empty(), "FLURM, then Slurm {}: {differing:#?}", release.number());
         assert_eq!(ours.len(), theirs.len());
         assert!(ours.len() > 100, "the session ended early");
     }

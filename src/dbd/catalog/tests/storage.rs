@@ -21,10 +21,11 @@ fn dump(store: &mut Memory) -> String {
     lines
 }
 
-/// Returns a site in which each stored field and each kind of limit has a value.
-fn furnished() -> Site {
-    let mut site = Site::new();
-    let text = |text: &str| Some(text.to_owned());
+fn text(text: &str) -> Option<String> {
+    Some(text.to_owned())
+}
+
+fn qos_with_every_limit() -> wire::Qos {
     let mut qos = wire::Qos {
         name: text("all"),
         flags: 0x41,
@@ -44,6 +45,12 @@ fn furnished() -> Site {
     (qos.max_tres_pa, qos.max_tres_mins_pj, qos.min_tres_pj) =
         (text("1=7"), text("1=8"), text("1=9"));
     (qos.max_tres_run_mins_pu, qos.max_tres_run_mins_pa) = (text("2=10"), text("1001=11"));
+    qos
+}
+
+/// Returns a site in which each stored field and each kind of limit has a value.
+fn furnished() -> Site {
+    let mut site = Site::new();
     let mut own = wire::Association {
         shares_raw: 3,
         def_qos_id: 2,
@@ -69,7 +76,7 @@ fn furnished() -> Site {
             name: text("gpu"),
             ..Default::default()
         }])),
-        M::DbdAddQos(listing(vec![qos])),
+        M::DbdAddQos(listing(vec![qos_with_every_limit()])),
         M::DbdAddAssocs(listing(vec![own])),
         M::DbdAddRes(listing(vec![resource])),
         M::DbdAddAccounts(listing(vec![members])),

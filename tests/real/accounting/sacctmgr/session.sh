@@ -54,7 +54,7 @@ show assoc woplimits cluster=try $LIMITS
 show assoc withrawqos cluster=try format=account,user,qos
 show assoc account=sci withsubaccounts format=cluster,account,user
 show assoc onlydefaults format=cluster,account,user
-show assoc qos=low format=cluster,account,user
+show assoc qos=scav format=cluster,account,user
 show assoc partition=long format=cluster,account,user
 show assoc parent=sci format=cluster,account,user
 show user withassoc

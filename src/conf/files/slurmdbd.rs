@@ -111,9 +111,12 @@ impl DbdConf {
     /// Reads slurmdbd.conf at `path`.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
-        let without_bom = |path: &str| Ok(load(path)?.trim_start_matches('\u{feff}').to_owned());
-        let Source { settings, files, .. } =
-            source::read(SLURMDBD, &without_bom, path, &mut report);
+        // With bare carriage returns, a leading comment would hide the whole file.
+        let plain = |path: &str| {
+            let text = load(path)?.replace("\r\n", "\n").replace('\r', "\n");
+            Ok(text.trim_start_matches('\u{feff}').to_owned())
+        };
+        let Source { settings, files, .. } = source::read(SLURMDBD, &plain, path, &mut report);
         let last = settings.into_iter().filter_map(|(key, mut values)| {
             values.pop().map(|written| (key, (written.value, written.place)))
         });

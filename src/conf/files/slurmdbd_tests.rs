@@ -19,8 +19,9 @@ fn a_missing_file_has_slurms_defaults() {
 }
 
 #[test]
-fn values_are_read_from_a_file_saved_on_windows() {
-    let text = "\u{feff}dbdport=7031\r\nPrivateData=jobs,Usage\r\nMaxQueryTimeRange=1-0\r\n";
+fn values_are_read_with_any_line_ending() {
+    let text =
+        "\u{feff}# port\rdbdport=7031\r\nPrivateData=jobs,Usage\r\nMaxQueryTimeRange=1-0\r\n";
     let conf = parse(text).unwrap();
     assert_eq!((conf.port(), conf.private_data()), (7031, 9));
     assert_eq!((conf.query_range_max_s(), conf.warnings), (Some(86_400), vec![]));

@@ -95,7 +95,9 @@ impl Store {
             Ok(Written { result, catalogs: (before, after) })
         };
         let written = self.database.write(transaction).await?;
-        self.cache.offer(&written.catalogs.1);
+        // A writer saw the current catalog, even if a restored database has lowered its version.
+        *self.cache.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(written.catalogs.1.clone());
         Ok(written)
     }
 

@@ -8,9 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use flurm_tests::accounting::{BACKUP_DBD, DATABASE, DBD};
 use flurm_tests::cluster::binary;
-use flurm_tests::{
-    Accounting, Client, Cluster, Release, Shape, database, eventually, munge, token,
-};
+use flurm_tests::{Accounting, Client, Cluster, Shape, database, eventually, munge, token};
 
 const USER: &str = "nobody";
 const ENFORCE: &str = "AccountingStorageEnforce=associations,limits";
@@ -85,7 +83,7 @@ fn two_instances_outlive_a_killed_peer_and_a_database_crash() {
 
 #[test]
 fn slurmctld_takes_updates_and_stores_its_jobs() {
-    let shape = Shape::small().nodes(1).real_of(Release::V22_05).accounting(Accounting::Sqlite);
+    let shape = Shape::small().nodes(1).real().accounting(Accounting::Sqlite);
     let cluster =
         Cluster::start(&shape.line(ENFORCE).line("SchedulerParameters=batch_sched_delay=0"));
     let (admin, user) = (cluster.client(), cluster.client().user(USER));

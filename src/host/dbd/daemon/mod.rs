@@ -24,6 +24,9 @@ use crate::{LogControl, Notify, Own};
 
 /// Time between two checks for rollups that are due.
 const ROLLUP_INTERVAL: Duration = Duration::from_secs(60);
+/// Pause between the pieces of a rollup. Without it, a rollup follows a controller's backlog batch
+/// by batch, and takes the writer away from it.
+const ROLLUP_PAUSE: Duration = Duration::from_secs(1);
 /// Rollup intervals between two runs of archive and purge.
 const PURGE_EVERY: u64 = 60;
 /// Time for the reply to `sacctmgr shutdown` to be sent.
@@ -97,7 +100,9 @@ async fn maintain<E: Env>(daemon: &Daemon<E>) {
 async fn roll_up<E: Env>(daemon: &Daemon<E>) -> Result<(), Refusal> {
     let conf = daemon.conf();
     if !conf.file.flag("DisableRollups") {
-        while daemon.store.roll_up(daemon.env(), &conf.settings).await? {}
+        while daemon.store.roll_up(daemon.env(), &conf.settings).await? {
+            E::Rt::sleep(ROLLUP_PAUSE).await;
+        }
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Where the configuration came from: its files, and the name service's uids for its users.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use serde::{Deserialize, Serialize};
@@ -26,8 +26,7 @@ impl Cluster {
         events: &mut Events,
     ) -> Reply {
         let accounting = &mut self.settings.accounting;
-        let users: BTreeSet<&String> =
-            accounting.associations.list.iter().map(|one| &one.user).collect();
+        let users = crate::user_names(&accounting.associations);
         let known = uids.iter().filter(|(name, _)| users.contains(name));
         accounting.uids.extend(known.map(|(name, uid)| (name.clone(), *uid)));
         self.reindex();

@@ -181,3 +181,18 @@ fn priority_mode_protects_higher_priority_jobs() {
     assert!(within.yields(&rank(1, 4, false), &rank(1, 5, false)));
     assert!(!within.yields(&rank(1, 5, false), &rank(1, 5, false)), "equals do not preempt");
 }
+
+#[test]
+fn all_components_of_a_hetjob_can_be_victims() {
+    for (mode, state) in [(PreemptMode::Cancel, "Preempted"), (PreemptMode::Requeue, "Pending")] {
+        let mut kit = kit(mode, 0, Span(0));
+        let specs =
+            vec![JobSpec { requeue: Some(true), ..spec() }, JobSpec { batch: None, ..spec() }];
+        kit.apply(&Command::SubmitHet { at: kit.now, key: None, by: ALICE, specs, client: None });
+        let victims = [JobId(1), JobId(2)];
+        kit.schedule(vec![kit.start_of(victims[0], &["n1"]), kit.start_of(victims[1], &["n2"])]);
+        let job = urgent(&mut kit);
+        assert_eq!(preempts(&mut kit, job, &victims), Reply::Done);
+        assert_eq!(victims.map(|id| kit.state(id)), [0; 2].map(|_| format!("{state}+COMPLETING")));
+    }
+}

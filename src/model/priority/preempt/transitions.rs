@@ -126,7 +126,10 @@ impl Cluster {
             return Reply::Stale;
         }
         for victim in all.into_keys() {
-            self.begin_preemption(at, victim, id, events);
+            // Ending one component of a hetjob may have ended the others.
+            if self.jobs[&victim].base == JobBase::Running {
+                self.begin_preemption(at, victim, id, events);
+            }
         }
         Reply::Done
     }

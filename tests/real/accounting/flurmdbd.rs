@@ -10,7 +10,8 @@ use flurm_tests::accounting::{BACKUP_DBD, DATABASE, DBD};
 use flurm_tests::cluster::binary;
 use flurm_tests::{Accounting, Client, Cluster, Shape, database, eventually, munge, token};
 
-const USER: &str = "nobody";
+/// slurmctld 26.05 does not resolve the name `nobody`.
+const USER: &str = "daemon";
 const ENFORCE: &str = "AccountingStorageEnforce=associations,limits";
 
 fn run(client: &Client, line: &str) -> flurm_tests::Ran {

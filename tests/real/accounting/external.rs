@@ -248,6 +248,7 @@ fn administration(root: &Client, alice: &Client) {
     let created = Instant::now();
     eventually("a second has passed", || (created.elapsed().as_secs() > 0).then_some(()).ok_or(()));
     ended(alice, submit(alice, "-J reserved --reservation=course", "true"));
+    prints(alice, "sacct -nPX -o state,reservation --name=reserved", "COMPLETED|course");
     run(root, "scontrol delete reservation=course");
     let held = submit(alice, "-J held -H", "true");
     run(alice, &format!("scancel {held}"));
@@ -262,6 +263,8 @@ fn listings(cluster: &Cluster) -> BTreeMap<(String, String), String> {
         // Either scheduler may start a job.
         let text = text.replace("SchedBackfill,", "").replace("SchedMain,", "");
         let text = text.replace("SchedSubmit,", "");
+        // Only releases after 22.05 add these TRES.
+        let text = text.replace("gres/gpumem=0,gres/gpuutil=0,", "");
         let mut rows = text.lines().map(|row| row.split('|').collect::<Vec<_>>());
         let fields = rows.next().unwrap_or_default();
         let mut seen = BTreeMap::<String, u32>::new();

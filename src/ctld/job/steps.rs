@@ -17,7 +17,7 @@ use crate::job::allocate;
 use crate::job::submit::{limit, memory, number, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
-use crate::view::context::{ViewContext, clipped, given, seconds, tres, unix};
+use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
 /// SLURM_DIST_ARBITRARY.
 const DIST_ARBITRARY: u32 = 3;
@@ -321,6 +321,7 @@ impl ViewContext<'_> {
         let nodes = step.parts.iter().map(|part| &part.node);
         let name = if spec.name.is_empty() { &job.spec.name } else { &spec.name };
         let mb = step.parts.iter().map(|part| part.memory_mb).fold(0, u64::saturating_add);
+        let gres = step.parts.iter().flat_map(|part| &part.gres);
         let count = u32::try_from(step.parts.len()).unwrap_or(u32::MAX);
         StepInfo {
             array_task_id: NO_VAL,
@@ -346,7 +347,7 @@ impl ViewContext<'_> {
             nodes: Some(self.host_list(nodes.clone())),
             name: Some(clipped(name).into_owned()),
             node_inx: self.bits(nodes.map(NodeName::as_str)),
-            tres_fmt_alloc_str: Some(step_tres(step.cpus(), mb, count)),
+            tres_fmt_alloc_str: Some(self.step_tres(step.cpus(), mb, count, gres)),
             start_protocol_ver: spec.client_release,
             job_name: Some(clipped(&job.spec.name).into_owned()),
             cwd: spec.work_dir.clone(),
@@ -386,7 +387,7 @@ impl ViewContext<'_> {
             nodes: Some(share.node.to_string()),
             name: Some("batch".to_owned()),
             node_inx: self.bits([share.node.as_str()]),
-            tres_fmt_alloc_str: Some(step_tres(share.cpus, share.memory_mb, 1)),
+            tres_fmt_alloc_str: Some(self.step_tres(share.cpus, share.memory_mb, 1, &share.gres)),
             start_protocol_ver: job.spec.client_release,
             job_name: Some(clipped(&job.spec.name).into_owned()),
             submit_line: job.spec.submit_line.as_deref().map(|line| clipped(line).into_owned()),
@@ -398,10 +399,4 @@ impl ViewContext<'_> {
 /// Whole seconds since a start, as a time on the wire.
 fn ran(now: Time, start: Time) -> UnixTime {
     UnixTime(now.secs() - start.secs())
-}
-
-/// Trackable resources of a step, which are never billed.
-pub(crate) fn step_tres(cpus: u32, memory_mb: u64, nodes: u32) -> String {
-    let text = tres(cpus, memory_mb, Some(nodes));
-    text.split(",billing=").next().unwrap_or_default().to_owned()
 }

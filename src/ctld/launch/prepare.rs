@@ -78,7 +78,12 @@ impl ViewContext<'_> {
             nodes: Some(self.host_list(nodes.clone())),
             name: Some("extern".to_owned()),
             node_inx: self.bits(nodes.map(NodeName::as_str)),
-            tres_fmt_alloc_str: Some(crate::job::steps::step_tres(cpus, memory_mb, count)),
+            tres_fmt_alloc_str: Some(self.step_tres(
+                cpus,
+                memory_mb,
+                count,
+                job.allocation.iter().flat_map(|all| &all.shares).flat_map(|share| &share.gres),
+            )),
             ..batch?
         })
     }

@@ -134,13 +134,6 @@ pub(crate) fn given(value: Option<u32>) -> u32 {
     value.unwrap_or(NO_VAL)
 }
 
-/// The TRES of a step in Slurm's readable form, such as `cpu=4,mem=1000M,node=1,billing=4`.
-pub(crate) fn tres(cpus: u32, memory_mb: u64, nodes: Option<u32>) -> String {
-    let memory = (memory_mb > 0).then(|| format!(",mem={}", super::tres::megabytes(memory_mb)));
-    let nodes = nodes.map(|nodes| format!(",node={nodes}"));
-    format!("cpu={cpus}{}{},billing={cpus}", memory.unwrap_or_default(), nodes.unwrap_or_default())
-}
-
 /// Converts to the wire's signed whole seconds.
 pub(crate) fn seconds(span: flurm_base::Span) -> i64 {
     i64::try_from(span.as_secs()).unwrap_or(i64::MAX)

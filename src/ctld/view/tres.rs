@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use flurm_model::{Amounts, BUILT_IN_TRES, PartitionName};
+use flurm_model::{Amounts, BUILT_IN_TRES, GresHeld, PartitionName};
 
 use crate::view::context::ViewContext;
 
@@ -18,6 +18,21 @@ impl ViewContext<'_> {
         let has_weights =
             self.cluster.partition(partition).is_some_and(|one| one.conf.billing_weights.is_some());
         has_weights || !self.cluster.settings().accounting.tres.is_empty()
+    }
+
+    /// Formats the TRES of a step, which are never billed.
+    pub(crate) fn step_tres<'g>(
+        &self,
+        cpus: u32,
+        memory_mb: u64,
+        nodes: u32,
+        gres: impl IntoIterator<Item = &'g GresHeld>,
+    ) -> String {
+        let mut all =
+            Amounts { cpus: cpus.into(), memory_mb, nodes: nodes.into(), ..Amounts::default() };
+        gres.into_iter()
+            .for_each(|held| all.add_gres(&held.name, held.kind.as_deref(), held.count));
+        self.tres_text(&all)
     }
 
     /// Formats the tracked TRES of which there is any.
@@ -38,7 +53,7 @@ impl ViewContext<'_> {
 }
 
 /// Formats megabytes in the largest unit that represents them exactly, or with a half.
-pub(super) fn megabytes(mb: u64) -> String {
+fn megabytes(mb: u64) -> String {
     let units = ["M", "G", "T", "P"];
     let (mut value, mut unit) = (mb, 0);
     while value >= 1024 && value.is_multiple_of(512) && unit + 1 < units.len() {

@@ -249,6 +249,15 @@ fn factors_and_percentages_scale_limits() {
 }
 
 #[test]
+fn a_job_without_a_time_limit_gets_the_minutes_that_it_may_use() {
+    let mut kit = stored(&one_user("MaxTRESMins=cpu=5", "Flags=DenyOnLimit:MaxTRESMins=cpu=30"));
+    let mut spec = JobSpec { time_limit: None, ..spec() };
+    spec.size.cpus_min = 4;
+    let job = kit.try_submit(spec).expect("a shorter limit fits");
+    assert_eq!(kit.job(job).time_limit, Limit::Max(7));
+}
+
+#[test]
 fn flags_exempt_from_partition_limits() {
     let mut config = from_storage();
     config.settings.enforce_part_limits = crate::EnforcePartLimits::All;

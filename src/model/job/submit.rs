@@ -248,6 +248,7 @@ impl Cluster {
             spec.size.nodes_min = least;
         }
         let first = &partitions[0].conf;
+        let has_no_limit = spec.time_limit.or(first.time_default).is_none();
         if spec.time_limit.is_none() {
             let most = self.wall_max(&spec, &names[0]).map_or(Limit::Unlimited, Limit::Max);
             spec.time_limit = Some(first.time_default.unwrap_or(first.time_max.min(most)));
@@ -259,6 +260,9 @@ impl Cluster {
         }
         if spec.size.memory.is_none() && self.settings.select.memory && !beside_gres {
             spec.size.memory = first.memory_default.or(self.settings.memory_default);
+        }
+        if has_no_limit && let Some(most) = self.minutes_max(&spec, &names[0]) {
+            spec.time_limit = spec.time_limit.map(|limit| limit.min(Limit::Max(most)));
         }
         check_shape(&spec)?;
         check_times(at, &spec)?;

@@ -104,8 +104,8 @@ impl Amounts {
         self.places.push(node.clone());
     }
 
-    /// A typed GRES counts under both `gres/name:type` and `gres/name`.
-    fn add_gres(&mut self, name: &str, kind: Option<&str>, count: u64) {
+    /// Adds a GRES. A typed one counts under both `gres/name:type` and `gres/name`.
+    pub fn add_gres(&mut self, name: &str, kind: Option<&str>, count: u64) {
         self.add(format!("gres/{name}"), count);
         if let Some(kind) = kind {
             self.add(format!("gres/{name}:{kind}"), count);

@@ -106,6 +106,8 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
     reaches(&alice, job, "RUNNING");
     let held = alice.run("squeue", &["-h", "-O", "tres-alloc:80"]).ok();
     assert_eq!(held.trim(), "cpu=1,mem=1.50G,node=1,billing=24,gres/widget=1,license/lic=1");
+    let step = alice.run("scontrol", &["show", "step", &format!("{job}.batch")]).ok();
+    assert!(step.contains("TRES=cpu=1,mem=1.50G,node=1,gres/widget=1"), "{step}");
     let node = alice.node("n1");
     assert_eq!(node.get("AllocTRES"), "cpu=1,mem=1.50G,gres/widget=1");
     assert!(node.get("CfgTRES").ends_with(",gres/widget=2"), "{node:?}");

@@ -35,6 +35,28 @@ impl Incoming<'_> {
 }
 
 impl Cluster {
+    /// The longest time limit that `MaxTRESMinsPerJob` allows a job, if at least a minute
+    /// (`_validate_time_limit`).
+    pub(crate) fn minutes_max(&self, spec: &JobSpec, partition: &PartitionName) -> Option<u32> {
+        let accounting = &self.settings.accounting;
+        if !accounting.is_current() || accounting.enforce & enforce::LIMITS == 0 {
+            return None;
+        }
+        let of_qos = self.applicable_qos(spec, partition).into_iter();
+        let of_qos = of_qos
+            .flat_map(|at| self.absolute_limits(&self.qos_all()[at]).max_tres_mins_per_job.clone());
+        let own = self.association_for(spec.uid, spec.account.as_deref(), partition).into_iter();
+        let up = own.flat_map(|own| self.associations_up(own));
+        let all = of_qos
+            .chain(up.flat_map(|at| self.associations()[at].limits.max_tres_mins_per_job.clone()));
+        let mut asked = Amounts::asked(spec);
+        asked.billing = self.billing(partition, &asked);
+        let mut checked = CheckedLimits::default();
+        let nearest = all.filter(|(name, _)| checked.first("mins_per_job", name));
+        let minutes = nearest.filter_map(|(name, most)| most.checked_div(asked.of(&name))).min()?;
+        u32::try_from(minutes).ok().filter(|minutes| *minutes > 0)
+    }
+
     /// Checks the submit limits, which also count pending jobs (`_acct_policy_validate`).
     pub(crate) fn check_submit_limits(
         &self,

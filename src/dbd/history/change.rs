@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_store::Tx;
 use flurm_wire::dbd::{DbdMessage, JobCond, JobRecord, Listing, Modify, RollUsage, Transaction};
-use flurm_wire::{Errno, NO_VAL, Registry as _};
+use flurm_wire::{Errno, NO_VAL, Registry as _, Release};
 
 use super::codes::{ALTERED, cond, state};
 use super::ingest::Batch;
@@ -29,12 +29,19 @@ pub fn change(
 ) -> Option<Result<(DbdMessage, bool), Refusal>> {
     let done = || reply(request, Errno::SLURM_SUCCESS, None);
     Some(match request {
-        DbdMessage::DbdModifyJob(modify) => {
-            modify_jobs(cx, catalog, tx, modify, commit).map(|jobs| {
-                let list = DbdMessage::DbdGotList(Listing { records: Some(jobs), return_code: 0 });
-                (if modify.cond.flags & cond::NO_WAIT == 0 { list } else { done() }, true)
-            })
-        }
+        DbdMessage::DbdModifyJob(modify) => match modify_jobs(cx, catalog, tx, modify, commit) {
+            Ok(_) if modify.cond.flags & cond::NO_WAIT != 0 => Ok((done(), true)),
+            Ok(jobs) => {
+                Ok((DbdMessage::DbdGotList(Listing { records: Some(jobs), return_code: 0 }), true))
+            }
+            // Before 23.11 sacctmgr would print this as an error.
+            Err(Refusal::Request { errno: Errno::SLURM_NO_CHANGE_IN_DATA, comment })
+                if cx.caller.release() < Release::V23_11 =>
+            {
+                Ok((reply(request, Errno::SLURM_SUCCESS, Some(comment)), false))
+            }
+            Err(refusal) => Err(refusal),
+        },
         DbdMessage::DbdFixRunawayJob(list) => {
             fix_runaways(cx, catalog, tx, items(&list.records), commit).map(|any| (done(), any))
         }

@@ -250,7 +250,10 @@ fn factors_and_percentages_scale_limits() {
 
 #[test]
 fn a_job_without_a_time_limit_gets_the_minutes_that_it_may_use() {
-    let mut kit = stored(&one_user("MaxTRESMins=cpu=5", "Flags=DenyOnLimit:MaxTRESMins=cpu=30"));
+    let mut config = from_storage();
+    config.partitions[0].time_default = None;
+    let mut kit =
+        stored_with(config, &one_user("MaxTRESMins=cpu=5", "Flags=DenyOnLimit:MaxTRESMins=cpu=30"));
     let mut spec = JobSpec { time_limit: None, ..spec() };
     spec.size.cpus_min = 4;
     let job = kit.try_submit(spec).expect("a shorter limit fits");

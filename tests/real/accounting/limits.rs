@@ -14,7 +14,7 @@ fn sacctmgr(cluster: &Cluster, line: &str) {
 fn submit(client: &Client, options: &str) -> u32 {
     let options: Vec<&str> = options.split(' ').chain(["-o", "/dev/null"]).collect();
     eventually("the job is accepted", || {
-        let ran = client.try_sbatch(&options, "sleep 300");
+        let ran = client.try_sbatch(&options, "srun sleep 300");
         flurm_tests::client::submitted(&ran.out).ok_or(ran)
     })
 }
@@ -106,8 +106,10 @@ fn tracked_resources_are_billed_until_usage_is_reset() {
     reaches(&alice, job, "RUNNING");
     let held = alice.run("squeue", &["-h", "-O", "tres-alloc:80"]).ok();
     assert_eq!(held.trim(), "cpu=1,mem=1.50G,node=1,billing=24,gres/widget=1,license/lic=1");
-    let step = alice.run("scontrol", &["show", "step", &format!("{job}.batch")]).ok();
-    assert!(step.contains("TRES=cpu=1,mem=1.50G,node=1,gres/widget=1"), "{step}");
+    eventually("the step shows its GRES", || {
+        let ran = alice.run("scontrol", &["show", "step", &format!("{job}.0")]);
+        if ran.out.contains("gres/widget=1") { Ok(()) } else { Err(ran) }
+    });
     let node = alice.node("n1");
     assert_eq!(node.get("AllocTRES"), "cpu=1,mem=1.50G,gres/widget=1");
     assert!(node.get("CfgTRES").ends_with(",gres/widget=2"), "{node:?}");

@@ -45,6 +45,7 @@ pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
         let served = agent.serve().await;
         controller.accounting().lock().agent_is_ready = false;
         if let Err(text) = served {
+            controller.accounting().lock().stopped_waiting = true;
             agent.outage.fail(SUBJECT, text);
             E::Rt::sleep(RECONNECT_DELAY).await;
         }

@@ -33,6 +33,7 @@ use crate::notify::Notify;
 use crate::task::detach;
 
 pub(crate) use peer::{RELEASE as PEER_RELEASE, serve as serve_peer};
+pub(crate) use policy::await_first_associations;
 
 type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Sender<T>;
 type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<T>;
@@ -69,6 +70,8 @@ struct Shared {
     refreshes_wanted: u64,
     /// Whether the agent is free to serve such a request.
     agent_is_ready: bool,
+    /// Whether a request has waited in vain for the first associations, or the agent has failed.
+    stopped_waiting: bool,
 }
 
 /// The accounting state of one controller.

@@ -1,11 +1,13 @@
 //! Puts the storage's associations, QOS and privileges in force.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_ctld::accounting::{Tables, policy};
 use flurm_dbd::Catalog;
-use flurm_model::{AssociationAct, Command, Reply};
-use flurm_rt::{Clock, Env};
+use flurm_model::{AssociationAct, AssociationSource, Command, Reply};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Release;
 
 use super::{applier, cluster_name, embedded, window};
@@ -14,6 +16,34 @@ use crate::controller::state::Controller;
 
 /// Most log entries for one difference; enough for millions of associations.
 const PARTS_MAX: usize = 100;
+
+/// How long requests wait for the storage's first associations, and how often they look.
+const FIRST_WAIT_MAX: Span = Span::secs(5);
+const FIRST_WAIT_PAUSE: Duration = Duration::from_millis(10);
+
+/// Holds a request while a new cluster loads its associations, as slurmctld does by loading them
+/// before it listens. Does not wait for storage that is down.
+pub(crate) async fn await_first_associations<E: Env>(controller: &Controller<E>) {
+    let is_loading = || {
+        let is_empty = {
+            let replica = controller.replica();
+            let accounting = &replica.cluster().settings().accounting;
+            accounting.source == AssociationSource::Storage
+                && accounting.associations.list.is_empty()
+        };
+        is_empty && !controller.accounting().lock().stopped_waiting
+    };
+    if !is_loading() {
+        return;
+    }
+    let deadline = controller.env().clock().monotonic() + FIRST_WAIT_MAX;
+    while is_loading() {
+        E::Rt::sleep(FIRST_WAIT_PAUSE).await;
+        if controller.env().clock().monotonic() > deadline {
+            controller.accounting().lock().stopped_waiting = true;
+        }
+    }
+}
 
 /// The catalog version in this controller's store; `None` if it cannot be read.
 pub(super) async fn catalog_version<E: Env>(controller: &Controller<E>) -> Option<u64> {

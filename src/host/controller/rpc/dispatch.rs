@@ -171,6 +171,10 @@ async fn answer<E: Env>(
     message: &Message,
 ) -> Result<Message, ProposeFailure> {
     confirm_leadership(controller, message).await?;
+    // slurmdbd sends an update while it registers a new cluster, and waits for the reply.
+    if !matches!(message, Message::AccountingUpdateMsg(_)) {
+        accounting::await_first_associations(controller).await;
+    }
     let prepared = contain_future(prepare(controller, request, message)).await;
     let (resolved, message, user_message) = match prepared.map_err(internal_error) {
         Ok(Ok(prepared)) => prepared,

@@ -151,12 +151,11 @@ fn resolve(
         report.error(&whole_file, Some("RaftPort"), text);
     }
     let peers = peers(source, conf, port.unwrap_or(0), &mut report);
-    let usual = || format!("{}/flurm-%h", conf.paths.state_save_location.trim_end_matches('/'));
     let given = |key| Some(text(key).to_owned()).filter(|text| !text.is_empty());
     let text_or = |key, default: &str| given(key).unwrap_or_else(|| default.to_owned());
     let flurm = FlurmConf {
         peers,
-        data_dir_pattern: given("DataDir").unwrap_or_else(usual),
+        data_dir_pattern: given("DataDir").unwrap_or_else(|| default_data_dir(conf)),
         listen_addrs: crate::syntax::fields::list(text("ListenAddr")),
         sack_socket: given("SackSocket"),
         energy_counters: text_or("EnergyCounters", ENERGY_COUNTERS),
@@ -178,8 +177,11 @@ fn resolve(
         embedded_accounting: is_embedded(source, conf, &mut report),
         warnings: Vec::new(),
     };
-    let warnings = report.into_result()?;
-    Ok(FlurmConf { warnings, ..flurm })
+    Ok(FlurmConf { warnings: report.into_result()?, ..flurm })
+}
+
+fn default_data_dir(conf: &Conf) -> String {
+    format!("{}/flurm-%h", conf.paths.state_save_location.trim_end_matches('/'))
 }
 
 fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {

@@ -62,9 +62,6 @@ impl Cluster {
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
                 self.dispatch_control(command, events)
             }
-            Command::Schedule { at, starts, reasons } => {
-                Ok(self.schedule(*at, starts, reasons, events))
-            }
             Command::LaunchConfirmed { .. }
             | Command::LaunchFailed { .. }
             | Command::NodePrepared { .. }
@@ -96,6 +93,7 @@ impl Cluster {
             | Command::UpdateStep { .. }
             | Command::StepTimeLimitReached { .. } => self.dispatch_steps(command, events),
             Command::Suspend { .. }
+            | Command::Schedule { .. }
             | Command::UpdatePartition { .. }
             | Command::DeletePartition { .. }
             | Command::SuspensionTold { .. }
@@ -200,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// Dispatches administrative commands, preemption and time limits.
+    /// Dispatches administrative commands, scheduling, preemption and time limits.
     fn dispatch_operators(&mut self, command: &Command, events: &mut Events) -> Outcome {
         match command {
             // A hetjob can only be suspended as a whole.
@@ -237,6 +235,9 @@ impl Cluster {
             }
             Command::TimeLimitReached { at, job, attempt } => {
                 Ok(self.time_limit_reached(*at, *job, *attempt, events))
+            }
+            Command::Schedule { at, starts, reasons } => {
+                Ok(self.schedule(*at, starts, reasons, events))
             }
             Command::OfTriggers { at, act } => self.act_on_triggers(*at, act),
             Command::Tune { at, tune } => self.tune(*at, *tune),

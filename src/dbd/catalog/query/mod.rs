@@ -119,12 +119,14 @@ impl Query<'_> {
 
     fn wckeys(&mut self, cond: &WcKeyCond) -> Result<Vec<wire::WcKey>, Refusal> {
         let (catalog, cx) = (self.catalog, self.cx);
+        if !catalog.is_operator(cx.caller) {
+            let text = "Your user doesn't have privilege to perform this action";
+            return Err(Refusal::new(flurm_wire::Errno::ESLURM_ACCESS_DENIED, text));
+        }
         let with_usage = cond.with_usage != 0;
-        let only_own = self.hides(private::USERS) || with_usage && self.hides(private::USAGE);
         let mut records = Vec::new();
         for (cluster, tree) in catalog.select_trees(&Wanted::of(&cond.cluster_list)) {
-            let mut wckeys = select_wckeys(cx, tree, cond);
-            wckeys.retain(|(_, it)| !only_own || it.user == cx.caller.name);
+            let wckeys = select_wckeys(cx, tree, cond);
             let ids: Vec<u32> = wckeys.iter().map(|(id, _)| *id).collect();
             let (start, end) = (cond.usage_start.0, cond.usage_end.0);
             let mut usage = match with_usage && !ids.is_empty() {

@@ -27,6 +27,8 @@ const LINGER: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval between checks whether a rollup is due.
 const ROLLUP_INTERVAL: Span = Span::secs(60);
+/// Pause between the pieces of a rollup. Without it they would chase a backlog batch by batch.
+const ROLLUP_PAUSE: Span = Span::millis(200);
 /// Limits of one batch.
 const BATCH_ENTRIES_MAX: usize = 2_000;
 const BATCH_BYTES_MAX: u64 = 8 << 20;
@@ -127,21 +129,22 @@ impl Transaction {
         catalog: &mut Catalog,
         tx: &mut dyn Tx,
     ) -> Result<(Outcomes, KnownIds), StoreError> {
-        let ids = match self.ids.filter(|(version, _)| *version == catalog.version()) {
-            Some((_, ids)) => ids,
-            None => {
-                let mut ids = Ids::default();
-                ids.update(&tables(catalog, tx, &self.cluster, true)?);
-                Arc::new(ids)
-            }
-        };
+        // A series of sacctmgr commands would otherwise list the catalog after each.
+        let needs_ids =
+            !matches!(&self.entries[..], [(_, only)] if matches!(**only, Record::Write(_)));
+        let mut known = self.ids.filter(|(version, _)| *version == catalog.version());
+        if known.is_none() && needs_ids {
+            let mut ids = Ids::default();
+            ids.update(&tables(catalog, tx, &self.cluster, true)?);
+            known = Some((catalog.version(), Arc::new(ids)));
+        }
+        let ids = known.as_ref().map_or_else(Arc::default, |(_, ids)| ids.clone());
         let target =
             Target { cluster: &self.cluster, ids: &ids, flags: self.flags, takes_indexes: true };
         for (number, record) in &self.entries {
             let writes = writes(record, &target, self.now)?;
             self.batch.writes.extend(writes.into_iter().map(|write| (*number, write)));
         }
-        let known = Some((catalog.version(), ids));
         journal::keep(tx, &self.batch)?;
         Ok((journal::apply(self.batch, &self.cluster, &self.settings, catalog, tx)?, known))
     }
@@ -228,21 +231,14 @@ impl<E: Env> Applier<'_, E> {
         };
         if cursor >= window.end() || window.last == 0 {
             self.publish(Some(cursor));
-            return self.roll_up(&store).await;
+            return self.roll_up(&store).await.map(|()| false);
         }
         // Without entries, the rest was discarded from a full outbox.
         let sequence = entries.last().map_or(window.last, |(number, _)| *number);
-        self.apply(
-            &store,
-            Batch {
-                after: cursor,
-                through: Cursor { sequence, ..window.end() },
-                writes: Vec::new(),
-            },
-            entries,
-        )
-        .await?;
-        Ok(self.roll_up(&store).await? || sequence < window.last)
+        let through = Cursor { sequence, ..window.end() };
+        self.apply(&store, Batch { after: cursor, through, writes: Vec::new() }, entries).await?;
+        self.roll_up(&store).await?;
+        Ok(sequence < window.last)
     }
 
     async fn apply(
@@ -270,15 +266,18 @@ impl<E: Env> Applier<'_, E> {
         Ok(())
     }
 
-    async fn roll_up(&mut self, store: &Store) -> Result<bool, StoreError> {
-        let (env, now) = (self.controller.env(), self.controller.env().clock().monotonic());
-        if now < self.rollup_due {
-            return Ok(false);
+    /// Runs a piece of the rollups if one is due. One that fails is not retried at once, so that
+    /// records are still stored.
+    async fn roll_up(&mut self, store: &Store) -> Result<(), StoreError> {
+        let (env, clock) = (self.controller.env(), self.controller.env().clock());
+        if clock.monotonic() < self.rollup_due {
+            return Ok(());
         }
+        self.rollup_due = clock.monotonic() + ROLLUP_INTERVAL;
         let conf = super::embedded::server_conf(self.controller);
-        let has_more =
-            !conf.file.flag("DisableRollups") && store.roll_up(env, &conf.settings).await?;
-        self.rollup_due = if has_more { now } else { now + ROLLUP_INTERVAL };
-        Ok(has_more)
+        if !conf.file.flag("DisableRollups") && store.roll_up(env, &conf.settings).await? {
+            self.rollup_due = clock.monotonic() + ROLLUP_PAUSE;
+        }
+        Ok(())
     }
 }

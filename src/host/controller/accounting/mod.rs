@@ -66,6 +66,8 @@ struct Shared {
     copies: BTreeMap<u64, recovery::Source>,
     /// The storage's tables as the leader last read them.
     tables: Arc<Tables>,
+    /// The embedded catalog that is in force: its version, the configuration count and the term.
+    enforced: Option<(u64, u64, u64)>,
     /// Counts the requests to read them again.
     refreshes_wanted: u64,
     /// Whether the agent is free to serve such a request.

@@ -138,7 +138,7 @@ async fn answer<E: Env>(
             )),
             Err(_) => None,
         },
-        Question::Enforce => policy::enforce_embedded(controller).await.ok().map(|_| Answer::Done),
+        Question::Enforce => policy::enforce_embedded(controller).await.ok().map(|()| Answer::Done),
         copying => recovery::serve(controller, peer, copying).await,
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_ctld::accounting::{Tables, policy};
-use flurm_dbd::Catalog;
 use flurm_model::{AssociationAct, AssociationSource, Command, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Release;
@@ -45,27 +44,29 @@ pub(crate) async fn await_first_associations<E: Env>(controller: &Controller<E>)
     }
 }
 
-/// The catalog version in this controller's store; `None` if it cannot be read.
-pub(super) async fn catalog_version<E: Env>(controller: &Controller<E>) -> Option<u64> {
-    let store = controller.accounting().lock().store.clone()?;
-    store.database().snapshot().await.ok()?.read(|tx| Catalog::stored_version(tx)).await.ok()
-}
-
-/// Enforces the leader's own store once it has every entry, and returns the catalog's version.
-pub(super) async fn enforce_embedded<E: Env>(controller: &Controller<E>) -> Result<u64, String> {
-    let _serialized = controller.accounting().policy.lock().await;
+/// Enforces the leader's own store once it has every entry. Cheap if the catalog is unchanged.
+pub(super) async fn enforce_embedded<E: Env>(controller: &Controller<E>) -> Result<(), String> {
+    let accounting = controller.accounting();
+    let _serialized = accounting.policy.lock().await;
     let term = controller.leading().ok_or("this controller does not lead")?;
     let (end, cluster) = (window(controller.replica().cluster()).end(), cluster_name(controller));
+    let (configured, enforced) = (controller.replica().configured(), accounting.lock().enforced);
     let store =
         embedded::caught_up(controller, end).await.map_err(|refusal| refusal.to_string())?;
     let view = store.view().await.map_err(|error| error.to_string())?;
     let read = view.read(move |catalog, tx| {
-        Ok((catalog.version(), applier::tables(catalog, tx, &cluster, false)?))
+        let wanted = (catalog.version(), configured, term);
+        let tables =
+            (enforced != Some(wanted)).then(|| applier::tables(catalog, tx, &cluster, false));
+        Ok((wanted, tables.transpose()?))
     });
-    let (version, tables) = read.await.map_err(|error| error.to_string())?;
+    let (wanted, tables) = read.await.map_err(|error| error.to_string())?;
     drop(view);
-    enforce(controller, term, tables, Release::NEWEST).await?;
-    Ok(version)
+    if let Some(tables) = tables {
+        enforce(controller, term, tables, Release::NEWEST).await?;
+        accounting.lock().enforced = Some(wanted);
+    }
+    Ok(())
 }
 
 /// Commits the difference between `tables`, which were read in `term`, and the replicated state.

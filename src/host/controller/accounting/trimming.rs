@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use flurm_base::Span;
 use flurm_dbd::replication;
 use flurm_model::{OutboxAct, Queue, Storage};
-use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_rt::{AsyncRuntime, Env};
 
 use super::embedded::Embedded;
 use super::{Outage, peer, policy, propose, storage, window};
@@ -20,7 +19,7 @@ const BUSY_BACKLOG: usize = 1_000;
 const PURGE_DELAY: Duration = Duration::from_secs(60);
 const PURGE_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Interval between checks of the catalog, which commits announce as well.
-const POLICY_INTERVAL: Span = Span::secs(1);
+const POLICY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until `term` ends or the storage is no longer embedded.
 pub(super) async fn run<E: Env>(controller: &Controller<E>, term: u64) {
@@ -64,22 +63,13 @@ async fn trim<E: Env>(controller: &Controller<E>, term: u64) {
 /// session could not ask for that.
 async fn follow_catalog<E: Env>(controller: &Controller<E>) {
     const SUBJECT: &str = "updating the associations";
-    let (mut enforced, mut outage) = (None, Outage::default());
+    let mut outage = Outage::default();
     loop {
-        let began = controller.env().clock().monotonic();
-        let configured = controller.replica().configured();
-        let version = policy::catalog_version(controller).await;
-        if version.is_none() || enforced != version.map(|version| (version, configured)) {
-            match policy::enforce_embedded(controller).await {
-                Ok(version) => {
-                    enforced = Some((version, configured));
-                    outage.end(SUBJECT);
-                }
-                Err(text) => outage.fail(SUBJECT, text),
-            }
+        match policy::enforce_embedded(controller).await {
+            Ok(()) => outage.end(SUBJECT),
+            Err(text) => outage.fail(SUBJECT, text),
         }
-        E::Rt::sleep((began + POLICY_INTERVAL - controller.env().clock().monotonic()).duration())
-            .await;
+        E::Rt::sleep(POLICY_INTERVAL).await;
     }
 }
 

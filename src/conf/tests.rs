@@ -471,3 +471,19 @@ proptest! {
         prop_assert_eq!(&first.settings, &second.settings);
     }
 }
+
+#[test]
+fn accounting_is_embedded_only_where_clients_are_sent_to_it() {
+    let embedded = |slurm: &str, own: &'static str| {
+        let load = |_: &str| Ok(format!("AccountingStorage=embedded\n{own}"));
+        let parsed = FlurmConf::parse(&load, "flurm.conf", &good(slurm));
+        parsed
+            .map(|flurm| (flurm.embedded_accounting, flurm.warnings.len()))
+            .map_err(|all| show(&all))
+    };
+    let named = "AccountingStorageType=accounting_storage/slurmdbd";
+    assert_eq!(embedded(named, ""), Ok((true, 0)));
+    assert_eq!(embedded(named, "AccountingPort=6819"), Ok((true, 0)));
+    assert_eq!(embedded(named, "AccountingPort=7000"), Ok((false, 1)));
+    assert!(embedded("", "").unwrap_err().contains("needs AccountingStorageType"));
+}

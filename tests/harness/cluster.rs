@@ -200,7 +200,9 @@ impl Cluster {
     /// The flurm.conf lines that every cluster needs.
     pub fn flurm_conf(&self) -> String {
         let embedded = self.accounting == Accounting::Embedded;
-        let storage = if embedded { "AccountingStorage=embedded\n" } else { "" };
+        let storage =
+            || format!("AccountingStorage=embedded\nAccountingPort={}\n", self.accounting_port());
+        let storage = if embedded { storage() } else { String::new() };
         format!("RunDir={}\n{storage}", self.run_dir().display())
     }
 

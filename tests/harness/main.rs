@@ -33,7 +33,9 @@ fn main() -> ExitCode {
 fn run(arguments: &[String]) -> Result<(), String> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
-        ["start", folder, options @ ..] => start(&absolute(folder)?, options),
+        ["start", folder, options @ ..] if !folder.starts_with('-') => {
+            start(&absolute(folder)?, options)
+        }
         ["stop", folder] => {
             Cluster::adopt(&absolute(folder)?)?.stop_all();
             Ok(())

@@ -17,6 +17,9 @@ use crate::syntax::value;
 /// 6819 and slurmrestd's 6820.
 const RAFT_PORT_OFFSET: u16 = 13;
 
+/// The default of `AccountingStoragePort`.
+const STORAGE_PORT: u64 = 6819;
+
 /// Keys that may not be zero.
 const POSITIVE: [&str; 5] =
     ["HeartbeatInterval", "SnapshotEvery", "FenceTimeout", "MaxJobDataMB", "MaxUserJobDataMB"];
@@ -193,6 +196,16 @@ fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
     if embedded && !conf.text("AccountingStorageType").ends_with("slurmdbd") {
         let text = "needs AccountingStorageType=accounting_storage/slurmdbd in slurm.conf, which clients read";
         report.error(&written.place, Some(KEY), text);
+    }
+    let own = source.settings.get("AccountingPort").and_then(|values| values.last());
+    let named =
+        conf.number("AccountingStoragePort").filter(|port| *port != 0).unwrap_or(STORAGE_PORT);
+    if let Some(own) = own.filter(|own| embedded && own.value.number != Some(named)) {
+        let text = format!(
+            "slurm.conf names another server, at port {named}; it is used instead of the embedded store"
+        );
+        report.warning(&own.place, "AccountingPort", text);
+        return false;
     }
     embedded
 }

@@ -606,6 +606,7 @@ pub const BURST: &[Key] = &[
 /// The keys of the optional flurm.conf.
 pub const FLURM: &[Key] = &[
     key("AccountingDir", Text).honoured(),
+    key("AccountingPort", U16).honoured(),
     key("AccountingStorage", OneOf(words::ACCOUNTING_STORAGE)).default("slurmdbd").honoured(),
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),

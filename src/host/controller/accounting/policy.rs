@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_ctld::accounting::{Tables, policy};
-use flurm_model::{AssociationAct, AssociationSource, Command, Reply};
+use flurm_model::{AssociationAct, AssociationSource, Command, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Release;
 
@@ -20,17 +20,21 @@ const PARTS_MAX: usize = 100;
 const FIRST_WAIT_MAX: Span = Span::secs(5);
 const FIRST_WAIT_PAUSE: Duration = Duration::from_millis(10);
 
-/// Holds a request while a new cluster loads its associations, as slurmctld does by loading them
+/// Holds a request while the associations of a new storage are loaded, as slurmctld does by loading them
 /// before it listens. Does not wait for storage that is down.
 pub(crate) async fn await_first_associations<E: Env>(controller: &Controller<E>) {
     let is_loading = || {
-        let is_empty = {
+        let are_missing = {
             let replica = controller.replica();
-            let accounting = &replica.cluster().settings().accounting;
+            let (cluster, accounting) =
+                (replica.cluster(), &replica.cluster().settings().accounting);
+            // The agent reads the tables of a new storage before it delivers anything there.
+            let is_new = cluster.settings().recording.storage == Storage::External
+                && window(cluster).trimmed == 0;
             accounting.source == AssociationSource::Storage
-                && accounting.associations.list.is_empty()
+                && (is_new || accounting.associations.list.is_empty())
         };
-        is_empty && !controller.accounting().lock().stopped_waiting
+        are_missing && !controller.accounting().lock().stopped_waiting
     };
     if !is_loading() {
         return;

@@ -102,14 +102,9 @@ fn options_are_unique_and_tested() {
 #[test]
 fn only_unsupported_options_are_refused() {
     assert_eq!(refuse_unsupported(&JobDesc::default()), Ok(()));
-    type Change = fn(&mut JobDesc);
-    let changes: [(Change, &str); 2] = [(|desc| desc.resv_port_cnt = 5, "--resv-ports")];
-    for (change, option) in changes {
-        let mut desc = JobDesc::default();
-        change(&mut desc);
-        let refused = refuse_unsupported(&desc).expect_err(option);
-        assert!(refused.text.starts_with(option), "{option}: {}", refused.text);
-    }
+    let ports = JobDesc { resv_port_cnt: 5, ..JobDesc::default() };
+    let refused = refuse_unsupported(&ports).expect_err("--resv-ports");
+    assert!(refused.text.starts_with("--resv-ports"), "{}", refused.text);
     let cpus = JobDesc { tres_per_task: Some("cpu:2".into()), ..JobDesc::default() };
     assert_eq!(refuse_unsupported(&cpus), Ok(()));
 }

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # A session of sacctmgr commands whose output must be the same with slurmdbd and with FLURM.
 # The users are among those of Debian's base system, except for ghost.
 

@@ -64,6 +64,7 @@ fn slurmdbd_supplies_limits_and_receives_records_through_outages() {
         let cluster = Cluster::prepared(&shape, gres::prepare);
         let root = cluster.client();
         prints(&root, "sacctmgr -nP show cluster format=cluster,nodecount", "try|2");
+        prints(&root, "sinfo -M try -ho %D", "2");
         prints(&root, "sacctmgr -nP show tres name=gpu format=type,name", "gres|gpu");
         enforces_updates(&cluster);
         if !against_slurm() {

@@ -55,6 +55,11 @@ impl Catalog {
             }
             M::DbdGetClusters(cond) => query.clusters(cond).map(listing).map(M::DbdGotClusters),
             M::DbdGetUsers(cond) => query.users(cond).map(listing).map(M::DbdGotUsers),
+            // Others see wckeys only as part of a user.
+            M::DbdGetWckeys(_) if !self.is_operator(cx.caller) => {
+                let text = "Your user doesn't have privilege to perform this action";
+                Err(Refusal::new(flurm_wire::Errno::ESLURM_ACCESS_DENIED, text))
+            }
             M::DbdGetWckeys(cond) => query.wckeys(cond).map(listing).map(M::DbdGotWckeys),
             M::DbdGetProbs(cond) => {
                 query.problems(&filter(cond), unknown_users).map(listing).map(M::DbdGotProbs)
@@ -119,14 +124,12 @@ impl Query<'_> {
 
     fn wckeys(&mut self, cond: &WcKeyCond) -> Result<Vec<wire::WcKey>, Refusal> {
         let (catalog, cx) = (self.catalog, self.cx);
-        if !catalog.is_operator(cx.caller) {
-            let text = "Your user doesn't have privilege to perform this action";
-            return Err(Refusal::new(flurm_wire::Errno::ESLURM_ACCESS_DENIED, text));
-        }
         let with_usage = cond.with_usage != 0;
+        let only_own = self.hides(private::USERS) || with_usage && self.hides(private::USAGE);
         let mut records = Vec::new();
         for (cluster, tree) in catalog.select_trees(&Wanted::of(&cond.cluster_list)) {
-            let wckeys = select_wckeys(cx, tree, cond);
+            let mut wckeys = select_wckeys(cx, tree, cond);
+            wckeys.retain(|(_, it)| !only_own || it.user == cx.caller.name);
             let ids: Vec<u32> = wckeys.iter().map(|(id, _)| *id).collect();
             let (start, end) = (cond.usage_start.0, cond.usage_end.0);
             let mut usage = match with_usage && !ids.is_empty() {

@@ -157,8 +157,12 @@ impl<E: Env> Agent<'_, E> {
 
     async fn register(&mut self, client: &mut Client<E>) -> Result<(), String> {
         let port = self.controller.setup().conf().slurmctld_ports.first;
-        let registration =
-            RegisterController { dimensions: 1, port, ..RegisterController::default() };
+        let registration = RegisterController {
+            dimensions: 1,
+            plugin_id_select: super::SELECT_PLUGIN,
+            port,
+            ..RegisterController::default()
+        };
         command(client, DbdMessage::DbdRegisterCtld(registration)).await?;
         commit(client).await?;
         // IDs of another database would be wrong here, and this may be one.

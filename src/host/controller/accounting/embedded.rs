@@ -254,6 +254,7 @@ impl<E: Env> Backend<E> for Embedded<E> {
             cluster.control_host = host.map(|host| host.addr.clone());
             cluster.control_port = conf.slurmctld_ports.first.into();
             cluster.rpc_version = caller.version;
+            cluster.plugin_id_select = super::SELECT_PLUGIN;
         }
     }
 }

@@ -38,6 +38,10 @@ pub(crate) use policy::await_first_associations;
 type Sender<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Sender<T>;
 type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiver<T>;
 
+/// slurm.h, `SELECT_PLUGIN_CONS_TRES`. Clients before 24.05 reach a cluster by name only if they know
+/// its select plugin.
+const SELECT_PLUGIN: u32 = 109;
+
 /// The progress of the tasks, for those who wait for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Progress {

@@ -1,16 +1,19 @@
 //! sreport agrees with sacct.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Accounting, Client, Cluster, Release, Shape, releases};
 
 use super::external::{prints, run};
 use crate::{ALICE, alice};
 
-/// Covers the test's jobs even if they span the turn of an hour.
-const WINDOW: &str = "start=now-2hours end=now+2hours";
-
-fn report(client: &Client, words: &str) -> String {
-    run(client, &format!("sreport -nP -t seconds {words} {WINDOW}"))
+/// Waits out the last minute of a half hour, so that a job submitted next lies within one local hour.
+fn avoid_the_turn_of_an_hour() {
+    let left = 1_800 - UNIX_EPOCH.elapsed().unwrap().as_secs() % 1_800;
+    if left <= 60 {
+        std::thread::sleep(Duration::from_secs(left));
+    }
 }
 
 #[test]
@@ -21,6 +24,7 @@ fn reports_sum_the_jobs_by_account_user_wckey_and_qos() {
     run(&root, "sacctmgr -i add account science");
     run(&root, "sacctmgr -i add account physics parent=science");
     run(&root, &format!("sacctmgr -i add user {ALICE} account=physics wckey=red"));
+    avoid_the_turn_of_an_hour();
     flurm_tests::eventually("the controller knows the user", || {
         let ran = client.try_sbatch(&["-N2", "--wckey=red"], "sleep 1");
         if ran.status == 0 { Ok(()) } else { Err(ran) }
@@ -29,6 +33,15 @@ fn reports_sum_the_jobs_by_account_user_wckey_and_qos() {
     let used = run(&client, "sacct -nPX -o CPUTimeRAW").trim().to_owned();
     assert_ne!(used, "0");
     run(&root, "sacctmgr -i roll now-2hours now+2hours");
+    // sreport ends no later than now, and 22.05 rounds that to the nearest hour. It covers the
+    // current hour at any minute only if it starts there, because a report lasts at least an hour.
+    let hour = run(
+        &client.clone().with("SLURM_TIME_FORMAT", "%FT%H:00:00"),
+        "sacct -nPX -S now-1hour -o Start",
+    );
+    let report = |client: &Client, words: &str| {
+        run(client, &format!("sreport -nP -t seconds {words} start={} end=now", hour.trim()))
+    };
 
     for release in releases(&Release::ALL) {
         let client = client.clone().release(release);

@@ -151,6 +151,7 @@ impl Cluster {
             tracked.content = content;
             self.write_job(id, end);
         }
+        self.record_cancelled_requeue(id, at);
         if let Some(script) = script {
             self.record_of_job(script);
         }
@@ -239,6 +240,22 @@ impl Cluster {
         (tracked.resized, tracked.content, tracked.suspended) = (resized, None, false);
     }
 
+    /// Records a job that was cancelled after its requeue but before its next attempt was queued.
+    /// Otherwise its newest record would say REQUEUED for ever.
+    fn record_cancelled_requeue(&mut self, id: JobId, at: Time) {
+        let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
+        let is_cancelled = matches!(job.base, JobBase::Cancelled | JobBase::Deadline);
+        if !is_cancelled || !tracked.ended || job.restarts == tracked.restarts {
+            return;
+        }
+        let (restarts, end) = (job.restarts, ended(job, job.base.number(), at));
+        let submit_s = at.secs().max(tracked.key.submit_s + 1);
+        let index = self.next_attempt(at).0;
+        let tracked = self.tracker.jobs.get_mut(&id).expect("looked up above");
+        (tracked.key, tracked.restarts) = (JobKey { job: id, index, submit_s }, restarts);
+        self.write_record(id, None, Some(end));
+    }
+
     fn record_suspension(&mut self, id: JobId, at: Time) {
         let job = &self.jobs[&id];
         let (suspended, at) = (job.base == JobBase::Suspended, job.suspend.unwrap_or(at));
@@ -261,6 +278,10 @@ impl Cluster {
     }
 
     fn write_job(&mut self, id: JobId, end: Option<JobEnd>) {
+        self.write_record(id, start_of(&self.jobs[&id], &self.tracker.jobs[&id]), end);
+    }
+
+    fn write_record(&mut self, id: JobId, start: Option<Time>, end: Option<JobEnd>) {
         let is_last = end.is_some();
         if let Some(end) = &end {
             // The storage takes the state of a resumption, so it must precede the end.
@@ -269,7 +290,6 @@ impl Cluster {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let mut requested = Amounts::asked(&job.spec);
         requested.billing = self.billing(&job.partition, &requested);
-        let start = start_of(job, tracked);
         let shares = job.allocation.iter().filter(|_| start.is_some()).flat_map(|all| &all.shares);
         let reservation = job.spec.requests.reservation.as_ref();
         let reservation = reservation.and_then(|name| self.tracker.reservations.get(name));
@@ -297,13 +317,13 @@ impl Cluster {
             eligible: if tracked.key.index == job.attempt.0 {
                 job.eligible.or(start)
             } else {
-                start
+                start.or(end.as_ref().map(|end| end.at))
             },
             start,
             suspended: tracked.suspended,
             nodes: self.indexed(shares.map(|share| &share.node)),
             requested: counts(&requested),
-            allocated: self.allocated(job),
+            allocated: start.map(|_| self.allocated(job)).unwrap_or_default(),
             end,
         }));
         self.tracker.jobs.get_mut(&id).expect("looked up above").ended = is_last;

@@ -102,6 +102,29 @@ fn each_attempt_has_a_record_with_its_own_submit_time() {
 }
 
 #[test]
+fn a_job_that_is_cancelled_while_its_requeue_completes_is_recorded_as_cancelled() {
+    for finishes_first in [false, true] {
+        let mut kit = kit_with(|_| {});
+        let id = kit.runs("n1");
+        if finishes_first {
+            kit.ends(id, "n1", 0);
+        }
+        kit.requeues(id);
+        kit.cancels(id, ALICE);
+        kit.epilog(id, "n1");
+        let records = take(&mut kit);
+        let before = if finishes_first { JobBase::Completed.number() } else { JobFlags::REQUEUE };
+        assert_eq!(ends(&records), [before, JobBase::Cancelled.number()]);
+        let all = jobs(&records);
+        let (first, last) = (all[0], all[all.len() - 1]);
+        assert!(first.key.index < last.key.index && first.key.submit_s < last.key.submit_s);
+        assert_eq!((last.restarts, last.start, last.allocated.is_empty()), (1, None, true));
+        let is_first = |it: &Arc<Record>| matches!(&**it, Record::StepEnd(s) if s.key == first.key);
+        assert!(records.iter().any(is_first), "the batch step stays with its attempt");
+    }
+}
+
+#[test]
 fn a_job_that_ends_while_suspended_is_resumed_first() {
     let mut kit = kit_with(|_| {});
     let id = kit.runs("n1");

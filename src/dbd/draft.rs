@@ -11,6 +11,8 @@ use crate::{Catalog, Context, Refusal, history};
 /// Size limit of the requests in an operator's transaction, and in that of another user.
 const OPERATOR_BYTES_MAX: usize = 256 << 20;
 const USER_BYTES_MAX: usize = 4 << 20;
+/// Job modifications in such a user's transaction. Each can rewrite many rows at the commit.
+const USER_JOB_CHANGES_MAX: usize = 8;
 
 /// The requests of an open transaction, and the catalog that they result in.
 #[derive(Clone, Debug, Default)]
@@ -57,8 +59,14 @@ impl Draft {
             unchanged => return Some(unchanged.map(|(reply, _)| reply)),
         };
         let bytes = self.bytes + request.to_bytes(cx.caller.release()).len();
-        let bytes_max =
-            if committed.is_operator(cx.caller) { OPERATOR_BYTES_MAX } else { USER_BYTES_MAX };
+        let is_operator = committed.is_operator(cx.caller);
+        let modifies_jobs = |request: &DbdMessage| matches!(request, DbdMessage::DbdModifyJob(_));
+        let job_changes = || self.requests.iter().filter(|it| modifies_jobs(it)).count();
+        if !is_operator && modifies_jobs(request) && job_changes() >= USER_JOB_CHANGES_MAX {
+            let text = format!("commit after at most {USER_JOB_CHANGES_MAX} job modifications");
+            return Some(Err(Refusal::new(Errno::SLURM_ERROR, text)));
+        }
+        let bytes_max = if is_operator { OPERATOR_BYTES_MAX } else { USER_BYTES_MAX };
         if bytes > bytes_max {
             let text =
                 format!("the transaction exceeds {} MiB; commit it in parts", bytes_max >> 20);

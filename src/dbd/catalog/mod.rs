@@ -36,6 +36,8 @@ const STATIC_TRES: [&str; 8] =
 const TRES_ID_FIRST: u32 = 1001;
 /// The largest cluster ID: a SLUID has 12 bits for it.
 const CLUSTER_ID_MAX: u16 = 4095;
+/// Wckeys of one user beyond which jobs add none. They must fit one Raft entry.
+const USER_WCKEYS_MAX: usize = 4_096;
 /// The QOS of a new database.
 const NORMAL: &str = "normal";
 
@@ -214,10 +216,18 @@ impl Catalog {
         own.find(|(_, it)| !it.deleted && it.name.eq_ignore_ascii_case(name)).map(|(id, _)| id)
     }
 
-    /// Returns the ID of a user's wckey, and adds the wckey if it is unknown.
+    /// Returns the ID of a job's wckey, and adds the wckey if it is unknown. Users choose these
+    /// names and controllers replicate them, so one beyond the limits is not added and has ID 0.
     pub fn wckey_id(&mut self, cx: &Context<'_>, cluster: &str, user: &str, name: &str) -> u32 {
         let (user, mirrors_file) = (user_key(cx, user), self.header.mirrors_file);
+        if let Some(id) = self.find_wckey(cluster, &user, name) {
+            return id;
+        }
         let tree = self.tree_mut(cluster);
+        let count = tree.wckeys_of(&user).filter(|(_, it)| !it.deleted).count();
+        if name.len() > change::NAME_MAX || count >= USER_WCKEYS_MAX {
+            return 0;
+        }
         let (id, is_new) = tree.add_wckey(&user, name);
         if is_new && !mirrors_file {
             tree.ensure_default_wckey(&user);

@@ -16,6 +16,10 @@ use crate::{Catalog, Context, Refusal};
 
 /// Jobs that one request may modify.
 const MODIFIED_JOBS_MAX: usize = 100_000;
+/// Text that one request may set in each job.
+const JOB_TEXT_BYTES_MAX: usize = 256 << 10;
+/// The same for all jobs together. Each job and its transaction get their own copy.
+const TOTAL_TEXT_BYTES_MAX: usize = 128 << 20;
 
 /// Handles `DBD_MODIFY_JOB`, `DBD_FIX_RUNAWAY_JOB` and `DBD_ROLL_USAGE`; `None` for other requests.
 ///
@@ -75,6 +79,11 @@ pub(super) fn modify_jobs(
         return Err(denied());
     }
     let info = describe(values).ok_or_else(unchanged)?;
+    if info.len() > JOB_TEXT_BYTES_MAX {
+        let comment = format!("the new values are longer than {JOB_TEXT_BYTES_MAX} bytes");
+        return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, comment));
+    }
+    let jobs_max = MODIFIED_JOBS_MAX.min(TOTAL_TEXT_BYTES_MAX / info.len());
     let cond = JobCond { flags: cond.flags | cond::NO_DEFAULT_WINDOW, ..cond.clone() };
     let mut query = JobQuery::new(cx, catalog, &cond)?;
     let mut targets = Vec::new();
@@ -86,8 +95,8 @@ pub(super) fn modify_jobs(
             let wckey_id = wckey_id(cx, catalog, &job, values)?;
             targets.push((job.cluster, job.job_id, job.time_submit, wckey_id));
         }
-        if targets.len() > MODIFIED_JOBS_MAX {
-            let comment = format!("more than {MODIFIED_JOBS_MAX} jobs match; select fewer");
+        if targets.len() > jobs_max {
+            let comment = format!("more than {jobs_max} jobs match; select fewer");
             return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, comment));
         }
     }

@@ -3,12 +3,10 @@
 //! A reply begins with its length. A listing that outgrows the buffer is therefore read twice from
 //! one snapshot: first to measure it, then to send it.
 
-use std::time::Duration;
-
 use flurm_base::Span;
 use flurm_dbd::Refusal;
 use flurm_dbd::history::JobQuery;
-use flurm_rt::{AsyncRuntime, Clock, Env, Net};
+use flurm_rt::{Clock, Env, Net};
 use flurm_store::StoreError;
 use flurm_wire::dbd::JobCond;
 use flurm_wire::frame::REPLY_BYTES_MAX;
@@ -25,8 +23,6 @@ use crate::net::frame_io::write_frame;
 const BUFFER_BYTES_MAX: usize = 8 << 20;
 /// Concurrent listings of one user. Each holds one of the database's few snapshots.
 const USER_LISTINGS_MAX: usize = 2;
-/// Pause before a listing tries again to begin.
-const QUEUE_PAUSE: Duration = Duration::from_millis(5);
 /// How long one listing may take to send, however slowly its client reads.
 const SEND_MAX: Span = Span::secs(900);
 /// The type, the record count and the return code.
@@ -64,12 +60,7 @@ pub(super) async fn send<E: Env>(
     stream: &mut <E::Net as Net>::Stream,
 ) -> Result<(), Refusal> {
     let (release, store) = (request.caller.release(), backend.store().await?);
-    let _permit = loop {
-        match server.listings.take(request.caller.uid, USER_LISTINGS_MAX) {
-            Some(permit) => break permit,
-            None => E::Rt::sleep(QUEUE_PAUSE).await,
-        }
-    };
+    let _permit = server.listings.wait::<E>(request.caller.uid, USER_LISTINGS_MAX).await;
     let view = store.view().await?;
     let mut query = view
         .read(move |catalog, _| Ok(JobQuery::new(&request.context(), catalog, &cond)))
@@ -94,7 +85,7 @@ pub(super) async fn send<E: Env>(
     }
     let (length, count) = ((length as u32).to_be_bytes(), (count as u32).to_be_bytes());
     let first = [&length[..], &names::DBD_GOT_JOBS.to_be_bytes(), &count, &head].concat();
-    // A short listing needs the snapshot no longer, so a slow client cannot hold it.
+    // A short listing releases its snapshot before it is sent, so a slow client cannot hold it.
     let rest = overflow.map(|query| (view, query));
     if let Err(text) = stream_pages(backend.env(), stream, first, rest, release).await {
         tracing::info!("could not send a job listing: {text}");

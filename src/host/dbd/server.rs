@@ -23,6 +23,8 @@ const USER_CONNECTIONS_MAX: usize = 512;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Pause while no connection can be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Pause before a request tries again to take a unit of a [`Quota`].
+const QUEUE_PAUSE: Duration = Duration::from_millis(5);
 /// persist_conn.h, `PERSIST_FLAG_P_USER_CASE`.
 const PRESERVE_USER_CASE: u16 = 1 << 3;
 
@@ -43,6 +45,16 @@ impl Quota {
             Permit(self.clone(), uid)
         })
     }
+
+    /// Takes a unit as soon as the user has fewer than `most`.
+    pub(super) async fn wait<E: Env>(&self, uid: u32, most: usize) -> Permit {
+        loop {
+            match self.take(uid, most) {
+                Some(permit) => return permit,
+                None => E::Rt::sleep(QUEUE_PAUSE).await,
+            }
+        }
+    }
 }
 
 impl Drop for Permit {
@@ -58,6 +70,7 @@ impl Drop for Permit {
 pub(crate) struct Server {
     connections: Quota,
     pub(super) listings: Quota,
+    pub(super) queries: Quota,
     pub(super) statistics: Statistics,
 }
 

@@ -20,6 +20,8 @@ use crate::net::frame_io::{read_frame, write_frame};
 
 /// How long a connection may be idle. Clients reconnect by themselves.
 const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// Concurrent requests of one user besides job listings. Each holds one of the database's snapshots.
+const USER_QUERIES_MAX: usize = 4;
 /// slurmdbd_defs.h: marks a return code that is a cluster's ID.
 const RC_AS_CLUSTER_ID: u32 = 1 << 31;
 /// Timeout for writing a reply, or a part of a job listing.
@@ -248,6 +250,8 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             DbdMessage::DbdGetProbs(_) => self.unknown_users(&store).await?,
             _ => BTreeSet::new(),
         };
+        let most = if self.caller.is_daemon { usize::MAX } else { USER_QUERIES_MAX };
+        let permit = self.server.queries.wait::<E>(self.caller.uid, most).await;
         let (view, mut draft) = (store.view().await?, std::mem::take(&mut self.draft));
         let was_open = draft.is_open();
         let work = move |committed: &Catalog, tx: &mut dyn Tx| {
@@ -259,7 +263,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             Ok((reply.unwrap_or_else(|| Err(Refusal::new(Errno(22), unsupported()))), draft))
         };
         let read = view.read(work).await;
-        drop(view);
+        drop((view, permit));
         let (reply, draft) = read.inspect_err(|_| self.draft = Draft::lost(was_open))?;
         self.draft = draft;
         let mut reply = reply?;

@@ -23,7 +23,7 @@ use super::{Catalog, Changed, present};
 use crate::{Context, Refusal};
 
 /// Maximum length in bytes of a name. slurmdbd's columns hold 255.
-const NAME_MAX: usize = 255;
+pub(super) const NAME_MAX: usize = 255;
 /// Maximum length in bytes of a description, organization or comment.
 const TEXT_MAX: usize = 65_535;
 /// Maximum number of associations or wckeys that one request names.

@@ -2,13 +2,16 @@
 
 use flurm_store::{StoreError, Tx};
 use flurm_wire::dbd::{self as wire, TransactionCond};
-use flurm_wire::{List, UnixTime};
+use flurm_wire::{Errno, List, UnixTime};
 
 use super::non_empty;
 use crate::Refusal;
 use crate::history::period::{or_open, seconds};
-use crate::history::rows::{self, Counter, Range, Record, Transaction};
+use crate::history::rows::{Counter, Range, Record, Transaction};
 use crate::history::terms::{Names, Numbers, items, mentions};
+
+/// Size limit of a listing, which is built in memory. Users add to the log by modifying their jobs.
+const LISTING_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 
 /// Appends to the log, with consecutive IDs.
 pub fn log_transactions(
@@ -63,7 +66,7 @@ pub(super) fn transactions(
             && has_part(&cond.name_list, &row.target)
     };
     let range = Range::indexed(Transaction::TABLE, "by_time", Vec::new());
-    let range = range.between(seconds(cond.time_start), or_open(seconds(cond.time_end)));
+    let mut range = range.between(seconds(cond.time_start), or_open(seconds(cond.time_end)));
     let detail = |names: String| non_empty(names).filter(|_| cond.with_assoc_info != 0);
     let record = |row: Transaction| wire::Transaction {
         accts: detail(row.accounts),
@@ -76,5 +79,17 @@ pub(super) fn transactions(
         users: detail(row.users),
         where_query: Some(row.target),
     };
-    Ok(rows::select(tx, [range], accepts)?.into_iter().map(record).collect())
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    while !range.is_done() {
+        for row in range.page(tx)?.into_iter().filter(accepts) {
+            let texts = [&row.info, &row.target, &row.accounts, &row.users];
+            bytes += size_of::<Transaction>() + texts.map(String::len).iter().sum::<usize>();
+            found.push(record(row));
+        }
+        if bytes > LISTING_BYTES_MAX {
+            let text = "too many transactions match; narrow the query with Start and End";
+            return Err(Refusal::new(Errno::ESLURM_RESULT_TOO_LARGE, text));
+        }
+    }
+    Ok(found)
 }

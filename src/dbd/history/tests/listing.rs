@@ -197,3 +197,40 @@ fn users_see_and_change_only_what_is_theirs() {
     assert_eq!(ids(&store.jobs(&window(T0, T0 + 60))), [1]);
     assert_eq!(errno(store.try_jobs(&window(T0, T0 + 61))), Errno::ESLURM_DB_QUERY_TOO_WIDE);
 }
+
+#[test]
+fn one_modification_stores_a_bounded_amount_of_text() {
+    let mut store = Store::new();
+    let reports: Vec<_> = (1..=700).map(|id| start(&submitted(id, T0, store.owners[0]))).collect();
+    store.record(&reports);
+    store.log_in(1, "alice");
+    let modify = |cond, bytes| {
+        let derived_es = Some("x".repeat(bytes));
+        let rec = JobRecord { derived_es, derived_ec: NO_VAL, ..JobRecord::default() };
+        M::DbdModifyJob(Box::new(Modify { cond, rec }))
+    };
+    for (cond, bytes) in [(by_id(1), 300_000), (window(T0, 0), 200_000)] {
+        assert_eq!(errno(store.change(&modify(cond, bytes))), Errno::ESLURM_RESULT_TOO_LARGE);
+    }
+    assert!(store.jobs(&by_id(1))[0].derived_es.is_none());
+    store.change(&modify(by_id(1), 200_000)).unwrap();
+    store.change(&modify(window(T0, 0), 1_000)).unwrap();
+    assert_eq!(store.jobs(&by_id(700))[0].derived_es.as_ref().unwrap().len(), 1_000);
+
+    store.change(&modify(window(T0, 0), 1_000)).unwrap();
+    let log = store.query(&M::DbdGetTxn(Box::default()));
+    assert_eq!(errno(log), Errno::ESLURM_RESULT_TOO_LARGE);
+
+    let (mut draft, request) = (crate::Draft::default(), modify(by_id(1), 1));
+    let mut add = || store.with(|cx, catalog, tx| draft.change(cx, catalog, tx, &request)).unwrap();
+    assert_eq!((0..20).take_while(|_| add().is_ok()).count(), 8);
+}
+
+#[test]
+fn jobs_add_a_bounded_number_of_wckeys() {
+    let mut store = Store::new();
+    let mut id = |name: &str| store.with(|cx, all, _| all.wckey_id(cx, CLUSTER, "alice", name));
+    assert_eq!(id(&"w".repeat(256)), 0);
+    assert_eq!((0..5_000).take_while(|number| id(&format!("w{number}")) != 0).count(), 4_096);
+    assert_eq!(id("W0"), 1);
+}

@@ -3,7 +3,7 @@
 
 mkdir -p "${log:?}"
 passed=0 failed=0 skipped=0
-times=() chosen=()
+times=() chosen=() failures=()
 
 # Sets $chosen, and exits if a stage does not exist.
 choose() { # known stages as one string, stage...
@@ -52,6 +52,7 @@ stage() { # name, command...
     else
         [ "$f" -gt 0 ] || f=1
         printf 'FAILED in %ss (exit status %s)\n' "$took" "$status"
+        failures+=("$name" "$(grep -aE -A 2 'panicked at|^test .* FAILED|^FAILED' "$file" | cut -c 1-400 | head -n 20)")
         # The first failure may be far above the end of the log.
         grep -anE -A 6 '(\.\.\. |^)FAILED|panicked at|^error|^---- ' "$file" | head -n 120 | sed 's/^/    /'
         echo "    ... the end of $file:"
@@ -60,9 +61,11 @@ stage() { # name, command...
     passed=$((passed + p)) failed=$((failed + f)) skipped=$((skipped + s))
 }
 
-# Prints the totals, and fails if a stage did.
+# Prints the failures again, since often only the end of the output is kept, and the totals. Fails if a
+# stage did.
 summary() {
     echo
+    [ "${#failures[@]}" = 0 ] || printf 'stage %s failed:\n%s\n' "${failures[@]}"
     echo "times: ${times[*]} total=${SECONDS}s"
     echo "$passed passed, $failed failed, $skipped skipped"
     [ "$failed" -eq 0 ]

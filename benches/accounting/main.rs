@@ -27,18 +27,22 @@ const STORAGES: [&str; 4] = ["slurmdbd-22.05", "postgresql", "sqlite", "embedded
 const SAMPLES: u32 = 21;
 /// Pause between submissions during the full listing.
 const SUBMIT_PAUSE: Duration = Duration::from_millis(20);
+/// A daemon is idle if it uses no more than [`IDLE_CPU_US`] in this time.
+const IDLE_PERIOD: Duration = Duration::from_secs(5);
+const IDLE_CPU_US: f64 = 150_000.0;
 /// `JOBCOND_FLAG_NO_STEP`, `JOBCOND_FLAG_NO_TRUNC`, as `sacct -X` sets them.
 const ALLOCATIONS_ONLY: u32 = 1 << 1 | 1 << 2;
 /// `SLURMDB_JOB_FLAG_NOTSET`: any scheduler.
 const ANY_SCHEDULER: u32 = 1;
 
 /// The rows of the table. More is better only in the first.
-const ROWS: [&str; 10] = [
+const ROWS: [&str; 11] = [
     "Ingest, jobs/s",
     "CPU time of the daemon per job, µs",
     "`sacct -j`, ms",
     "One user's day, ms",
     "Listing of all jobs, s",
+    "RSS of the daemon before it, MB",
     "Peak RSS of the daemon during it, MB",
     "`sbatch` before it, ms",
     "`sbatch` during it, ms",
@@ -81,6 +85,16 @@ fn cpu_us(pid: u32) -> f64 {
     fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() * 1e4
 }
 
+/// Waits until the daemon is idle. Ingest leaves it months of usage to roll up, which a real history
+/// gets hour by hour.
+fn wait_for_rollups(pid: u32) {
+    let mut before = f64::MIN;
+    while cpu_us(pid) - before > IDLE_CPU_US {
+        before = cpu_us(pid);
+        std::thread::sleep(IDLE_PERIOD);
+    }
+}
+
 fn peak_mb(pid: u32) -> f64 {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("the daemon runs");
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
@@ -100,6 +114,7 @@ fn measure(cluster: &Cluster, history: &History, jobs: Range<u32>, spare: &mut u
     let ingest_ms = took_ms(|| history.send(&mut connection, jobs));
     let cpu = (cpu_us(pid) - cpu_before) / added;
 
+    wait_for_rollups(pid);
     let one_job = sacct_ms(&client, 2, |sample| format!("-j {}", 1 + sample * (stored / SAMPLES)));
     let date = |seconds| calendar::text(Time::from_secs(seconds))[..19].to_owned();
     let one_day = sacct_ms(&client, 2 * (JOBS_PER_DAY.min(stored) / USERS), |sample| {
@@ -118,6 +133,7 @@ fn measure(cluster: &Cluster, history: &History, jobs: Range<u32>, spare: &mut u
     }));
     // Resets the peak.
     fs::write(format!("/proc/{pid}/clear_refs"), "5").expect("write clear_refs");
+    let resident = peak_mb(pid);
     let mut reader = Connection::open(cluster, CLUSTER);
     let listing = std::thread::spawn(move || {
         took_ms(|| assert!(reader.count_jobs(&everything) >= stored, "all jobs are listed"))
@@ -133,7 +149,7 @@ fn measure(cluster: &Cluster, history: &History, jobs: Range<u32>, spare: &mut u
     let slowest = submissions.iter().copied().fold(0.0, f64::max);
     let (rate, peak) = (added * 1e3 / ingest_ms, peak_mb(pid));
     let (during, record) = (median(submissions), median(records));
-    [rate, cpu, one_job, one_day, listing_s, peak, idle, during, slowest, record]
+    [rate, cpu, one_job, one_day, listing_s, resident, peak, idle, during, slowest, record]
 }
 
 /// Prints the figures, and in brackets how many times as good as slurmdbd each is.

@@ -20,6 +20,7 @@ pub mod planted;
 pub mod rng;
 mod shared;
 pub mod steps;
+pub mod text;
 mod time;
 pub mod work;
 mod zone;

@@ -35,7 +35,7 @@ const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
 pub(super) const SLURM: (u32, u32) = (64030, 64030);
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
-    let mut text = format!("ClusterName={CLUSTER}\n");
+    let mut text = format!("ClusterName={CLUSTER}\nJobFileAppend=1\n");
     let facts = |id: MachineId| {
         world::with(|w| {
             let machine = w.machine(id);

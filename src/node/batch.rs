@@ -164,7 +164,12 @@ impl BatchOrder {
     /// Builds the process specification.
     pub fn start(&self, facts: &Facts<'_>) -> Start {
         let names = self.names(facts.hostname);
-        let expand = |name: &String| pattern::expand(name, &names);
+        let replacement = |letter: char, width: usize| match letter {
+            'r' => Some(format!("{:0width$}", self.restart_count)),
+            'S' => Some(flurm_wire::token::sluid_text(self.attempt.0)),
+            _ => pattern::replacement(letter, width, &names),
+        };
+        let expand = |name: &String| pattern::expand_with(name, replacement);
         let mut argv = vec![facts.script_path.to_owned()];
         argv.extend(self.argv.iter().skip(1).cloned());
         let stdout = self.std_out.as_ref().map(expand);
@@ -175,9 +180,9 @@ impl BatchOrder {
             stdout: stdout.unwrap_or_else(|| pattern::default_output(&names)),
             stderr: self.std_err.as_ref().map(expand),
             append: self.open_mode == OPEN_MODE_APPEND
-                || (self.restart_count > 0 && !flurm_base::planted::is("node_truncates_output")),
+                && !(self.restart_count > 0 && flurm_base::planted::is("node_truncates_output")),
             umask: self.variable("SLURM_UMASK").and_then(|mask| u32::from_str_radix(mask, 8).ok()),
-            limits: self.limits(),
+            limits: crate::rlimits::soft_limits(&self.environment, self.memory_mb),
         }
     }
 
@@ -197,19 +202,6 @@ impl BatchOrder {
     fn variable(&self, name: &str) -> Option<&str> {
         let mut entries = self.environment.iter().filter_map(|entry| entry.split_once('='));
         entries.find(|(key, _)| *key == name).map(|(_, value)| value)
-    }
-
-    fn limits(&self) -> Vec<(String, u64)> {
-        let mut limits = Vec::new();
-        for (key, value) in self.environment.iter().filter_map(|entry| entry.split_once('=')) {
-            let Some(name) = key.strip_prefix("SLURM_RLIMIT_") else { continue };
-            // `--propagate` prefixes the limits that the user named with `U`.
-            let value = value.strip_prefix('U').unwrap_or(value);
-            if let Ok(value) = value.parse::<u64>() {
-                limits.push((name.to_owned(), value));
-            }
-        }
-        limits
     }
 
     fn environment(&self, facts: &Facts<'_>) -> Vec<String> {
@@ -478,9 +470,11 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_job_appends_and_knows_its_count() {
-        let start = BatchOrder { restart_count: 2, ..order() }.start(&FACTS);
-        assert!(start.append);
+    fn a_restarted_job_keeps_its_open_mode_and_knows_its_count() {
+        let order = BatchOrder { restart_count: 2, std_out: Some("%2r.%b".into()), ..order() };
+        assert!(BatchOrder { open_mode: OPEN_MODE_APPEND, ..order.clone() }.start(&FACTS).append);
+        let start = order.start(&FACTS);
+        assert_eq!((start.append, start.stdout.as_str()), (false, "02.4"));
         assert_eq!(value(&start, "SLURM_RESTART_COUNT"), Some("2"));
     }
 

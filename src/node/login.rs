@@ -25,7 +25,7 @@ pub fn arguments(user_name: &str) -> Vec<String> {
 
 /// Extracts the environment from the shell's output; `None` if it is incomplete.
 pub fn parse(printed: &[u8]) -> Option<Vec<String>> {
-    let printed = String::from_utf8_lossy(printed);
+    let printed = flurm_base::text::from_bytes(printed);
     let (_, after) = printed.split_once(BEGIN)?;
     let (inside, _) = after.split_once(END)?;
     let entries = inside.split('\0').filter(|entry| entry.contains('='));

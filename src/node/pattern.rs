@@ -71,13 +71,14 @@ pub fn short(hostname: &str) -> &str {
     hostname.split('.').next().unwrap_or(hostname)
 }
 
-fn replacement(letter: char, width: usize, names: &Names<'_>) -> Option<String> {
+pub(crate) fn replacement(letter: char, width: usize, names: &Names<'_>) -> Option<String> {
     let number = |value: u32| Some(format!("{value:0width$}"));
     match letter {
         '%' => Some("%".into()),
         'j' | 'J' => number(names.job_id),
         'A' => number(names.array_job_id.unwrap_or(names.job_id)),
         'a' => number(names.array_task_id.unwrap_or(u32::MAX - 1)),
+        'b' => number(names.array_task_id.unwrap_or(u32::MAX - 1) % 10),
         'n' => number(names.node_rank),
         's' => Some("batch".into()),
         't' => number(0),

@@ -278,15 +278,9 @@ impl StepOrder {
         self.variable("SLURM_UMASK").and_then(|mask| u32::from_str_radix(mask, 8).ok())
     }
 
-    /// Soft limits to set (`SLURM_RLIMIT_*`), by name without prefix.
+    /// Soft limits to set, by name without prefix.
     pub fn limits(&self) -> Vec<(String, u64)> {
-        let entries = self.environment.iter().filter_map(|entry| entry.split_once('='));
-        let limit = |(key, value): (&str, &str)| {
-            let name = key.strip_prefix("SLURM_RLIMIT_")?;
-            let value = value.strip_prefix('U').unwrap_or(value).parse().ok()?;
-            Some((name.to_owned(), value))
-        };
-        entries.filter_map(limit).collect()
+        crate::rlimits::soft_limits(&self.environment, self.memory_mb)
     }
 
     /// The environment of a task.
@@ -357,6 +351,13 @@ impl StepOrder {
         Some(self.expand(name, task))
     }
 
+    /// Returns whether a task keeps what its output file holds. Tasks start in order, and only the
+    /// first that uses a file may truncate it.
+    pub fn appends(&self, local_id: usize, path: &str) -> bool {
+        let uses = |task| (1..=2).any(|stream| self.file(stream, task).as_deref() == Some(path));
+        self.append || (0..local_id).any(uses)
+    }
+
     /// Replaces the patterns of srun(1) in a file name. A backslash switches all replacement off.
     fn expand(&self, name: &str, task: u32) -> String {
         expand_with(name, |letter, width| self.replacement(letter, width, task))
@@ -364,10 +365,17 @@ impl StepOrder {
 
     fn replacement(&self, letter: char, width: usize, task: u32) -> Option<String> {
         let number = |value: u32| Some(format!("{value:0width$}"));
+        let variable = |name| self.variable(name).and_then(|text| text.parse::<u32>().ok());
+        let array_task = variable("SLURM_ARRAY_TASK_ID").unwrap_or(flurm_wire::NO_VAL);
         match letter {
             '%' => Some("%".into()),
-            'j' | 'A' => number(self.job.0),
-            'J' => Some(format!("{}.{}", self.job.0, self.step)),
+            'j' => number(self.job.0),
+            'A' => number(variable("SLURM_ARRAY_JOB_ID").unwrap_or(self.job.0)),
+            'a' => number(array_task),
+            'b' => number(array_task % 10),
+            'r' => number(variable("SLURM_RESTART_COUNT").unwrap_or(0)),
+            'S' => Some(flurm_wire::token::sluid_text(self.attempt.0)),
+            'J' => Some(format!("{:0width$}.{}", self.job.0, self.step)),
             's' => number(self.step),
             't' => number(self.global_task_id(task)),
             'n' => number(self.global_node_id()),
@@ -401,7 +409,7 @@ impl StepOrder {
         // slurmstepd has no default PATH either (`--export=NONE`).
         let path = environment.iter().find_map(|entry| entry.strip_prefix("PATH="));
         let Some(path) = path else { return vec![name.to_owned()] };
-        path.split(':').map(|dir| format!("{dir}/{name}")).collect()
+        path.split(':').filter(|dir| !dir.is_empty()).map(|dir| format!("{dir}/{name}")).collect()
     }
 
     /// Encodes the launch record.
@@ -527,6 +535,13 @@ mod tests {
         assert_eq!(order().file(0, 0), None);
         let only = StepOrder { files: [Some("3".into()), None, None], ..order() };
         assert_eq!((only.file(0, 1), only.file(0, 0).as_deref()), (None, Some("/dev/null")));
+    }
+
+    #[test]
+    fn only_the_first_task_truncates_a_shared_file() {
+        let shared = StepOrder { files: [None, Some("out-%n".into()), None], ..order() };
+        assert_eq!([0, 1].map(|task| shared.appends(task, "out-1")), [false, true]);
+        assert!(!order().appends(1, "out-12.3-03-1-n2"));
     }
 
     #[test]

@@ -9,16 +9,18 @@ use std::cell::Cell;
 use std::ffi::{CStr, CString, NulError};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
+use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::ptr;
 
 use crate::cgroup::TargetCgroup;
+use crate::disk::os_path;
 use crate::fd_passing;
 use crate::limits::ChildLimits;
 use crate::pipe::Pair;
 use crate::terminal;
 use flurm_base::BitSet;
+use flurm_base::text::to_bytes;
 use flurm_rt::{Output, Spawn, SpawnError, SpawnStage, User};
 use libc::{c_char, c_int, c_void, gid_t, mode_t, uid_t};
 
@@ -172,7 +174,7 @@ impl Plan {
             streams: match &terminal {
                 Some(_) => [Target::Inherited, Target::Inherited, Target::Inherited],
                 None => [
-                    Target::input(&spawn.stdin, input).map_err(at(SpawnStage::Stdin))?,
+                    Target::input(&spawn.stdin, owner, input).map_err(at(SpawnStage::Stdin))?,
                     Target::output(&spawn.stdout, owner, false, output)
                         .map_err(at(SpawnStage::Stdout))?,
                     Target::output(&spawn.stderr, owner, true, error)
@@ -216,9 +218,9 @@ impl Identity {
 }
 
 impl Target {
-    fn input(output: &Output, own: &mut Option<ParentEnd>) -> io::Result<Self> {
+    fn input(output: &Output, owner: Option<u32>, own: &mut Option<ParentEnd>) -> io::Result<Self> {
         match output {
-            Output::Pipe => Self::pipe(true, own),
+            Output::Pipe => Self::pipe(true, owner, own),
             Output::Null => Ok(Self::null()),
             Output::File { path, .. } => {
                 Ok(Self::Open { path: c_path(path)?, flags: libc::O_RDONLY, dirs: Vec::new() })
@@ -229,8 +231,8 @@ impl Target {
         }
     }
 
-    fn pipe(is_input: bool, own: &mut Option<ParentEnd>) -> io::Result<Self> {
-        let pair = Pair::new(is_input)?;
+    fn pipe(is_input: bool, owner: Option<u32>, own: &mut Option<ParentEnd>) -> io::Result<Self> {
+        let pair = Pair::new(is_input, owner)?;
         *own = Some(ParentEnd::Pipe(pair.own));
         Ok(Self::Pipe(pair.child))
     }
@@ -242,7 +244,7 @@ impl Target {
         own: &mut Option<ParentEnd>,
     ) -> io::Result<Self> {
         match output {
-            Output::Pipe => Self::pipe(false, own),
+            Output::Pipe => Self::pipe(false, owner, own),
             Output::Null => Ok(Self::null()),
             Output::File { path, append } => {
                 // Always `O_APPEND`: several tasks may share the file.
@@ -294,11 +296,11 @@ fn cpu_set(cpus: &BitSet) -> Option<libc::cpu_set_t> {
 }
 
 fn c_path(path: &Path) -> io::Result<CString> {
-    CString::new(path.as_os_str().as_bytes()).map_err(with_nul)
+    CString::new(os_path(path).into_os_string().into_vec()).map_err(with_nul)
 }
 
 fn c_strings(texts: &[String]) -> io::Result<Vec<CString>> {
-    texts.iter().map(|text| CString::new(text.as_bytes()).map_err(with_nul)).collect()
+    texts.iter().map(|text| CString::new(to_bytes(text)).map_err(with_nul)).collect()
 }
 
 fn with_nul(_: NulError) -> io::Error {

@@ -3,8 +3,10 @@
 //! By default, operations run on tokio's blocking pool so that a slow disk does not stall other
 //! tasks; on a single-threaded runtime they run inline. OS errors are returned unchanged.
 
+use std::ffi::OsString;
 use std::fs::{DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,11 +55,19 @@ impl Disk {
     }
 }
 
+/// Restores the bytes that [`flurm_base::text`] escaped in a path made from a string.
+pub(crate) fn os_path(path: &Path) -> PathBuf {
+    match path.to_str() {
+        Some(text) => OsString::from_vec(flurm_base::text::to_bytes(text)).into(),
+        None => path.to_path_buf(),
+    }
+}
+
 impl Fs for Disk {
     type File = DiskFile;
 
     async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<DiskFile> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || {
             let mut options = OpenOptions::new();
             options.read(true).mode(FILE_MODE);
@@ -79,7 +89,7 @@ impl Fs for Disk {
     }
 
     async fn read(&self, path: &Path, max: usize) -> io::Result<Vec<u8>> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || {
             let file = std::fs::File::open(&path)?;
             let mut bytes = Vec::new();
@@ -95,38 +105,38 @@ impl Fs for Disk {
     }
 
     async fn replace(&self, path: &Path, bytes: &[u8], unix_mode: u32) -> io::Result<()> {
-        let (path, bytes) = (path.to_path_buf(), bytes.to_vec());
+        let (path, bytes) = (os_path(path), bytes.to_vec());
         blocking(move || replace(&path, &bytes, unix_mode, true)).await
     }
 
     async fn put(&self, path: &Path, bytes: &[u8], unix_mode: u32) -> io::Result<()> {
-        let (path, bytes) = (path.to_path_buf(), bytes.to_vec());
+        let (path, bytes) = (os_path(path), bytes.to_vec());
         self.brief(move || replace(&path, &bytes, unix_mode, false)).await
     }
 
     async fn rename(&self, source: &Path, target: &Path) -> io::Result<()> {
-        let (source, target) = (source.to_path_buf(), target.to_path_buf());
+        let (source, target) = (os_path(source), os_path(target));
         self.brief(move || std::fs::rename(source, target)).await
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || std::fs::remove_file(path)).await
     }
 
     async fn remove_tree(&self, path: &Path) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         blocking(move || std::fs::remove_dir_all(path)).await
     }
 
     async fn create_folder(&self, path: &Path, unix_mode: u32) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || create_folder(&path, unix_mode)).await
     }
 
     /// `flock(2)` on the directory itself, so there is no lock file that could be deleted.
     async fn lock_folder(&self, path: &Path) -> io::Result<FolderLock> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || {
             let folder = std::fs::File::open(path)?;
             rustix::fs::flock(&folder, FlockOperation::NonBlockingLockExclusive)?;
@@ -136,33 +146,33 @@ impl Fs for Disk {
     }
 
     async fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || list(&path)).await
     }
 
     async fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         blocking(move || sync_dir(&path)).await
     }
 
     async fn access(&self, path: &Path) -> io::Result<Access> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         let metadata = self.brief(move || std::fs::metadata(path)).await?;
         Ok(Access { uid: metadata.uid(), unix_mode: metadata.mode() & 0o7777 })
     }
 
     async fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || std::fs::read_link(path)).await
     }
 
     async fn set_mode(&self, path: &Path, unix_mode: u32) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || std::fs::set_permissions(path, Permissions::from_mode(unix_mode))).await
     }
 
     async fn set_owner(&self, path: &Path, uid: u32, gid: u32) -> io::Result<()> {
-        let path = path.to_path_buf();
+        let path = os_path(path);
         self.brief(move || std::os::unix::fs::lchown(path, Some(uid), Some(gid))).await
     }
 }

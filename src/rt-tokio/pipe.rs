@@ -34,9 +34,13 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Creates a pipe for the child's input or output.
-    pub(crate) fn new(is_input: bool) -> io::Result<Self> {
+    /// Creates a pipe for the child's input or output. It belongs to `owner`, who could not
+    /// open `/dev/stdout` and its like otherwise.
+    pub(crate) fn new(is_input: bool, owner: Option<u32>) -> io::Result<Self> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+        if let Some(uid) = owner.filter(|_| rustix::process::geteuid().is_root()) {
+            rustix::fs::fchown(&reader, Some(rustix::fs::Uid::from_raw(uid)), None)?;
+        }
         Ok(match is_input {
             true => Self { child: reader, own: writer },
             false => Self { child: writer, own: reader },

@@ -16,7 +16,7 @@ use crate::setup::Setup;
 use crate::spool::report::{gathers, report_end};
 use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, limits};
 use crate::stepd::api::Facts;
-use crate::stepd::exec_error::FALLBACK_DIR;
+use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
 use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::oci::Oci;
@@ -206,12 +206,19 @@ async fn start<E: Env>(
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
     let conf = setup.conf();
     let programs = Programs { site: &conf.paths.task_prolog, user: None };
+    // Without a prolog that needs it, the directory is examined only if the launch fails.
+    if programs.any() {
+        enter_work_dir(env, order, &mut spawn).await;
+    }
     match task_programs::prologs(env, programs, &mut spawn).await {
         Ok(text) if text.is_empty() => {}
         Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
         Err(Failed { text, code }) => {
             return Err(user_error(env, &mut spawn, text, code).await);
         }
+    }
+    for text in settle_tmpdir(env, &mut spawn).await {
+        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
     }
     let asked = (order.container.as_deref(), order.work_dir.as_str());
     let oci = match Oci::of(setup, asked, &user, dir.path()).await {
@@ -228,18 +235,23 @@ async fn start<E: Env>(
     Ok(Started { child, spawn: outside, oci })
 }
 
-/// Starts the script in its working directory, or else in [`FALLBACK_DIR`].
+/// Falls back to /tmp, and tells the user, if the working directory is inaccessible.
+async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) {
+    if let Some(text) = settle_work_dir(env, spawn).await {
+        tracing::warn!(job = order.job.0, "{text}");
+        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), spawn).await;
+    }
+}
+
+/// Starts the script in its working directory, or else in /tmp.
 async fn launch<E: Env>(
     env: &E,
     order: &BatchOrder,
     mut spawn: Spawn,
 ) -> Result<<E::Proc as Proc>::Child, Failure> {
     let mut started = spawn_script(env, &spawn).await;
-    if let Err(SpawnError { stage: SpawnStage::WorkDir, source }) = &started {
-        let text = exec_error::chdir_message(&order.work_dir, source);
-        tracing::warn!(job = order.job.0, "{text}");
-        spawn.work_dir = PathBuf::from(FALLBACK_DIR);
-        task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
+    if let Err(SpawnError { stage: SpawnStage::WorkDir, .. }) = &started {
+        enter_work_dir(env, order, &mut spawn).await;
         started = spawn_script(env, &spawn).await;
     }
     match started {
@@ -284,7 +296,7 @@ fn spawn_of(
     script: &Path,
     container: &str,
 ) -> Spawn {
-    let file = |path: &String| Output::File { path: PathBuf::from(path), append: start.append };
+    let file = |path: &String| file_in(&order.work_dir, path, start.append);
     let stderr = match &start.stderr {
         Some(path) if *path != start.stdout => file(path),
         Some(_) | None => Output::SameAsStdout,

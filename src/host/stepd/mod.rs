@@ -7,6 +7,7 @@
 
 pub(crate) mod api;
 pub(crate) mod batch;
+pub(crate) mod directories;
 pub(crate) mod exec_error;
 pub(crate) mod extern_step;
 pub(crate) mod gather;

@@ -90,7 +90,7 @@ impl<E: Env> Oci<E> {
         let start = task.start(&self.conf, config.as_deref(), &spawn.environment, &keeps)?;
         let dir = task.folder(&self.conf);
         // Always write one file, so that the directory exists.
-        let runs = ("run", start.command.clone().into_bytes());
+        let runs = ("run", flurm_base::text::to_bytes(&start.command));
         for (name, bytes) in start.files.iter().chain([&runs]) {
             self.write(&dir, name, bytes, spawn).await?;
         }

@@ -26,7 +26,8 @@ use crate::net::rpc::RpcError;
 use crate::setup::Setup;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, container_name, limits, step_container};
-use crate::stepd::exec_error::{self, FALLBACK_DIR, plain};
+use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
+use crate::stepd::exec_error::{self, plain};
 use crate::stepd::gather::Gather;
 use crate::stepd::io::channel::{self, Downlink};
 use crate::stepd::io::hub::{Hub, Listener, Source};
@@ -425,6 +426,12 @@ impl<E: Env> Launcher<'_, E> {
         let conf = self.srun.setup.conf();
         let programs =
             Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
+        // Without helpers that need it, the directory is examined only if the launch fails.
+        if programs.any()
+            && let Some(text) = settle_work_dir(env, &mut spawn).await
+        {
+            self.write_error(local_id, &text).await;
+        }
         match task_programs::prologs(env, programs, &mut spawn).await {
             Ok(text) if text.is_empty() => {}
             Ok(text) if order.carries_output(local_id) => {
@@ -436,6 +443,12 @@ impl<E: Env> Launcher<'_, E> {
             }
             Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
             Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
+        }
+        // As in slurmstepd, the other tasks keep an unusable value.
+        if local_id == 0 {
+            for text in settle_tmpdir(env, &mut spawn).await {
+                self.write_error(local_id, &text).await;
+            }
         }
         if let Some(oci) = &self.oci {
             let argv = spawn.argv.clone();
@@ -459,7 +472,7 @@ impl<E: Env> Launcher<'_, E> {
         Ok((child, writers))
     }
 
-    /// Starts a task in its working directory, or else in [`FALLBACK_DIR`].
+    /// Starts a task in its working directory, or else in /tmp.
     async fn launch(
         &self,
         env: &E,
@@ -468,10 +481,10 @@ impl<E: Env> Launcher<'_, E> {
     ) -> Result<<E::Proc as Proc>::Child, StartError> {
         let candidates = candidates(&spawn);
         let mut started = env.proc().spawn_first(spawn.clone(), &candidates).await;
-        if let Err(SpawnError { stage: SpawnStage::WorkDir, source }) = &started {
-            let text = exec_error::chdir_message(&self.srun.order.work_dir, source);
-            self.write_error(local_id, &text).await;
-            spawn.work_dir = PathBuf::from(FALLBACK_DIR);
+        if let Err(SpawnError { stage: SpawnStage::WorkDir, .. }) = &started {
+            if let Some(text) = settle_work_dir(env, &mut spawn).await {
+                self.write_error(local_id, &text).await;
+            }
             started = env.proc().spawn_first(spawn.clone(), &candidates).await;
         }
         match started {
@@ -561,7 +574,7 @@ impl<E: Env> Launcher<'_, E> {
         let facts = StepFacts { cluster_name: &cluster_name, slurm_conf: &conf_path };
         let file = |at| {
             let path = order.file(at, local_id)?;
-            Some(Output::File { path: PathBuf::from(path), append: order.append })
+            Some(file_in(&order.work_dir, &path, order.appends(local_id, &path)))
         };
         let stdout = match order.flags & launch_flags::BUFFERED_IO {
             0 => Output::RawTerminal,

@@ -4,10 +4,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use flurm_base::text::{from_bytes, to_bytes};
 use flurm_node::binding::mask_of;
 use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
 use flurm_rt::{AsyncRuntime, Child, Env, ExitStatus, Output, Proc, Spawn, Standard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::stepd::directories::settle_work_dir;
 
 /// Maximum captured output, bytes.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
@@ -29,6 +32,13 @@ pub(crate) struct Programs<'a> {
     pub site: &'a str,
     /// `--task-prolog` or `--task-epilog`.
     pub user: Option<&'a str>,
+}
+
+impl Programs<'_> {
+    /// Returns whether there is a program to run.
+    pub(crate) fn any(self) -> bool {
+        !self.site.is_empty() || self.user.is_some_and(|path| !path.is_empty())
+    }
 }
 
 /// A failed prolog, which fails its task.
@@ -83,7 +93,12 @@ pub(crate) async fn epilogs<E: Env>(env: &E, programs: Programs<'_>, task: &Spaw
         [("TaskEpilog", user, Some(USER_EPILOG_MAX)), ("--task-epilog", site, None)]
     {
         let Some(path) = path else { continue };
-        let running = run(env, helper_of(task, path, "epilog_task"));
+        let running = async {
+            let mut spawn = helper_of(task, path, "epilog_task");
+            // The task may have removed its directory, or never entered it.
+            settle_work_dir(env, &mut spawn).await;
+            run(env, spawn).await
+        };
         let ended = match limit {
             // After a timeout the process is killed with the container.
             Some(limit) => E::Rt::timeout(limit, running).await.ok(),
@@ -105,6 +120,8 @@ pub(crate) fn copier(task: &Spawn) -> Spawn {
         stdin: Output::Pipe,
         stderr: Output::Null,
         limits: Vec::new(),
+        // A task's files have absolute paths, and its working directory may be missing.
+        work_dir: PathBuf::from("/"),
         channel_variable: None,
         stopped: false,
         ..task.clone()
@@ -115,7 +132,7 @@ pub(crate) fn copier(task: &Spawn) -> Spawn {
 pub(crate) async fn write_first<E: Env>(env: &E, text: &str, task: &mut Spawn) {
     if let Ok(mut child) = env.proc().spawn(copier(task)).await {
         if let Some(mut pipe) = child.take_pipe(Standard::Input)
-            && let Err(error) = pipe.write_all(text.as_bytes()).await
+            && let Err(error) = pipe.write_all(&to_bytes(text)).await
         {
             tracing::info!("could not write to a task's output file: {error}");
         }
@@ -123,8 +140,13 @@ pub(crate) async fn write_first<E: Env>(env: &E, text: &str, task: &mut Spawn) {
             tracing::info!("could not wait for the writer of a task's output file: {error}");
         }
     }
-    if let Output::File { append, .. } = &mut task.stdout {
-        *append = true;
+    let written = task.stdout.clone();
+    for stream in [&mut task.stdout, &mut task.stderr] {
+        if *stream == written
+            && let Output::File { append, .. } = stream
+        {
+            *append = true;
+        }
     }
 }
 
@@ -188,5 +210,5 @@ pub(crate) async fn run<E: Env>(env: &E, spawn: Spawn) -> (ExitStatus, String) {
             ExitStatus::exited(1)
         }
     };
-    (status, String::from_utf8_lossy(&output).into_owned())
+    (status, from_bytes(&output))
 }

@@ -94,7 +94,10 @@ pub fn step_order(
         work_dir: launch.cwd.clone().unwrap_or_else(|| "/tmp".into()),
         flags: launch.flags,
         files: [launch.ifname.clone(), launch.ofname.clone(), launch.efname.clone()],
-        append: launch.open_mode == OPEN_MODE_APPEND,
+        append: match launch.open_mode {
+            0 => local.conf.jobs.file_append,
+            asked => asked == OPEN_MODE_APPEND,
+        },
         srun,
         io_ports: launch.io_port.clone(),
         response_ports: launch.resp_port.clone(),

@@ -11,4 +11,5 @@ pub(crate) mod mpi;
 pub(crate) mod programs;
 pub(crate) mod step_tools;
 pub(crate) mod steps;
+mod surroundings;
 pub(crate) mod tree;

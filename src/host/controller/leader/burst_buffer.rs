@@ -129,7 +129,8 @@ pub(crate) async fn validate<E: Env>(
         let work_dir = work_dir(controller).await.map_err(|error| error.to_string())?;
         let path = work_dir.join(flurm_base::hex::encode(&random));
         let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
-        let written = controller.env().fs().replace(&path, script.as_bytes(), 0o600).await;
+        let written =
+            controller.env().fs().replace(&path, &flurm_base::text::to_bytes(&script), 0o600).await;
         written.map_err(|error| error.to_string())?;
         let arguments = [path.display().to_string(), spec.uid.to_string(), spec.gid.to_string()];
         let output =

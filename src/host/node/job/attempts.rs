@@ -76,8 +76,8 @@ pub(crate) async fn write_order<E: Env>(
     for part in [dir.durable(), dir.path()] {
         fs.create_folder(part, 0o751).await.map_err(|e| failed("the attempt's directory", e))?;
     }
-    let script = order.script.as_bytes();
-    fs.put(&dir.script(), script, 0o700).await.map_err(|e| failed("the script", e))?;
+    let script = flurm_base::text::to_bytes(&order.script);
+    fs.put(&dir.script(), &script, 0o700).await.map_err(|e| failed("the script", e))?;
     let owned = fs.set_owner(&dir.script(), order.uid, order.gid).await;
     owned.map_err(|e| failed("the script's owner", e))?;
     let written = fs.put(&dir.launch(), &order.encode(), 0o600).await;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::text::to_bytes;
 use flurm_node::attach::{AttachOrder, Attached, RunningTask};
 use flurm_node::step::StepOrder;
 use flurm_rt::{AsyncRuntime, Child, Env, Mutex as AsyncMutex, Net, Proc};
@@ -18,6 +19,7 @@ use flurm_wire::{Errno, Release};
 use tokio::io::{AsyncWriteExt, WriteHalf};
 
 use crate::stepd::io::channel::{self, Downlink, StreamOf};
+use crate::stepd::io::input::TaskInput;
 use crate::task::detach;
 
 /// Bytes of output cached for sattach (Slurm's `STDIO_MAX_MSG_CACHE` messages).
@@ -56,7 +58,7 @@ impl<E: Env> Clone for Hub<E> {
 struct Inner<E: Env> {
     node_id: u32,
     outputs: Lock<E, Outputs<E>>,
-    inputs: Lock<E, BTreeMap<u16, PipeOf<E>>>,
+    inputs: Lock<E, BTreeMap<u16, TaskInput<E>>>,
     registry: Mutex<Registry>,
 }
 
@@ -189,7 +191,8 @@ impl<E: Env> Hub<E> {
         running: Vec<RunningTask>,
         srun: Option<Downlink<E>>,
     ) {
-        *self.inner.inputs.lock().await = inputs;
+        let inputs = inputs.into_iter().map(|(task, pipe)| (task, TaskInput::start(pipe)));
+        *self.inner.inputs.lock().await = inputs.collect();
         self.registry().running = running;
         if let Some(srun) = srun {
             self.feed(srun);
@@ -230,7 +233,7 @@ impl<E: Env> Hub<E> {
         });
     }
 
-    /// Writes stdin data to the addressed tasks. Dropping a pipe gives the task end of file.
+    /// Queues stdin data for the addressed tasks.
     pub(crate) async fn take_input(&self, header: &Header, payload: &[u8]) {
         let mut inputs = self.inner.inputs.lock().await;
         let targets: Vec<u16> = match header.stream {
@@ -238,9 +241,10 @@ impl<E: Env> Hub<E> {
             Stream::Stdin => vec![header.gtaskid],
             Stream::Stdout | Stream::Stderr | Stream::ConnectionTest => return,
         };
+        let payload: Arc<[u8]> = payload.into();
         for task in targets {
-            let Some(pipe) = inputs.get_mut(&task) else { continue };
-            if header.ends() || pipe.write_all(payload).await.is_err() {
+            let Some(input) = inputs.get(&task) else { continue };
+            if header.ends() || !input.push(payload.clone()).await {
                 inputs.remove(&task);
             }
         }
@@ -351,7 +355,7 @@ impl Source {
     /// Sends a text as if the task had written it.
     pub(crate) async fn write_text<E: Env>(self, hub: &Hub<E>, text: &str) {
         let Self { stream, gtaskid, ltaskid, .. } = self;
-        hub.send(&io_channel::build(stream, (gtaskid, ltaskid), true, text.as_bytes())).await;
+        hub.send(&io_channel::build(stream, (gtaskid, ltaskid), true, &to_bytes(text))).await;
     }
 
     /// Sends end of file.

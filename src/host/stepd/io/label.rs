@@ -5,14 +5,17 @@
 
 use std::path::Path;
 
-use flurm_node::step::{StepOrder, launch_flags};
+use flurm_node::step::{StepOrder, launch_flags, sendable};
 use flurm_rt::{AsyncRuntime, Child, Env, Output, Proc, Spawn, SpawnError, SpawnStage, Standard};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::stepd::task_programs::copier;
 
 /// Bytes read from a task at once.
 const READ_BYTES: usize = 16 * 1024;
+
+/// `PIPE_BUF`: a reader never sees part of a write of this size.
+const ATOMIC_BYTES: usize = 4_096;
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 type Join<E> = <<E as Env>::Rt as AsyncRuntime>::JoinHandle<()>;
@@ -70,17 +73,21 @@ impl<E: Env> Labels<E> {
             let (Some(mut from), Some(mut to)) = (from, to) else { continue };
             let label = self.label.clone();
             all.push(E::Rt::spawn(async move {
-                let (mut bytes, mut starts) = (vec![0; READ_BYTES], true);
-                while let Ok(count @ 1..) = from.read(&mut bytes).await {
-                    let text = labelled(&bytes[..count], &label, &mut starts);
-                    if let Err(error) = to.write_all(&text).await {
+                let (mut pending, mut starts, mut open) = (Vec::new(), true, true);
+                while open {
+                    pending.reserve(READ_BYTES);
+                    open = matches!(from.read_buf(&mut pending).await, Ok(1..));
+                    // Slurm terminates an incomplete last line.
+                    if !open && (!starts || !pending.is_empty()) {
+                        pending.push(b'\n');
+                    }
+                    let ready = sendable(true, &pending, READ_BYTES);
+                    let text = labelled(&pending[..ready], &label, &mut starts);
+                    pending.drain(..ready);
+                    if let Err(error) = write_lines(&mut to, &text).await {
                         tracing::warn!("could not write labelled task output: {error}");
                         break;
                     }
-                }
-                // Slurm terminates an incomplete last line.
-                if !starts {
-                    let _ = to.write_all(b"\n").await;
                 }
                 drop(to);
                 if let Err(error) = writer.wait().await {
@@ -90,6 +97,17 @@ impl<E: Env> Labels<E> {
         }
         all
     }
+}
+
+/// Writes whole lines atomically where they fit, so that tasks that share a file do not mix theirs.
+async fn write_lines(to: &mut (impl AsyncWrite + Unpin), mut text: &[u8]) -> std::io::Result<()> {
+    while !text.is_empty() {
+        let most = &text[..text.len().min(ATOMIC_BYTES)];
+        let length = most.iter().rposition(|byte| *byte == b'\n').map_or(most.len(), |at| at + 1);
+        to.write_all(&text[..length]).await?;
+        text = &text[length..];
+    }
+    Ok(())
 }
 
 /// Prefixes each line with `label`. `starts` tracks whether the next byte begins a line.

@@ -2,6 +2,7 @@
 
 pub(crate) mod channel;
 pub(crate) mod hub;
+pub(crate) mod input;
 pub(crate) mod label;
 pub(crate) mod log;
 pub(crate) mod task_exits;

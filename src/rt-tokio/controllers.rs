@@ -136,10 +136,13 @@ impl Controllers {
         match hierarchy {
             Hierarchy::V2(parent) => enable_controller(parent, name, "cpuset"),
             Hierarchy::V1(root) => {
-                let above = group.parent().filter(|above| *above != root.as_path());
-                for group in above.into_iter().chain([group.as_path()]) {
-                    inherit_cpuset(root, group)?;
+                // A v1 cpuset must lie within its parent's, which may be the job's by now.
+                let above = group.parent().unwrap_or(root);
+                if above != root.as_path() {
+                    inherit_cpuset(root, above)?;
                 }
+                let written = fs::write(group.join("cpuset.cpus"), list(cpus));
+                return inherit_cpuset(above, &group).and(written);
             }
         }
         fs::write(group.join("cpuset.cpus"), list(cpus))

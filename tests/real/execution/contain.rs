@@ -273,3 +273,17 @@ fn x11_forwarding_is_rejected_when_disabled() {
     let refused = client.run("srun", &["--x11", "true"]).refused();
     assert!(refused.contains("X11 forwarding not available"), "{refused}");
 }
+
+#[test]
+fn steps_start_in_a_contained_job_with_constrained_cores() {
+    let shape = flurm_tests::Shape::small().nodes(1).cpus(2).line("PrologFlags=Contain");
+    let shape = shape.line("ProctrackType=proctrack/cgroup").line("TaskPlugin=task/cgroup");
+    if flurm_tests::conf::against_slurm() {
+        return flurm_tests::skip("slurmd needs systemd for cgroups");
+    }
+    let cluster = flurm_tests::Cluster::prepared(&shape, |folder| {
+        std::fs::write(folder.join("cgroup.conf"), "ConstrainCores=yes\n").unwrap();
+    });
+    assert_eq!(crate::alice(&cluster).run("srun", &["-n1", "echo", "ran"]).ok(), "ran\n");
+    assert!(!cluster.tail("n1").contains("Permission denied"), "{}", cluster.tail("n1"));
+}

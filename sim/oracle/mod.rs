@@ -60,6 +60,7 @@ oracles! {
     queue_is_fair::QueueIsFair,
     time_limits_hold::TimeLimitsHold,
     holds_are_kept::HoldsAreKept,
+    requeues_back_off::RequeuesBackOff,
     nothing_is_disturbed::NothingIsDisturbed,
     healthy_nodes_are_spared::HealthyNodesAreSpared,
     output_is_whole::OutputIsWhole,

@@ -97,6 +97,7 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     REQUEST_BUILD_INFO => Anyone;
     REQUEST_LICENSE_INFO => Anyone;
     REQUEST_TOPO_INFO => Anyone;
+    REQUEST_NODE_ALIAS_ADDRS => Anyone;
     REQUEST_FED_INFO => Anyone;
     REQUEST_FRONT_END_INFO => Anyone;
     REQUEST_TRIGGER_GET => Anyone;

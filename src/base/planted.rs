@@ -80,6 +80,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ),
     ("model_requeues_before_confirmation", "a job runs again while its lost node may still run it"),
     ("model_requeues_on_suspicion", "the jobs of an unresponsive node restart elsewhere"),
+    ("model_requeues_without_back_off", "a job that is requeued in a loop restarts at once"),
     ("model_reuses_job_numbers", "after a restart, job IDs continue from the newest unpurged job"),
     ("model_snapshot_forgets_holds", "a held job is not held any more after a restart"),
     ("model_starts_array_tasks_twice", "an array task stays pending after it starts"),

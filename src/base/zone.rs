@@ -44,6 +44,14 @@ impl Zone {
         Time::from_secs(if exists { other } else { one.max(other) })
     }
 
+    /// Parses a POSIX rule, such as `CET-1CEST,M3.5.0,M10.5.0/3`. Returns `None` if it is invalid.
+    pub fn of_rule(rule: &str) -> Option<Self> {
+        let zone = TimeZone::posix(rule).ok()?;
+        let mut changes = vec![(SINCE_S, zone.to_offset(SINCE).seconds())];
+        append_transitions(&mut changes, &zone, RULE_UNTIL_S);
+        Some(Self { changes })
+    }
+
     /// Parses a TZif file. Returns `None` if it is invalid.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         // Explicit transitions are kept beyond `RULE_UNTIL_S`, so the rule is parsed separately.
@@ -115,6 +123,15 @@ mod tests {
         assert_eq!(changes.len(), 1 + 2 * 41);
         assert_eq!(changes[1], (at("2020-03-29T01:00:00"), 7_200));
         assert_eq!(changes[82], (at("2060-10-31T01:00:00"), 3_600));
+    }
+
+    #[test]
+    fn a_rule_may_count_days_of_the_year() {
+        let zone = Zone::of_rule("WIN0SUM,10/2,20/2").unwrap();
+        let east = |text| calendar::parse(text).map(|at| zone.local(at) - at.secs());
+        assert_eq!(east("2030-01-15T00:00:00"), Some(3_600));
+        assert_eq!(east("2030-01-25T00:00:00"), Some(0));
+        assert_eq!(Zone::of_rule("Europe/Nowhere"), None);
     }
 
     #[test]

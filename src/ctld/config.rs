@@ -66,6 +66,13 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         power: crate::node::power::rules(conf),
         nodes_max: number(conf, "MaxNodeCount").unwrap_or(0),
         node_sets: conf.node_sets.clone(),
+        node_set_lists: conf.node_set_lists.clone(),
+        requeue_delay: match conf.scheduler_parameters.number("requeue_delay") {
+            Some(seconds) => {
+                flurm_model::RequeueDelay::Fixed(flurm_base::Span::secs(seconds.min(1 << 31)))
+            }
+            None => flurm_model::RequeueDelay::BackOff,
+        },
         slurmd_port: conf.slurmd_port,
         cores_in_blocks: conf.select_type_parameters & CR_CORE_DEFAULT_DIST_BLOCK != 0,
         mail_domain: Some(conf.text("MailDomain").to_owned()).filter(|name| !name.is_empty()),

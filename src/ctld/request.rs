@@ -65,6 +65,13 @@ pub enum Gather {
         /// Whether the client can print the list (24.11 and later).
         tells: bool,
     },
+    /// One result per job, where some were refused without a command.
+    PartlyKilled {
+        /// The jobs, in command order.
+        jobs: Vec<JobId>,
+        /// The other jobs, with their errors.
+        refused: Vec<(JobId, u32)>,
+    },
 }
 
 /// The kind of reply to build from a committed command's result.

@@ -21,6 +21,7 @@ mod site_program;
 mod spool;
 pub mod stepd;
 mod task;
+mod time_zone;
 
 pub use auth::jose;
 pub use auth::jwt;

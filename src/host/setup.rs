@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::{Span, Time, codec, fnv1a};
-use flurm_conf::{CgroupConf, Conf, FILE_BYTES_MAX, FlurmConf};
+use flurm_conf::{CgroupConf, Conf, FlurmConf};
 use flurm_ctld::BuildFacts;
 use flurm_model::{AssociationSource, Storage, Tuning};
 use flurm_raft::Member;
-use flurm_rt::{Clock, Env, Fs, Ident};
-use flurm_wire::messages::{ConfigFile, ConfigResponse};
+use flurm_rt::{Clock, Env, Ident};
 use flurm_wire::{Message, Release};
 use sha2::{Digest, Sha256};
 
@@ -22,28 +21,14 @@ use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
     read_flurm_conf, read_topology,
 };
+use crate::configless;
+use crate::lookup::hosts::Families;
 use crate::lookup::{Resolver, Users};
 use crate::net::addresses;
 use crate::net::rpc::{Controllers, Rpc};
 
-/// Files served to configless clients and nodes, in addition to slurm.conf and its includes.
-const CONFIG_FILES: [&str; 5] =
-    ["plugstack.conf", "topology.conf", "topology.yaml", "oci.conf", "cli_filter.lua"];
-/// Files served to nodes only.
-const NODE_CONFIG_FILES: [&str; 6] = [
-    "cgroup.conf",
-    "gres.conf",
-    "acct_gather.conf",
-    "job_container.conf",
-    "mpi.conf",
-    "helpers.conf",
-];
-/// Marks a configuration request from a node daemon (slurm_protocol_defs.h).
-const CONFIG_REQUEST_SLURMD: u32 = 1;
 /// Minimum interval between reads of the key files by [`Setup::other_keys`].
 const KEY_CHECK_INTERVAL: Span = Span::secs(1);
-/// Size limit of `/etc/localtime`.
-const ZONE_BYTES_MAX: usize = 64 << 10;
 
 /// The parsed configuration files. A reload replaces them atomically.
 pub(crate) struct Files {
@@ -67,7 +52,11 @@ impl Files {
         role: Role,
         resolver: &Resolver<E>,
     ) -> Result<Self, String> {
-        let conf = read_conf(env, conf_path).await?;
+        let mut conf = read_conf(env, conf_path).await?;
+        if role == Role::Node {
+            configless::locate_scripts(&mut conf, conf_path);
+        }
+        resolver.enable(Families::of(&conf));
         let flurm = read_flurm_conf(env, conf_path, &conf).await?;
         let cgroup = match role {
             Role::Controller => read_cgroup_conf(env, conf_path).await?,
@@ -374,11 +363,9 @@ impl<E: Env> Setup<E> {
         Ok(config)
     }
 
-    /// Returns this machine's time zone, or UTC if `/etc/localtime` is unusable.
+    /// Returns this daemon's time zone.
     pub(crate) async fn zone(&self) -> flurm_base::Zone {
-        let file = self.env.fs().read(Path::new("/etc/localtime"), ZONE_BYTES_MAX).await;
-        let zone = file.ok().and_then(|bytes| flurm_base::Zone::parse(&bytes));
-        zone.unwrap_or_default()
+        crate::time_zone::load(&self.env).await
     }
 
     /// Reloads only the keys.
@@ -443,47 +430,15 @@ impl<E: Env> Setup<E> {
         self.flurm().peers.iter().position(|peer| peer.id == member)
     }
 
-    /// Resolves a host, preferring IPv4 as Slurm does unless IPv6 is enabled.
+    /// Resolves a host to an address of a family that `CommunicationParameters` enables.
     pub async fn resolve(&self, host: &str, port: u16) -> Result<SocketAddr, String> {
         self.resolver.resolve(host, port).await.map_err(|error| error.to_string())
     }
 
     /// The configuration files for a configless client or node.
     pub async fn config_files(&self, flags: u32) -> Message {
-        let conf = self.conf();
-        let dir = self.conf_path.parent().unwrap_or(Path::new("/"));
-        let mut files = Vec::new();
-        for (at, path) in conf.files.iter().enumerate() {
-            let name = if at == 0 { "slurm.conf" } else { file_name(path) };
-            files.push(self.config_file(Path::new(path), name).await);
-        }
-        let for_node =
-            if flags == CONFIG_REQUEST_SLURMD { NODE_CONFIG_FILES.as_slice() } else { &[] };
-        for name in CONFIG_FILES.iter().chain(for_node) {
-            files.push(self.config_file(&dir.join(name), name).await);
-        }
-        let spool =
-            (flags == CONFIG_REQUEST_SLURMD).then(|| conf.paths.slurmd_spool_pattern.clone());
-        Message::ResponseConfig(ConfigResponse {
-            config_files: Some(files),
-            slurmd_spooldir: spool,
-        })
+        Message::ResponseConfig(configless::serve::files(self, flags).await)
     }
-
-    async fn config_file(&self, path: &Path, name: &str) -> ConfigFile {
-        let text = self.env.fs().read(path, FILE_BYTES_MAX).await.ok();
-        let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
-        ConfigFile {
-            exists: text.is_some(),
-            execute: false,
-            file_name: Some(name.to_owned()),
-            file_content: text,
-        }
-    }
-}
-
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
 }
 
 pub(crate) async fn uid_of<E: Env>(env: &E, name: &str, key: &str) -> Result<u32, String> {

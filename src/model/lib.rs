@@ -58,9 +58,10 @@ pub use job::dependency::{
 };
 pub use job::het::{COMPONENTS_MAX, Het};
 pub use job::prolog::prolog_flags;
+pub use job::requeue_delay::RequeueDelay;
 pub use job::spec::{
-    Batch, Display, JobSpec, MEMORY_SET, Mail, OpenMode, Requests, Sharing, Size, Streams, Warning,
-    cpus_with_memory,
+    Batch, Display, JobSpec, MEMORY_SET, Mail, NODES_ARE_CANDIDATES, OpenMode, Requests, Sharing,
+    Size, Streams, Warning, cpus_with_memory,
 };
 pub use job::suspend::{StopCause, Suspension};
 pub use job::{

@@ -146,6 +146,11 @@ impl Env for Tokio {
         full.split('.').next().unwrap_or_default().to_owned()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read `TZ`")]
+    fn time_zone(&self) -> Option<String> {
+        std::env::var("TZ").ok()
+    }
+
     fn open_database(
         &self,
         location: &Location,

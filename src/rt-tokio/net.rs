@@ -187,6 +187,8 @@ impl SocketListener {
                 let (stream, addr) = socket.accept().await?;
                 limits::check_socket(&stream)?;
                 stream.set_nodelay(true)?;
+                // An IPv6 socket reports its IPv4 peers as mapped addresses.
+                let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
                 Ok((Stream::Tcp(stream), Peer { addr: Addr::Ip(addr), credential: None }))
             }
             Self::Local(socket, path) => {
@@ -235,6 +237,9 @@ fn listen_tcp(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = tcp_socket(addr)?;
     // Lets a restarted daemon bind while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
+    if addr.is_ipv6() {
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    }
     socket.bind(addr)?;
     socket.listen(BACKLOG)
 }

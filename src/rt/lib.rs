@@ -60,6 +60,10 @@ pub trait Env: Clone + Send + Sync + 'static {
     fn random(&self, bytes: &mut [u8]);
     /// This machine's host name, without domain.
     fn hostname(&self) -> String;
+    /// The daemon's `TZ` variable; `None` selects the machine's time zone.
+    fn time_zone(&self) -> Option<String> {
+        None
+    }
     /// Opens a database, creating or migrating its tables. Unsupported by default.
     fn open_database(
         &self,

@@ -15,7 +15,8 @@ pub const RUN_ENTRY: &str = "FLURM_RUN=";
 /// Prefix of the SPANK environment entry that carries the client's protocol version.
 pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
 
-/// Prefix of the hexadecimal attempt ID in a credential's alias list. Credentials before 24.11 have
+/// Prefix of the hexadecimal attempt ID in the last entry of a credential's alias list.
+/// Credentials before 24.11 have
 /// no SLUID, and stock daemons only search that list for node names.
 pub const ATTEMPT_MARK: &str = "flurm-attempt:";
 
@@ -45,7 +46,8 @@ pub fn attempt_of(body: &CredentialBody) -> u64 {
     if body.step_id.sluid != 0 {
         return body.step_id.sluid;
     }
-    let marked = body.job_alias_list.as_deref().and_then(|text| text.strip_prefix(ATTEMPT_MARK));
+    let last = body.job_alias_list.as_deref().and_then(|list| list.rsplit(',').next());
+    let marked = last.and_then(|entry| entry.strip_prefix(ATTEMPT_MARK));
     marked.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }
 

@@ -277,7 +277,8 @@ impl Cluster {
         self.start_under(name, &[], Some(format!("--nofile={soft}:{hard}")));
     }
 
-    fn start_with(&self, name: &str, options: &[&str]) {
+    /// Starts a daemon with further options.
+    pub fn start_with(&self, name: &str, options: &[&str]) {
         self.start_under(name, options, None);
     }
 

@@ -1,5 +1,7 @@
 //! The local node: its name, detected hardware, and dynamic or configless configuration.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use flurm_conf::{Conf, NodeConf, Parameters, Paths};
 use flurm_host::configless;
 use flurm_node::machine;
-use flurm_rt::{Clock, Env, Fs, Net};
+use flurm_rt::{Clock, Env, Net};
 use flurm_rt_tokio::Tokio;
 
 use crate::conf_files;
@@ -19,10 +21,10 @@ const PORT_DEFAULT: u16 = 6817;
 const FETCH_TRIES_MAX: u32 = 12;
 /// Delay between attempts.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
-/// Name of the generated configuration in a dynamic node's spool directory.
+/// Name of a dynamic node's generated configuration.
 const DYNAMIC_CONF: &str = "slurm.conf";
-/// Subdirectory of the spool for the fetched configuration.
-const CACHE: &str = "conf-cache";
+/// Subdirectory of the spool that holds it.
+const DYNAMIC_DIR: &str = "conf-dynamic";
 
 /// The node with this name, or the one with this machine's host name.
 pub fn find<'a>(conf: &'a Conf, name: Option<&str>) -> Result<&'a NodeConf, String> {
@@ -95,11 +97,36 @@ pub fn make(
     let conf =
         flurm_conf::parse(&load, DYNAMIC_CONF).map_err(|found| conf_files::errors(&found))?;
     let node = conf.node(&name).ok_or_else(|| format!("{line}: must define exactly one node"))?;
-    let dir = PathBuf::from(conf.paths.slurmd_spool_dir(node));
+    let dir = Path::new(&conf.paths.slurmd_spool_dir(node)).join(DYNAMIC_DIR);
     let path = dir.join(DYNAMIC_CONF);
-    let written = std::fs::create_dir_all(&dir).and_then(|()| std::fs::write(&path, &text));
+    let written = std::fs::create_dir_all(&dir)
+        .and_then(|()| link_side_files(slurm_conf, &dir))
+        .and_then(|()| std::fs::write(&path, &text));
     written.map_err(|error| format!("{}: {error}", path.display()))?;
     Ok((path, Some(line.trim_end().to_owned())))
+}
+
+/// Links everything beside `slurm_conf` into `dir`, because keys and side files are looked for beside
+/// the configuration. Side files that do not exist yet get a link too.
+fn link_side_files(slurm_conf: &Path, dir: &Path) -> std::io::Result<()> {
+    let source = std::path::absolute(slurm_conf)?.with_file_name("");
+    let mut names: BTreeSet<OsString> = configless::CLIENT_FILES
+        .iter()
+        .chain(&configless::NODE_FILES)
+        .map(OsString::from)
+        .collect();
+    names.extend(["slurm.key", "slurm.jwks"].map(OsString::from));
+    names.extend(std::fs::read_dir(&source)?.flatten().map(|entry| entry.file_name()));
+    for name in names.iter().filter(|name| *name != DYNAMIC_CONF) {
+        let (link, target) = (dir.join(name), source.join(name));
+        match std::fs::read_link(&link) {
+            Ok(present) if present == target => continue,
+            Ok(_) => std::fs::remove_file(&link)?,
+            Err(_) => {}
+        }
+        std::os::unix::fs::symlink(target, link)?;
+    }
+    Ok(())
 }
 
 /// Fetches the configuration from a controller into the spool. Returns the path of slurm.conf.
@@ -177,14 +204,8 @@ async fn write_cache(
     let conf = conf.map_err(|found| crate::conf_files::errors(&found))?;
     let node = find(&conf, node)?;
     let spool = PathBuf::from(Paths::for_node(&conf.paths.slurmd_spool_pattern, node));
-    let cache = spool.join(CACHE);
-    let failed = |error: std::io::Error| format!("{}: {error}", cache.display());
-    env.fs().create_folder(&cache, 0o755).await.map_err(failed)?;
-    for file in files {
-        let mode = if file.executable { 0o755 } else { 0o644 };
-        let path = cache.join(&file.name);
-        env.fs().replace(&path, file.text.as_bytes(), mode).await.map_err(failed)?;
-    }
+    let cache = spool.join(configless::CACHE_DIR);
+    configless::write_cache(env, &cache, files).await?;
     Ok(cache.join("slurm.conf"))
 }
 

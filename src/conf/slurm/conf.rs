@@ -52,6 +52,8 @@ pub struct Conf {
     pub licenses: Vec<(String, u32)>,
     /// `NodeSet` lines with a feature: name and feature.
     pub node_sets: Vec<(String, String)>,
+    /// Every `NodeSet` line: name and the host list of its configured members.
+    pub node_set_lists: Vec<(String, String)>,
     /// `GresTypes`.
     pub gres_types: Vec<String>,
     /// `DependencyParameters`.

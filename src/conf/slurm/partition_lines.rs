@@ -10,13 +10,13 @@ use crate::syntax::source::{LocatedValue, Record};
 use crate::syntax::value;
 use crate::{Limit, Memory, NodeConf, PartitionConf, PartitionState, Sharing};
 
-/// The partitions of all lines, in order.
+/// The partitions of all lines, in order, and the name and host list of each node set.
 pub(crate) fn partitions(
     records: &[Record],
     nodes: &[NodeConf],
     root_jobs_disabled: bool,
     report: &mut Report,
-) -> Vec<PartitionConf> {
+) -> (Vec<PartitionConf>, Vec<(String, String)>) {
     let names: BTreeSet<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let mut builder = Builder {
         nodes,
@@ -50,7 +50,7 @@ pub(crate) fn partitions(
         }
         partitions.push(partition);
     }
-    partitions
+    (partitions, builder.sets.into_iter().map(|(name, list)| (name, list.to_string())).collect())
 }
 
 /// Returns the name and feature of each feature-based node set.

@@ -267,7 +267,7 @@ impl Resolver<'_> {
         let slurmd_port = u16::try_from(self.number("SlurmdPort")).unwrap_or(0);
         let records = &self.source.records;
         let nodes = node_lines::nodes(records, slurmd_port, &mut self.report);
-        let partitions =
+        let (partitions, node_set_lists) =
             partition_lines::partitions(records, &nodes, root_disabled, &mut self.report);
         let controllers = self.controllers();
         let times = self.times();
@@ -298,6 +298,7 @@ impl Resolver<'_> {
             scheduler_parameters: parameters("SchedulerParameters"),
             dependency_parameters: parameters("DependencyParameters"),
             licenses: self.licenses().unwrap_or_default(),
+            node_set_lists,
             node_sets: partition_lines::sets_by_feature(&self.source.records),
             gres_types: crate::syntax::fields::list(self.text("GresTypes")),
             select_type: text("SelectType"),

@@ -53,10 +53,12 @@ impl<'a> Visibility<'a> {
         self.cluster.may_have_label(self.caller.uid, self.user, label)
     }
 
-    /// Whether the job appears in a general listing: one of its partitions must be listed too.
+    /// Whether the job appears in a general listing: one of its partitions must be listed too,
+    /// unless all were removed.
     pub(crate) fn lists_job(self, job: &Job, show_flags: u16) -> bool {
-        let mut partitions = job.partitions.iter().filter_map(|name| self.cluster.partition(name));
-        let open = job.partitions.is_empty()
+        let known = job.partitions.iter().filter_map(|name| self.cluster.partition(name));
+        let mut partitions = known.peekable();
+        let open = partitions.peek().is_none()
             || partitions.any(|partition| self.lists_partition(partition, show_flags));
         open && self.job(job)
     }

@@ -165,8 +165,10 @@ fn selection(message: &Message) -> Checked {
         Message::RequestTopJob(msg) => LONG_TEXT.text("job IDs", &msg.job_id_str),
         Message::RequestKillJobs(msg) => {
             IDS.count("job IDs", msg.jobs.len())?;
+            host_list(&msg.nodelist)?;
             msg.jobs.iter().try_for_each(|id| LONG_TEXT.count("job ID", id.len()))
         }
+        Message::RequestNodeAliasAddrs(msg) => host_list(&msg.node_list),
         Message::RequestJobInfo(msg) => IDS.count("job IDs", length(msg.job_ids.as_deref())),
         Message::RequestJobState(msg) => IDS.count("job IDs", msg.job_ids.len()),
         Message::RequestPriorityFactors(msg) => {
@@ -182,6 +184,12 @@ fn selection(message: &Message) -> Checked {
             .try_for_each(|names| NAMES.count("filter", length(names.as_deref()))),
         _ => Ok(()),
     }
+}
+
+/// Checks the expansion of a host list. The handler refuses a malformed one.
+fn host_list(list: &Option<String>) -> Checked {
+    let hosts = list.as_deref().and_then(|list| Hostlist::parse(list).ok());
+    HOSTS.count("node list", hosts.map_or(0, |all| all.len()))
 }
 
 /// Checks the job descriptions of one request, each alone and their expansions together.

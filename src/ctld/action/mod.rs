@@ -47,6 +47,8 @@ pub enum Action {
     NotifyBatchHost(NodeName, JobNotify),
     /// Read the accounting storage's tables again, and apply the resets of usage among these.
     AccountingUpdate(Vec<flurm_wire::dbd::Update>),
+    /// Resolve these nodes' hosts, and reply with a credential of their addresses and ports.
+    SignAddresses(Vec<(NodeName, String, u16)>),
 }
 
 /// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
@@ -94,6 +96,9 @@ pub(crate) fn host_action(
         Message::AccountingUpdateMsg(all) => Ok(Action::AccountingUpdate(all.updates.clone())),
         Message::AccountingFirstReg | Message::AccountingRegisterCtld => {
             Ok(Action::AccountingUpdate(Vec::new()))
+        }
+        Message::RequestNodeAliasAddrs(query) => {
+            Ok(Action::SignAddresses(crate::node::addresses::endpoints(query, view.cluster)?))
         }
         Message::RequestJobNotify(notice) => notify(caller, notice, view.cluster),
         other => Err(unsupported(other)),

@@ -9,7 +9,8 @@ use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
 use crate::access::identity::Identity;
-use crate::job::submit::{limit, memory, nodes, text};
+use crate::job::submit::{limit, memory, text};
+use crate::node::selection;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};
 
@@ -146,21 +147,17 @@ fn put_nodes(
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     let text = change.nodes.clone().unwrap_or_default();
-    let names: Vec<NodeName> = if text.eq_ignore_ascii_case("ALL") {
-        cluster.nodes().map(|node| node.conf.name.clone()).collect()
-    } else {
-        nodes(&change.nodes, "Nodes")?
-    };
-    if let Some(unknown) = names.iter().find(|name| cluster.node(name).is_none()) {
-        let text = format!("{unknown}: no such node");
-        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
-    }
+    let names = selection::update(cluster, &conf.nodes, &text, "Nodes")?;
+    let names: std::collections::BTreeSet<NodeName> = names.into_iter().collect();
     conf.nodes = cluster
         .nodes()
         .map(|node| node.conf.name.clone())
         .filter(|name| names.contains(name))
         .collect();
-    conf.nodes_text = text;
+    conf.nodes_text = match selection::is_relative(&text) {
+        true => flurm_base::hostlist::compress(conf.nodes.iter().map(NodeName::as_str)),
+        false => text,
+    };
     Ok(())
 }
 

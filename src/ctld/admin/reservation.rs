@@ -14,7 +14,6 @@ use flurm_wire::records::{
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL64, Release, UnixTime};
 
 use crate::access::visibility::Visibility;
-use crate::job::submit::nodes;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
@@ -446,7 +445,7 @@ fn put_nodes(
         }
         (false, _) => {
             wanted.flags &= !(flags::ALL_NODES | flags::PART_NODES);
-            nodes(&Some(flurm_wire::Text::from(text)), "Nodes")?
+            crate::node::selection::update(cluster, &wanted.nodes, text, "Nodes")?
         }
     };
     let in_order = |name: &NodeName| cluster.node(name).map(|node| node.index);

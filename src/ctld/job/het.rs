@@ -82,8 +82,11 @@ fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
 
 /// Excludes each component's required nodes from all others (`_exclude_het_job_nodes`).
 fn exclude_required_nodes(specs: &mut [JobSpec]) {
-    let required: Vec<BTreeSet<NodeName>> =
-        specs.iter().map(|spec| spec.nodes_required.iter().cloned().collect()).collect();
+    let required_by = |spec: &JobSpec| match spec.chooses_among_nodes() {
+        true => BTreeSet::new(),
+        false => spec.nodes_required.iter().cloned().collect(),
+    };
+    let required: Vec<BTreeSet<NodeName>> = specs.iter().map(required_by).collect();
     for (offset, spec) in specs.iter_mut().enumerate() {
         let others = required.iter().enumerate().filter(|(other, _)| *other != offset);
         let mut added: BTreeSet<&NodeName> = others.flat_map(|(_, names)| names).collect();

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use flurm_base::{JobId, Time};
 use flurm_model::{Cluster, Command, Errno, Job, Reply, TaskAct};
 use flurm_wire::messages::{JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep};
-use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
+use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
 use crate::access::job::{modifiable_job, modifiable_target};
+use crate::job::kill_filter::KillFilter;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, code};
@@ -86,24 +87,36 @@ pub(crate) fn kill_jobs(
     let by = caller.actor(settings);
     let act = || TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let mut commands = Vec::new();
-    let mut ids = Vec::new();
+    let (mut ids, mut refused) = (Vec::new(), Vec::new());
+    let filter = KillFilter::new(kill)?;
     let (mut records, mut arrays) = (BTreeSet::new(), BTreeSet::new());
     for text in &kill.jobs {
-        let (found, job) =
-            modifiable_target(caller, cluster, &Target::parse(text, settings.array_size_max())?)?;
+        let target = Target::parse(text, settings.array_size_max())?;
+        let found = match modifiable_target(caller, cluster, &target) {
+            Ok((found, _)) => found,
+            // One job that is gone must not spare the others.
+            Err(refusal) if refusal.errno == Errno::InvalidJobId.number() => {
+                refused.push((target.job(), refusal.errno));
+                continue;
+            }
+            Err(refusal) => return Err(refusal),
+        };
         match found {
             Found::Job(id) | Found::Het(id) | Found::First(id) => _ = records.insert(id),
             Found::Tasks(array, None) => _ = arrays.insert(array),
-            Found::Tasks(array, tasks) if matches_filters(kill, job) => {
-                ids.push(array);
-                commands.push(Box::new(Found::Tasks(array, tasks).command(now, by, act()).0));
+            Found::Tasks(array, Some(tasks)) => {
+                let tasks = filter.tasks(cluster, array, &tasks);
+                if !tasks.is_empty() {
+                    ids.push(array);
+                    let found = Found::Tasks(array, Some(tasks));
+                    commands.push(Box::new(found.command(now, by, act()).0));
+                }
             }
-            Found::Tasks(..) => {}
         }
     }
     records.extend(arrays.iter().filter_map(|id| cluster.array(*id)).flat_map(|all| &all.records));
     let listed = |job: &&Job| kill.jobs.is_empty() || records.contains(&job.id);
-    let mine = cluster.jobs().filter(listed).filter(|job| matches_filters(kill, job));
+    let mine = cluster.jobs().filter(listed).filter(|job| filter.matches(job));
     // Signalling a hetjob leader reaches components that may have other accounts.
     let whole = |job: &Job| modifiable_target(caller, cluster, &Target::number(job.id.0)).is_ok();
     let allowed =
@@ -120,27 +133,11 @@ pub(crate) fn kill_jobs(
         ids.push(job.id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    Ok(Decision::ProposeMany(commands, Gather::Killed(ids)))
-}
-
-/// Whether a job passes the filters of `scancel --ctld`.
-fn matches_filters(kill: &KillJobs, job: &Job) -> bool {
-    let same = |wanted: &Option<String>, have: &str| match wanted {
-        Some(text) if !text.is_empty() => text == have,
-        Some(_) | None => true,
+    let gather = match refused.is_empty() {
+        true => Gather::Killed(ids),
+        false => Gather::PartlyKilled { jobs: ids, refused },
     };
-    let spec = &job.spec;
-    let of_user = kill.user_id == NO_VAL || kill.user_id == spec.uid;
-    let state = kill.state == NO_VAL
-        || kill.state == 0 && kill.jobs.is_empty()
-        || kill.state == job.base.number();
-    of_user
-        && state
-        && !job.base.is_terminal()
-        && same(&kill.job_name, &spec.name)
-        && same(&kill.partition, &job.partition)
-        && same(&kill.account, spec.account.as_deref().unwrap_or(""))
-        && same(&kill.qos, spec.qos.as_deref().unwrap_or(""))
+    Ok(Decision::ProposeMany(commands, gather))
 }
 
 /// Builds the reply for several committed commands. `replies` are in command order.
@@ -153,7 +150,7 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         }
         _ => WireErrno::SLURM_SUCCESS.0,
     };
-    let jobs = match gather {
+    let (jobs, refused) = match gather {
         Gather::FirstRefusal => {
             let refused = replies.iter().find_map(|reply| match reply {
                 Reply::Refused(refusal) => Some(Refused::from(refusal.clone())),
@@ -164,15 +161,17 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
         Gather::Rebooted { names, tells } => {
             return crate::node::power::rebooted(names, *tells, replies);
         }
-        Gather::Killed(jobs) => jobs,
+        Gather::Killed(jobs) => (jobs, &[][..]),
+        Gather::PartlyKilled { jobs, refused } => (jobs, &refused[..]),
     };
-    let outcome = |(job, reply): (&JobId, &Reply)| KilledJob {
-        error_code: errno(reply),
+    let outcome = |(job, error_code): (JobId, u32)| KilledJob {
+        error_code,
         error_msg: None,
         id: SelectedStep { step_id: StepId::job(job.0), ..SelectedStep::default() },
         real_job_id: job.0,
         sibling_name: None,
     };
-    let jobs = jobs.iter().zip(replies).map(outcome).collect();
+    let results = jobs.iter().copied().zip(replies.iter().map(errno));
+    let jobs = results.chain(refused.iter().copied()).map(outcome).collect();
     Message::ResponseKillJobs(KillJobsResponse { jobs })
 }

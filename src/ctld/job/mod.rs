@@ -7,6 +7,7 @@ pub(crate) mod cron;
 pub(crate) mod data_budget;
 pub(crate) mod het;
 pub(crate) mod kill;
+mod kill_filter;
 pub(crate) mod step_response;
 pub(crate) mod steps;
 pub(crate) mod submit;

@@ -45,14 +45,16 @@ impl ViewContext<'_> {
             if part.memory_mb == 0 { whole } else { part.memory_mb }
         });
         let step_nodes = shares.iter().filter(own).map(|share| &share.node);
-        let alias = format!("{ATTEMPT_MARK}{:x}", job.attempt.0);
+        let known = step.parts.iter().filter_map(|part| self.cluster.node(&part.node));
+        let mut aliases: Vec<String> = known.filter_map(crate::node::addresses::alias).collect();
+        aliases.push(format!("{ATTEMPT_MARK}{:x}", job.attempt.0));
         CredentialBody {
             step_gres_list: crate::node::gres::step_states(self.cluster, shares, step),
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
             step_hostlist: Some(self.host_list(step_nodes)),
             step_core_bitmap: Some(self.job_cores(shares).bits(shares.iter().map(cores))),
             step_mem_alloc: Runs::of(memory),
-            job_alias_list: (release < Release::V24_11).then_some(alias),
+            job_alias_list: (release < Release::V24_11).then(|| aliases.join(",")),
             ..self.credential(job, shares, nodes)
         }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use flurm_base::Time;
 use flurm_base::hostlist::Hostlist;
 use flurm_model::{
-    ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory, NodeName, OpenMode,
-    PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
+    ArrayRequest, Batch, Display, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES,
+    NodeName, OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
@@ -103,6 +103,11 @@ fn job(
     let mut requests = requests(desc);
     requests.reserve(desc.reservation.as_deref());
     let size = size(desc)?;
+    if submitter.client_release >= flurm_wire::Release::V23_02.version()
+        && number(desc.min_nodes).is_some_and(|least| nodes_required.len() > least as usize)
+    {
+        requests.bitflags |= NODES_ARE_CANDIDATES;
+    }
     let gres = crate::node::gres::of_job(&requests, &size, submitter.gres_types)?;
     Ok(JobSpec {
         name: desc.name.as_deref().unwrap_or_default().to_owned(),
@@ -396,7 +401,7 @@ fn requests(desc: &JobDesc) -> Requests {
         profile: number(desc.profile),
         delay_boot_s: number(desc.delay_boot),
         x11: desc.x11,
-        bitflags: desc.bitflags & !flurm_model::QOS_GRANTED,
+        bitflags: desc.bitflags & !(flurm_model::QOS_GRANTED | NODES_ARE_CANDIDATES),
         display: (desc.x11 != 0).then(|| Display {
             cookie: text(&desc.x11_magic_cookie).unwrap_or_default(),
             target: text(&desc.x11_target).unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! Job ID expressions: a job, an array, array tasks or a hetjob component.
 //!
-//! The forms are `7`, `7_3`, `7_[1-3,5]`, `7_*` and `7+1` (scontrol(1), scancel(1)).
+//! The forms are `7`, `7_3`, `7_[1-3,5]`, `7_[1-6%2]`, `7_*` and `7+1` (scontrol(1), scancel(1)).
 
 use flurm_base::{JobId, Time};
 use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutcome, TaskSet};
@@ -38,6 +38,11 @@ impl Target {
         Self { job: JobId(job), tasks: None, component: None }
     }
 
+    /// The job or array that the expression names.
+    pub(crate) fn job(&self) -> JobId {
+        self.job
+    }
+
     /// Parses an expression. Task IDs must be below `size_max`.
     pub(crate) fn parse(text: &str, size_max: u32) -> Result<Self, Refused> {
         let text = text.trim();
@@ -52,7 +57,7 @@ impl Target {
             None => (text, None),
             Some((job, "*")) => (job, None),
             Some((job, tasks)) => {
-                let tasks = TaskSet::parse(tasks, size_max)
+                let tasks = TaskSet::parse(without_throttle(tasks), size_max)
                     .map_err(|why| Refused::because(Errno::InvalidJobId.number(), why))?;
                 (job, Some(tasks))
             }
@@ -78,6 +83,12 @@ impl Target {
         let first = array.records.first().and_then(|id| cluster.job(*id)).ok_or_else(invalid)?;
         Ok((Found::Tasks(self.job, self.tasks.clone()), first))
     }
+}
+
+/// Removes the `%N` that clients copy from a listing of a throttled array.
+fn without_throttle(tasks: &str) -> &str {
+    let is_count = |text: &str| text.strip_suffix(']').unwrap_or(text).parse::<u32>().is_ok();
+    tasks.split_once('%').filter(|(_, most)| is_count(most)).map_or(tasks, |(list, _)| list)
 }
 
 impl Found {
@@ -212,6 +223,8 @@ mod tests {
         assert_eq!(named(" 7_* "), all(7));
         assert_eq!(named("7_3"), Some((7, "3".to_owned())));
         assert_eq!(named("7_[1-3,9]"), Some((7, "1-3,9".to_owned())));
+        assert_eq!(named("7_[1-3%2]"), Some((7, "1-3".to_owned())));
+        assert_eq!(named("7_[1-3%x]"), None);
         for bad in ["", "0", "x", "7_", "7_x", "7_[2", "7+", "7+x", "-7", "7_1001", "4294967296"] {
             assert_eq!(named(bad).is_some(), bad == "7_[2", "{bad}");
         }

@@ -4,7 +4,7 @@ use flurm_base::Time;
 use flurm_model::{Cluster, Command, Errno, InitialState, NodeConf};
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
-use crate::job::submit::nodes;
+use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind};
 
@@ -45,8 +45,8 @@ pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<D
 }
 
 pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
-    let names = nodes(&msg.node_names, "NodeName")?;
-    if names.is_empty() || names.iter().any(|name| cluster.node(name).is_none()) {
+    let names = select(cluster, msg.node_names.as_deref().unwrap_or_default(), "NodeName")?;
+    if names.is_empty() {
         return Err(Errno::InvalidNodeName.into());
     }
     let command = |node| Box::new(Command::DeleteNode { at: now, node });

@@ -1,10 +1,12 @@
 //! Node registration, reports and administration.
 
+pub(crate) mod addresses;
 pub(crate) mod dynamic;
 pub(crate) mod fence;
 pub(crate) mod gres;
 pub(crate) mod health_check;
 pub(crate) mod power;
 pub(crate) mod reports;
+pub(crate) mod selection;
 pub(crate) mod topology;
 pub(crate) mod update;

@@ -10,7 +10,7 @@ use flurm_wire::messages::{RcMsg, RebootNodes};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
 use crate::access::identity::Identity;
-use crate::job::submit::nodes;
+use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, code};
 use crate::view::context::ViewContext;
@@ -43,11 +43,8 @@ pub(crate) fn reboot(
             let there = cluster.nodes().filter(|node| node.base != NodeBase::Future);
             there.map(|node| node.conf.name.clone()).collect()
         }
-        Some(_) => nodes(&msg.node_list, "nodes")?,
+        Some(list) => select(cluster, list, "nodes")?,
     };
-    if names.iter().any(|name| cluster.node(name).is_none()) {
-        return Err(Errno::InvalidNodeName.into());
-    }
     let command = |node: &NodeName| {
         Box::new(Command::Reboot {
             at: now,

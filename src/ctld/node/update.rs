@@ -1,12 +1,13 @@
 //! `scontrol update node`.
 
-use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeStateChange};
+use flurm_base::{Hostlist, Span, Time};
+use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeName, NodeStateChange};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
 use crate::access::identity::Identity;
-use crate::job::submit::{nodes, number};
+use crate::job::submit::number;
+use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather};
 
@@ -38,22 +39,55 @@ pub(crate) fn answer(
     now: Time,
 ) -> Result<Decision, Refused> {
     let settings = cluster.settings();
-    let names = nodes(&change.node_names, "NodeName")?;
+    let names = select(cluster, change.node_names.as_deref().unwrap_or_default(), "NodeName")?;
     if names.is_empty() {
         return Err(Errno::InvalidNodeName.into());
     }
-    if let Some(unknown) = names.iter().find(|name| cluster.node(name).is_none()) {
-        let text = format!("{unknown}: no such node");
-        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
-    }
-    let changes = changes(change)?;
+    let common = changes(change)?;
+    let paired = |list: &Option<String>, key, shared| per_node(list, names.len(), key, shared);
+    let addresses = paired(&change.node_addr, "NodeAddr", false)?;
+    let hostnames = paired(&change.node_hostname, "NodeHostname", false)?;
+    let ids = paired(&change.instance_id, "InstanceId", true)?;
+    let types = paired(&change.instance_type, "InstanceType", true)?;
     let by = caller.actor(settings);
-    let command = |node| {
-        Box::new(Command::UpdateNode { at: now, node, by, changes: Box::new(changes.clone()) })
+    let command = |(at, node): (usize, NodeName)| {
+        let own = |values: &[String]| values.get(at).cloned();
+        let changes = Box::new(NodeChanges {
+            address: own(&addresses),
+            hostname: own(&hostnames),
+            instance: [own(&ids), own(&types)],
+            ..common.clone()
+        });
+        Box::new(Command::UpdateNode { at: now, node, by, changes })
     };
-    Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
+    let commands = names.into_iter().enumerate().map(command).collect();
+    Ok(Decision::ProposeMany(commands, Gather::FirstRefusal))
 }
 
+/// Expands a list that has one value for each of `count` nodes or, if `shared`, one for all.
+fn per_node(
+    list: &Option<String>,
+    count: usize,
+    key: &str,
+    shared: bool,
+) -> Result<Vec<String>, Refused> {
+    let Some(text) = list else { return Ok(Vec::new()) };
+    if shared && text.is_empty() {
+        return Ok(vec![String::new(); count]);
+    }
+    let invalid = |cause: String| Refused::because(Errno::InvalidNodeName.number(), cause);
+    let values =
+        Hostlist::parse(text).map_err(|error| invalid(format!("{key}={text}: {error}")))?;
+    match values.len() {
+        length if length == count || shared && length == 1 => {
+            let values: Vec<String> = values.iter().collect();
+            Ok(values.into_iter().cycle().take(count).collect())
+        }
+        length => Err(invalid(format!("{key} has {length} values for {count} nodes"))),
+    }
+}
+
+/// Returns the changes that are the same for every node.
 fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
     let asked = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [
@@ -77,12 +111,12 @@ fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
         features_active: change.features_act.as_ref().map(split),
         extra: change.extra.clone(),
         comment: change.comment.clone(),
-        address: change.node_addr.clone(),
-        hostname: change.node_hostname.clone(),
+        address: None,
+        hostname: None,
         cpu_bind: binding(change.cpu_bind),
         gres: change.gres.clone(),
         topology: change.topology_str.clone(),
-        instance: [change.instance_id.clone(), change.instance_type.clone()],
+        instance: [None, None],
         resume_after: match change.resume_after {
             NO_VAL => None,
             INFINITE => Some(None),

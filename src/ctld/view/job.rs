@@ -53,7 +53,8 @@ fn asked(requests: &Requests) -> JobInfo {
         tres_bind: text(&requests.tres_bind),
         tres_freq: text(&requests.tres_freq),
         wckey: text(&requests.wckey),
-        bitflags: requests.bitflags & !flurm_model::QOS_GRANTED,
+        bitflags: requests.bitflags
+            & !(flurm_model::QOS_GRANTED | flurm_model::NODES_ARE_CANDIDATES),
         cpu_freq_min: given(requests.cpu_freq[0]),
         cpu_freq_max: given(requests.cpu_freq[1]),
         cpu_freq_gov: given(requests.cpu_freq[2]),

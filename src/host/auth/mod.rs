@@ -7,6 +7,7 @@
 //! hash mismatch slurmctld logs an incomplete packet and disconnects; FLURM returns that error to
 //! the peer. Details go only to the log.
 
+pub(crate) mod addresses;
 pub(crate) mod current;
 pub mod jose;
 pub mod jwt;

@@ -32,6 +32,8 @@ pub enum Context {
     Sbcast,
     /// Authentication between controllers. A FLURM extension that Slurm rejects.
     Peer,
+    /// The addresses of nodes.
+    Net,
 }
 
 impl Context {
@@ -42,6 +44,7 @@ impl Context {
             Self::Sack => "sack",
             Self::Launch => "launch",
             Self::Sbcast => "sbcast",
+            Self::Net => "net",
             Self::Peer => "flurm-peer",
         }
     }
@@ -111,6 +114,16 @@ pub struct SlurmTokens {
 impl SlurmTokens {
     /// Makes a token.
     pub fn create(&self, grant: &Grant<'_>, now: Time) -> String {
+        self.create_with(grant, serde_json::Map::new(), now)
+    }
+
+    /// Makes a token with further claims.
+    pub(crate) fn create_with(
+        &self,
+        grant: &Grant<'_>,
+        more: serde_json::Map<String, Value>,
+        now: Time,
+    ) -> String {
         let mut claims = json!({
             "iat": now.secs(),
             "exp": (now + self.lifespan).secs(),
@@ -122,6 +135,7 @@ impl SlurmTokens {
             "host": self.hostname,
         });
         let fields = claims.as_object_mut().expect("the claims are an object");
+        fields.extend(more);
         let mut put = |name: &str, value: Value| {
             fields.insert(name.to_owned(), value);
         };

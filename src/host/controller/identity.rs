@@ -4,7 +4,7 @@
 //! committed membership change. Until then the others may need its vote, even across a restart. It
 //! therefore stores its ID and address, and keeps running until it learns of its removal.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ impl RaftIdentity {
                 };
                 addrs.push(named.unwrap_or(SocketAddr::new(self.member.addr.ip(), port)));
             } else {
-                addrs.push(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), port));
+                addrs.push(crate::lookup::hosts::Families::of(&conf).wildcard(port));
             }
         }
         Ok(addrs)

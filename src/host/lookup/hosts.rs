@@ -1,9 +1,11 @@
 //! Resolves host names. The last good address of a name stays in use while the resolver fails.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_base::Span;
+use flurm_conf::Conf;
 use flurm_rt::{Env, Net};
 
 use crate::lookup::cache::Cache;
@@ -16,19 +18,65 @@ pub(crate) fn is_literal(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok()
 }
 
+/// The address families that `CommunicationParameters` enables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Families {
+    /// The default. A name without an IPv4 address still resolves.
+    #[default]
+    V4,
+    /// `EnableIPv6`: in the resolver's order, which gai.conf(5) sets.
+    Both,
+    /// `EnableIPv6` with `DisableIPv4`.
+    V6,
+}
+
+impl Families {
+    pub(crate) fn of(conf: &Conf) -> Self {
+        let has = |word| conf.communication_parameters.has(word);
+        match (has("EnableIPv6"), has("DisableIPv4")) {
+            (false, _) => Self::V4,
+            (true, false) => Self::Both,
+            (true, true) => Self::V6,
+        }
+    }
+
+    /// The address that accepts connections on every interface. IPv6's also accepts IPv4.
+    pub(crate) fn wildcard(self, port: u16) -> SocketAddr {
+        match self {
+            Self::V4 => (Ipv4Addr::UNSPECIFIED, port).into(),
+            Self::Both | Self::V6 => (Ipv6Addr::UNSPECIFIED, port).into(),
+        }
+    }
+
+    fn choose(self, found: &[SocketAddr]) -> Option<SocketAddr> {
+        match self {
+            Self::V4 => found.iter().find(|addr| addr.is_ipv4()).or(found.first()),
+            Self::Both => found.first(),
+            Self::V6 => found.iter().find(|addr| addr.is_ipv6()),
+        }
+        .copied()
+    }
+}
+
 /// A daemon's caching resolver. Clones share the cache.
 #[derive(Clone)]
 pub(crate) struct Resolver<E: Env> {
     env: E,
-    cache: Cache<String, SocketAddr>,
+    cache: Cache<String, Vec<SocketAddr>>,
+    families: Arc<Mutex<Families>>,
 }
 
 impl<E: Env> Resolver<E> {
     pub(crate) fn new(env: E) -> Self {
-        Self { env, cache: Cache::new(TTL) }
+        Self { env, cache: Cache::new(TTL), families: Arc::default() }
     }
 
-    /// Resolves a host, preferring IPv4 as Slurm does unless IPv6 is enabled.
+    /// Selects the families of the addresses that are returned from now on.
+    pub(crate) fn enable(&self, families: Families) {
+        *self.families.lock().unwrap_or_else(PoisonError::into_inner) = families;
+    }
+
+    /// Resolves a host to an address of the enabled [`Families`].
     ///
     /// # Errors
     /// The name has never resolved. The kind is `NotFound` if the resolver denied that it exists.
@@ -38,10 +86,12 @@ impl<E: Env> Resolver<E> {
         }
         let look_up = |env: E, host: String| async move {
             let found = env.net().resolve(&host, 0).await?;
-            let first = found.iter().find(|addr| addr.is_ipv4()).or(found.first());
-            Ok(Some(*first.ok_or(io::ErrorKind::NotFound)?))
+            found.first().ok_or(io::ErrorKind::NotFound)?;
+            Ok(Some(found))
         };
         let found = self.cache.get(&self.env, host.to_owned(), look_up).await;
+        let families = *self.families.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = found.map(|all| families.choose(&all?));
         let mut addr =
             found.and_then(|addr| Ok(addr.ok_or(io::ErrorKind::NotFound)?)).map_err(|error| {
                 io::Error::new(error.kind(), format!("could not resolve {host}: {error}"))

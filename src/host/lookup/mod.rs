@@ -1,7 +1,7 @@
 //! Cached and time-limited lookups of host names, users and groups.
 
 mod cache;
-mod hosts;
+pub(crate) mod hosts;
 mod users;
 
 pub(crate) use hosts::{Resolver, is_literal};

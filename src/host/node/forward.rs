@@ -5,17 +5,19 @@
 //! of the subtree, including unreachable ones. Source: `common/forward.c`.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Hostlist;
 use flurm_base::hostlist::compress;
+use flurm_conf::NodeState;
 use flurm_rt::{Addr, AsyncRuntime, Env, Peer};
 use flurm_wire::header::{Forward, Returned};
 use flurm_wire::{Errno, Frame, Header, Message, WireAddr, frame};
 
+use crate::auth::addresses::wire_addr;
 use crate::net::rpc::{RpcError, exchange_frame};
+use crate::node::peer_addresses::PeerAddresses;
 use crate::node::state::NodeDaemon;
 
 /// Maximum number of nodes that one request is forwarded to.
@@ -46,6 +48,7 @@ struct Request<E: Env> {
     forward: Forward,
     auth: Vec<u8>,
     body: Vec<u8>,
+    addresses: PeerAddresses<E>,
 }
 
 /// Starts forwarding a request if its header asks for that.
@@ -73,6 +76,7 @@ pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Pe
         forward: Forward { tree_width: width, ..forward.clone() },
         auth: frame.auth_bytes.to_vec(),
         body: frame.body.to_vec(),
+        addresses: PeerAddresses::new(forward.nodelist.clone()),
     });
     let branches = split(names, usize::from(width));
     Branches(
@@ -85,13 +89,6 @@ pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Pe
 fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     names.filter(|name| seen.insert(name.clone())).collect()
-}
-
-fn wire_addr(addr: SocketAddr) -> WireAddr {
-    match addr {
-        SocketAddr::V4(addr) => WireAddr::V4(*addr.ip(), addr.port()),
-        SocketAddr::V6(addr) => WireAddr::V6(*addr.ip(), addr.port()),
-    }
 }
 
 /// Splits `names` into at most `width` subtrees of similar size.
@@ -132,11 +129,6 @@ async fn branch<E: Env>(request: Arc<Request<E>>, names: Vec<String>) -> Vec<Ret
 impl<E: Env> Request<E> {
     /// Sends the request to `name`, which forwards it to `rest`. Returns all their replies.
     async fn call(&self, name: &str, rest: &[String]) -> Result<Vec<Returned>, RpcError> {
-        let setup = self.daemon.setup();
-        let endpoint = setup.conf().node(name).map(|node| (node.addr.clone(), node.port));
-        let (host, port) =
-            endpoint.ok_or_else(|| RpcError::NotSent(format!("unknown node {name}")))?;
-        let addr = setup.resolve(&host, port).await.map_err(RpcError::NotSent)?;
         let forward = (!rest.is_empty()).then(|| Forward {
             count: u16::try_from(rest.len()).unwrap_or(u16::MAX),
             nodelist: Some(compress(rest.iter().map(String::as_str))),
@@ -145,8 +137,7 @@ impl<E: Env> Request<E> {
         });
         let header = Header { forward, ..self.header.clone() };
         let bytes = frame::build_raw(&header, &self.auth, &self.body);
-        let reply =
-            exchange_frame(self.daemon.env(), addr, &bytes, self.timeout(rest.len())).await?;
+        let reply = self.exchange(name, &bytes, self.timeout(rest.len())).await?;
         let lost = |error: &dyn std::fmt::Display| RpcError::NoReply(error.to_string());
         let reply = frame::split(&reply).map_err(|error| lost(&error))?;
         let message = reply.message().map_err(|error| lost(&error))?;
@@ -159,6 +150,32 @@ impl<E: Env> Request<E> {
         answers.push(own);
         answers.extend(missing);
         Ok(answers)
+    }
+
+    /// Sends `bytes` to the node's address in slurm.conf. If it has none or nothing listens there,
+    /// uses the address that the controllers know.
+    async fn exchange(
+        &self,
+        name: &str,
+        bytes: &[u8],
+        wait: Duration,
+    ) -> Result<Vec<u8>, RpcError> {
+        let (env, setup) = (self.daemon.env(), self.daemon.setup());
+        let listed = match setup.conf().node(name).filter(|node| node.state != NodeState::Cloud) {
+            Some(node) => setup.resolve(&node.addr, node.port).await,
+            None => Err(format!("no address for node {name}")),
+        };
+        let unsent = match &listed {
+            Ok(addr) => match exchange_frame(env, *addr, bytes, wait).await {
+                Err(error @ (RpcError::NotSent(_) | RpcError::NobodyListens(_))) => error,
+                reply => return reply,
+            },
+            Err(text) => RpcError::NotSent(text.clone()),
+        };
+        match self.addresses.of(setup, name).await.filter(|addr| listed != Ok(*addr)) {
+            Some(addr) => exchange_frame(env, addr, bytes, wait).await,
+            None => Err(unsent),
+        }
     }
 
     /// Returns the timeout for a subtree with `below` nodes under its root.

@@ -8,6 +8,7 @@ pub(crate) mod callerid;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
 pub(crate) mod job;
+pub(crate) mod peer_addresses;
 pub(crate) mod pmi;
 pub(crate) mod power;
 pub(crate) mod reconfigure;
@@ -21,6 +22,7 @@ pub use self::state::{NodeDaemon, Options};
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 
 use crate::auth::sack;
+use crate::lookup::hosts::Families;
 use crate::node::job::attempts;
 use crate::node::resources::energy;
 use crate::task::detach;
@@ -51,9 +53,11 @@ pub async fn run<E: Env>(
 
 async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, String> {
     let conf = daemon.setup().conf();
-    let any = !conf.communication_parameters.has("NoInAddrAny");
-    let host = if any { "0.0.0.0" } else { daemon.conf().addr.as_str() };
-    let addr = daemon.setup().resolve(host, daemon.conf().port).await?;
+    let node = daemon.conf();
+    let addr = match conf.communication_parameters.has("NoInAddrAny") {
+        true => daemon.setup().resolve(&node.addr, node.port).await?,
+        false => Families::of(&conf).wildcard(node.port),
+    };
     let listener = daemon.env().net().listen(&Addr::Ip(addr)).await;
     let listener = listener.map_err(|error| format!("could not listen on {addr}: {error}"))?;
     let at = listener.local_addr().map(|at| format!("{at:?}")).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use flurm_rt::Env;
 
+use crate::configless::cache;
 use crate::node::job::attempts;
 use crate::node::state::NodeDaemon;
 
@@ -10,6 +11,16 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     loop {
         daemon.bell().heard().await;
         tracing::info!("reading configuration and keys again");
+        if cache::refresh(daemon.setup()).await.is_err() {
+            // After a key rotation the controllers accept only the new keys.
+            let again = async {
+                daemon.setup().reread_keys().await?;
+                cache::refresh(daemon.setup()).await
+            };
+            if let Err(text) = again.await {
+                tracing::error!("could not fetch the configuration; keeping the old copy: {text}");
+            }
+        }
         if !daemon.setup().reload_or_log().await {
             continue;
         }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 14] = [
+const GOLDEN: [&str; 15] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -32,6 +32,7 @@ const GOLDEN: [&str; 14] = [
     include_str!("../golden/v12.txt"),
     include_str!("../golden/v13.txt"),
     include_str!("../golden/v14.txt"),
+    include_str!("../golden/v15.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -487,6 +488,12 @@ fn older_formats_decode() {
                     expected
                 };
                 assert!(restored == expected, "the snapshot of version {version}");
+                continue;
+            }
+            if name == "backlog" {
+                assert!(
+                    Cluster::restore(&bytes).expect("it is readable") == cluster_with_backlog()
+                );
                 continue;
             }
             let read = Command::decode(&bytes);

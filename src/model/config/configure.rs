@@ -177,7 +177,9 @@ impl Cluster {
                 continue;
             }
             let lost = |name: &&NodeName| self.nodes.get(*name).is_none_or(|node| node.removed);
-            if let Some(name) = job.spec.nodes_required.iter().find(lost) {
+            let mut required =
+                job.spec.nodes_required.iter().filter(|_| !job.spec.chooses_among_nodes());
+            if let Some(name) = required.find(lost) {
                 let text = format!("node {name} was removed");
                 unrunnable.push((job.id, Reason::BadConstraints, text));
             }

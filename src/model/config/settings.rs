@@ -212,6 +212,12 @@ pub struct Settings {
     /// Accounting and job completion records.
     #[serde(deserialize_with = "crate::codec::since::<14, _, _>")]
     pub recording: crate::Recording,
+    /// When a requeued job becomes eligible.
+    #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
+    pub requeue_delay: crate::RequeueDelay,
+    /// `NodeSet`s with `Nodes`: name and host list.
+    #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
+    pub node_set_lists: Vec<(String, String)>,
 }
 
 /// A controller of the cluster.
@@ -314,6 +320,8 @@ impl Default for Settings {
             controllers: Vec::new(),
             nodes_max: 0,
             node_sets: Vec::new(),
+            node_set_lists: Vec::new(),
+            requeue_delay: crate::RequeueDelay::None,
             slurmd_port: 0,
             core_spec_by_jobs: false,
             oom_kills_step: false,

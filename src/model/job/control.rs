@@ -191,6 +191,11 @@ impl Cluster {
         }
         self.check_requeue(job)?;
         let held = flags.hold || flags.special_exit;
+        let begin = self.settings.requeue_delay.after_request(job);
+        if begin > Some(at).max(job.spec.begin) && !held && !job.is_cron() {
+            flurm_base::sometimes!("a job that is requeued again and again had to wait");
+            self.change_job(at, id, |job, _| std::sync::Arc::make_mut(&mut job.spec).begin = begin);
+        }
         if held {
             self.change_job(at, id, |job, _| mark_requeue_hold(job, flags));
         }

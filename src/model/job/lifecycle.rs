@@ -153,7 +153,7 @@ impl Cluster {
         let job = &self.jobs[&id];
         let lost = !job.partitions.iter().any(|name| self.partitions.contains_key(name));
         let (nice, keeps) = (job.spec.nice, job.hold != Hold::None || job.priority_fixed);
-        let begins = self.begin_again(at, job);
+        let begins = self.begin_again(at, job).max(self.settings.requeue_delay.after_cleanup(at));
         let priority = if keeps || lost { job.priority } else { self.next_priority(nice) };
         self.change_job(at, id, |job, _| {
             assert!(attempt > job.attempt, "attempt IDs must increase");

@@ -7,6 +7,7 @@ pub(crate) mod het;
 pub(crate) mod lifecycle;
 pub(crate) mod prolog;
 mod quarantine;
+pub(crate) mod requeue_delay;
 pub(crate) mod resize;
 pub(crate) mod spec;
 pub(crate) mod start;
@@ -423,7 +424,10 @@ impl Job {
     pub fn warning_due(&self) -> Option<Time> {
         let warning = self.spec.warning.filter(|warning| warning.signal > 0 && !self.warned)?;
         let end = self.time_limit_end()?;
-        Some(end - Span::secs(u64::from(warning.before_s)))
+        let (start, due) = (self.start?, end - Span::secs(u64::from(warning.before_s)));
+        // At the very start there is no step to signal and no handler yet. slurmctld sends such a
+        // warning at its next check of time limits, within 30 s.
+        Some(if due > start { due } else { start + Span::secs(30) })
     }
 
     /// The time limit for a start at `at`, shortened to meet the deadline unless an operator set it

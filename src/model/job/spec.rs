@@ -344,6 +344,9 @@ const KILL_JOB_RESV: u16 = 1 << 8;
 
 /// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).
 pub const MEMORY_SET: u64 = 1 << 23;
+/// Bit in [`Requests::bitflags`] that Slurm does not use: a `--nodelist` longer than the job's minimum
+/// node count names candidates, as for clients since 23.02.
+pub const NODES_ARE_CANDIDATES: u64 = 1 << 62;
 /// `--external` among `Requests::bitflags` (slurm.h, `EXTERNAL_JOB`).
 const EXTERNAL: u64 = 1 << 24;
 
@@ -435,6 +438,12 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
+    /// Whether the job gets some of [`JobSpec::nodes_required`] and no other node, instead of all.
+    pub fn chooses_among_nodes(&self) -> bool {
+        self.requests.bitflags & NODES_ARE_CANDIDATES != 0
+            && self.nodes_required.len() > self.size.nodes_min as usize
+    }
+
     /// The first node that is both required and excluded.
     pub fn required_and_excluded(&self) -> Option<&NodeName> {
         flurm_base::work::count(self.nodes_required.len() + self.nodes_excluded.len());

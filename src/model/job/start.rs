@@ -479,7 +479,9 @@ fn check_placements(job: &Job, parts: &[Placement]) -> Result<(), StartRefusal> 
     let enough_cpus = spec.size.overcommit
         || cpus >= u64::from(spec.size.cpus_min)
         || planted::is("model_grants_fewer_cpus_than_asked");
-    let named = spec.nodes_required.iter().all(|node| names.contains(node.as_str()));
+    let given = spec.nodes_required.iter().filter(|node| names.contains(node.as_str())).count();
+    let named =
+        given == if spec.chooses_among_nodes() { names.len() } else { spec.nodes_required.len() };
     let unnamed = !spec.nodes_excluded.iter().any(|node| names.contains(node.as_str()));
     let each = parts.iter().all(|part| part.cpus > 0);
     let right = enough_nodes && few_nodes && enough_cpus && named && unnamed && each;

@@ -438,7 +438,7 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
     }
     let required = spec.nodes_required.len();
     let most = size.nodes_max.map_or(usize::MAX, |most| most as usize);
-    if required > most {
+    if required > most && !spec.chooses_among_nodes() {
         let text = format!("{required} nodes are required and {most} allowed");
         return Err(Refusal::new(Errno::InvalidNodeCount, text));
     }

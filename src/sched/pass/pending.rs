@@ -158,6 +158,12 @@ impl<'a> Pass<'a> {
         } else if place(demand, &self.vacant, &partition.nodes).is_some() {
             let text = String::from("required nodes are DOWN, drained or not responding");
             self.explain(job, Reason::Resources, text);
+        } else if job.spec.size.nodes_min as usize > partition.nodes.len() {
+            self.explain(job, Reason::PartitionNodeLimit, String::new());
+        } else if u64::from(job.spec.size.cpus_min)
+            > partition.nodes.iter().map(|at| u64::from(self.nodes[*at].cpus)).sum()
+        {
+            self.explain(job, Reason::PartitionConfig, String::new());
         } else {
             let text = String::from("no nodes in the partition can ever satisfy the request");
             self.explain(job, Reason::BadConstraints, text);

@@ -73,10 +73,10 @@ fn bytes_that_are_not_utf8_reach_the_job() {
     each_release(&Shape::small(), |_, client| {
         let script = r#"w=$'gr\xfcn'; mkdir -p "$w"; cd "$w"
             printf '#!/bin/sh\ncp "$0" copy; echo "$1" # %s\n' "$w" > script
-            sbatch -Q -W -o "$w.out" script "$w"; cmp script copy; cat "$w.out" > seen
+            sbatch -Q -W -o "$w.out" script "$w"; [ "$(cat script)" = "$(cat copy)" ]; cat "$w.out" > seen
             printf '#!/bin/sh\necho export P=%s\n' "$w" > prolog; chmod +x prolog
             V=$w srun -Q --task-prolog="$PWD/prolog" sh -c 'echo "$V$P$0${PWD##*/}"' "$w" >> seen
-            printf '%s\n' "$w" "$w$w$w$w" | cmp - seen && echo same"#;
+            [ "$(printf '%s\n' "$w" "$w$w$w$w")" = "$(cat seen)" ] && echo same"#;
         assert_eq!(shell(client, script), "same\n");
     });
 }

@@ -10,6 +10,8 @@ pub(crate) mod environment;
 pub(crate) mod het;
 pub(crate) mod mail;
 pub(crate) mod options;
+mod requeue_delay;
+mod selection;
 pub(crate) mod shapes;
 pub(crate) mod submission;
 pub(crate) mod suspend;

@@ -2,6 +2,7 @@
 
 pub(crate) mod administration;
 pub(crate) mod burst;
+mod cloud;
 pub(crate) mod controller_programs;
 pub(crate) mod data_dir;
 pub(crate) mod diagnostics;
@@ -12,6 +13,7 @@ pub(crate) mod fencing;
 pub(crate) mod isolation;
 pub(crate) mod job_submit;
 pub(crate) mod members;
+mod node_lists;
 pub(crate) mod nodes;
 pub(crate) mod power;
 pub(crate) mod triggers;

@@ -38,7 +38,7 @@ const LOCAL: &str = "PING CONTROL_STATUS BUILD_INFO CONFIG AUTH_TOKEN SHUTDOWN T
 const CASES: &[(&str, u32, &str)] = &[
     (EVERYONE, 0, "PING CONTROL_STATUS BUILD_INFO CONFIG STATS_INFO LICENSE_INFO TOPO_INFO"),
     (EVERYONE, 0, "FED_INFO FRONT_END_INFO TRIGGER_GET BURST_BUFFER_STATUS"),
-    (EVERYONE, 0, "JOB_READY JOB_END_TIME"),
+    (EVERYONE, 0, "JOB_READY JOB_END_TIME NODE_ALIAS_ADDRS"),
     ("ocPASR", OMITTED, "JOB_INFO JOB_USER_INFO JOB_STATE PRIORITY_FACTORS BURST_BUFFER_INFO"),
     ("ocPASR", OMITTED, "JOB_STEP_INFO SHARE_INFO ASSOC_MGR_INFO"),
     ("ocPASR", INVALID_JOB, "JOB_INFO_SINGLE"),
@@ -175,6 +175,7 @@ fn message(request: i32) -> Message {
         M::RequestUpdateCrontab(it) => (it.uid, it.gid) = (OWNER, OWNER),
         M::RequestCrontab(it) => it.uid = OWNER,
         M::RequestKillJob(it) | M::RequestCancelJobStep(it) => it.step_id = step,
+        M::RequestNodeAliasAddrs(it) => it.node_list = Some("n1".into()),
         M::RequestKillJobs(it) => it.jobs = vec!["1".into()],
         M::RequestJobRequeue(it) => it.job = job,
         M::RequestSuspend(it) => it.job = job,

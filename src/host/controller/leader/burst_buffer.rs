@@ -130,7 +130,7 @@ pub(crate) async fn validate<E: Env>(
         let path = work_dir.join(flurm_base::hex::encode(&random));
         let script = spec.batch.as_ref().map_or("", |batch| batch.script.as_str());
         let written =
-            controller.env().fs().replace(&path, &flurm_base::text::to_bytes(&script), 0o600).await;
+            controller.env().fs().replace(&path, &flurm_base::text::to_bytes(script), 0o600).await;
         written.map_err(|error| error.to_string())?;
         let arguments = [path.display().to_string(), spec.uid.to_string(), spec.gid.to_string()];
         let output =

@@ -24,6 +24,7 @@ use crate::controller::replica::SharedDiagnostics;
 use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit;
 use crate::controller::rpc::lookup::{self, Resolved};
+use crate::controller::rpc::node_addresses;
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
 use crate::controller::state::{Controller, ProposeFailure};
@@ -256,6 +257,7 @@ async fn execute<E: Env>(
             contain(|| statistics(controller, reset)).unwrap_or_else(internal_error)
         }
         Action::SignSbcast(body) => allocations::sign_sbcast(controller, *body, release).await,
+        Action::SignAddresses(nodes) => node_addresses::answer(controller, nodes, release).await,
         Action::BurstBufferStatus(arguments) => {
             let status_resp = Some(burst_buffer::status(controller, &arguments).await);
             Message::ResponseBurstBufferStatus(BurstBufferStatus { status_resp })

@@ -4,5 +4,6 @@ pub(crate) mod allocations;
 pub(crate) mod dispatch;
 pub(crate) mod job_submit;
 pub(crate) mod lookup;
+pub(crate) mod node_addresses;
 pub(crate) mod session;
 pub(crate) mod token_request;

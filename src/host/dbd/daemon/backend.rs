@@ -1,16 +1,16 @@
 //! The state of flurmdbd, and its side of the protocol server.
 
 use std::ops::Deref;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use flurm_base::{Time, Zone};
+use flurm_base::Time;
 use flurm_conf::DbdConf;
 use flurm_dbd::journal::{self, Batch};
 use flurm_dbd::replication::Cursor;
 use flurm_dbd::write::{Operation, Outcome, Write};
 use flurm_dbd::{Catalog, Refusal};
-use flurm_rt::{AsyncRuntime, Clock, Env, Fs};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::{DbdMessage, Errno};
 
@@ -22,8 +22,6 @@ use crate::auth::settings::AuthSettings;
 use crate::dbd::{Backend, ServerConf, Store};
 use crate::{LogControl, LogLevels, Notify, Own, conf_files};
 
-/// Size limit of /etc/localtime.
-const ZONE_BYTES_MAX: usize = 1 << 20;
 /// Keys that a reload does not apply.
 const STARTUP_KEYS: [&str; 14] = [
     "CommunicationParameters",
@@ -68,8 +66,7 @@ impl<E: Env> Deref for Daemon<E> {
 }
 
 async fn server_conf<E: Env>(env: &E, file: Arc<DbdConf>, started: Time) -> Arc<ServerConf> {
-    let zone = env.fs().read(Path::new("/etc/localtime"), ZONE_BYTES_MAX).await;
-    let zone = zone.ok().and_then(|bytes| Zone::parse(&bytes)).unwrap_or_default();
+    let zone = crate::time_zone::load(env).await;
     Arc::new(ServerConf { settings: config::settings(&file, zone), file, started })
 }
 

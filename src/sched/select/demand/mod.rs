@@ -56,6 +56,8 @@ pub(crate) struct Demand {
     /// Nodes must be contiguous in configuration order.
     pub(crate) contiguous: bool,
     excluded: BTreeSet<NodeName>,
+    /// The nodes to choose from; empty for all.
+    candidates: BTreeSet<NodeName>,
     /// Feature constraint.
     pub(crate) constraint: Constraint,
     cpus_per_unit: u32,
@@ -176,13 +178,19 @@ impl Demand {
         let nodes_max = size.nodes_max.unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
         let has_totals = gres.iter().any(|request| request.per_job > 0);
         let step = gres.iter().map(|request| request.tasks_each).max().unwrap_or(0).max(1);
+        let named: BTreeSet<NodeName> = spec.nodes_required.iter().cloned().collect();
+        let (required, candidates) = match spec.chooses_among_nodes() {
+            true => (BTreeSet::new(), named),
+            false => (named, BTreeSet::new()),
+        };
         let per_node_max = size.tasks_per_node.map_or(u32::MAX, u32::from).min(tasks_max(&gres));
         Self {
             units,
             nodes_min,
             nodes_max,
             nodes_wanted: nodes_wanted(spec, units, has_totals, (nodes_min, nodes_max)),
-            required: spec.nodes_required.iter().cloned().collect(),
+            required,
+            candidates,
             contiguous: spec.contiguous,
             excluded: spec.nodes_excluded.iter().cloned().collect(),
             constraint,
@@ -309,6 +317,7 @@ impl Demand {
         self.constraint.each.is_some()
             || shape.iter().any(|least| *least > 0)
             || !self.excluded.is_empty()
+            || !self.candidates.is_empty()
     }
 
     /// Whether the node meets the static requirements, regardless of usage.
@@ -322,6 +331,7 @@ impl Demand {
             && shape
             && node.tmp_disk_mb >= self.tmp_disk_mb
             && !self.excluded.contains(&node.name)
+            && (self.candidates.is_empty() || self.candidates.contains(&node.name))
     }
 
     /// Number of units that fit on the node's free resources.

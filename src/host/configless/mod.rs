@@ -1,9 +1,16 @@
-//! Configless mode: fetches a node's configuration from a controller.
+//! Configless mode: a node fetches its configuration from a controller.
+
+pub(crate) mod cache;
+pub(crate) mod serve;
+
+pub use self::cache::{CACHE_DIR, write_cache};
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_conf::Conf;
 use flurm_rt::Env;
 use flurm_wire::Message;
 use flurm_wire::messages::{ConfigFile, ConfigRequest};
@@ -14,6 +21,20 @@ use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Own};
 use crate::net::rpc::{Rpc, return_code};
 
+/// Files served to clients and nodes, in addition to slurm.conf and its includes.
+pub const CLIENT_FILES: [&str; 5] =
+    ["plugstack.conf", "topology.conf", "topology.yaml", "oci.conf", "cli_filter.lua"];
+/// Files served to nodes only.
+pub const NODE_FILES: [&str; 8] = [
+    "cgroup.conf",
+    "gres.conf",
+    "acct_gather.conf",
+    "job_container.conf",
+    "namespace.yaml",
+    "mpi.conf",
+    "helpers.conf",
+    "flurm.conf",
+];
 /// Marks the requester as a node daemon (slurm_protocol_defs.h).
 const CONFIG_REQUEST_SLURMD: u32 = 1;
 /// Reply timeout; the controller may hold the request during an election.
@@ -43,14 +64,35 @@ pub async fn fetch<E: Env>(
     let message = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
     // SlurmUser is unknown until the configuration arrives.
     let reply = Rpc::new(env, AuthCell::new(auth)).call(addr, &message, UID_ANY, ANSWER_MAX).await;
-    match reply.map_err(|error| error.to_string())? {
+    files_of(reply.map_err(|error| error.to_string())?).map_err(|text| format!("{addr}: {text}"))
+}
+
+fn files_of(reply: Message) -> Result<Vec<File>, String> {
+    match reply {
         Message::ResponseConfig(response) => {
             response.config_files.unwrap_or_default().into_iter().filter_map(file).collect()
         }
-        other => match return_code(&other) {
-            Ok(errno) => Err(format!("{addr}: {errno}")),
-            Err(error) => Err(format!("{addr}: {error}")),
-        },
+        other => Err(return_code(&other).map_or_else(|error| error.to_string(), |e| e.to_string())),
+    }
+}
+
+/// Returns the programs that nodes run around jobs and tasks.
+fn scripts(conf: &Conf) -> impl Iterator<Item = &String> {
+    let paths = &conf.paths;
+    let of_tasks = [&paths.task_prolog, &paths.task_epilog];
+    paths.prolog.iter().chain(&paths.epilog).chain(of_tasks).filter(|name| !name.is_empty())
+}
+
+/// Makes relative script names refer to files beside slurm.conf, where a configless node gets them.
+pub(crate) fn locate_scripts(conf: &mut Arc<Conf>, conf_path: &Path) {
+    if scripts(conf).all(|name| name.starts_with('/')) {
+        return;
+    }
+    let (dir, paths) = (conf_path.parent().unwrap_or(conf_path), &mut Arc::make_mut(conf).paths);
+    let of_tasks = [&mut paths.task_prolog, &mut paths.task_epilog];
+    let names = paths.prolog.iter_mut().chain(&mut paths.epilog).chain(of_tasks);
+    for name in names.filter(|name| !name.is_empty()) {
+        *name = dir.join(&name).to_string_lossy().into_owned();
     }
 }
 

@@ -1,0 +1,75 @@
+//! The filters of `scancel --ctld` (`REQUEST_KILL_JOBS`).
+
+use std::collections::BTreeSet;
+
+use flurm_base::JobId;
+use flurm_model::{Cluster, Job, JobBase, NodeName, TaskSet};
+use flurm_wire::NO_VAL;
+use flurm_wire::messages::KillJobs;
+
+use crate::job::submit::nodes;
+use crate::refused::Refused;
+
+/// The state that scancel sends without `--state` (slurm.h, `JOB_END`).
+const ANY_STATE: u32 = 12;
+
+pub(super) struct KillFilter<'a> {
+    kill: &'a KillJobs,
+    /// `--nodelist`; empty for any node.
+    nodes: BTreeSet<NodeName>,
+}
+
+impl<'a> KillFilter<'a> {
+    pub(super) fn new(kill: &'a KillJobs) -> Result<Self, Refused> {
+        Ok(Self { kill, nodes: nodes(&kill.nodelist, "--nodelist")?.into_iter().collect() })
+    }
+
+    /// Whether a job is unfinished and passes every filter.
+    pub(super) fn matches(&self, job: &Job) -> bool {
+        let (kill, spec) = (self.kill, &job.spec);
+        // scancel leaves the ID at 0 without `--user`.
+        let any_user = kill.user_name.is_none() && matches!(kill.user_id, 0 | NO_VAL);
+        let in_partition = |name: &str| match job.base {
+            JobBase::Pending => job.partitions.iter().any(|one| one.as_str() == name),
+            _ => job.partition.as_str() == name,
+        };
+        let in_reservation = |name: &str| {
+            let text = spec.requests.reservation_text();
+            text.is_some_and(|names| names.split(',').any(|one| one == name))
+        };
+        // A default wckey is stored with a leading `*`.
+        let has_wckey = |name: &str| {
+            let own = spec.requests.wckey.as_deref();
+            own.is_some_and(|own| own == name || own.strip_prefix('*') == Some(name))
+        };
+        let mut shares = job.allocation.iter().flat_map(|all| &all.shares);
+        !job.base.is_terminal()
+            && (any_user || kill.user_id == spec.uid)
+            && (matches!(kill.state, ANY_STATE | NO_VAL) || kill.state == job.base.number())
+            && passes(&kill.job_name, |name| name == spec.name)
+            && passes(&kill.account, |name| spec.account.as_deref() == Some(name))
+            && passes(&kill.qos, |name| spec.qos.as_deref() == Some(name))
+            && passes(&kill.partition, in_partition)
+            && passes(&kill.reservation, in_reservation)
+            && passes(&kill.wckey, has_wckey)
+            && (self.nodes.is_empty() || shares.any(|share| self.nodes.contains(&share.node)))
+    }
+
+    /// Returns those of `tasks` whose record passes every filter.
+    pub(super) fn tasks(&self, cluster: &Cluster, array: JobId, tasks: &TaskSet) -> TaskSet {
+        let records = cluster.array(array).into_iter().flat_map(|array| &array.records);
+        let records = records.filter_map(|id| cluster.job(*id)).filter(|job| self.matches(job));
+        let mut found = BTreeSet::new();
+        for array in records.filter_map(|job| job.array.as_deref()) {
+            match array.task {
+                Some(task) => found.extend(tasks.contains(task).then_some(task)),
+                None => found.extend(array.undivided.common(tasks).iter()),
+            }
+        }
+        found.into_iter().collect()
+    }
+}
+
+fn passes(filter: &Option<String>, test: impl Fn(&str) -> bool) -> bool {
+    filter.as_deref().filter(|text| !text.is_empty()).is_none_or(test)
+}

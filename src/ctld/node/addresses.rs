@@ -1,0 +1,34 @@
+//! Addresses of nodes that a client's slurm.conf does not have: dynamic and cloud nodes, and those
+//! that `scontrol update` moved.
+
+use flurm_model::{Cluster, Node, NodeFlags, NodeName};
+use flurm_wire::Errno;
+use flurm_wire::messages::NodeAddrs;
+
+use crate::job::submit::nodes;
+use crate::refused::Refused;
+
+/// Returns the name, host and port of the existing nodes in a `REQUEST_NODE_ALIAS_ADDRS`.
+pub(crate) fn endpoints(
+    query: &NodeAddrs,
+    cluster: &Cluster,
+) -> Result<Vec<(NodeName, String, u16)>, Refused> {
+    let names = nodes(&query.node_list, "nodes")?;
+    let known = names.iter().filter_map(|name| cluster.node(name));
+    let found: Vec<_> = known
+        .map(|node| (node.conf.name.clone(), node.conf.address.clone(), node.conf.port))
+        .collect();
+    match found.is_empty() {
+        true => Err(Refused::plain(Errno::SLURM_NO_CHANGE_IN_DATA.0)),
+        false => Ok(found),
+    }
+}
+
+/// Returns a node's entry in the alias list that clients before 23.11 read from a step credential,
+/// if it needs one. The list has no ports, so these clients use `SlurmdPort`.
+pub(crate) fn alias(node: &Node) -> Option<String> {
+    let conf = &node.conf;
+    let unlisted =
+        node.flags.has(NodeFlags::DYNAMIC_NORM) || conf.address != node.configured.address;
+    unlisted.then(|| format!("{}:[{}]:{}", conf.name, conf.address, conf.hostname))
+}

@@ -1,0 +1,46 @@
+//! The controllers' addresses of the nodes that one request is forwarded to.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use flurm_rt::{AsyncRuntime, Env, Mutex};
+use flurm_wire::Message;
+use flurm_wire::messages::NodeAddrs;
+
+use crate::setup::Setup;
+
+/// Timeout of the query, well within the timeout of the forwarded request.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Known = Option<BTreeMap<String, SocketAddr>>;
+
+/// Asks the controllers on first use, once for all the nodes.
+pub(crate) struct PeerAddresses<E: Env> {
+    nodes: Option<String>,
+    known: <E::Rt as AsyncRuntime>::Mutex<Known>,
+}
+
+impl<E: Env> PeerAddresses<E> {
+    /// `nodes` is a host list.
+    pub(crate) fn new(nodes: Option<String>) -> Self {
+        Self { nodes, known: Mutex::new(None) }
+    }
+
+    pub(crate) async fn of(&self, setup: &Setup<E>, name: &str) -> Option<SocketAddr> {
+        let mut known = self.known.lock().await;
+        if known.is_none() {
+            let answer = E::Rt::timeout(QUERY_TIMEOUT, Box::pin(self.query(setup))).await;
+            *known = Some(answer.ok().flatten().unwrap_or_default());
+        }
+        known.as_ref()?.get(name).copied()
+    }
+
+    async fn query(&self, setup: &Setup<E>) -> Known {
+        let query =
+            NodeAddrs { node_addrs: Vec::new(), node_cnt: 0, node_list: self.nodes.clone() };
+        let reply = setup.controllers().ask(&Message::RequestNodeAliasAddrs(query), &mut 0).await;
+        let Ok(Message::ResponseNodeAliasAddrs(answer)) = reply else { return None };
+        setup.auth().read_addresses(&answer.net_cred?).await
+    }
+}

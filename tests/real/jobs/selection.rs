@@ -1,0 +1,106 @@
+//! The ways in which commands select jobs, and in which jobs select nodes.
+
+use std::fs;
+
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
+
+use crate::{UNTIL_FINISHED, alice, all_releases, each_release, ended, reaches, with_releases};
+
+#[track_caller]
+fn queue_is_empty(client: &Client) {
+    eventually("the queue is empty", || {
+        let left = client.run("squeue", &["-ahr"]).ok();
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+}
+
+#[test]
+fn filters_reach_throttled_arrays() {
+    all_releases(&Shape::small(), |_, client| {
+        let name = format!("held-{}", client.of_release().number());
+        let id = client.sbatch(&["-J", &name, "--begin=now+600", "--array=1-6%2"], "true");
+        client.run("scontrol", &["hold", &format!("jobname={name}")]).ok();
+        assert_eq!(client.job(id).get("Reason"), "JobHeldUser");
+        for filter in ["--user=backup", "--name=first", "--state=PENDING", "--partition=main"] {
+            client.sbatch(&["-J", "first", "--hold", "--array=1-9:2%2"], "true");
+            client.run("scancel", &[filter]).ok();
+            queue_is_empty(client);
+        }
+    });
+}
+
+#[test]
+fn filters_of_the_controller_spare_other_jobs() {
+    if against_slurm() {
+        return skip("scancel --ctld needs 24.05");
+    }
+    let shape = Shape::small().partition("PartitionName=other Nodes=ALL");
+    with_releases(&[Release::V24_11, Release::V26_05], Cluster::start(&shape), |_, client| {
+        let cancel = |words: &[&str]| client.run("scancel", &[&["--ctld"], words].concat());
+        let [first, second] = ["n1", "n2"].map(|node| client.sbatch(&["-w", node], UNTIL_FINISHED));
+        reaches(client, first, "RUNNING");
+        reaches(client, second, "RUNNING");
+        let held = || client.sbatch(&["--hold", "-p", "main,other"], "true");
+        for filter in ["--state=PENDING", "--partition=other"] {
+            let id = held();
+            cancel(&[filter]).ok();
+            reaches(client, id, "CANCELLED");
+        }
+        let id = held();
+        cancel(&["--reservation=none"]);
+        cancel(&["--wckey=none"]);
+        cancel(&["--nodelist=n1"]).ok();
+        reaches(client, first, "CANCELLED");
+        assert_eq!(client.job(second).get("JobState"), "RUNNING");
+        assert_eq!(client.job(id).get("JobState"), "PENDING");
+        cancel(&["999999", &id.to_string()]);
+        reaches(client, id, "CANCELLED");
+        cancel(&["--user=backup"]).ok();
+        queue_is_empty(client);
+    });
+}
+
+#[test]
+fn jobs_of_a_removed_partition_stay_within_reach() {
+    let cluster = Cluster::start(&Shape::small().partition("PartitionName=old Nodes=ALL"));
+    let client = alice(&cluster);
+    let running = client.sbatch(&["-p", "old"], UNTIL_FINISHED);
+    reaches(&client, running, "RUNNING");
+    let pending = client.sbatch(&["-p", "old", "--begin=now+600"], "true");
+    let text = fs::read_to_string(cluster.slurm_conf()).unwrap();
+    fs::write(cluster.slurm_conf(), text.replace("PartitionName=old Nodes=ALL\n", "")).unwrap();
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+    client.run("scancel", &["--user=backup"]).ok();
+    ended(&client, running);
+    ended(&client, pending);
+}
+
+#[test]
+fn a_job_larger_than_its_partition_waits() {
+    each_release(&Shape::small(), |_, client| {
+        for (option, reason) in [("-c99", "PartitionConfig"), ("-N9", "Partition")] {
+            let id = client.sbatch(&[option], "true");
+            eventually("the reason names the partition", || {
+                let record = client.job(id);
+                if record.get("Reason").starts_with(reason) { Ok(()) } else { Err(record) }
+            });
+        }
+        assert_eq!(ended(client, client.sbatch(&[], "true")).get("JobState"), "COMPLETED");
+    });
+}
+
+#[test]
+fn a_long_nodelist_names_candidates() {
+    if against_slurm() {
+        return skip("needs 23.02");
+    }
+    let cluster = Cluster::start(&Shape::small().nodes(3));
+    cluster.client().run("scontrol", &["update", "NodeName=n2", "State=DRAIN", "Reason=x"]).ok();
+    with_releases(&[Release::V24_11, Release::V26_05], cluster, |_, client| {
+        let one = client.sbatch(&["-N1", "-w", "n[2-3]"], "true");
+        assert_eq!(ended(client, one).get("NodeList"), "n3");
+        let both = client.sbatch(&["-w", "n1,n3"], "true");
+        assert_eq!(ended(client, both).get("NodeList"), "n[1,3]");
+    });
+}

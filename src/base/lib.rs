@@ -19,6 +19,7 @@ pub mod panics;
 pub mod planted;
 pub mod rng;
 mod shared;
+pub mod spank;
 pub mod steps;
 pub mod text;
 mod time;

@@ -16,6 +16,7 @@ mod lookup;
 mod net;
 pub mod node;
 mod notify;
+mod plugstack;
 mod setup;
 mod site_program;
 mod spool;

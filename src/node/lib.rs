@@ -14,6 +14,7 @@ pub mod ledger;
 pub mod login;
 pub mod machine;
 pub mod multi_prog;
+pub mod namespace;
 pub mod oci;
 pub mod pattern;
 pub mod pmi;

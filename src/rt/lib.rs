@@ -9,16 +9,23 @@
 
 mod database;
 mod disk;
+mod namespace;
 mod net;
+mod plugins;
 mod pmix;
 mod process;
 
 pub use database::{Database, Location, Snapshot, Stored, Work};
 pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
+pub use namespace::{MountNamespace, Namespaces, StreamsOpen};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
     AsyncRuntime, Instant, Mpsc, MpscReceiver, MpscSender, MpscWeakSender, Mutex, Oneshot,
     OneshotSender, Select2, Select3, Select4, TryRecvError, Watch, WatchReceiver, WatchSender,
+};
+pub use plugins::{
+    Callback, CallbackOutcome, JobScripts, Pending, PluginContext, PluginFailure, PluginStack,
+    PluginTask, Plugins, PrologEffect, RemoteStep,
 };
 pub use pmix::{PmixEvent, PmixJob, PmixServer};
 pub use process::{

@@ -6,7 +6,9 @@ pub(crate) mod burst_buffer;
 pub(crate) mod cgroup;
 pub(crate) mod flurm;
 pub(crate) mod gres;
+pub(crate) mod job_container;
 pub(crate) mod oci;
+pub(crate) mod plugstack;
 pub(crate) mod slurmdbd;
 pub(crate) mod slurmdbd_keys;
 #[cfg(test)]

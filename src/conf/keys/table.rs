@@ -173,7 +173,7 @@ pub const GLOBAL: &[Key] = &[
     key("JobCompPort", U32).default("0"),
     key("JobCompType", Text).partly(COMPLETION_LOGS),
     key("JobCompUser", Text).default("root"),
-    key("JobContainerType", Text).renamed("NamespaceType"),
+    key("JobContainerType", Text).renamed("NamespaceType").partly(NAMESPACES),
     key("JobCredentialPrivateKey", Text).defunct(REMOVED),
     key("JobCredentialPublicCertificate", Text).defunct(REMOVED),
     key("JobFileAppend", U16).default("0").honoured(),
@@ -208,11 +208,11 @@ pub const GLOBAL: &[Key] = &[
     key("MinJobAge", U32).default("300").honoured(),
     key("MpiDefault", Text).partly(&["none", "pmi2", "pmix"]),
     key("MpiParams", Text).partly(&["ports"]),
-    key("NamespaceType", Text).since(V25_11),
+    key("NamespaceType", Text).since(V25_11).partly(NAMESPACES),
     key("NodeFeaturesPlugins", Text),
     key("OverTimeLimit", U16).default("0").honoured(),
-    key("PlugStackConfig", Text),
-    key("PluginDir", Text).default("/usr/lib/slurm").by_clients(),
+    key("PlugStackConfig", Text).honoured(),
+    key("PluginDir", Text).default("/usr/lib/slurm").honoured(),
     key("PowerParameters", Text).defunct(REMOVED),
     key("PowerPlugin", Text).defunct(REMOVED),
     key("PrEpParameters", Text),
@@ -481,6 +481,9 @@ pub const FRONTEND: &[Key] = &[
     key("Reason", Text),
     key("State", Text),
 ];
+
+/// The values of `NamespaceType` that give each job private directories.
+const NAMESPACES: &[&str] = &["namespace/tmpfs", "job_container/tmpfs"];
 
 /// The keys of gres.conf.
 pub const GRES: &[Key] = &[

@@ -9,6 +9,7 @@ mod cpus;
 mod environment;
 mod extern_step;
 mod gres;
+mod spank;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ pub use self::cgroup::CgroupRules;
 pub use self::environment::with_overrides;
 pub use self::extern_step::extern_step_order;
 pub use self::gres::{NodeGres, SharedGresError, add_detected_gpus, job_facts};
+pub use self::spank::SpankOrder;
 pub use self::step::{StepRequest, check_supported, step_order};
 use crate::access::CredentialError;
 use crate::batch::NodeAddress;

@@ -2,8 +2,11 @@
 //!
 //! The child of a multithreaded process is limited to async-signal-safe calls: no allocation, locks
 //! or panics. All data is therefore built before the fork ([`Plan`], [`Prepared`]). The child
-//! reports the first failure and its stage through a pipe.
+//! reports the first failure and its stage through a pipe. A task with SPANK plugins is the
+//! exception, from the moment that its streams are open: see [`Task`].
 #![expect(unsafe_code, reason = "system calls between fork and exec")]
+
+mod privileged;
 
 use std::cell::Cell;
 use std::ffi::{CStr, CString, NulError};
@@ -17,7 +20,9 @@ use crate::cgroup::TargetCgroup;
 use crate::disk::os_path;
 use crate::fd_passing;
 use crate::limits::ChildLimits;
+use crate::namespace::Joined;
 use crate::pipe::Pair;
+use crate::spank::Task;
 use crate::terminal;
 use flurm_base::BitSet;
 use flurm_base::text::to_bytes;
@@ -71,6 +76,10 @@ pub(crate) struct Plan {
     cgroups: Vec<OwnedFd>,
     /// The container's v2 cgroup.
     pub(crate) home: Option<TargetCgroup>,
+    /// The mount namespace to join.
+    pub(crate) namespace: Option<Joined>,
+    /// Set for a task of a step with SPANK plugins.
+    pub(crate) task: Option<Task>,
     pub(crate) detached: bool,
     /// Whether to stop before the first instruction.
     pub(crate) stopped: bool,
@@ -183,6 +192,8 @@ impl Plan {
             },
             cgroups,
             home,
+            namespace: spawn.user.as_ref().and_then(|_| Joined::of_children()),
+            task: None,
             detached: spawn.detached,
             stopped: spawn.stopped,
             expendable: spawn.container.is_some(),
@@ -285,7 +296,7 @@ fn environment(given: &[String], mark: Option<(&str, &str)>) -> Vec<String> {
 }
 
 /// Converts to a `cpu_set_t`; `None` if it is empty.
-fn cpu_set(cpus: &BitSet) -> Option<libc::cpu_set_t> {
+pub(crate) fn cpu_set(cpus: &BitSet) -> Option<libc::cpu_set_t> {
     // SAFETY: all zeros is the empty set, and only CPUs below `CPU_SETSIZE` are added.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
@@ -462,35 +473,44 @@ impl<'a> Prepared<'a> {
             if let Some(umask) = self.plan.umask {
                 libc::umask(umask);
             }
-            self.set_credentials();
+            let has_streams = self.enter_namespace();
+            if let Some(task) = &self.plan.task {
+                self.run_task(task, has_streams);
+            }
+            if !self.set_credentials() {
+                self.fail(SpawnStage::Identity);
+            }
             if !self.plan.detached {
                 self.die_with_parent();
             }
             if libc::chdir(self.plan.work_dir.as_ptr()) == -1 {
                 self.fail(SpawnStage::WorkDir);
             }
-            self.open_streams();
-            // Late, so that the limits cannot break the earlier steps.
-            if !self.plan.limits.apply() {
-                self.fail(SpawnStage::Exec);
+            if !has_streams {
+                self.open_streams();
             }
-            close_others_at_exec();
-            for kept in &self.plan.kept {
-                if libc::fcntl(kept.as_raw_fd(), libc::F_SETFD, 0) == -1 {
-                    self.fail(SpawnStage::Exec);
-                }
+            // Late, so that the limits cannot break the earlier steps.
+            if !self.plan.limits.apply() || !self.choose_descriptors() {
+                self.fail(SpawnStage::Exec);
             }
             if let Some(variable) = &self.own_pid {
                 variable.fill(std::process::id());
             }
-            let mut none: libc::sigset_t = std::mem::zeroed();
-            libc::sigemptyset(&mut none);
-            libc::sigprocmask(libc::SIG_SETMASK, &none, ptr::null_mut());
+            unblock_signals();
             if self.plan.stopped && libc::ptrace(libc::PTRACE_TRACEME) == -1 {
                 self.fail(SpawnStage::Exec);
             }
             libc::execve(self.program().as_ptr(), self.argv.as_ptr(), self.environment.as_ptr());
             self.fail(SpawnStage::Exec)
+        }
+    }
+
+    /// Arranges for exec to close all descriptors but the streams and the plan's kept ones.
+    unsafe fn choose_descriptors(&self) -> bool {
+        // SAFETY: changes the flags of this child's descriptors.
+        unsafe {
+            close_others_at_exec();
+            self.plan.kept.iter().all(|kept| libc::fcntl(kept.as_raw_fd(), libc::F_SETFD, 0) == 0)
         }
     }
 
@@ -524,36 +544,6 @@ impl<'a> Prepared<'a> {
             if unsafe { libc::write(procs.as_raw_fd(), c"0".as_ptr().cast(), 1) } == -1 {
                 // SAFETY: ends the child.
                 unsafe { self.fail(SpawnStage::Fork) }
-            }
-        }
-    }
-
-    /// Sets the groups, the GID and then the UID, which drops the privilege for the other two. Uses
-    /// raw system calls: glibc's wrappers would signal the parent's threads.
-    unsafe fn set_credentials(&self) {
-        let Some(identity) = &self.plan.identity else { return };
-        let (uid, gid) = (identity.uid, identity.gid);
-        // SAFETY: plain system calls; the group list outlives them.
-        unsafe {
-            if libc::geteuid() != 0 {
-                // An unprivileged daemon can only run processes as itself.
-                if libc::geteuid() == uid && libc::getegid() == gid {
-                    return;
-                }
-                *libc::__errno_location() = libc::EPERM;
-                self.fail(SpawnStage::Identity);
-            }
-            let (count, groups) = (identity.groups.len(), identity.groups.as_ptr());
-            let taken = libc::syscall(libc::SYS_setgroups, count, groups) == 0
-                && libc::syscall(libc::SYS_setresgid, gid, gid, gid) == 0
-                && libc::syscall(libc::SYS_setresuid, uid, uid, uid) == 0;
-            if !taken {
-                self.fail(SpawnStage::Identity);
-            }
-            // Verify that root cannot be regained.
-            if uid != 0 && libc::syscall(libc::SYS_setuid, 0) != -1 {
-                *libc::__errno_location() = libc::EPERM;
-                self.fail(SpawnStage::Identity);
             }
         }
     }
@@ -708,6 +698,15 @@ unsafe fn reset_dispositions() {
             let none = ptr::null_mut::<u64>();
             libc::syscall(libc::SYS_rt_sigaction, signal, DEFAULT.as_ptr(), none, SET_BYTES);
         }
+    }
+}
+
+unsafe fn unblock_signals() {
+    // SAFETY: the set is a local.
+    unsafe {
+        let mut none: libc::sigset_t = std::mem::zeroed();
+        libc::sigemptyset(&mut none);
+        libc::sigprocmask(libc::SIG_SETMASK, &none, ptr::null_mut());
     }
 }
 

@@ -2,17 +2,19 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use flurm_rt::{Proc, Spawn, SpawnError, SpawnStage};
+use flurm_rt::{Namespaces, PluginTask, Plugins, Proc, Spawn, SpawnError, SpawnStage, StreamsOpen};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
 use crate::child::{Plan, REPORT_BYTES, Report};
 use crate::container::{Backing, Containment, SystemContainer, UsageTable};
 use crate::fork_server::ForkServerClient;
+use crate::namespace::{Joined, MountNamespaces};
 use crate::procfs::Stat;
+use crate::spank::{Spank, Task};
 use crate::wait::SystemChild;
 use crate::{cgroup, spawner, tree};
 
@@ -96,9 +98,14 @@ impl Processes {
         spawn: Spawn,
         candidates: &[PathBuf],
     ) -> Result<SystemChild, SpawnError> {
-        let in_fork = |source| SpawnError { stage: SpawnStage::Fork, source };
         let mut plan = self.plan(&spawn)?;
         plan.search(candidates);
+        self.carry_out(spawn, plan).await
+    }
+
+    /// Forks a child that executes `plan`, which was made from `spawn`.
+    async fn carry_out(&self, spawn: Spawn, mut plan: Plan) -> Result<SystemChild, SpawnError> {
+        let in_fork = |source| SpawnError { stage: SpawnStage::Fork, source };
         let own_ends = std::mem::take(&mut plan.own_ends);
         let own_terminal = plan.own_terminal.take();
         let own_channel = plan.own_channel.take();
@@ -151,6 +158,29 @@ impl Proc for Processes {
         candidates: &[PathBuf],
     ) -> Result<SystemChild, SpawnError> {
         self.start(spawn, candidates).await
+    }
+
+    async fn spawn_task(&self, spawn: Spawn, order: PluginTask) -> Result<SystemChild, SpawnError> {
+        let mut plan = self.plan(&spawn)?;
+        let stops = std::mem::take(&mut plan.stopped);
+        plan.task = Some(Task { order, stops, is_bound: !spawn.cpus.is_empty() });
+        self.carry_out(spawn, plan).await
+    }
+
+    async fn spawn_inside(&self, spawn: Spawn, holder: &Path) -> Result<SystemChild, SpawnError> {
+        let joined = Joined::open(holder, StreamsOpen::Inside);
+        let joined = joined.map_err(|source| SpawnError { stage: SpawnStage::Fork, source })?;
+        let mut plan = self.plan(&spawn)?;
+        plan.namespace = Some(joined);
+        self.carry_out(spawn, plan).await
+    }
+
+    fn plugins(&self) -> Option<&dyn Plugins> {
+        Some(&Spank)
+    }
+
+    fn namespaces(&self) -> Option<&dyn Namespaces> {
+        Some(&MountNamespaces)
     }
 
     async fn container(&self, name: &str) -> io::Result<SystemContainer> {

@@ -52,6 +52,13 @@ pub(crate) fn awaited() -> MutexGuard<'static, BTreeSet<u32>> {
     AWAITED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Waits until no work of [`run`] is in progress, which may take long, and keeps it that way. The
+/// orphan reaper must stay away from the children of that work.
+pub(crate) fn idle() -> MutexGuard<'static, ()> {
+    static WORKING: Mutex<()> = Mutex::new(());
+    WORKING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Forks a child that executes `plan`.
 pub(crate) async fn fork(plan: Plan) -> io::Result<Forked> {
     let (reply, answer) = oneshot::channel();
@@ -67,8 +74,7 @@ pub(crate) async fn run<T: Send + 'static>(
 ) -> io::Result<T> {
     let (reply, answer) = oneshot::channel();
     let request = Request::Run(Box::new(move || {
-        // The lock keeps the orphan reaper away from the children of `work`.
-        let _awaited = awaited();
+        let _working = idle();
         // The caller may be gone.
         let _ = reply.send(work());
     }));
@@ -126,7 +132,8 @@ const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 /// Forks directly into the target cgroup if the kernel supports it. Migrating a process can take
 /// more than 10 ms.
 fn fork_into_cgroup(plan: &Plan) -> Option<libc::pid_t> {
-    let home = plan.home.as_ref()?;
+    // Plugins need the state that only glibc's `fork` sets up.
+    let home = plan.home.as_ref().filter(|_| plan.task.is_none())?;
     // SAFETY: zeroed `clone_args` mean a plain fork, and the size matches the structure. The child
     // shares no memory and makes only async-signal-safe calls.
     let forked = unsafe {

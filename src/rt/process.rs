@@ -3,11 +3,14 @@
 use std::any::Any;
 use std::future::Future;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flurm_base::{BitSet, Bounds};
 use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::namespace::Namespaces;
+use crate::plugins::{PluginTask, Plugins};
 
 /// Redirection of a standard stream. Files are opened as the target user, after the credentials and
 /// the working directory are set.
@@ -313,6 +316,36 @@ pub trait Proc: Send + Sync + 'static {
             }
             self.spawn(spawn).await
         }
+    }
+    /// Starts a task that runs the task callbacks of the loaded [`Proc::plugins`]. Returns once its
+    /// streams are open. The task then waits for [`Plugins::release_tasks`], and reports any later
+    /// error itself.
+    fn spawn_task(
+        &self,
+        _spawn: Spawn,
+        _task: PluginTask,
+    ) -> impl Future<Output = Result<Self::Child, SpawnError>> + Send {
+        async {
+            Err(SpawnError { stage: SpawnStage::Fork, source: io::ErrorKind::Unsupported.into() })
+        }
+    }
+    /// Like [`Proc::spawn`], in the mount namespace that is mounted on `holder`.
+    fn spawn_inside(
+        &self,
+        _spawn: Spawn,
+        _holder: &Path,
+    ) -> impl Future<Output = Result<Self::Child, SpawnError>> + Send {
+        async {
+            Err(SpawnError { stage: SpawnStage::Fork, source: io::ErrorKind::Unsupported.into() })
+        }
+    }
+    /// The host of SPANK plugins, if the runtime has one.
+    fn plugins(&self) -> Option<&dyn Plugins> {
+        None
+    }
+    /// Mount namespaces, if the runtime has them.
+    fn namespaces(&self) -> Option<&dyn Namespaces> {
+        None
     }
     /// Creates or opens a container. Names consist of letters, digits, `_`, `.` and `-`, and are
     /// shared by all processes on the machine.

@@ -1,0 +1,109 @@
+//! `slurm_error`, `slurm_info` and the other logging functions.
+//!
+//! Every message goes to the node's log. Errors and `slurm_spank_log` also go to the user.
+#![expect(unsafe_code, reason = "exports a function to C")]
+
+use std::ffi::{c_char, c_int};
+use std::io;
+use std::os::unix::net::UnixDatagram;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use flurm_base::text::{from_bytes, to_bytes};
+use rustix::net::SendFlags;
+
+use crate::spank::strings;
+
+/// Levels, as numbered in the C half of these functions.
+const ERROR: u8 = 0;
+const USER: u8 = 1;
+const INFO: u8 = 2;
+const DEBUG: u8 = 3;
+/// Longest message that a child can send to the log, bytes.
+const MESSAGE_MAX: usize = 16 << 10;
+/// Maximum text for the user from one callback, bytes.
+const COLLECTED_MAX: usize = 1 << 20;
+
+/// The step daemon's PID, and the socket on which its children send it their messages. A forked
+/// child cannot use the logger, whose lock another thread may have held.
+static PARENT: OnceLock<(u32, UnixDatagram)> = OnceLock::new();
+/// The text for the user from the running callback.
+static COLLECTED: Mutex<Option<String>> = Mutex::new(None);
+
+/// Starts logging the messages of forked children.
+pub(super) fn serve_children() -> io::Result<()> {
+    let (sender, receiver) = UnixDatagram::pair()?;
+    std::thread::Builder::new().name("flurm-spank-log".to_owned()).spawn(move || {
+        let mut buffer = vec![0; MESSAGE_MAX];
+        while let Ok(length) = receiver.recv(&mut buffer) {
+            if let [level, text @ ..] = &buffer[..length] {
+                trace(*level, &String::from_utf8_lossy(text));
+            }
+        }
+    })?;
+    PARENT.set((std::process::id(), sender)).map_err(|_| io::ErrorKind::AlreadyExists.into())
+}
+
+/// Returns the result of `work` and the lines for the user that were logged meanwhile.
+pub(super) fn collect<T>(work: impl FnOnce() -> T) -> (T, String) {
+    let swap = |new| {
+        std::mem::replace(&mut *COLLECTED.lock().unwrap_or_else(PoisonError::into_inner), new)
+    };
+    swap(Some(String::new()));
+    let done = work();
+    (done, swap(None).unwrap_or_default())
+}
+
+/// Logs an error and shows it to the user.
+pub(super) fn error(text: &str) {
+    write(ERROR, text);
+}
+
+fn write(level: u8, text: &str) {
+    let line = match level {
+        ERROR => format!("slurmstepd: error: {text}\n"),
+        USER => format!("slurmstepd: {text}\n"),
+        _ => String::new(),
+    };
+    if let Some((_, socket)) = PARENT.get().filter(|(pid, _)| *pid != std::process::id()) {
+        let message = [&[level], &text.as_bytes()[..text.len().min(MESSAGE_MAX - 1)]].concat();
+        // Logging must not fail or stall a task.
+        let _ = rustix::net::send(socket, &message, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        return write_all(rustix::stdio::stderr(), &line);
+    }
+    trace(level, text);
+    let mut collected = COLLECTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(collected) = collected.as_mut().filter(|text| text.len() < COLLECTED_MAX) {
+        collected.push_str(&line);
+    }
+}
+
+/// Writes to a task's stream without the standard library's lock. Errors have nowhere to go.
+pub(super) fn write_all(stream: std::os::fd::BorrowedFd<'_>, text: &str) {
+    let bytes = to_bytes(text);
+    let mut rest = bytes.as_slice();
+    while !rest.is_empty()
+        && let Ok(written @ 1..) = rustix::io::retry_on_intr(|| rustix::io::write(stream, rest))
+    {
+        rest = &rest[written..];
+    }
+}
+
+fn trace(level: u8, text: &str) {
+    match level {
+        ERROR => tracing::error!("{text}"),
+        USER | INFO => tracing::info!("{text}"),
+        DEBUG => tracing::debug!("{text}"),
+        _ => tracing::trace!("{text}"),
+    }
+}
+
+/// Receives a formatted message from the variadic functions.
+///
+/// # Safety
+/// `text` is a C string.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn flurm_spank_log(level: c_int, text: *const c_char) {
+    // SAFETY: guaranteed by the caller.
+    let text = from_bytes(unsafe { strings::bytes(text) }.unwrap_or_default());
+    write(u8::try_from(level).unwrap_or(u8::MAX), text.trim_end_matches('\n'));
+}

@@ -1,0 +1,36 @@
+//! Mount namespaces that give a job private directories.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::plugins::Pending;
+
+/// A mount namespace to create.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountNamespace {
+    /// An existing file. The namespace is mounted on it, and so outlives every process.
+    pub holder: PathBuf,
+    /// Each private directory, and the directory to bind there; `None` mounts a new tmpfs.
+    pub mounts: Vec<(PathBuf, Option<PathBuf>)>,
+    /// Whether the machine's later mounts appear in the namespace.
+    pub follows_machine: bool,
+}
+
+/// Where a process in a namespace opens the files of its standard streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamsOpen {
+    /// Before it joins the namespace. The paths must be absolute.
+    Outside,
+    /// After it has joined.
+    Inside,
+}
+
+/// The mount namespaces of one machine. All operations need root.
+pub trait Namespaces: Send + Sync {
+    /// Creates a namespace.
+    fn create(&self, namespace: MountNamespace) -> Pending<io::Result<()>>;
+    /// Unmounts `holder`, if it is mounted. The namespace ends with its last process.
+    fn release(&self, holder: &Path) -> io::Result<()>;
+    /// Makes every later child of this process join the namespace, if it has a [`crate::Spawn::user`].
+    fn confine_children(&self, holder: &Path, streams: StreamsOpen) -> io::Result<()>;
+}

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId};
+use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
 use flurm_wire::records::CredentialBody;
 use flurm_wire::{NO_VAL16, UnixTime};
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,12 @@ const FACTS_KIND: [u8; 6] = *b"FLMJOB";
 const FACTS_FORMAT: u16 = 1;
 /// Marks a `--core-spec` count as threads (`CORE_SPEC_THREAD`).
 const CORE_SPEC_THREADS: u16 = 0x8000;
+/// Prefix of job-control variables. It keeps a user from setting any other in a root program.
+const JOB_CONTROL: &str = "SPANK_";
+/// Limits of job-control variables. They must not make the kernel refuse the prolog's environment,
+/// which would drain the node.
+const JOB_CONTROL_BYTES_MAX: usize = 100 << 10;
+const JOB_CONTROL_COUNT_MAX: usize = 1_000;
 
 /// Job attributes for `Prolog` and `Epilog`, stored from the first launch on the node until the
 /// epilog.
@@ -115,6 +122,23 @@ impl JobFacts {
         }
     }
 
+    /// Adds the variables that the client's SPANK plugins set for the prolog and epilog.
+    pub fn with_job_control(mut self, entries: &[String]) -> Self {
+        let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
+        let is_valid = |entry: &&String| {
+            !entry.contains('\0') && !reserved.iter().any(|name| entry.starts_with(name))
+        };
+        let mut room = JOB_CONTROL_BYTES_MAX;
+        for entry in entries.iter().filter(is_valid).take(JOB_CONTROL_COUNT_MAX) {
+            let Some((name, value)) = entry.split_once('=') else { continue };
+            let Some(left) = room.checked_sub(entry.len()) else { continue };
+            room = left;
+            let name = name.strip_prefix(JOB_CONTROL).unwrap_or(name);
+            self.named.insert(format!("{JOB_CONTROL}{name}"), value.to_owned());
+        }
+        self
+    }
+
     /// Returns the script's environment.
     pub fn environment(&self, site: &Site<'_>, context: ScriptContext) -> Vec<String> {
         let mut env = self.named.clone();
@@ -166,8 +190,8 @@ impl JobFacts {
     }
 }
 
-/// Matches `name` against a glob of `*` and `?`, as in `Prolog=/etc/slurm/prolog.d/*`. A leading
-/// dot must be matched literally.
+/// Matches `name` against a glob of `*`, `?` and `[…]`, as in `Prolog=/etc/slurm/prolog.d/*`. A
+/// leading dot must be matched literally.
 pub fn matches(pattern: &str, name: &str) -> bool {
     if name.starts_with('.') && !pattern.starts_with('.') {
         return false;
@@ -177,13 +201,13 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     let (mut at, mut seen) = (0, 0);
     let mut back: Option<(usize, usize)> = None;
     while seen < name.len() {
-        match pattern.get(at) {
-            Some('*') => {
+        match (pattern.get(at), match_one(&pattern[at..], name[seen])) {
+            (Some('*'), _) => {
                 back = Some((at, seen));
                 at += 1;
             }
-            Some(c) if *c == '?' || *c == name[seen] => {
-                at += 1;
+            (_, Some(length)) => {
+                at += length;
                 seen += 1;
             }
             _ => {
@@ -197,9 +221,29 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     pattern[at..].iter().all(|c| *c == '*')
 }
 
+/// Returns the length of the first element of `pattern`, if that matches `c`.
+fn match_one(pattern: &[char], c: char) -> Option<usize> {
+    let first = *pattern.first()?;
+    let start = if matches!(pattern.get(1), Some('!' | '^')) { 2 } else { 1 };
+    // The first member of a class may be `]`.
+    let close = || pattern.iter().skip(start + 1).position(|end| *end == ']');
+    let Some(last) = (first == '[').then(close).flatten() else {
+        return (first == '?' || first == c).then_some(1);
+    };
+    let (mut class, mut found) = (&pattern[start..=start + last], false);
+    loop {
+        let (low, high, rest) = match class {
+            [low, '-', high, rest @ ..] => (low, high, rest),
+            [only, rest @ ..] => (only, only, rest),
+            [] => return (found == (start == 1)).then_some(start + last + 2),
+        };
+        (class, found) = (rest, found || (*low..=*high).contains(&c));
+    }
+}
+
 /// Returns whether the last component of `path` is a glob.
 pub fn is_pattern(path: &str) -> bool {
-    path.rsplit('/').next().is_some_and(|name| name.contains(['*', '?']))
+    path.rsplit('/').next().is_some_and(|name| name.contains(['*', '?', '[']))
 }
 
 /// Parsed output of `TaskProlog`.
@@ -276,6 +320,16 @@ mod tests {
     }
 
     #[test]
+    fn job_control_variables_are_prefixed_and_bounded() {
+        let huge = format!("HUGE={}", "x".repeat(JOB_CONTROL_BYTES_MAX));
+        let entries = ["LD_PRELOAD=x", "SPANK_A=1", "FLURM_TERM=3", "NUL=\0", "bare", &huge];
+        let plain = JobFacts::of(&body(), AttemptId(5), "/");
+        let mut added = plain.clone().with_job_control(&entries.map(str::to_owned)).named;
+        added.retain(|name, _| !plain.named.contains_key(name));
+        assert_eq!(added.keys().collect::<Vec<_>>(), ["SPANK_A", "SPANK_LD_PRELOAD"]);
+    }
+
+    #[test]
     fn patterns_match_names() {
         for (pattern, name, expected) in [
             ("*", "a", true),
@@ -287,6 +341,11 @@ mod tests {
             ("a*b*c", "aXbYbZc", true),
             ("a*b*c", "aXbYbZ", false),
             ("", "", true),
+            ("[0-9][ab]*", "1b.conf", true),
+            ("[0-9]*", "b.conf", false),
+            ("[!x]", "x", false),
+            ("[]]", "]", true),
+            ("a[", "a[", true),
         ] {
             assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
         }

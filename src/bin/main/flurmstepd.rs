@@ -7,12 +7,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use flurm_bin::arguments::{Getopt, UsageError};
-use flurm_bin::daemon::{Daemon, Mode};
+use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup};
-use flurm_conf::Paths;
+use flurm_conf::{Conf, Paths};
+use flurm_host::stepd::spank_helper;
 use flurm_host::{LogControl, Setup, pmix_server, stepd};
-use flurm_rt::Env;
+use flurm_rt::{Callback, Env};
 use flurm_rt_tokio::{OpenPmix, Tokio, TokioRuntime};
 
 const PROGRAM: &str = "flurmstepd";
@@ -22,12 +23,15 @@ const START_MAX: Duration = Duration::from_secs(2);
 
 const HELP: &str = "Usage: flurmstepd -f FILE [-N NODE] --folder DIR --spool DIR [-v]
        flurmstepd -f FILE [-N NODE] --fork-server PADDING
+       flurmstepd -f FILE [-N NODE] --spank slurmd|prolog|epilog
   -f FILE           slurm.conf to use.
       --folder DIR  Run directory of the attempt or step.
       --fork-server PADDING, --nursery PADDING
                     Fork a step daemon for each step. PADDING reserves space for its arguments.
   -h, --help        Print this help.
       --pmix        Run the PMIx server of a step daemon over stdin and stdout.
+      --spank CONTEXT
+                    Run the SPANK plugins for the node daemon, or for a job's prolog or epilog.
       --spool DIR   Spool directory of the attempt.
   -N NODE           NodeName (default: looked up by hostname).
   -v                Increase verbosity. Repeatable.
@@ -40,6 +44,7 @@ struct Args {
     dir: Option<String>,
     spool: Option<String>,
     pmix: bool,
+    spank: Option<String>,
     fork_server: Option<String>,
     node: Option<String>,
     conf: Option<String>,
@@ -61,6 +66,7 @@ impl Args {
             match option.as_str() {
                 "--folder" => args.dir = Some(getopt.value()?),
                 "--spool" => args.spool = Some(getopt.value()?),
+                "--spank" => args.spank = Some(getopt.value()?),
                 "--pmix" => args.pmix = true,
                 "--fork-server" | "--nursery" => args.fork_server = Some(getopt.value()?),
                 "-N" => args.node = Some(getopt.value()?),
@@ -91,6 +97,9 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(text) => startup::fail(PROGRAM, &text),
         };
+    }
+    if let Some(context) = &args.spank {
+        return run_spank(&args, context).unwrap_or_else(|text| startup::fail(PROGRAM, &text));
     }
     if args.fork_server.is_some() {
         return match run_fork_server(&args) {
@@ -181,11 +190,60 @@ fn serve_pmix() -> Result<(), String> {
     runtime.block_on(pmix_server::serve::<TokioRuntime, OpenPmix>(orders, events))
 }
 
+/// Runs the SPANK plugins in a context without a step.
+fn run_spank(args: &Args, context: &str) -> Result<ExitCode, String> {
+    let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
+    let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
+    let daemon = daemon_of(args, &conf)?;
+    let callback = match context {
+        "prolog" => Callback::JobProlog,
+        "epilog" => Callback::JobEpilog,
+        "slurmd" => {
+            return Ok(daemon.run(move |env, stop| async move {
+                let answer = |line| println!("{line}");
+                spank_helper::run_slurmd_context(&env, (&conf, &path), answer, parent_ends(stop))
+                    .await
+            }));
+        }
+        _ => return Err(format!("--spank: `{context}` is not one of slurmd, prolog, epilog")),
+    };
+    let number = |name| {
+        let value = std::env::var(name).ok().and_then(|text| text.parse().ok());
+        value.ok_or_else(|| format!("--spank {context} needs a number in {name}"))
+    };
+    let job = [number("SLURM_JOB_ID")?, number("SLURM_JOB_UID")?, number("SLURM_JOB_GID")?];
+    Ok(daemon.run(move |env, stop| async move {
+        tokio::select! {
+            ended = spank_helper::run_job_script(&env, (&conf, &path), callback, job) => ended,
+            () = stop => Err("stopped by a signal".to_owned()),
+        }
+    }))
+}
+
+/// Completes when the node daemon closes stdin, or a signal stops both.
+async fn parent_ends(stop: Stop) {
+    let (closed, is_closed) = tokio::sync::oneshot::channel::<()>();
+    // Not `tokio::io::stdin`, whose pending read would delay the exit.
+    std::thread::spawn(move || {
+        // An error means the same as end of file.
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        drop(closed);
+    });
+    tokio::select! {
+        _ = is_closed => {}
+        () = stop => {}
+    }
+}
+
 /// Builds the daemon settings.
 fn prepare(args: &Args) -> Result<Daemon, String> {
     let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let node = own_node::find(&conf, args.node.as_deref())?;
+    daemon_of(args, &conf)
+}
+
+fn daemon_of(args: &Args, conf: &Conf) -> Result<Daemon, String> {
+    let node = own_node::find(conf, args.node.as_deref())?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| format!("SlurmdDebug: unknown level {level:?}"))?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts, Start};
 use flurm_rt::{
-    AsyncRuntime, Child, Clock, Container, Env, ExitStatus, Fs, Limit, Output, Proc, Spawn,
-    SpawnError, SpawnStage, Usage, User,
+    AsyncRuntime, Callback, CallbackOutcome, Child, Clock, Container, Env, ExitStatus, Fs, Limit,
+    Output, PluginTask, Proc, Spawn, SpawnError, SpawnStage, Usage, User,
 };
 use flurm_wire::{BATCH_STEP, Errno};
 
@@ -22,8 +22,9 @@ use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::oci::Oci;
 use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::socket::{Script, Termination};
+use crate::stepd::spank::Spank;
 use crate::stepd::task_programs::{Failed, Programs};
-use crate::stepd::{api, exec_error, job_user, login, pam_session, task_programs};
+use crate::stepd::{api, exec_error, job_user, login, namespace, pam_session, task_programs};
 
 /// The exit record is made durable if the completion report takes longer than this.
 static PERSIST_AFTER: Knob<Duration> = Knob::new(
@@ -95,7 +96,8 @@ async fn run_and_record<E: Env>(
     limits::apply(env, &scope, &name, &order.holds).await;
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
-    match start(env, setup, dir, order, &name).await {
+    let (spank, mut task) = (Spank::new(setup, dir), None);
+    match start(setup, dir, order, &name, &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             if let Some(gather) = &mut gather {
@@ -121,6 +123,9 @@ async fn run_and_record<E: Env>(
             for text in task_programs::epilogs(env, programs, &spawn).await {
                 tracing::error!(job = order.job.0, "{text}");
             }
+            show_last(env, spank.call(Callback::TaskExit(0, wait_status)).await, Some(&spawn))
+                .await;
+            task = Some(spawn);
         }
         Err(Failure { errno, status, text }) => {
             tracing::error!(job = order.job.0, "could not start the job: {text}");
@@ -132,6 +137,7 @@ async fn run_and_record<E: Env>(
     if let Some(gather) = gather {
         gather.record(dir, used).await;
     }
+    show_last(env, spank.call(Callback::Exit).await, task.as_ref()).await;
     pam_session::close(setup).await;
     let (Usage { user_us, system_us, max_rss_kib }, ended_at) = (used, env.clock().wall());
     let end = BatchEnd { status: wait_status, slurm_rc, ended_at, user_us, system_us, max_rss_kib };
@@ -141,6 +147,22 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
     Ok(end)
+}
+
+/// Appends the plugins' messages to the output of a script that has ended.
+async fn show_last<E: Env>(env: &E, outcome: CallbackOutcome, task: Option<&Spawn>) {
+    if let Some(task) = task.filter(|_| !outcome.messages.is_empty()) {
+        task_programs::write_last(env, &outcome.messages, task).await;
+    }
+}
+
+/// Fails the launch if a required plugin failed. As in Slurm, that drains the node unless the plugin
+/// blames the job.
+async fn check<E: Env>(env: &E, outcome: &CallbackOutcome, task: &Spawn) -> Result<(), Failure> {
+    let Some(failure) = &outcome.failure else { return Ok(()) };
+    task_programs::write_last(env, &outcome.messages, task).await;
+    let errno = if failure.blames_job { Errno::SLURM_SUCCESS } else { Errno::ESPANK_NODE_FAILURE };
+    Err(Failure { errno, status: ExitStatus::exited(1).0, text: failure.text.clone() })
 }
 
 /// A running batch script.
@@ -178,16 +200,18 @@ struct Failure {
 }
 
 async fn start<E: Env>(
-    env: &E,
     setup: &Setup<E>,
     dir: &AttemptDir,
     order: &BatchOrder,
     container: &str,
+    spank: &Spank<E>,
 ) -> Result<Started<E>, Failure> {
+    let env = setup.env();
     let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
     let user =
         user.map_err(|text| Failure { errno: Errno::ESLURM_USER_ID_MISSING, status: 0, text })?;
     let unset = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
+    namespace::join(setup, dir).await.map_err(unset)?;
     pam_session::open(setup, &order.user_name).await.map_err(unset)?;
     let script = dir.script();
     let script_path = script.to_string_lossy().into_owned();
@@ -204,8 +228,13 @@ async fn start<E: Env>(
     let order = &BatchOrder { environment, ..order.clone() };
     let start = order.start(&facts);
     let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
+    init_plugins(env, spank, (&user, &order.work_dir), &mut spawn).await?;
     let conf = setup.conf();
     let programs = Programs { site: &conf.paths.task_prolog, user: None };
+    // The prolog and `TMPDIR` follow `slurm_spank_task_init`, so such a script sees to them itself,
+    // unless its environment has to go into an OCI bundle first.
+    let defers = spank.is_active() && order.container.is_none();
+    let (programs, own) = programs.split(defers);
     // Without a prolog that needs it, the directory is examined only if the launch fails.
     if programs.any() {
         enter_work_dir(env, order, &mut spawn).await;
@@ -217,7 +246,8 @@ async fn start<E: Env>(
             return Err(user_error(env, &mut spawn, text, code).await);
         }
     }
-    for text in settle_tmpdir(env, &mut spawn).await {
+    let problems = if defers { Vec::new() } else { settle_tmpdir(env, &mut spawn).await };
+    for text in problems {
         task_programs::write_first(env, &format!("slurmstepd: error: {text}\n"), &mut spawn).await;
     }
     let asked = (order.container.as_deref(), order.work_dir.as_str());
@@ -231,8 +261,43 @@ async fn start<E: Env>(
     {
         return Err(user_error(env, &mut spawn, text, 1).await);
     }
-    let child = launch(env, order, spawn).await?;
+    let child = match spank.is_active() {
+        true => launch_with_plugins(env, spank, spawn, own.of_plugin_task(0, defers)).await?,
+        false => launch(env, order, spawn).await?,
+    };
     Ok(Started { child, spawn: outside, oci })
+}
+
+/// Calls the plugins up to `user_init`, and applies their changes to the script's environment.
+async fn init_plugins<E: Env>(
+    env: &E,
+    spank: &Spank<E>,
+    (user, work_dir): (&User, &str),
+    spawn: &mut Spawn,
+) -> Result<(), Failure> {
+    check(env, &spank.init(user, &spawn.argv, &spawn.environment).await, spawn).await?;
+    let outcome = spank.user_init(work_dir).await;
+    check(env, &outcome, spawn).await?;
+    if !outcome.messages.is_empty() {
+        task_programs::write_first(env, &outcome.messages, spawn).await;
+    }
+    spawn.environment = spank.edit(std::mem::take(&mut spawn.environment));
+    Ok(())
+}
+
+/// Starts the script with the task callbacks of the plugins.
+async fn launch_with_plugins<E: Env>(
+    env: &E,
+    spank: &Spank<E>,
+    spawn: Spawn,
+    task: PluginTask,
+) -> Result<<E::Proc as Proc>::Child, Failure> {
+    let child = env.proc().spawn_task(spawn.clone(), task).await.map_err(failure)?;
+    let outcome = spank.call(Callback::TaskPostFork(Some((0, child.pid())))).await;
+    check(env, &outcome, &spawn).await?;
+    show_last(env, outcome, Some(&spawn)).await;
+    spank.release_tasks();
+    Ok(child)
 }
 
 /// Falls back to /tmp, and tells the user, if the working directory is inaccessible.

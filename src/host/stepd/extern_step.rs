@@ -5,7 +5,7 @@
 //! `_spawn_job_container`).
 
 use flurm_node::step::{StepEnd, StepOrder};
-use flurm_rt::{Child, Container, Env, Fs, Proc, Spawn};
+use flurm_rt::{Callback, Child, Container, Env, ExitStatus, Fs, Proc, Spawn};
 
 use crate::notify::Notify;
 use crate::setup::Setup;
@@ -14,9 +14,11 @@ use crate::spool::{AttemptDir, RECORD_MAX, container_name, limits, step_containe
 use crate::stepd::api::{self, Facts};
 use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::io::x11;
+use crate::stepd::job_user;
 use crate::stepd::memory_watch::OUT_OF_MEMORY;
 use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::socket::{self, Handlers, Script, Termination};
+use crate::stepd::spank::Spank;
 
 const SLEEPER: [&str; 3] = ["/bin/sleep", "sleep", "100000000"];
 
@@ -49,6 +51,12 @@ async fn run_and_record<E: Env>(
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
     limits::apply(env, &scope, &name, &order.holds).await;
+    let spank = Spank::new(setup, dir);
+    if let Err(text) = start_plugins(env, order, &spank).await {
+        tracing::error!(job = order.job.0, "could not start the extern step: {text}");
+        let end = StepEnd { status: ExitStatus::exited(1).0, user_us: 0, system_us: 0 };
+        return Ok(record(env, dir, order, end).await);
+    }
     let mut gather = Gather::new(setup).await;
     let mut child = env.proc().spawn(sleeper(&name)).await.map_err(|error| error.to_string())?;
     if let Some(gather) = &mut gather {
@@ -96,11 +104,32 @@ async fn run_and_record<E: Env>(
     if let Some(display) = &display {
         x11::close(env, dir, order, display).await;
     }
+    spank.call(Callback::Exit).await;
     let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
+    Ok(record(env, dir, order, end).await)
+}
+
+/// Calls the plugins as for a step without tasks.
+async fn start_plugins<E: Env>(env: &E, order: &StepOrder, spank: &Spank<E>) -> Result<(), String> {
+    if !spank.is_ordered().await {
+        return Ok(());
+    }
+    let user = job_user::find(env, (order.uid, order.gid), &order.groups).await?;
+    let mut outcome = spank.init(&user, &[], &[]).await;
+    if outcome.failure.is_none() {
+        outcome = spank.call(Callback::TaskPostFork(None)).await;
+    }
+    if outcome.failure.is_some() {
+        spank.call(Callback::Exit).await;
+    }
+    outcome.failure.map_or(Ok(()), |failure| Err(failure.text))
+}
+
+async fn record<E: Env>(env: &E, dir: &AttemptDir, order: &StepOrder, end: StepEnd) -> StepEnd {
     if let Err(error) = env.fs().put(&dir.end(), &end.encode(), 0o600).await {
         tracing::error!(job = order.job.0, "could not record the step's exit status: {error}");
     }
-    Ok(end)
+    end
 }
 
 /// Returns the process that keeps the container alive.

@@ -16,11 +16,15 @@ pub(crate) mod job_user;
 pub(crate) mod login;
 pub(crate) mod memory_watch;
 pub(crate) mod mpi;
+pub(crate) mod namespace;
 pub(crate) mod oci;
 pub(crate) mod pam_session;
 pub(crate) mod process;
 pub(crate) mod reconfigure;
 pub(crate) mod socket;
+pub(crate) mod spank;
+pub mod spank_helper;
+pub(crate) mod srun;
 pub(crate) mod step;
 pub(crate) mod task_programs;
 
@@ -40,6 +44,7 @@ use crate::stepd::io::hub::Hub;
 use crate::stepd::mpi::pmi::Pmi;
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::socket::{Handlers, Script, Termination, TerminationWriter};
+use crate::stepd::spank::Spank;
 use crate::stepd::step::Links;
 use crate::task::detach;
 
@@ -72,6 +77,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         hub: Hub::new(order),
         pmi: Pmi::of(&setup, order),
         pmix: Pmix::of(&setup, order),
+        spank: Spank::new(&setup, &dir),
     });
     let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();

@@ -7,58 +7,41 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flurm_base::JobId;
 use flurm_base::knob::Knob;
 use flurm_node::attach::RunningTask;
 use flurm_node::launch::with_overrides;
 use flurm_node::oci;
 use flurm_node::step::{StepEnd, StepFacts, StepOrder, launch_flags};
 use flurm_rt::{
-    AsyncRuntime, Child, Container, Env, ExitStatus, Fs, Limit, Output, Proc, Spawn, SpawnError,
-    SpawnStage, Standard, User, Window,
+    AsyncRuntime, Callback, CallbackOutcome, Child, Container, Env, ExitStatus, Fs, Limit, Output,
+    Proc, Spawn, SpawnError, SpawnStage, Standard, User, Window,
 };
+use flurm_wire::Errno;
 use flurm_wire::io_channel::Stream;
-use flurm_wire::messages::{LaunchedTasks, TaskExit};
-use flurm_wire::{Errno, Message, Release, StepId};
 
-use crate::auth::munge::UID_ANY;
-use crate::net::rpc::RpcError;
 use crate::setup::Setup;
+use crate::spool::plugins::fail_tasks;
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, container_name, limits, step_container};
 use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
 use crate::stepd::exec_error::{self, plain};
 use crate::stepd::gather::Gather;
 use crate::stepd::io::channel::{self, Downlink};
-use crate::stepd::io::hub::{Hub, Listener, Source};
+use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::io::label::Labels;
 use crate::stepd::io::log::StepLog;
-use crate::stepd::io::task_exits::{GATHER_MAX, TaskExits};
+use crate::stepd::io::task_exits::TaskExits;
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
 use crate::stepd::mpi::pmix::Pmix;
 use crate::stepd::oci::Oci;
 use crate::stepd::process::{kill_remaining, wait};
+use crate::stepd::spank::Spank;
+use crate::stepd::srun::Srun;
 use crate::stepd::task_programs::{self, Failed, Programs};
-use crate::stepd::{job_user, pam_session};
+use crate::stepd::{job_user, namespace, pam_session};
 use crate::task::detach;
 
-/// Timeout of a message to srun.
-static SEND_TIMEOUT: Knob<Duration> = Knob::new(
-    "host.step_run.tell_max",
-    Duration::from_secs(10),
-    Duration::from_secs(2),
-    Duration::from_secs(20),
-);
-/// Maximum tries to reach srun, which may be stopped or dead.
-const SEND_TRIES: u32 = 3;
-/// Retry delay.
-static RETRY_PAUSE: Knob<Duration> = Knob::new(
-    "host.step_run.tell_pause",
-    Duration::from_millis(200),
-    Duration::from_millis(10),
-    Duration::from_secs(2),
-);
 /// Timeout for flushing output after all tasks have exited.
 static DRAIN_MAX: Knob<Duration> = Knob::new(
     "host.step_run.drain_max",
@@ -81,6 +64,8 @@ pub(crate) struct Links<E: Env> {
     pub pmi: Option<Pmi<E>>,
     /// PMIx service, with `--mpi=pmix`.
     pub pmix: Option<Pmix<E>>,
+    /// SPANK plugins.
+    pub spank: Spank<E>,
 }
 
 impl<E: Env> Links<E> {
@@ -147,7 +132,10 @@ async fn run_and_record<E: Env>(
             let srun = Srun { setup, order };
             // srun waits for every task that the response does not list.
             let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
-            srun.launched(errno, &none).await;
+            match links.spank.has_failed() {
+                true => Box::pin(fail_tasks(setup, order, errno)).await,
+                false => srun.launched(errno, &none).await,
+            }
             if let Some(downlink) = downlink {
                 links.hub.leave(order, downlink).await;
             }
@@ -159,6 +147,7 @@ async fn run_and_record<E: Env>(
     if let Some(gather) = gather {
         gather.record(dir, used).await;
     }
+    links.spank.call(Callback::Exit).await;
     pam_session::close(setup).await;
     let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
     if let Err(error) = env.fs().put(&dir.end(), &end.encode(), 0o600).await {
@@ -216,25 +205,7 @@ impl<'a, E: Env> Step<'a, E> {
         dir: &AttemptDir,
         downlink: &mut Option<Downlink<E>>,
     ) -> Result<Self, (Errno, String)> {
-        let srun = Srun { setup, order };
-        let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
-        let user = user.map_err(|text| (Errno::ESLURM_USER_ID_MISSING, text))?;
-        let opened = pam_session::open(setup, &order.user_name).await;
-        opened.map_err(|text| (Errno::ESLURMD_EXECVE_FAILED, text))?;
-        let limits = (order.memory_mb, order.ends_together);
-        let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
-        let variables = match &links.pmix {
-            Some(pmix) => pmix.start(&user, container, dir.path()).await,
-            None => Ok(Vec::new()),
-        };
-        let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
-        let variables = variables.map_err(|text| (unprepared, text))?;
-        let asked = (order.container.as_deref(), order.work_dir.as_str());
-        let oci = Oci::of(setup, asked, &user, dir.path()).await;
-        let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
-        let (oci, log, ends) =
-            (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
-        let launcher = Launcher { srun, links: links.clone(), watch, variables, oci, log, ends };
+        let (launcher, user) = Launcher::prepare(setup, order, links, container, dir).await?;
         let mut step = Self::new(launcher);
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
@@ -267,6 +238,11 @@ impl<'a, E: Env> Step<'a, E> {
             .iter()
             .map(|(local, child, _)| (child.as_ref().map_or(0, Child::pid), order.tasks[*local]))
             .collect();
+        for (local_id, (pid, _)) in pids.iter().enumerate().filter(|(_, (pid, _))| *pid != 0) {
+            let outcome = links.spank.call(Callback::TaskPostFork(Some((local_id, *pid)))).await;
+            settle(order, links, outcome, Errno::ESLURMD_EXECVE_FAILED).await?;
+        }
+        links.spank.release_tasks();
         step.tasks = running(order, &pids);
         links.hub.begin(inputs, step.tasks.clone(), downlink.take()).await;
         step.launcher.log.started(order, &pids).await;
@@ -308,9 +284,10 @@ impl<'a, E: Env> Step<'a, E> {
         let (hub, env) = (self.launcher.links.hub.clone(), env.clone());
         let (watch, stderr) =
             (self.launcher.watch.clone(), self.launcher.source(Stream::Stderr, local_id));
-        let oci = self.launcher.oci.clone();
+        let (oci, spank) = (self.launcher.oci.clone(), self.launcher.links.spank.clone());
         let (log, ends) = (self.launcher.log.clone(), self.launcher.ends.clone());
         self.ends.push(E::Rt::spawn(async move {
+            let has_started = child.is_some();
             let status = match child {
                 None => status,
                 Some(mut child) => {
@@ -338,6 +315,10 @@ impl<'a, E: Env> Step<'a, E> {
                 Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
             for text in task_programs::epilogs(&env, programs, &spawn).await {
                 stderr.write_text(&hub, &format!("slurmstepd: error: {text}\n")).await;
+            }
+            if has_started {
+                let outcome = spank.call(Callback::TaskExit(local_id, status)).await;
+                show(&order, &hub, local_id, &outcome.messages).await;
             }
             let srun = Srun { setup: &setup, order: &order };
             log.ended(order.tasks[local_id], status).await;
@@ -375,7 +356,44 @@ impl<'a, E: Env> Step<'a, E> {
     }
 }
 
-impl<E: Env> Launcher<'_, E> {
+impl<'a, E: Env> Launcher<'a, E> {
+    /// Sets up everything that precedes the first task. Returns the step's user too.
+    async fn prepare(
+        setup: &'a Setup<E>,
+        order: &'a StepOrder,
+        links: &Links<E>,
+        container: &str,
+        dir: &AttemptDir,
+    ) -> Result<(Self, User), (Errno, String)> {
+        let env = setup.env();
+        let srun = Srun { setup, order };
+        let user = job_user::find(env, (order.uid, order.gid), &order.groups).await;
+        let user = user.map_err(|text| (Errno::ESLURM_USER_ID_MISSING, text))?;
+        let joined = namespace::join(setup, &dir.attempt_of_step()).await;
+        joined.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
+        let outcome = links.spank.init(&user, &order.argv, &order.environment).await;
+        settle(order, links, outcome, Errno::SLURM_PLUGIN_NAME_INVALID).await?;
+        let opened = pam_session::open(setup, &order.user_name).await;
+        opened.map_err(|text| (Errno::ESLURMD_EXECVE_FAILED, text))?;
+        let limits = (order.memory_mb, order.ends_together);
+        let watch = MemoryWatch::start(env, &setup.conf(), container, limits);
+        let variables = match &links.pmix {
+            Some(pmix) => pmix.start(&user, container, dir.path()).await,
+            None => Ok(Vec::new()),
+        };
+        let unprepared = Errno::SLURM_MPI_PLUGIN_PRELAUNCH_SETUP_FAILED;
+        let variables = variables.map_err(|text| (unprepared, text))?;
+        let asked = (order.container.as_deref(), order.work_dir.as_str());
+        let oci = Oci::of(setup, asked, &user, dir.path()).await;
+        let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
+        let (oci, log, ends) =
+            (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
+        let launcher = Launcher { srun, links: links.clone(), watch, variables, oci, log, ends };
+        let outcome = links.spank.user_init(&order.work_dir).await;
+        settle(order, links, outcome, Errno::ESLURMD_EXECVE_FAILED).await?;
+        Ok((launcher, user))
+    }
+
     /// Returns whether a standard stream is connected to srun.
     fn pipes(&self, which: Standard, local_id: usize) -> bool {
         let order = self.srun.order;
@@ -426,29 +444,13 @@ impl<E: Env> Launcher<'_, E> {
         let conf = self.srun.setup.conf();
         let programs =
             Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
-        // Without helpers that need it, the directory is examined only if the launch fails.
-        if programs.any()
-            && let Some(text) = settle_work_dir(env, &mut spawn).await
-        {
-            self.write_error(local_id, &text).await;
-        }
-        match task_programs::prologs(env, programs, &mut spawn).await {
-            Ok(text) if text.is_empty() => {}
-            Ok(text) if order.carries_output(local_id) => {
-                let text = match order.terminal(local_id) {
-                    Some(_) => text.replace('\n', "\r\n"),
-                    None => text,
-                };
-                self.source(Stream::Stdout, local_id).write_text(&self.links.hub, &text).await;
-            }
-            Ok(text) => task_programs::write_first(env, &text, &mut spawn).await,
-            Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
-        }
-        // As in slurmstepd, the other tasks keep an unusable value.
-        if local_id == 0 {
-            for text in settle_tmpdir(env, &mut spawn).await {
-                self.write_error(local_id, &text).await;
-            }
+        // Prologs and `TMPDIR` follow `slurm_spank_task_init`, so such a task sees to them itself,
+        // unless its environment has to go into an OCI bundle first.
+        let has_plugins = self.links.spank.is_active();
+        let defers = has_plugins && self.oci.is_none();
+        let (_, own) = programs.split(defers);
+        if !defers {
+            self.run_prologs(env, local_id, programs, &mut spawn).await?;
         }
         if let Some(oci) = &self.oci {
             let argv = spawn.argv.clone();
@@ -467,9 +469,53 @@ impl<E: Env> Launcher<'_, E> {
                 return Err(StartError::Node(Errno::ESLURMD_IO_ERROR, text));
             }
         };
-        let mut child = self.launch(env, local_id, spawn).await?;
+        let mut child = if has_plugins {
+            let task = own.of_plugin_task(local_id, defers && local_id == 0);
+            match env.proc().spawn_task(spawn.clone(), task).await {
+                Ok(child) => child,
+                Err(error) => return Err(self.not_started(env, local_id, &spawn, error).await),
+            }
+        } else {
+            self.launch(env, local_id, spawn).await?
+        };
         let writers = labels.follow(&mut child);
         Ok((child, writers))
+    }
+
+    /// Runs a task's prologs and settles its directories.
+    async fn run_prologs(
+        &self,
+        env: &E,
+        local_id: usize,
+        programs: Programs<'_>,
+        spawn: &mut Spawn,
+    ) -> Result<(), StartError> {
+        let order = self.srun.order;
+        // Without helpers that need it, the directory is examined only if the launch fails.
+        if programs.any()
+            && let Some(text) = settle_work_dir(env, spawn).await
+        {
+            self.write_error(local_id, &text).await;
+        }
+        match task_programs::prologs(env, programs, spawn).await {
+            Ok(text) if text.is_empty() => {}
+            Ok(text) if order.carries_output(local_id) => {
+                let text = match order.terminal(local_id) {
+                    Some(_) => text.replace('\n', "\r\n"),
+                    None => text,
+                };
+                self.source(Stream::Stdout, local_id).write_text(&self.links.hub, &text).await;
+            }
+            Ok(text) => task_programs::write_first(env, &text, spawn).await,
+            Err(Failed { text, code }) => return Err(self.failed(local_id, &text, code).await),
+        }
+        // As in slurmstepd, the other tasks keep an unusable value.
+        if local_id == 0 {
+            for text in settle_tmpdir(env, spawn).await {
+                self.write_error(local_id, &text).await;
+            }
+        }
+        Ok(())
     }
 
     /// Starts a task in its working directory, or else in /tmp.
@@ -588,11 +634,12 @@ impl<E: Env> Launcher<'_, E> {
         let limits = order.limits().into_iter();
         let mut own = self.variables.get(local_id).cloned().unwrap_or_default();
         own.extend(order.devices.get(local_id).iter().flat_map(|of| of.variables.clone()));
+        let environment = with_overrides(&order.environment_of(&facts, local_id), own);
         Spawn {
             handed: None,
             program: argv.first().map(PathBuf::from).unwrap_or_default(),
             argv,
-            environment: with_overrides(&order.environment_of(&facts, local_id), own),
+            environment: self.links.spank.edit(environment),
             own_pid_variable: Some("SLURM_TASK_PID".to_owned()),
             work_dir: PathBuf::from(&order.work_dir),
             user: Some(user.clone()),
@@ -612,6 +659,26 @@ impl<E: Env> Launcher<'_, E> {
             nursery: None,
         }
     }
+}
+
+/// Shows the plugins' messages to the user, and fails the launch with `errno` if a required one failed.
+async fn settle<E: Env>(
+    order: &StepOrder,
+    links: &Links<E>,
+    outcome: CallbackOutcome,
+    errno: Errno,
+) -> Result<(), (Errno, String)> {
+    show(order, &links.hub, 0, &outcome.messages).await;
+    outcome.failure.map_or(Ok(()), |failure| Err((errno, failure.text)))
+}
+
+/// Sends lines to srun as if a task had written them to stderr.
+async fn show<E: Env>(order: &StepOrder, hub: &Hub<E>, local_id: usize, lines: &str) {
+    let Some(task) = order.tasks.get(local_id).filter(|_| !lines.is_empty()) else { return };
+    let ltaskid = u16::try_from(local_id).unwrap_or(u16::MAX);
+    let source =
+        Source { stream: Stream::Stderr, gtaskid: narrow(*task), ltaskid, buffered: false };
+    source.write_text(hub, lines).await;
 }
 
 /// Describes a task as an OCI task.
@@ -654,87 +721,8 @@ fn narrow(task: u32) -> u16 {
     u16::try_from(task).unwrap_or(u16::MAX)
 }
 
-fn narrow_count(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
-}
-
 /// Returns where a task's `PATH` says to look for its program.
 fn candidates(task: &Spawn) -> Vec<PathBuf> {
     let name = task.program.to_string_lossy();
     StepOrder::program_candidates(&task.environment, &name).into_iter().map(PathBuf::from).collect()
-}
-
-/// The srun that a step belongs to.
-struct Srun<'a, E: Env> {
-    setup: &'a Setup<E>,
-    order: &'a StepOrder,
-}
-
-impl<E: Env> Srun<'_, E> {
-    fn step_id(&self) -> StepId {
-        StepId::numbered(self.order.job.0, self.order.step).with_sluid(self.order.attempt.0)
-    }
-
-    /// Sends `RESPONSE_LAUNCH_TASKS`.
-    async fn launched(&self, errno: Errno, pids: &[(u32, u32)]) {
-        let message = Message::ResponseLaunchTasks(LaunchedTasks {
-            step_id: self.step_id(),
-            return_code: errno.0,
-            node_name: Some(self.order.node_name.clone()),
-            count_of_pids: narrow_count(pids.len()),
-            local_pids: pids.iter().map(|(pid, _)| *pid).collect(),
-            task_ids: pids.iter().map(|(_, task)| *task).collect(),
-        });
-        self.send(&message).await;
-    }
-
-    /// Sends `MESSAGE_TASK_EXIT` to all listeners, batched with concurrent exits.
-    async fn ended(&self, hub: &Hub<E>, ends: &TaskExits, (task, status): (u32, u32)) {
-        let lies = flurm_base::planted::is("host_tells_srun_of_success");
-        let listeners = hub.task_ended(task);
-        if ends.add(task, if lies { 0 } else { status }) < self.order.tasks.len() {
-            E::Rt::sleep(GATHER_MAX.get()).await;
-        }
-        for (return_code, task_ids) in ends.take() {
-            let message = Message::MessageTaskExit(TaskExit {
-                return_code,
-                num_tasks: narrow_count(task_ids.len()),
-                task_ids,
-                step_id: self.step_id(),
-            });
-            let sends = listeners.iter().map(|listener| {
-                let (setup, job) = (self.setup.clone(), self.order.job);
-                let (listener, message) = (*listener, message.clone());
-                E::Rt::spawn(async move { send(&setup, job, listener, &message).await })
-            });
-            for sent in sends.collect::<Vec<_>>() {
-                // Sending is best effort.
-                let _ = sent.await;
-            }
-        }
-    }
-
-    async fn send(&self, message: &Message) {
-        let Some(port) = self.order.port_among(&self.order.response_ports) else { return };
-        let release = Release::from_version(self.order.release).unwrap_or(Release::NEWEST);
-        let srun = Listener { addr: SocketAddr::new(self.order.srun, port), release };
-        send(self.setup, self.order.job, srun, message).await;
-    }
-}
-
-/// Sends a one-way message to a client, which may be stopped or dead.
-async fn send<E: Env>(setup: &Setup<E>, job: JobId, to: Listener, message: &Message) {
-    let rpc = setup.rpc();
-    for _ in 0..SEND_TRIES {
-        match rpc.call_in(to.release, to.addr, message, UID_ANY, SEND_TIMEOUT.get()).await {
-            Ok(_) | Err(RpcError::NoReply(_)) => return,
-            Err(error) => {
-                tracing::info!(job = job.0, "could not send a message to srun: {error}");
-                if matches!(error, RpcError::NobodyListens(_)) {
-                    return;
-                }
-            }
-        }
-        E::Rt::sleep(RETRY_PAUSE.get()).await;
-    }
 }

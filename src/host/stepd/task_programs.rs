@@ -7,7 +7,10 @@ use std::time::Duration;
 use flurm_base::text::{from_bytes, to_bytes};
 use flurm_node::binding::mask_of;
 use flurm_node::programs::{TaskPrologOutput, task_prolog_said};
-use flurm_rt::{AsyncRuntime, Child, Env, ExitStatus, Output, Proc, Spawn, Standard};
+use flurm_node::step::StepOrder;
+use flurm_rt::{
+    AsyncRuntime, Child, Env, ExitStatus, Output, PluginTask, Proc, PrologEffect, Spawn, Standard,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::stepd::directories::settle_work_dir;
@@ -35,6 +38,25 @@ pub(crate) struct Programs<'a> {
 }
 
 impl Programs<'_> {
+    /// Divides the prologs into those that the step daemon runs and those that the task runs.
+    pub(crate) fn split(self, task_runs_them: bool) -> (Self, Self) {
+        let none = Self { site: "", user: None };
+        if task_runs_them { (none, self) } else { (self, none) }
+    }
+
+    /// Returns the prologs to run, in order, with their names.
+    fn prologs(self) -> Vec<(&'static str, String)> {
+        let all = [("TaskProlog", self.site), ("--task-prolog", self.user.unwrap_or_default())];
+        let given = all.into_iter().filter(|(_, path)| !path.is_empty());
+        given.map(|(name, path)| (name, path.to_owned())).collect()
+    }
+
+    /// Returns the order for a task with SPANK plugins, which runs these prologs itself.
+    pub(crate) fn of_plugin_task(self, local_id: usize, makes_tmpdir: bool) -> PluginTask {
+        let (prologs, candidates) = (self.prologs(), StepOrder::program_candidates);
+        PluginTask { local_id, prologs, apply_prolog: effect_of, makes_tmpdir, candidates }
+    }
+
     /// Returns whether there is a program to run.
     pub(crate) fn any(self) -> bool {
         !self.site.is_empty() || self.user.is_some_and(|path| !path.is_empty())
@@ -60,27 +82,30 @@ pub(crate) async fn prologs<E: Env>(
     programs: Programs<'_>,
     task: &mut Spawn,
 ) -> Result<String, Failed> {
-    let site = Some(programs.site).filter(|path| !path.is_empty());
-    let user = programs.user.filter(|path| !path.is_empty());
     let mut printed = String::new();
-    for (name, path) in [("TaskProlog", site), ("--task-prolog", user)] {
-        let Some(path) = path else { continue };
-        let spawn = helper_of(task, path, "prolog_task");
+    for (name, path) in programs.prologs() {
+        let spawn = helper_of(task, &path, "prolog_task");
         let (status, output) = run(env, Spawn { stdout: Output::Pipe, ..spawn.clone() }).await;
         if status != ExitStatus(0) {
             let code = status.code().unwrap_or(1);
             return Err(Failed { text: format!("{name} failed status={code}"), code });
         }
-        let TaskPrologOutput { print, environment } = task_prolog_said(&output, &spawn.environment);
+        let PrologEffect { print, environment, cpus } = effect_of(&output, &spawn.environment);
         printed.push_str(&print);
         task.environment = environment;
-        let mask = task.environment.iter().find_map(|entry| entry.strip_prefix(PROLOG_MASK));
         // The mask is ignored if tasks are not bound.
-        if let Some(cpus) = mask.and_then(mask_of).filter(|_| !task.cpus.is_empty()) {
+        if let Some(cpus) = cpus.filter(|_| !task.cpus.is_empty()) {
             task.cpus = cpus;
         }
     }
     Ok(printed)
+}
+
+/// Interprets the output of a prolog that ran with `environment`.
+fn effect_of(output: &str, environment: &[String]) -> PrologEffect {
+    let TaskPrologOutput { print, environment } = task_prolog_said(output, environment);
+    let mask = environment.iter().find_map(|entry| entry.strip_prefix(PROLOG_MASK));
+    PrologEffect { print, cpus: mask.and_then(mask_of), environment }
 }
 
 /// Runs a task's epilogs. Returns failure messages for the user; the task's status is unaffected.

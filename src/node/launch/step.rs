@@ -40,9 +40,6 @@ pub fn check_supported(launch: &LaunchTasks) -> Result<(), LaunchError> {
     if launch.flags & launch_flags::NO_ALLOC != 0 {
         return Err(LaunchError::Unsupported("--no-allocate"));
     }
-    if !launch.options.options.is_empty() {
-        return Err(LaunchError::Unsupported("an option of a SPANK plugin"));
-    }
     Ok(())
 }
 

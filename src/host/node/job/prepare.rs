@@ -5,7 +5,7 @@
 
 use flurm_base::{AttemptId, JobId};
 use flurm_model::prolog_flags;
-use flurm_node::launch::{extern_step_order, job_facts};
+use flurm_node::launch::{SpankOrder, extern_step_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_rt::Env;
 use flurm_wire::launch_fields::{run_of, term_of};
@@ -14,7 +14,9 @@ use flurm_wire::{Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, programs, prolog, steps};
+use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::spool::plugins::died_in_callback;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
 
@@ -37,6 +39,7 @@ pub(crate) async fn launch_prolog<E: Env>(
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
     let work_dir = launch.work_dir.as_deref().unwrap_or("/");
     let facts = daemon.with_local(|local| job_facts(local, &body, attempt, work_dir));
+    let facts = facts.with_job_control(&launch.spank_job_env);
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {
@@ -118,10 +121,25 @@ async fn begin_extern_step<E: Env>(
         }
     };
     let dir = daemon.spool().attempt(order.job, order.attempt).step(order.step);
-    let begun = steps::begin(daemon, &dir, &order).await;
+    let plugins = spank::order(daemon, |plugins| SpankOrder::of_extern_step(plugins, &order, body));
+    let plugins = plugins.await.map_err(|text| {
+        tracing::error!(job = order.job.0, "could not launch the extern step: {text}");
+        Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
+    })?;
+    let begun = steps::begin(daemon, &dir, (&order, plugins.as_ref())).await;
     if !matches!(begun, Errno::SLURM_SUCCESS | Errno::ESLURMD_STEP_EXISTS) {
         return Err(begun);
     }
     attempts::wait_for_stepd_start(daemon, &dir).await;
+    // The step lasts as long as the job, unless a required plugin has failed.
+    let is_over = async {
+        let ended = attempts::has(daemon, &dir.end()).await;
+        ended
+            || died_in_callback(daemon.env(), &dir).await
+            || !attempts::has(daemon, &dir.launch()).await
+    };
+    if plugins.is_some() && is_over.await {
+        return Err(Errno::ESLURMD_PROLOG_FAILED);
+    }
     Ok(())
 }

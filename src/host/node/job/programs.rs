@@ -1,4 +1,4 @@
-//! Runs the site's `Prolog` and `Epilog` programs.
+//! Runs the site's `Prolog` and `Epilog` programs, and the job-script callbacks of SPANK plugins.
 
 use std::path::Path;
 
@@ -11,16 +11,21 @@ use flurm_wire::EXTERN_STEP;
 
 use crate::log_target::NODE_PROGRAM;
 use crate::node::job::attempts;
+use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::spool::{RECORD_MAX, limits};
 
 /// Wait status reported for a program that failed to start or timed out.
 const STATUS_FAILED: u32 = 1 << 8;
 
-/// Returns whether `Prolog` or `Epilog` is configured.
-pub(crate) fn are_configured<E: Env>(daemon: &NodeDaemon<E>) -> bool {
-    let conf = daemon.setup().conf();
-    !conf.paths.prolog.is_empty() || !conf.paths.epilog.is_empty()
+/// Returns whether there is a `Prolog` or a plugin with `slurm_spank_job_prolog`.
+pub(crate) fn has_prolog<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    !daemon.setup().conf().paths.prolog.is_empty() || daemon.spank().scripts().prolog
+}
+
+/// Returns whether there is an `Epilog` or a plugin with `slurm_spank_job_epilog`.
+pub(crate) fn has_epilog<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    !daemon.setup().conf().paths.epilog.is_empty() || daemon.spank().scripts().epilog
 }
 
 /// Returns whether the programs run in the job's cgroup (`PrologFlags=RunInJob`).
@@ -28,8 +33,8 @@ pub(crate) fn run_in_job<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     daemon.setup().conf().prolog_flags & prolog_flags::RUN_IN_JOB != 0
 }
 
-/// Runs the programs in sequence as the daemon's user. Stops at the first failure and returns its
-/// wait status.
+/// Runs the plugins and then the programs, in sequence and as the daemon's user. Stops at the first
+/// program that fails. Returns its wait status, or else that of the plugins.
 pub(crate) async fn run_all<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
@@ -40,13 +45,24 @@ pub(crate) async fn run_all<E: Env>(
         ScriptContext::Prolog => (&conf.paths.prolog, conf.times.prolog_timeout, "prolog"),
         ScriptContext::Epilog(_) => (&conf.paths.epilog, conf.times.epilog_timeout, "epilog"),
     };
-    if programs.is_empty() {
+    let scripts = daemon.spank().scripts();
+    let has_plugins =
+        if context == ScriptContext::Prolog { scripts.prolog } else { scripts.epilog };
+    if programs.is_empty() && !has_plugins {
         return 0;
     }
     // As in Slurm, `RunInJob` overrides `Serial`.
     let serial = conf.prolog_flags & prolog_flags::SERIAL != 0 && !run_in_job(daemon);
     let _guard = if serial { Some(daemon.serial_lock().lock().await) } else { None };
     let job = facts.job.0;
+    let mut of_plugins = 0;
+    if has_plugins {
+        let argv = spank::helper_argv(daemon, kind);
+        of_plugins = run(daemon, argv, facts, (context, kind), limit).await;
+        if of_plugins != 0 {
+            tracing::error!(target: NODE_PROGRAM, job, "spank: job_{kind}() ended with status {of_plugins}");
+        }
+    }
     for path in programs {
         let found = expand_glob(daemon, path).await;
         if found.is_empty() {
@@ -54,14 +70,14 @@ pub(crate) async fn run_all<E: Env>(
             return STATUS_FAILED;
         }
         for program in found {
-            let status = run(daemon, &program, facts, (context, kind), limit).await;
+            let status = run(daemon, vec![program.clone()], facts, (context, kind), limit).await;
             if status != 0 {
                 tracing::error!(target: NODE_PROGRAM, job, "{kind} {program} ended with status {status}");
                 return status;
             }
         }
     }
-    0
+    of_plugins
 }
 
 /// Expands a glob in the last path component, in reverse alphabetical order as Slurm does.
@@ -79,7 +95,7 @@ async fn expand_glob<E: Env>(daemon: &NodeDaemon<E>, path: &str) -> Vec<String> 
 
 async fn run<E: Env>(
     daemon: &NodeDaemon<E>,
-    program: &str,
+    argv: Vec<String>,
     facts: &JobFacts,
     (context, kind): (ScriptContext, &str),
     limit: Option<Span>,
@@ -91,14 +107,14 @@ async fn run<E: Env>(
     let environment = facts.environment(&site, context);
     let (job, attempt) = (facts.job, facts.attempt);
     if !run_in_job(daemon) {
-        return run_in_own_container(daemon, program, (job, attempt, kind), environment, limit)
-            .await;
+        let container = own_container(daemon, (job, attempt, kind));
+        return run_at(daemon, argv, (job, &container), environment, limit).await;
     }
     if matches!(context, ScriptContext::Prolog) {
         attempts::wait_for_extern_step(daemon, job, attempt).await;
     }
     let container = extern_container(daemon, job, attempt).await;
-    let status = run_at(daemon, program, (job, &container), environment, limit).await;
+    let status = run_at(daemon, argv, (job, &container), environment, limit).await;
     if matches!(context, ScriptContext::Epilog(_)) {
         // No later cleanup would kill processes that the epilog leaves behind.
         attempts::kill_all(daemon, (job, attempt), Some(EXTERN_STEP), &container).await;
@@ -134,19 +150,26 @@ pub(crate) async fn run_in_own_container<E: Env>(
     environment: Vec<String>,
     limit: Option<Span>,
 ) -> u32 {
-    let own = attempts::own_container(daemon, job, attempt);
-    run_at(daemon, program, (job, &format!("{own}_{kind}")), environment, limit).await
+    let container = own_container(daemon, (job, attempt, kind));
+    run_at(daemon, vec![program.to_owned()], (job, &container), environment, limit).await
+}
+
+fn own_container<E: Env>(
+    daemon: &NodeDaemon<E>,
+    (job, attempt, kind): (JobId, AttemptId, &str),
+) -> String {
+    format!("{}_{kind}", attempts::own_container(daemon, job, attempt))
 }
 
 /// Runs a site program in the named container. Returns its wait status.
 async fn run_at<E: Env>(
     daemon: &NodeDaemon<E>,
-    program: &str,
+    argv: Vec<String>,
     (job, name): (JobId, &str),
     environment: Vec<String>,
     limit: Option<Span>,
 ) -> u32 {
-    let proc = daemon.env().proc();
+    let (proc, program) = (daemon.env().proc(), &argv[0]);
     let container = match proc.container(name).await {
         Ok(container) => container,
         Err(error) => {
@@ -157,7 +180,7 @@ async fn run_at<E: Env>(
     let spawn = Spawn {
         environment,
         container: Some(name.to_owned()),
-        ..Spawn::new(program, vec![program.to_owned()])
+        ..Spawn::new(program, argv.clone())
     };
     let status = match proc.spawn(spawn).await {
         Ok(child) => wait_status::<E>(child, &container, program, job, limit).await,

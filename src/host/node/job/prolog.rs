@@ -1,4 +1,5 @@
-//! Runs the prolog once per attempt, before its first process on this node.
+//! Runs the prolog once per attempt, before its first process on this node. That includes the
+//! `job_prolog` of SPANK plugins and, last, the creation of private directories.
 //!
 //! A pending prolog is recorded before the ledger accepts the attempt, and its result before
 //! anything starts, so a node daemon that restarts in between reruns it. Later steps and job
@@ -14,8 +15,7 @@ use flurm_rt::{Clock, Env, Fs, Mutex as AsyncMutex};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{Errno, Message, NO_VAL};
 
-use crate::node::job::attempts;
-use crate::node::job::programs;
+use crate::node::job::{attempts, namespace, programs};
 use crate::node::state::NodeDaemon;
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::task::detach;
@@ -43,6 +43,10 @@ enum PrologState {
     Late,
 }
 
+fn has_prolog<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    programs::has_prolog(daemon) || namespace::is_wanted(daemon)
+}
+
 /// Stores the job's attributes and marks the prolog pending. Call it before the ledger accepts the
 /// attempt; steps use [`prepare_once`] afterwards.
 ///
@@ -52,14 +56,14 @@ pub(crate) async fn prepare<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
 ) -> Result<(), String> {
-    if !programs::are_configured(daemon) {
+    if !has_prolog(daemon) && !programs::has_epilog(daemon) {
         return Ok(());
     }
     let dir = daemon.spool().attempt(facts.job, facts.attempt);
     let fs = daemon.env().fs();
     let failed = |error: std::io::Error| format!("could not write the job record: {error}");
     fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
-    if !daemon.setup().conf().paths.prolog.is_empty() {
+    if has_prolog(daemon) {
         fs.put(&dir.prolog(), PENDING, 0o600).await.map_err(failed)?;
     }
     // Written last: its presence implies the other record.
@@ -75,7 +79,7 @@ pub(crate) async fn prepare_once<E: Env>(
     facts: &JobFacts,
 ) -> Result<(), String> {
     let (job, attempt) = (facts.job, facts.attempt);
-    if !programs::are_configured(daemon) {
+    if !has_prolog(daemon) && !programs::has_epilog(daemon) {
         return Ok(());
     }
     let lock = daemon.prolog_lock(job, attempt);
@@ -127,6 +131,21 @@ async fn facts<E: Env>(
     JobFacts::decode(&bytes.map_err(|error| error.to_string())?)
 }
 
+/// Runs the prolog. Returns 0 on success.
+async fn run<E: Env>(daemon: &NodeDaemon<E>, facts: &JobFacts) -> u32 {
+    let status = programs::run_all(daemon, facts, ScriptContext::Prolog).await;
+    if status == 0
+        && let Err(text) = Box::pin(namespace::create(daemon, facts)).await
+    {
+        tracing::error!(
+            job = facts.job.0,
+            "could not set up the job's private directories: {text}"
+        );
+        return 1;
+    }
+    status
+}
+
 /// Runs the attempt's prolog if pending, or waits for it. On success, runs `then` while still
 /// holding the prolog lock.
 async fn after_prolog<E: Env, T>(
@@ -144,7 +163,7 @@ async fn after_prolog<E: Env, T>(
         PrologState::Pending => {}
     }
     let status = match facts(daemon, job, attempt).await {
-        Ok(facts) => programs::run_all(daemon, &facts, ScriptContext::Prolog).await,
+        Ok(facts) => run(daemon, &facts).await,
         Err(text) => {
             tracing::error!(job = job.0, "prolog failed: could not read the job record: {text}");
             1
@@ -294,7 +313,7 @@ pub(crate) async fn epilog<E: Env>(
     ended: Option<JobExit>,
 ) -> u32 {
     daemon.drop_prolog_lock(job, attempt);
-    if daemon.setup().conf().paths.epilog.is_empty() {
+    if !programs::has_epilog(daemon) {
         return 0;
     }
     match facts(daemon, job, attempt).await {

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use flurm_conf::associations::{Associations, Parsed};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf, Loader,
-    OciConf, TopologyConf,
+    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
+    JobContainerConf, Loader, OciConf, TopologyConf,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -221,6 +221,18 @@ pub(crate) async fn read_oci_conf<E: Env>(
     let root = path.to_string_lossy().into_owned();
     let parse = |load: Loader<'_>| OciConf::parse(load, &root);
     read(env, &root, None, &OCI_CONFS, parse).await.map(Some)
+}
+
+/// Reads a node's settings from job_container.conf beside slurm.conf.
+pub(crate) async fn read_job_container_conf<E: Env>(
+    env: &E,
+    conf_path: &Path,
+    node: &str,
+) -> Result<Arc<JobContainerConf>, String> {
+    let root = conf_path.with_file_name("job_container.conf").to_string_lossy().into_owned();
+    let parse = |load: Loader<'_>| JobContainerConf::parse(load, &root, node);
+    // Not cached, because the result depends on the node.
+    read(env, &root, None, &ParseCache::new(), parse).await
 }
 
 /// Reads topology.conf beside slurm.conf if a topology plugin is configured.

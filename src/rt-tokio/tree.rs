@@ -153,6 +153,7 @@ pub(crate) fn add_root(name: &str, pid: u32) -> io::Result<()> {
 fn reap_orphans(own: Stamped, usages: &UsageTable) {
     loop {
         let orphans: Vec<u32> = {
+            let _idle = spawner::idle();
             let all = procfs::all();
             let awaited = spawner::awaited();
             all.values()

@@ -10,7 +10,7 @@ use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
 use flurm_node::access::{self, Caller, is_user_rpc};
 use flurm_node::batch::BatchOrder;
-use flurm_node::launch::{LaunchError, batch_order, job_facts};
+use flurm_node::launch::{LaunchError, SpankOrder, batch_order, job_facts};
 use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
 use flurm_node::programs::JobExit;
@@ -384,11 +384,13 @@ async fn launch_batch<E: Env>(
     let planted = flurm_base::planted::is("node_obeys_a_deposed_leader");
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;
     let known = prepared && !daemon.ledger().awaits_script(job, attempt);
-    if !known && let Err(text) = attempts::write_order(daemon, &order).await {
+    let plugins = |plugins| SpankOrder::of_batch(plugins, &launch, &credential);
+    if !known && let Err(text) = attempts::write_order(daemon, &order, plugins).await {
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
+    let facts = facts.with_job_control(&launch.spank_job_env);
     if prolog::is_unprepared(daemon, job, attempt).await
         && let Err(text) = prolog::prepare(daemon, &facts).await
     {

@@ -14,6 +14,7 @@ pub(crate) mod power;
 pub(crate) mod reconfigure;
 pub(crate) mod register;
 pub(crate) mod resources;
+pub(crate) mod spank;
 pub(crate) mod stat;
 mod state;
 
@@ -24,6 +25,7 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 use crate::auth::sack;
 use crate::lookup::hosts::Families;
 use crate::node::job::attempts;
+use crate::node::job::{attempts, namespace};
 use crate::node::resources::energy;
 use crate::task::detach;
 
@@ -36,6 +38,8 @@ pub async fn run<E: Env>(
     let daemon = NodeDaemon::load(env.clone(), options).await?;
     daemon.save_ledger().await?;
     daemon.copy_keys().await?;
+    namespace::recover(&daemon).await?;
+    spank::start(&daemon).await?;
     attempts::recover(&daemon).await?;
     let listener = listen(&daemon).await?;
     detach::<E>(dispatch::accept(daemon.clone(), listener));
@@ -48,6 +52,7 @@ pub async fn run<E: Env>(
     }
     let ending = daemon.shutdown_signal().clone();
     E::Rt::select2(Box::pin(stop), Box::pin(ending.heard())).await;
+    daemon.spank().stop().await;
     Ok(())
 }
 

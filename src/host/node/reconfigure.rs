@@ -4,6 +4,7 @@ use flurm_rt::Env;
 
 use crate::configless::cache;
 use crate::node::job::attempts;
+use crate::node::spank;
 use crate::node::state::NodeDaemon;
 
 /// Reloads the configuration and notifies the step daemons on every notification. Never returns.
@@ -33,5 +34,8 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
         }
         daemon.begin_edition();
         attempts::reload_stepd_keys(&daemon).await;
+        if let Err(text) = spank::start(&daemon).await {
+            tracing::error!("{text}");
+        }
     }
 }

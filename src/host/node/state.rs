@@ -24,6 +24,7 @@ use crate::conf_files::read_topology;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::resources::{binding, cgroup, gres};
+use crate::node::spank::SlurmdContext;
 use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::spool::slots::Slots;
@@ -141,6 +142,7 @@ struct Inner<E: Env> {
     address: Mutex<NodeAddress>,
     topology: Topology,
     gauge: Gauge<E>,
+    spank: SlurmdContext<E>,
 }
 
 impl<E: Env> Clone for NodeDaemon<E> {
@@ -265,6 +267,7 @@ impl<E: Env> NodeDaemon<E> {
                 address: Mutex::new(address),
                 topology,
                 gauge: Gauge::default(),
+                spank: SlurmdContext::default(),
             }),
         })
     }
@@ -292,6 +295,11 @@ impl<E: Env> NodeDaemon<E> {
     /// The energy meter.
     pub(crate) fn gauge(&self) -> &Gauge<E> {
         &self.inner.gauge
+    }
+
+    /// The SPANK plugins of the slurmd context.
+    pub(crate) fn spank(&self) -> &SlurmdContext<E> {
+        &self.inner.spank
     }
 
     /// The step daemon's executable.

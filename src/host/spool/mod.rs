@@ -6,6 +6,7 @@
 
 pub(crate) mod energy;
 pub(crate) mod limits;
+pub(crate) mod plugins;
 pub(crate) mod procfs;
 pub(crate) mod report;
 pub(crate) mod slots;
@@ -115,6 +116,26 @@ impl AttemptDir {
     /// State of the prolog, if one is configured.
     pub(crate) fn prolog(&self) -> PathBuf {
         self.path.join("prolog")
+    }
+
+    /// The SPANK plugins to load, if there are any.
+    pub(crate) fn plugins(&self) -> PathBuf {
+        self.path.join("plugins")
+    }
+
+    /// Exists while the step daemon runs the code of a SPANK plugin.
+    pub(crate) fn callback(&self) -> PathBuf {
+        self.path.join("callback")
+    }
+
+    /// The attempt's private directories, if `NamespaceType` is set.
+    pub(crate) fn namespace(&self) -> PathBuf {
+        self.path.join("namespace")
+    }
+
+    /// The directory of a step's attempt.
+    pub(crate) fn attempt_of_step(&self) -> Self {
+        Self::at(self.path.parent().unwrap_or(&self.path), &self.durable)
     }
 
     /// The user's script.

@@ -21,7 +21,7 @@ fn binds(conf: &Conf) -> bool {
 
 /// Returns the cores that a credential allocates on the job's node with index `node`, and that
 /// node's core count.
-fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (BitSet, u32) {
+pub(super) fn granted(body: &CredentialBody, node: usize, of_step: bool) -> (BitSet, u32) {
     let runs = &body.cores;
     let shapes = runs.sockets_per_node.iter().zip(&runs.cores_per_socket);
     let counts = shapes.map(|(sockets, cores)| u32::from(*sockets) * u32::from(*cores));

@@ -6,8 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_base::spank::Plugin;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_node::batch::{BatchEnd, BatchOrder};
+use flurm_node::launch::SpankOrder;
 use flurm_node::ledger::Phase;
 use flurm_node::programs::JobExit;
 use flurm_node::termination::signals;
@@ -20,9 +22,11 @@ use tokio::io::AsyncReadExt;
 
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
-use crate::node::job::{prolog, unkillable};
+use crate::node::job::{namespace, prolog, unkillable};
 use crate::node::resources::energy;
+use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::spool::plugins::{PLUGIN_FAILED, died_in_callback, was_in_callback};
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::spool::{
     AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,
@@ -69,7 +73,9 @@ const KILLED: u32 = 9;
 pub(crate) async fn write_order<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
+    plugins: impl FnOnce(Vec<Plugin>) -> SpankOrder,
 ) -> Result<(), String> {
+    let plugins = spank::order(daemon, plugins).await?;
     let fs = daemon.env().fs();
     let dir = daemon.spool().attempt(order.job, order.attempt);
     let failed = |what: &str, error: io::Error| format!("could not write {what}: {error}");
@@ -80,6 +86,9 @@ pub(crate) async fn write_order<E: Env>(
     fs.put(&dir.script(), &script, 0o700).await.map_err(|e| failed("the script", e))?;
     let owned = fs.set_owner(&dir.script(), order.uid, order.gid).await;
     owned.map_err(|e| failed("the script's owner", e))?;
+    spank::write(daemon, &dir, plugins.as_ref())
+        .await
+        .map_err(|e| failed("the list of plugins", e))?;
     let written = fs.put(&dir.launch(), &order.encode(), 0o600).await;
     written.map_err(|e| failed("the launch record", e))
 }
@@ -198,7 +207,7 @@ pub(crate) async fn parts<E: Env>(
 /// Returns a step daemon's environment, which points it at the node daemon's keys.
 fn daemon_environment(keys: &KeyFiles) -> Vec<String> {
     let mut environment = vec![
-        "PATH=/usr/sbin:/usr/bin:/sbin:/bin".into(),
+        spank::PATH.into(),
         // With so few threads, per-thread arenas only waste memory.
         "MALLOC_ARENA_MAX=1".into(),
     ];
@@ -290,6 +299,9 @@ pub(crate) async fn wait_for_stepd_exit<E: Env>(
         if has(daemon, &dir.end()).await || !is_new && !is_fresh(daemon, job, attempt) {
             return;
         }
+        if died_in_callback(daemon.env(), dir).await {
+            return;
+        }
         if !has(daemon, &dir.launch()).await {
             // It has already finished and been cleaned up.
             return;
@@ -308,6 +320,9 @@ pub(crate) async fn wait_for_stepd_start<E: Env>(daemon: &NodeDaemon<E>, dir: &A
             return;
         }
         if daemon.env().net().connect(&Addr::Local(dir.socket())).await.is_ok() {
+            return;
+        }
+        if died_in_callback(daemon.env(), dir).await {
             return;
         }
         if !has(daemon, &dir.launch()).await {
@@ -419,11 +434,18 @@ async fn report_for_stepd<E: Env>(
     let end = match end {
         Some(end) => end,
         None => {
-            flurm_base::sometimes!("an attempt was lost with its machine or step daemon");
-            tracing::warn!(target: ATTEMPT, job = job.0, "attempt {attempt} was lost");
+            let end = if was_in_callback(daemon.env(), dir).await {
+                // Not as lost: that would requeue the job, to crash again.
+                tracing::error!(target: ATTEMPT, job = job.0, "spank: a plugin crashed the batch step");
+                BatchEnd { status: PLUGIN_FAILED, slurm_rc: 0, ..lost(daemon) }
+            } else {
+                flurm_base::sometimes!("an attempt was lost with its machine or step daemon");
+                tracing::warn!(target: ATTEMPT, job = job.0, "attempt {attempt} was lost");
+                lost(daemon)
+            };
             let part = Part::of_script(daemon, job, attempt);
             kill_all(daemon, (job, attempt), part.step, &part.container).await;
-            lost(daemon)
+            BatchEnd { ended_at: daemon.env().clock().wall(), ..end }
         }
     };
     let order = decoded(daemon, &dir.launch(), BatchOrder::decode).await;
@@ -559,6 +581,7 @@ async fn clean_up<E: Env>(
     }
     // Before the epilog, which may remove the files.
     daemon.broadcasts().abort(job, attempt);
+    namespace::destroy(&daemon, job, attempt).await;
     let return_code = prolog::epilog(&daemon, job, attempt, ended).await;
     daemon.note_ended(job, attempt).await;
     remove_dirs(&daemon, job, attempt).await;

@@ -6,6 +6,7 @@
 //! expire during a long transfer. Later blocks must carry the same credential.
 
 use std::borrow::Cow;
+use std::path::PathBuf;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_ctld::Identity;
@@ -16,9 +17,9 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::records::{FileBcast, SbcastBody};
 use flurm_wire::{Errno, Release, StepId};
 
-use crate::node::job::attempts;
 use crate::node::job::bcast_state::{Key, Program, Transfer, Verified};
 use crate::node::job::bcast_writer::{Attributes, Block, Destination, Writer};
+use crate::node::job::{attempts, namespace};
 use crate::node::state::NodeDaemon;
 
 /// Flag: overwrite an existing file.
@@ -60,10 +61,17 @@ pub(crate) async fn receive_block<E: Env>(
     };
     let Some(path) = path(daemon, block, &verified.body) else { return EINVAL };
     let key = (JobId(job), caller.uid, path);
-    if block.block_no == 1
-        && let Err(errno) = begin(daemon, block, &key, verified, caller)
-    {
-        return errno;
+    if block.block_no == 1 {
+        let begun = match namespace::holder(daemon, JobId(job)).await {
+            Ok(namespace) => begin(daemon, block, &key, verified, (caller, namespace)),
+            Err(text) => {
+                tracing::warn!(job, "refused a file broadcast: {text}");
+                Err(Errno::ESLURM_INVALID_JOB_ID)
+            }
+        };
+        if let Err(errno) = begun {
+            return errno;
+        }
     }
     write(daemon, block, content.into_owned(), &key).await.err().unwrap_or(Errno::SLURM_SUCCESS)
 }
@@ -153,7 +161,7 @@ fn begin<E: Env>(
     block: &FileBcast,
     key: &Key,
     verified: Verified,
-    owner: Identity,
+    (owner, namespace): (Identity, Option<PathBuf>),
 ) -> Result<(), Errno> {
     let (job, _, path) = key.clone();
     let scope = attempts::own_container(daemon, job, AttemptId(verified.body.step().sluid));
@@ -169,8 +177,10 @@ fn begin<E: Env>(
         broadcasts.add_program(program);
     }
     let (force, container) = (block.flags & FORCE != 0, format!("{scope}_bcast{number}"));
-    let writer =
-        Writer::start(daemon.setup(), Destination { path, libraries, force, owner, container });
+    let writer = Writer::start(
+        daemon.setup(),
+        Destination { path, libraries, force, owner, container, namespace },
+    );
     broadcasts.transfers.insert(key.clone(), Transfer { writer, blocks: 0, verified });
     Ok(())
 }

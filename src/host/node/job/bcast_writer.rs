@@ -4,6 +4,7 @@
 //! than the user's privileges, and a hung file system blocks no thread of the daemon. They run in a
 //! container that is killed when the transfer is aborted or stalls.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -61,6 +62,8 @@ pub(super) struct Destination {
     pub(super) owner: Identity,
     /// Name of a container that nothing else uses.
     pub(super) container: String,
+    /// Holder of the job's mount namespace, in which the path is meant.
+    pub(super) namespace: Option<PathBuf>,
 }
 
 /// The next part of a file.
@@ -174,7 +177,7 @@ impl<E: Env> Task<E> {
     }
 
     async fn open(&self) -> Result<Open<E>, Errno> {
-        let Destination { path, libraries, force, owner, container } = &self.to;
+        let Destination { path, libraries, force, owner, container, .. } = &self.to;
         let found = self.setup.users().user_by_id(owner.uid).await.ok().flatten();
         let user = User { gid: owner.gid, ..found.ok_or(Errno::ESLURM_USER_ID_MISSING)? };
         self.setup.env().proc().container(container).await.map_err(|error| self.failed(&error))?;
@@ -206,7 +209,12 @@ impl<E: Env> Task<E> {
             container: Some(self.to.container.clone()),
             ..Spawn::new("/bin/sh", argv.into_iter().map(str::to_owned).collect())
         };
-        self.setup.env().proc().spawn(spawn).await.map_err(|error| self.failed(&error))
+        let proc = self.setup.env().proc();
+        let started = match &self.to.namespace {
+            Some(holder) => proc.spawn_inside(spawn, holder).await,
+            None => proc.spawn(spawn).await,
+        };
+        started.map_err(|error| self.failed(&error))
     }
 
     fn failed(&self, error: &dyn std::fmt::Display) -> Errno {

@@ -8,7 +8,7 @@ use flurm_ctld::Identity;
 use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
 use flurm_node::attach::AttachOrder;
 use flurm_node::launch::{
-    LaunchError, StepRequest, check_supported, job_facts, step_order, with_overrides,
+    LaunchError, SpankOrder, StepRequest, check_supported, job_facts, step_order, with_overrides,
 };
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::programs::JobFacts;
@@ -23,7 +23,9 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepI
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::Part;
 use crate::node::job::{attempts, bcast, prolog, srun_io};
+use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::spool::plugins::{PLUGIN_FAILED, fail_tasks, was_in_callback};
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
 use crate::task::detach;
@@ -38,6 +40,9 @@ const SIGTERM: i32 = 15;
 const SIGCONT: i32 = 18;
 /// Highest Linux signal number. Higher values are Slurm's pseudo-signals.
 const SIGNAL_MAX: u16 = 64;
+
+/// A step and its SPANK plugins.
+pub(crate) type Orders<'a> = (&'a StepOrder, Option<&'a SpankOrder>);
 
 /// Launches a step's tasks on this node.
 ///
@@ -85,7 +90,15 @@ pub(crate) async fn launch<E: Env>(
         order.environment = with_overrides(&order.environment, x11::environment(&record));
     }
     let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
-    Ok(accept(daemon, &order, &facts).await)
+    let facts = facts.with_job_control(&launch.spank_job_env);
+    let plugins = |plugins| SpankOrder::of_step(plugins, &order, &launch, &body);
+    match spank::order(daemon, plugins).await {
+        Ok(plugins) => Ok(accept(daemon, (&order, plugins.as_ref()), &facts).await),
+        Err(text) => {
+            tracing::error!(job, "refused a step: {text}");
+            Ok(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR)
+        }
+    }
 }
 
 /// Shortly after boot, asks the controllers whether an unknown attempt is still running.
@@ -116,7 +129,8 @@ async fn confirm_after_boot<E: Env>(
 }
 
 /// Records the step's attempt in the ledger and starts the step daemon.
-async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFacts) -> Errno {
+async fn accept<E: Env>(daemon: &NodeDaemon<E>, orders: Orders<'_>, facts: &JobFacts) -> Errno {
+    let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
     if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
         return errno;
@@ -142,15 +156,16 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, order: &StepOrder, facts: &JobFa
         return errno;
     }
     let dir = daemon.spool().attempt(job, attempt).step(order.step);
-    begin(daemon, &dir, order).await
+    begin(daemon, &dir, orders).await
 }
 
 /// Starts the step daemon of an accepted step, at most once.
 pub(crate) async fn begin<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
-    order: &StepOrder,
+    orders: Orders<'_>,
 ) -> Errno {
+    let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
     let of_attempt = daemon.spool().attempt(job, attempt);
     match claim(daemon, &of_attempt, order.step).await {
@@ -162,7 +177,7 @@ pub(crate) async fn begin<E: Env>(
             return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
         }
     }
-    let started = start(daemon, dir, order).await;
+    let started = start(daemon, dir, orders).await;
     if started != Errno::SLURM_SUCCESS
         && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await
     {
@@ -186,11 +201,12 @@ async fn claim<E: Env>(
     }
 }
 
-async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, order: &StepOrder) -> Errno {
+async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<'_>) -> Errno {
+    let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
     let (env, own_order) = (daemon.env().clone(), order.clone());
     let connecting = E::Rt::spawn(async move { srun_io::connect(&env, &own_order).await });
-    if let Err(text) = write(daemon, dir, order).await {
+    if let Err(text) = write(daemon, dir, orders).await {
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
@@ -217,11 +233,12 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, order: &StepOrd
 async fn write<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
-    order: &StepOrder,
+    (order, plugins): Orders<'_>,
 ) -> Result<(), String> {
     let fs = daemon.env().fs();
     let failed = |error: std::io::Error| format!("could not write a step's launch record: {error}");
     fs.create_folder(dir.path(), 0o751).await.map_err(failed)?;
+    spank::write(daemon, dir, plugins).await.map_err(failed)?;
     fs.put(&dir.launch(), &order.encode(), 0o600).await.map_err(failed)
 }
 
@@ -261,7 +278,12 @@ async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
         return;
     };
     let end = attempts::decoded(daemon, &dir.end(), StepEnd::decode).await;
-    let lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
+    let mut lost = StepEnd { status: u32::from(SIGKILL), user_us: 0, system_us: 0 };
+    if was_in_callback(daemon.env(), dir).await {
+        tracing::error!(job = order.job.0, "spank: a plugin crashed step {}", order.step);
+        lost.status = PLUGIN_FAILED;
+        fail_tasks(daemon.setup(), &order, Errno::SLURM_PLUGIN_NAME_INVALID).await;
+    }
     report_step(daemon.setup(), dir, &order, &end.unwrap_or(lost)).await;
 }
 

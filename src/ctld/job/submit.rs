@@ -102,6 +102,9 @@ fn job(
     let work_dir = text(&desc.work_dir);
     let mut requests = requests(desc);
     requests.reserve(desc.reservation.as_deref());
+    if batch.is_none() {
+        requests.spank_environment = strings(&desc.spank_job_env);
+    }
     let size = size(desc)?;
     if submitter.client_release >= flurm_wire::Release::V23_02.version()
         && number(desc.min_nodes).is_some_and(|least| nodes_required.len() > least as usize)

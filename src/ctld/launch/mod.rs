@@ -33,7 +33,7 @@ impl ViewContext<'_> {
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
         let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
-        let mut spank = user_spank_environment(batch).collect::<Vec<_>>();
+        let mut spank = user_spank_environment(spec).collect::<Vec<_>>();
         spank.push(format!("{TERM_ENTRY}{term}"));
         spank.push(format!("{CLIENT_ENTRY}{}", spec.client_release));
         let host = self.cluster.node(allocation.batch_host().as_str());
@@ -207,8 +207,9 @@ pub(crate) fn end_time(job: &Job) -> Option<Time> {
 
 /// The submitter's SPANK environment, without the entries that only the controller may set. A node
 /// that accepted a forged term would refuse every later order as stale.
-fn user_spank_environment(batch: &flurm_model::Batch) -> impl Iterator<Item = String> {
+fn user_spank_environment(spec: &flurm_model::JobSpec) -> impl Iterator<Item = String> {
     let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
-    let entries = batch.spank_environment.iter();
+    let of_batch = spec.batch.iter().flat_map(|batch| &batch.spank_environment);
+    let entries = of_batch.chain(&spec.requests.spank_environment);
     entries.filter(move |entry| !reserved.iter().any(|name| entry.starts_with(name))).cloned()
 }

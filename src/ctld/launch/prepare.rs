@@ -27,8 +27,7 @@ impl ViewContext<'_> {
         let allocation = job.allocation.as_ref()?;
         let spec = &job.spec;
         let nodes = self.host_list(allocation.shares.iter().map(|share| &share.node));
-        let mut spank: Vec<String> =
-            spec.batch.iter().flat_map(|batch| super::user_spank_environment(batch)).collect();
+        let mut spank: Vec<String> = super::user_spank_environment(spec).collect();
         spank.push(format!("{TERM_ENTRY}{term}"));
         let run = self.cluster.node(node).and_then(flurm_model::Node::run);
         spank.extend(run.map(|run| format!("{RUN_ENTRY}{}", run.secs())));

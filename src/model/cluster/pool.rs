@@ -99,7 +99,9 @@ impl Part {
                 (encoded, argv.len() + spank_environment.len())
             }
             Self::Environment(entries) => (codec::encoded_len(entries), entries.len()),
-            Self::Requests(it) => (codec::encoded_len(it), it.reservations_any.len()),
+            Self::Requests(it) => {
+                (codec::encoded_len(it), it.reservations_any.len() + it.spank_environment.len())
+            }
             Self::Streams(streams) => (codec::encoded_len(streams), 0),
             Self::Mail(mail) => (codec::encoded_len(mail), 0),
         };

@@ -306,6 +306,9 @@ pub struct Requests {
     /// All reservations of a `--reservation` list; empty unless there are several.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservations_any: Vec<String>,
+    /// [`Batch::spank_environment`] of a job without a script.
+    #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
+    pub spank_environment: Vec<String>,
 }
 
 /// The X11 display of a job's client.

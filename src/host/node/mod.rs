@@ -24,7 +24,6 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 
 use crate::auth::sack;
 use crate::lookup::hosts::Families;
-use crate::node::job::attempts;
 use crate::node::job::{attempts, namespace};
 use crate::node::resources::energy;
 use crate::task::detach;

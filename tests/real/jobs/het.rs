@@ -124,7 +124,7 @@ fn what_cannot_be_is_refused() {
         assert!(array.contains("Invalid job array specification"), "{array}");
         if !against_slurm() {
             // Slurm accepts the job and leaves it pending forever.
-            let never = refused(&["-n1", ":", "-N50"]);
+            let never = refused(&["-n1", ":", "--mem=900G"]);
             assert!(never.contains("Requested node configuration is not available"), "{never}");
         }
         let none = client.run("squeue", &["-h"]).ok();

@@ -94,6 +94,6 @@ impl Collector {
 
     fn workload(self) -> Workload {
         let (jobs, cpus) = self.jobs.into_values().unzip();
-        Workload { jobs, cpus, uids: self.uids, skipped: self.never_ran.len() }
+        Workload { jobs, cpus, uids: self.uids, skipped: self.never_ran.len(), unfinished: 0 }
     }
 }

@@ -2,7 +2,12 @@
 
 mod log;
 mod sacct;
+mod sacct_rows;
+mod sacct_values;
 mod swf;
+#[cfg(test)]
+mod tests;
+mod text;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,6 +24,7 @@ use crate::conf_files;
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
 /// A recorded workload.
+#[derive(Default)]
 struct Workload {
     jobs: Vec<RecordedJob>,
     /// CPUs of each job in the recording.
@@ -27,6 +33,8 @@ struct Workload {
     uids: BTreeMap<String, u32>,
     /// Number of jobs skipped because they never ran.
     skipped: usize,
+    /// Number of jobs skipped because they were still running.
+    unfinished: usize,
 }
 
 /// One column of the table.
@@ -64,7 +72,11 @@ fn read_table(path: &Path) -> Result<Workload, String> {
     if size > RECORD_BYTES_MAX {
         return Err(format!("longer than {RECORD_BYTES_MAX} bytes"));
     }
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    parse(&std::fs::read(path).map_err(|error| error.to_string())?)
+}
+
+fn parse(bytes: &[u8]) -> Result<Workload, String> {
+    let text = text::decode(bytes)?;
     if swf::is_trace(&text) { swf::parse(&text) } else { sacct::parse(&text) }
 }
 
@@ -155,6 +167,13 @@ fn table(workload: &Workload, columns: &[Column]) -> String {
     let mut text = format!("{} jobs since {begin}", workload.jobs.len());
     if workload.skipped > 0 {
         text.push_str(&format!(", without {} that never ran", workload.skipped));
+    }
+    if workload.unfinished > 0 {
+        text.push_str(&format!(", without {} still running", workload.unfinished));
+    }
+    let unknown = workload.jobs.iter().filter(|job| job.started.is_none()).count();
+    if unknown > 0 {
+        text.push_str(&format!("; {unknown} have no recorded wait"));
     }
     text.push('\n');
     for (name, cell) in rows {

@@ -1,166 +1,211 @@
-//! Parses the output of `sacct -P` from any cluster.
-//!
-//! Columns are identified by the header. Required: `Submit`, `Start`, `End` and `ReqCPUS` (or
-//! `AllocCPUS`, `NCPUS`). Optional: `Eligible`, `Timelimit`, `NNodes`, `ReqMem`, `Partition`,
-//! `User`, `UID`, `Account`, `QOS`. Step rows are skipped.
+//! Reads the jobs in the output of `sacct -P` from any cluster. Columns are identified by the header.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_base::{Span, Time, calendar};
-use flurm_model::{JobSpec, Limit, Memory, PartitionName, Size};
+use flurm_base::{Span, Time};
+use flurm_model::{JobSpec, Limit, PartitionName, Size};
 use flurm_sched::RecordedJob;
 
 use super::Workload;
+use super::sacct_rows::{Header, Row};
+use super::sacct_values::{count, duration, memory, time, tres};
 
 /// First synthetic UID for users without a `UID` value.
 const UID_FIRST: u32 = 100_000;
+/// Columns that give the CPUs, in order of preference.
+const CPUS: [&str; 5] = ["ReqCPUS", "AllocCPUS", "NCPUS", "ReqTRES", "AllocTRES"];
+/// Columns that affect a replay.
+const USED: [&str; 23] = [
+    "Account",
+    "AllocCPUS",
+    "AllocTRES",
+    "Cluster",
+    "Elapsed",
+    "ElapsedRaw",
+    "Eligible",
+    "End",
+    "JobID",
+    "JobIDRaw",
+    "NCPUS",
+    "NNodes",
+    "Partition",
+    "QOS",
+    "ReqCPUS",
+    "ReqMem",
+    "ReqTRES",
+    "Start",
+    "Submit",
+    "Timelimit",
+    "TimelimitRaw",
+    "UID",
+    "User",
+];
+/// States that a job can reach without starting.
+const UNSTARTED: [&str; 4] = ["CANCELLED", "DEADLINE", "PENDING", "REVOKED"];
 
 /// Reads every job that ran and ended.
 pub(super) fn parse(text: &str) -> Result<Workload, String> {
-    let mut lines = text.lines().enumerate();
-    let (_, head) = lines.next().ok_or("the table is empty")?;
-    let names: Vec<String> = head.split('|').map(str::to_lowercase).collect();
-    let column = |name: &str| names.iter().position(|known| known == name);
-    for needed in ["submit", "start", "end"] {
-        column(needed).ok_or_else(|| format!("the header has no column {needed}"))?;
+    let mut lines = (1..).zip(text.lines()).peekable();
+    let header = Header::find(&mut lines)?;
+    if CPUS.iter().all(|column| header.position(column).is_none()) {
+        return Err("the header has no column ReqCPUS; add it to --format".into());
     }
-    let mut workload = Workload { jobs: vec![], cpus: vec![], uids: BTreeMap::new(), skipped: 0 };
-    for (at, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
-        let cells: Vec<&str> = line.split('|').collect();
-        let cell = |name: &str| {
-            let text = column(name).and_then(|at| cells.get(at)).copied().unwrap_or_default();
-            if matches!(text, "Unknown" | "None" | "N/A") { "" } else { text.trim() }
-        };
-        let is_step = ["jobid", "jobidraw"].iter().any(|name| cell(name).contains('.'));
-        if is_step {
-            continue;
-        }
-        let times = (time(cell("start")), time(cell("end")));
-        let (Some(started), Some(end)) = times else {
-            workload.skipped += 1;
-            continue;
-        };
-        let wrong = |text: &str| format!("line {}: {text}", at + 1);
-        let submit = time(cell("submit")).ok_or_else(|| wrong("invalid Submit time"))?;
-        let cpus =
-            ["reqcpus", "alloccpus", "ncpus"].into_iter().find_map(|name| number(cell(name)));
-        let cpus = cpus.ok_or_else(|| wrong("missing or invalid ReqCPUS"))?.max(1);
-        let arrived = time(cell("eligible")).unwrap_or(submit).max(submit).min(started);
-        let ran = if end > started { end.since(started) } else { Span(0) };
-        let spec = spec(&cell, cpus, &mut workload.uids);
-        workload.jobs.push(RecordedJob { arrived, started: Some(started), ran, spec });
-        workload.cpus.push(cpus);
+    let mut reader = Reader::default();
+    let mut has_jobs = false;
+    while let Some((number, line)) = lines.next() {
+        let row = header.row(line, &mut lines, &USED);
+        let read = row.and_then(|row| match row.filter(|row| !is_step(&header, row)) {
+            Some(row) => {
+                has_jobs = true;
+                reader.add(&row)
+            }
+            None => Ok(()),
+        });
+        read.map_err(|error| format!("line {number}: {error}"))?;
     }
-    Ok(workload)
+    has_jobs
+        .then_some(reader.workload)
+        .ok_or_else(|| "has no job rows; a JobID with a dot is a step".into())
 }
 
-fn spec<'c>(
-    cell: &impl Fn(&str) -> &'c str,
-    cpus: u32,
-    uids: &mut BTreeMap<String, u32>,
-) -> JobSpec {
-    let some = |name: &str| Some(cell(name)).filter(|text| !text.is_empty()).map(str::to_owned);
-    let user = some("user").unwrap_or_default();
+/// Without an ID, steps are recognized by the cells that only jobs have.
+fn is_step(header: &Header, row: &Row<'_>) -> bool {
+    match job_id(row) {
+        Some(id) => id.contains('.'),
+        None => {
+            let present = |column: &&str| header.position(column).is_some();
+            let of_jobs = ["User", "Partition", "Timelimit"].into_iter().find(present);
+            of_jobs.is_some_and(|column| row.get(column).is_none())
+        }
+    }
+}
+
+fn job_id<'a>(row: &'a Row<'_>) -> Option<&'a str> {
+    row.get("JobID").or(row.get("JobIDRaw"))
+}
+
+#[derive(Default)]
+struct Reader {
+    workload: Workload,
+    cluster: Option<String>,
+    /// IDs with submit and start times. Exports of adjacent periods both list the jobs that span them.
+    seen: BTreeSet<(String, Time, Option<Time>)>,
+}
+
+impl Reader {
+    fn add(&mut self, row: &Row<'_>) -> Result<(), String> {
+        if let Some(cluster) = row.get("Cluster") {
+            let first = self.cluster.get_or_insert_with(|| cluster.to_owned());
+            if first != cluster {
+                return Err(format!("has jobs of both {first} and {cluster}; select one with -M"));
+            }
+        }
+        let submit = time_in(row, "Submit")?.ok_or("Submit is empty")?;
+        let (start, end) = (time_in(row, "Start")?, time_in(row, "End")?);
+        if job_id(row).is_some_and(|id| !self.seen.insert((id.to_owned(), submit, start))) {
+            return Ok(());
+        }
+        let Some(started) = start.filter(|start| has_run(row, Some(*start) == end)) else {
+            self.workload.skipped += 1;
+            return Ok(());
+        };
+        let Some(end) = end else {
+            self.workload.unfinished += 1;
+            return Ok(());
+        };
+        let arrived = time_in(row, "Eligible")?.unwrap_or(submit).max(submit).min(started);
+        let (ran, spec) = (run_time(row, started, end)?, spec(row, &mut self.workload.uids)?);
+        self.workload.cpus.push(spec.size.cpus_min);
+        self.workload.jobs.push(RecordedJob { arrived, started: Some(started), ran, spec });
+        Ok(())
+    }
+}
+
+/// Older releases give a job that is cancelled while pending the same `Start` and `End`.
+fn has_run(row: &Row<'_>, ends_at_start: bool) -> bool {
+    let state = row.get("State").map(str::to_uppercase);
+    match (row.get("NodeList"), state) {
+        (Some(nodes), _) => !nodes.eq_ignore_ascii_case("None assigned"),
+        (None, Some(state)) if ends_at_start => {
+            !UNSTARTED.iter().any(|word| state.starts_with(word))
+        }
+        (None, _) => !ends_at_start,
+    }
+}
+
+/// Prefers `Elapsed`, which excludes suspensions and is unaffected by daylight saving time.
+fn run_time(row: &Row<'_>, start: Time, end: Time) -> Result<Span, String> {
+    let raw = value(row, "ElapsedRaw", |text| text.parse::<u32>().ok())?;
+    if let Some(seconds) = raw.map(u64::from).or(value(row, "Elapsed", duration)?) {
+        return Ok(Span::secs(seconds));
+    }
+    // Local time goes back an hour when daylight saving time ends.
+    let end = if end < start { end + Span::secs(3_600) } else { end };
+    if end < start { Err("End is before Start".into()) } else { Ok(end.since(start)) }
+}
+
+fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, String> {
+    let text = |column| row.get(column).map(str::to_owned);
+    let of_tres =
+        |name| row.get("ReqTRES").or(row.get("AllocTRES")).and_then(|list| tres(list, name));
+    let uid = value(row, "UID", |text| text.parse::<u32>().ok())?;
+    let user = text("User").or(text("UID")).unwrap_or_default();
     let next = UID_FIRST + u32::try_from(uids.len()).unwrap_or(0);
-    let uid = *uids.entry(user.clone()).or_insert_with(|| number(cell("uid")).unwrap_or(next));
-    let nodes = number(cell("nnodes")).unwrap_or(1).max(1);
+    let uid = *uids.entry(user.clone()).or_insert(uid.unwrap_or(next));
+    let mut cpus = of_tres("cpu").and_then(count);
+    for column in ["NCPUS", "AllocCPUS", "ReqCPUS"] {
+        cpus = value(row, column, count)?.filter(|cpus| *cpus > 0).or(cpus);
+    }
+    let cpus = cpus.ok_or("the job has no number of CPUs")?.max(1);
+    let nodes =
+        value(row, "NNodes", count)?.or(of_tres("node").and_then(count)).unwrap_or(1).max(1);
+    let asked = value(row, "ReqMem", |text| memory(text, nodes))?.flatten();
     let size = Size {
         tasks: Some(cpus),
         cpus_min: cpus,
         nodes_min: nodes,
-        memory: memory(cell("reqmem"), nodes),
+        memory: asked.or(of_tres("mem").and_then(|text| memory(text, nodes)).flatten()),
         ..Size::default()
     };
-    let names = cell("partition").split(',').filter(|name| !name.is_empty());
-    JobSpec {
-        name: some("jobname").unwrap_or_default(),
+    let names = row.get("Partition").unwrap_or_default().split(',').filter(|name| !name.is_empty());
+    let raw_limit = value(row, "TimelimitRaw", |text| limit(text, |text| text.parse().ok()))?;
+    let minutes = |text: &str| u32::try_from(duration(text)?.div_ceil(60)).ok();
+    Ok(JobSpec {
+        name: text("JobName").unwrap_or_default(),
         uid,
         gid: uid,
         user_name: Some(user),
-        account: some("account"),
-        qos: some("qos"),
+        account: text("Account"),
+        qos: text("QOS"),
         partitions: names.map(PartitionName::from).collect(),
-        time_limit: limit(cell("timelimit")),
+        time_limit: value(row, "Timelimit", |text| limit(text, minutes))?.or(raw_limit).flatten(),
         size,
         ..JobSpec::default()
-    }
-}
-
-fn time(text: &str) -> Option<Time> {
-    calendar::parse(text).filter(|_| !text.is_empty())
-}
-
-fn number(text: &str) -> Option<u32> {
-    text.parse().ok()
-}
-
-/// Parses `[D-]HH:MM:SS` into minutes, rounding up; `None` for anything else, such as `UNLIMITED`.
-fn limit(text: &str) -> Option<Limit> {
-    let (days, rest) = text.split_once('-').unwrap_or(("0", text));
-    let parts: Vec<u32> = rest.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
-    let [hours, minutes, seconds] = parts.try_into().ok()?;
-    let days: u32 = days.parse().ok()?;
-    let minutes =
-        days.checked_mul(1_440)?.checked_add(hours.checked_mul(60)?)?.checked_add(minutes)?;
-    Some(Limit::Max(minutes + seconds.div_ceil(60)))
-}
-
-/// Parses `ReqMem`: per job (`4G`), or in older releases per node (`4000Mn`) or CPU (`1Gc`).
-fn memory(text: &str, nodes: u32) -> Option<Memory> {
-    let (text, each) = match text.strip_suffix(['c', 'n']) {
-        Some(rest) => (rest, text.chars().last()),
-        None => (text, None),
-    };
-    let unit = text.chars().last()?;
-    let digits = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let amount: f64 = digits.parse().ok().filter(|amount| *amount > 0.0)?;
-    let megabytes = match unit {
-        'K' => amount / 1_024.0,
-        'G' => amount * 1_024.0,
-        'T' => amount * 1_048_576.0,
-        _ => amount,
-    };
-    let megabytes = megabytes.ceil().max(1.0) as u64;
-    Some(match each {
-        Some('c') => Memory::PerCpu(megabytes),
-        Some(_) => Memory::PerNode(megabytes),
-        None => Memory::PerNode(megabytes.div_ceil(u64::from(nodes))),
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_are_found_by_name_and_steps_are_skipped() {
-        let table = "JobID|User|Submit|Start|End|ReqCPUS|Timelimit|ReqMem|NNodes|Partition\n\
-            1|ann|2026-01-05T00:00:00|2026-01-05T00:01:00|2026-01-05T00:02:00|4|01:00:00|8G|2|long\n\
-            1.batch||2026-01-05T00:01:00|2026-01-05T00:01:00|2026-01-05T00:02:00|4||||\n\
-            2|bob|2026-01-05T00:00:00|Unknown|2026-01-05T00:02:00|4|UNLIMITED||1|long\n";
-        let workload = parse(table).unwrap();
-        assert_eq!((workload.jobs.len(), workload.skipped), (1, 1));
-        let job = &workload.jobs[0];
-        assert_eq!(job.ran, Span::secs(60));
-        assert_eq!(job.spec.time_limit, Some(Limit::Max(60)));
-        assert_eq!(job.spec.size.memory, Some(Memory::PerNode(4_096)));
-        assert_eq!((job.spec.size.nodes_min, job.spec.uid), (2, UID_FIRST));
+/// Parses a time limit. The inner `None` leaves it to the partition.
+fn limit(text: &str, minutes: impl Fn(&str) -> Option<u32>) -> Option<Option<Limit>> {
+    match ["UNLIMITED", "Partition_Limit", "INVALID"]
+        .iter()
+        .any(|word| word.eq_ignore_ascii_case(text))
+    {
+        true => Some(None),
+        false => minutes(text).map(|minutes| (minutes > 0).then_some(Limit::Max(minutes))),
     }
+}
 
-    #[test]
-    fn missing_columns_are_reported() {
-        let wrong = |text| parse(text).err().unwrap();
-        assert!(wrong("JobID|Submit|Start\n").contains("no column end"));
-        let line = "Submit|Start|End\n2026-01-05|2026-01-05|2026-01-05\n";
-        assert_eq!(wrong(line), "line 2: missing or invalid ReqCPUS");
-    }
+/// Parses a cell; `None` if it has no value.
+fn value<T>(
+    row: &Row<'_>,
+    column: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, String> {
+    let parsed = |text| parse(text).ok_or_else(|| format!("invalid {column} {text:?}"));
+    row.get(column).map(parsed).transpose()
+}
 
-    #[test]
-    fn limits_and_memory_are_read_as_sacct_writes_them() {
-        assert_eq!(limit("1-02:30:30"), Some(Limit::Max(1_591)));
-        assert_eq!((limit("UNLIMITED"), limit("")), (None, None));
-        assert_eq!(memory("4000Mn", 2), Some(Memory::PerNode(4_000)));
-        assert_eq!(memory("1.50Gc", 2), Some(Memory::PerCpu(1_536)));
-        assert_eq!(memory("0", 1), None);
-    }
+fn time_in(row: &Row<'_>, column: &str) -> Result<Option<Time>, String> {
+    let hint = |error| format!("{error}; export with SLURM_TIME_FORMAT=standard");
+    value(row, column, time).map_err(hint)
 }

@@ -1,9 +1,10 @@
-//! User and group lookups through NSS, which may block on the network.
+//! User, group and host lookups through NSS, which may block on the network.
 #![expect(unsafe_code, reason = "the reentrant C interfaces are the only way to the name services")]
 
 use std::ffi::{CStr, CString, OsStr};
 use std::io;
 use std::mem::MaybeUninit;
+use std::net::IpAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::ptr;
@@ -194,6 +195,42 @@ fn path(pointer: *const c_char) -> PathBuf {
     // SAFETY: a non-null string of an entry is NUL-terminated and lies in the entry's live buffer.
     let bytes = unsafe { CStr::from_ptr(pointer) }.to_bytes();
     PathBuf::from(OsStr::from_bytes(bytes))
+}
+
+/// Returns the name of the host that has `address`, if it has one. Blocks.
+pub fn host_name_of(address: IpAddr) -> Option<String> {
+    let mut name = [0_u8; libc::NI_MAXHOST as usize];
+    let mut look_up = |socket: *const libc::sockaddr, size: usize| {
+        let (name, room) = (name.as_mut_ptr().cast(), libc::NI_MAXHOST);
+        let size = size as libc::socklen_t;
+        // SAFETY: both calls below pass a socket address and its size, and `name` has that room.
+        unsafe {
+            libc::getnameinfo(socket, size, name, room, ptr::null_mut(), 0, libc::NI_NAMEREQD)
+        }
+    };
+    let status = match address.to_canonical() {
+        IpAddr::V4(address) => {
+            let socket = libc::sockaddr_in {
+                sin_family: libc::AF_INET as libc::sa_family_t,
+                sin_port: 0,
+                sin_addr: libc::in_addr { s_addr: u32::from_ne_bytes(address.octets()) },
+                sin_zero: [0; 8],
+            };
+            look_up((&raw const socket).cast(), size_of_val(&socket))
+        }
+        IpAddr::V6(address) => {
+            let socket = libc::sockaddr_in6 {
+                sin6_family: libc::AF_INET6 as libc::sa_family_t,
+                sin6_port: 0,
+                sin6_flowinfo: 0,
+                sin6_addr: libc::in6_addr { s6_addr: address.octets() },
+                sin6_scope_id: 0,
+            };
+            look_up((&raw const socket).cast(), size_of_val(&socket))
+        }
+    };
+    let name = CStr::from_bytes_until_nul(&name).ok().filter(|_| status == 0)?;
+    Some(name.to_string_lossy().into_owned())
 }
 
 #[cfg(test)]

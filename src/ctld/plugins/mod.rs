@@ -3,4 +3,9 @@
 pub(crate) mod burst_buffer;
 pub(crate) mod job_submit;
 pub(crate) mod mail;
+pub(crate) mod privileged;
+pub(crate) mod script_call;
 pub(crate) mod script_fields;
+pub(crate) mod script_records;
+pub(crate) mod script_value;
+pub(crate) mod throttle;

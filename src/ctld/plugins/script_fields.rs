@@ -1,31 +1,14 @@
 //! The job description fields that job_submit/lua reads and writes, under Slurm's names
 //! (`_get_job_req_field`, `_set_job_req_field`).
 
-use std::collections::BTreeMap;
-
 use flurm_wire::records::JobDesc;
-use flurm_wire::{NO_VAL64, Text, UnixTime, Visitor, Wire};
-use serde::{Deserialize, Serialize};
+use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::job::submit::{MEM_PER_CPU, NICE_OFFSET};
+use crate::plugins::script_value::{Fields, LuaValue, ToLua, copy_fields, put};
 
-/// A Lua value. As in Slurm, all numbers are floating point.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum LuaValue {
-    /// `nil`.
-    Nothing,
-    /// A boolean.
-    Truth(bool),
-    /// A number.
-    Number(f64),
-    /// A string.
-    Text(String),
-    /// An array of strings, with the index of its first element.
-    List(u8, Vec<String>),
-}
-
-/// Values by name.
-pub type Fields = BTreeMap<String, LuaValue>;
+/// Marks a count of specialized cores as one of threads (slurm.h, `CORE_SPEC_THREAD`).
+const CORE_SPEC_THREAD: u16 = 0x8000;
 
 /// The type of a writable field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +19,7 @@ pub enum FieldKind {
     Number,
 }
 
-/// A field of a description that can be set.
+/// A field of a description that scripts can set.
 trait Slot {
     fn put(&mut self, value: &LuaValue);
 }
@@ -56,10 +39,16 @@ macro_rules! number_slots {
     ($($number:ty)*) => {
         $(impl Slot for $number {
             fn put(&mut self, value: &LuaValue) {
-                if let LuaValue::Number(number) = value {
-                    // Out-of-range values saturate.
-                    *self = *number as $number;
-                }
+                let LuaValue::Number(number) = *value else { return };
+                *self = if number == NO_VAL64 as f64 || number == f64::from(NO_VAL) {
+                    // Scripts clear fields of any width with either constant.
+                    <$number>::MAX - 1
+                } else if number < 0.0 {
+                    // As in C, so that -1 is `INFINITE`.
+                    number as i64 as $number
+                } else {
+                    number as $number
+                };
             }
         })*
     };
@@ -75,182 +64,153 @@ impl Slot for UnixTime {
     }
 }
 
-/// Declares the fields that scripts may set.
-macro_rules! settable {
+/// Declares the fields that scripts read and set under their wire names.
+macro_rules! plain_fields {
     (texts: $($text:ident)*; numbers: $($number:ident)*) => {
-        /// Returns the type of a writable field; `None` if it is read-only or unknown.
-        pub fn settable(name: &str) -> Option<FieldKind> {
-            match wire_name(name) {
-                $(stringify!($text) => Some(FieldKind::Text),)*
-                $(stringify!($number) => Some(FieldKind::Number),)*
-                "min_mem_per_cpu" | "min_mem_per_node" => Some(FieldKind::Number),
+        fn plain_kind(name: &str) -> Option<FieldKind> {
+            match name {
+                $(stringify!($text))|* => Some(FieldKind::Text),
+                $(stringify!($number))|* => Some(FieldKind::Number),
                 _ => None,
             }
         }
 
-        /// Sets a field. Ignores read-only and unknown ones.
-        pub(crate) fn set(desc: &mut JobDesc, name: &str, value: &LuaValue) {
-            match wire_name(name) {
+        fn set_plain(desc: &mut JobDesc, name: &str, value: &LuaValue) {
+            match name {
                 $(stringify!($text) => desc.$text.put(value),)*
                 $(stringify!($number) => desc.$number.put(value),)*
-                "min_mem_per_node" => desc.pn_min_memory.put(value),
-                "min_mem_per_cpu" => {
-                    desc.pn_min_memory.put(value);
-                    desc.pn_min_memory |= MEM_PER_CPU;
-                }
                 _ => {}
             }
-            if name == "gres" {
-                desc.tres_per_node = desc.tres_per_node.as_deref().map(|list| typed(list).into());
-            }
-            if name == "site_factor" && desc.site_factor != flurm_wire::NO_VAL {
-                desc.site_factor = desc.site_factor.wrapping_add(NICE_OFFSET);
-            }
+        }
+
+        fn read_plain(desc: &JobDesc, fields: &mut Fields) {
+            copy_fields!(fields, desc: $($text)* $($number)*);
         }
     };
 }
 
-settable! {
+plain_fields! {
     texts:
         account acctg_freq admin_comment array_inx batch_features burst_buffer clusters comment container
         cpus_per_tres dependency exc_nodes extra features licenses mail_user mcs_label mem_per_tres name
         partition prefer qos req_nodes reservation script std_err std_in std_out tres_bind tres_freq
         tres_per_job tres_per_node tres_per_socket tres_per_task wckey work_dir;
     numbers:
-        begin_time bitflags contiguous cores_per_socket cpu_freq_gov cpu_freq_max cpu_freq_min cpus_per_task
-        delay_boot end_time immediate mail_type max_cpus max_nodes min_cpus min_nodes nice ntasks_per_node
-        ntasks_per_socket ntasks_per_tres num_tasks pn_min_cpus pn_min_memory pn_min_tmp_disk priority
-        reboot req_switch requeue shared site_factor sockets_per_node threads_per_core time_limit time_min
-        wait4switch
+        begin_time bitflags contiguous core_spec cores_per_socket cpu_freq_gov cpu_freq_max cpu_freq_min
+        cpus_per_task delay_boot end_time immediate mail_type max_cpus max_nodes min_cpus min_nodes nice
+        ntasks_per_node ntasks_per_socket ntasks_per_tres num_tasks pn_min_cpus pn_min_memory
+        pn_min_tmp_disk priority reboot req_switch requeue segment_size shared site_factor
+        sockets_per_node threads_per_core time_limit time_min wait4switch
 }
 
-/// Field aliases, as (alias, wire name).
-const ALIASES: [(&str, &str); 4] = [
-    ("gres", "tres_per_node"),
-    ("oversubscribe", "shared"),
-    ("ntasks_per_gpu", "ntasks_per_tres"),
-    ("pack_job_offset", "het_job_offset"),
+/// Groups of names for one field of the description, with the wire name first.
+const VIEWS: [&[&str]; 5] = [
+    &["tres_per_node", "gres"],
+    &["shared", "oversubscribe"],
+    &["ntasks_per_tres", "ntasks_per_gpu"],
+    &["pn_min_memory", "min_mem_per_node", "min_mem_per_cpu"],
+    &["core_spec", "thread_spec"],
 ];
 
+fn views_of(name: &str) -> Option<&'static [&'static str]> {
+    VIEWS.into_iter().find(|names| names.contains(&name))
+}
+
 fn wire_name(name: &str) -> &str {
-    ALIASES.iter().find(|(other, _)| *other == name).map_or(name, |(_, own)| own)
+    views_of(name).map_or(name, |names| names[0])
+}
+
+/// Returns the type of a writable field; `None` if it is read-only or unknown.
+pub fn settable(name: &str) -> Option<FieldKind> {
+    match name {
+        "selinux_context" => Some(FieldKind::Text),
+        // Removed in Slurm 24.05, and without effect.
+        "power_flags" => Some(FieldKind::Number),
+        _ => plain_kind(wire_name(name)),
+    }
+}
+
+/// Sets a field. Ignores those that the description lacks or that are read-only.
+pub(super) fn set(desc: &mut JobDesc, name: &str, value: &LuaValue) {
+    set_plain(desc, wire_name(name), value);
+    match name {
+        "gres" => desc.tres_per_node = desc.tres_per_node.as_deref().map(|list| typed(list).into()),
+        "min_mem_per_cpu" => desc.pn_min_memory |= MEM_PER_CPU,
+        "thread_spec" => desc.core_spec |= CORE_SPEC_THREAD,
+        // -2 is a valid factor, although it has the bits of `NO_VAL`.
+        "site_factor" if *value != NO_VAL.to_lua() => {
+            desc.site_factor = desc.site_factor.wrapping_add(NICE_OFFSET);
+        }
+        _ => {}
+    }
+}
+
+/// Records a script's write in `changed`, and updates the fields that it `sees` under every name.
+pub fn record_write(sees: &mut Fields, changed: &mut Fields, name: &str, value: LuaValue) {
+    let mut desc = JobDesc::default();
+    set(&mut desc, name, &value);
+    let mut written = read(&desc);
+    if name == "selinux_context" && value != LuaValue::Text(String::new()) {
+        put(&mut written, name, &value);
+    }
+    let alone = [name];
+    for view in views_of(name).unwrap_or(&alone) {
+        put(sees, view, &written.remove(*view));
+        changed.remove(*view);
+    }
+    changed.insert(name.to_owned(), value);
 }
 
 /// Adds the `gres/` prefix to each entry that lacks it, as clients do.
 fn typed(list: &str) -> String {
-    let typed = |one: &str| match one.starts_with("gres") {
+    let typed = |one: &str| match one.starts_with("gres/") || one.starts_with("gres:") {
         true => one.to_owned(),
         false => format!("gres/{one}"),
     };
     list.split(',').map(typed).collect::<Vec<_>>().join(",")
 }
 
-/// Collects the scalar and string list fields of a record under their wire names.
-pub(crate) fn read(record: &impl Wire) -> Fields {
-    let mut collector = FieldCollector::default();
-    record.view(&mut collector);
-    let mut fields = collector.fields;
-    add_aliases(&mut fields, &ALIASES);
-    fields
+/// Returns the fields that follow from the description alone.
+pub(super) fn read(desc: &JobDesc) -> Fields {
+    let mut all = Fields::new();
+    let fields = &mut all;
+    read_plain(desc, fields);
+    copy_fields!(fields, desc:
+        alloc_node boards_per_node network ntasks_per_board ntasks_per_core power_flags req_context
+        sockets_per_board);
+    put(fields, "gres", &desc.tres_per_node);
+    put(fields, "oversubscribe", &desc.shared);
+    put(fields, "ntasks_per_gpu", &desc.ntasks_per_tres);
+    put(fields, "cron_job", &desc.crontab_entry.is_some());
+    put(fields, "argc", &desc.argv.len());
+    put(fields, "argv", &list(&desc.argv));
+    put(fields, "spank_job_env_size", &desc.spank_job_env.len());
+    put(fields, "spank_job_env", &list(&desc.spank_job_env));
+    put_encoded(fields, desc.pn_min_memory, desc.core_spec, desc.site_factor);
+    all
 }
 
-/// Copies fields to their aliases. The alias of a missing field is nil.
-pub(crate) fn add_aliases(fields: &mut Fields, names: &[(&str, &str)]) {
-    for (other, own) in names {
-        let value = fields.get(*own).cloned().unwrap_or(LuaValue::Nothing);
-        fields.insert((*other).to_owned(), value);
-    }
+/// Converts strings to a table that counts from 0; `nil` if there are none.
+pub(super) fn list(texts: &[impl ToString]) -> Option<LuaValue> {
+    (!texts.is_empty()).then(|| LuaValue::List(0, texts.iter().map(ToString::to_string).collect()))
 }
 
-/// Memory per node or per CPU, whichever was asked for.
-pub(crate) fn put_memory(fields: &mut Fields, memory: u64) {
-    if memory == NO_VAL64 {
-        return;
-    }
-    let name = if memory & MEM_PER_CPU == 0 { "min_mem_per_node" } else { "min_mem_per_cpu" };
-    fields.insert(name.to_owned(), LuaValue::Number((memory & !MEM_PER_CPU) as f64));
+/// Decodes the fields that descriptions and job records encode alike.
+pub(super) fn put_encoded(fields: &mut Fields, memory: u64, core_spec: u16, site_factor: u32) {
+    put_memory(fields, "min_mem", memory);
+    let is_threads = core_spec & CORE_SPEC_THREAD != 0;
+    let count = (core_spec != NO_VAL16).then_some(core_spec & !CORE_SPEC_THREAD);
+    put(fields, "core_spec", &count.filter(|_| !is_threads));
+    put(fields, "thread_spec", &count.filter(|_| is_threads));
+    let offset = if site_factor == NO_VAL { 0 } else { NICE_OFFSET };
+    put(fields, "site_factor", &(i64::from(site_factor) - i64::from(offset)));
 }
 
-/// Gathers the fields of the outermost record.
-#[derive(Default)]
-struct FieldCollector {
-    fields: Fields,
-    name: Option<&'static str>,
-    records: usize,
-    list: Option<Vec<String>>,
-}
-
-impl FieldCollector {
-    fn put(&mut self, value: LuaValue) {
-        if self.records != 1 {
-            return;
-        }
-        match (&mut self.list, value) {
-            (Some(list), LuaValue::Text(text)) => list.push(text),
-            (Some(_), _) => {}
-            (None, value) => {
-                if let Some(name) = self.name.take() {
-                    self.fields.insert(name.to_owned(), value);
-                }
-            }
-        }
-    }
-}
-
-impl Visitor for FieldCollector {
-    fn record_begin(&mut self, _name: &'static str) {
-        self.records += 1;
-    }
-
-    fn field(&mut self, name: &'static str) {
-        if self.records == 1 {
-            self.name = Some(name);
-        }
-    }
-
-    fn record_end(&mut self) {
-        self.records -= 1;
-    }
-
-    fn list_begin(&mut self, _length: usize) {
-        if self.records == 1 {
-            self.list = Some(Vec::new());
-        }
-    }
-
-    fn list_end(&mut self) {
-        if self.records == 1 {
-            let texts = self.list.take().filter(|texts| !texts.is_empty());
-            self.put(texts.map_or(LuaValue::Nothing, |texts| LuaValue::List(0, texts)));
-        }
-    }
-
-    fn unsigned(&mut self, value: u64) {
-        self.put(LuaValue::Number(value as f64));
-    }
-
-    fn signed(&mut self, value: i64) {
-        self.put(LuaValue::Number(value as f64));
-    }
-
-    fn fraction(&mut self, value: f64) {
-        self.put(LuaValue::Number(value));
-    }
-
-    fn boolean(&mut self, value: bool) {
-        self.put(LuaValue::Truth(value));
-    }
-
-    fn text(&mut self, value: &str) {
-        self.put(LuaValue::Text(value.to_owned()));
-    }
-
-    fn bytes(&mut self, _value: &[u8]) {
-        self.put(LuaValue::Nothing);
-    }
-
-    fn null(&mut self) {
-        self.put(LuaValue::Nothing);
+/// Sets `<prefix>_per_node` or `<prefix>_per_cpu`, whichever `memory` is.
+pub(super) fn put_memory(fields: &mut Fields, prefix: &str, memory: u64) {
+    if memory != NO_VAL64 {
+        let unit = if memory & MEM_PER_CPU == 0 { "node" } else { "cpu" };
+        put(fields, &format!("{prefix}_per_{unit}"), &(memory & !MEM_PER_CPU));
     }
 }
 
@@ -258,44 +218,48 @@ impl Visitor for FieldCollector {
 mod tests {
     use super::*;
 
-    fn number(value: u32) -> LuaValue {
-        LuaValue::Number(f64::from(value))
-    }
-
-    #[test]
-    fn fields_round_trip_under_every_alias() {
+    /// Returns what a script reads after these writes, and the description that they produce.
+    fn written(writes: &[(&str, LuaValue)]) -> (Fields, JobDesc) {
         let mut desc = JobDesc::default();
-        set(&mut desc, "account", &LuaValue::Text("physics".into()));
-        set(&mut desc, "gres", &LuaValue::Text("gpu:2,gres/disk:1".into()));
-        set(&mut desc, "oversubscribe", &number(1));
-        set(&mut desc, "min_mem_per_cpu", &number(100));
-        set(&mut desc, "begin_time", &number(7));
-        let mut fields = read(&desc);
-        put_memory(&mut fields, desc.pn_min_memory);
-        let expected = [
-            ("account", LuaValue::Text("physics".into())),
-            ("tres_per_node", LuaValue::Text("gres/gpu:2,gres/disk:1".into())),
-            ("gres", LuaValue::Text("gres/gpu:2,gres/disk:1".into())),
-            ("shared", number(1)),
-            ("min_mem_per_cpu", number(100)),
-            ("begin_time", number(7)),
-            ("comment", LuaValue::Nothing),
-        ];
-        for (name, value) in expected {
-            assert_eq!(fields.get(name), Some(&value), "{name}");
+        let (mut sees, mut changed) = (read(&desc), Fields::new());
+        for (name, value) in writes {
+            record_write(&mut sees, &mut changed, name, value.clone());
         }
-        set(&mut desc, "account", &LuaValue::Text(String::new()));
-        assert_eq!(desc.account, None, "an empty string clears the field");
-        set(&mut desc, "user_id", &number(0));
-        assert_eq!(desc.user_id, JobDesc::default().user_id, "user_id is read-only");
+        changed.iter().for_each(|(name, value)| set(&mut desc, name, value));
+        assert_eq!(sees, read(&desc), "the script reads what the controller receives");
+        (sees, desc)
     }
 
     #[test]
-    fn out_of_range_numbers_saturate() {
-        let mut desc = JobDesc::default();
-        set(&mut desc, "cpus_per_task", &LuaValue::Number(1e9));
-        set(&mut desc, "min_nodes", &LuaValue::Number(-3.0));
-        set(&mut desc, "min_cpus", &LuaValue::Number(f64::NAN));
-        assert_eq!((desc.cpus_per_task, desc.min_nodes, desc.min_cpus), (u16::MAX, 0, 0));
+    fn the_last_write_wins_under_every_name() {
+        let (sees, desc) = written(&[
+            ("tres_per_node", "gres/gpu:1".to_lua()),
+            ("gres", "gpu:2,gres/disk:1".to_lua()),
+            ("min_mem_per_node", 5_u8.to_lua()),
+            ("min_mem_per_cpu", 100_u8.to_lua()),
+            ("core_spec", 1_u8.to_lua()),
+            ("thread_spec", 2_u8.to_lua()),
+            ("account", "physics".to_lua()),
+            ("account", "".to_lua()),
+        ]);
+        assert_eq!(sees["tres_per_node"], "gres/gpu:2,gres/disk:1".to_lua());
+        assert_eq!((desc.pn_min_memory, desc.core_spec), (MEM_PER_CPU | 100, CORE_SPEC_THREAD | 2));
+        for cleared in ["min_mem_per_node", "core_spec", "account"] {
+            assert_eq!(sees.get(cleared), None, "{cleared}");
+        }
+    }
+
+    #[test]
+    fn numbers_keep_their_special_meanings() {
+        let (sees, desc) = written(&[
+            ("cpus_per_task", NO_VAL.to_lua()),
+            ("pn_min_memory", NO_VAL64.to_lua()),
+            ("time_limit", (-1_i64).to_lua()),
+            ("site_factor", (-2_i64).to_lua()),
+            ("pn_min_cpus", LuaValue::Number(1e9)),
+        ]);
+        assert_eq!((desc.cpus_per_task, desc.pn_min_memory), (NO_VAL16, NO_VAL64));
+        assert_eq!((desc.time_limit, desc.pn_min_cpus), (flurm_wire::INFINITE, u16::MAX));
+        assert_eq!(sees["site_factor"], (-2_i64).to_lua());
     }
 }

@@ -30,11 +30,6 @@ function slurm_job_submit(job_desc, part_list, submit_uid)
         return slurm.ESLURM_ACCESS_DENIED
     end
     if job_desc.name == "error" then return slurm.ERROR end
-    if job_desc.name == "broken" then
-        job_desc.comment = "before it broke"
-        local nothing = nil
-        return nothing.field
-    end
     if job_desc.time_limit == slurm.NO_VAL then job_desc.time_limit = slurm.time_str2mins("1:30:00") end
     if job_desc.comment == nil then job_desc.comment = "checked" end
     if job_desc.name == "other" then
@@ -57,7 +52,7 @@ end
 return slurm.SUCCESS
 "#;
 
-fn cluster(plugins: &str, rules: &str) -> Cluster {
+pub(super) fn cluster(plugins: &str, rules: &str) -> Cluster {
     let shape = Shape::small().line(format!("JobSubmitPlugins={plugins}"));
     let shape = shape.partition("PartitionName=second Nodes=n1 MaxTime=60");
     Cluster::prepared(&shape, |dir| fs::write(dir.join("job_submit.lua"), rules).unwrap())
@@ -99,16 +94,6 @@ fn a_script_reads_changes_and_refuses_what_is_submitted() {
         assert!(output.contains("not today, friend"), "{output}");
         cluster.wait_idle();
     });
-}
-
-#[test]
-fn script_error_accepts_the_job_with_earlier_changes() {
-    let cluster = cluster("lua", RULES);
-    let client = alice(&cluster);
-    let id = client.sbatch(&["-Jbroken", "-H"], "exit 0");
-    let record = client.job(id);
-    assert_eq!([record.get("Comment"), record.get("TimeLimit")], ["before it broke", "UNLIMITED"]);
-    client.run("scancel", &[&id.to_string()]).ok();
 }
 
 #[test]
@@ -188,4 +173,31 @@ fn rules_without_a_script_choose_partitions_and_demand_time_limits() {
     let output = client.run("scontrol", &["update", &format!("job={id}"), "TimeLimit=UNLIMITED"]);
     assert!(output.refused().contains("Requested time limit is invalid"));
     client.run("scancel", &[&id.to_string()]).ok();
+}
+
+#[test]
+fn throttle_limits_each_users_submissions_per_hour() {
+    let shape = Shape::small().line("JobSubmitPlugins=throttle");
+    let cluster = Cluster::start(&shape.line("SchedulerParameters=jobs_per_user_per_hour=2"));
+    let client = alice(&cluster);
+    let ids = [(); 2].map(|()| client.sbatch(&["-H"], "exit 0"));
+    let output = client.try_sbatch(&["-H"], "exit 0").refused();
+    assert!(output.contains("Reached jobs per hour limit"), "{output}");
+    assert!(output.contains("violates accounting/QOS policy"), "{output}");
+    client.run("scontrol", &["update", &format!("job={}", ids[0]), "comment=free"]).ok();
+    cluster.client().user(crate::BOB).sbatch(&["-H"], "exit 0");
+}
+
+#[test]
+fn partition_plugin_skips_partitions_with_too_little_memory() {
+    let shape = Shape::small().line("JobSubmitPlugins=partition");
+    let shape = shape.partition("PartitionName=small Nodes=n1 PriorityTier=9 MaxMemPerNode=20");
+    let cluster = Cluster::start(&shape);
+    let client = alice(&cluster);
+    for (memory, partition) in [("--mem=20", "small"), ("--mem=21", "main")] {
+        assert_eq!(
+            client.job(client.sbatch(&["-H", memory], "exit 0")).get("Partition"),
+            partition
+        );
+    }
 }

@@ -1,35 +1,25 @@
 //! Runs the `JobSubmitPlugins` on job submissions and updates before the leader decides them.
-//!
-//! job_submit/lua stays loaded in a separate process that serves one call at a time. The
-//! controller's state is not locked during a call, and a script that times out is killed.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::time::Duration;
 
-use flurm_base::codec;
-use flurm_ctld::{
-    Fields, FromScript, Refused, ScriptCall, ScriptResult, SiteRule, SubmitContext, ToScript,
-};
-use flurm_rt::{AsyncRuntime, Child, Container, Env, Mutex as _, Output, Proc, Spawn, Standard};
+use flurm_ctld::{LuaValue, PrivilegedFields, Refused, SiteRule, SubmitContext, SubmitPlugin};
+use flurm_rt::{Clock, Env, Mutex as _};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::controller::peers::Forwarded;
+use crate::controller::rpc::job_submit_lua;
 use crate::controller::state::Controller;
-use crate::controller::state::script::Running;
-use crate::site_program;
 
-/// Timeout for one call of the script.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Size limit of a message from the script, in bytes.
-const ANSWER_MAX: usize = 16 << 20;
-/// The container of the script's process.
-const CONTAINER: &str = "job_submit";
-
-/// The request as modified by the plugins, and their message for the user.
-pub(crate) type Filtered<'a> = (Cow<'a, Message>, Option<String>);
+/// A request that the plugins have accepted.
+pub(crate) struct Filtered<'a> {
+    /// The request with their changes.
+    pub(crate) message: Cow<'a, Message>,
+    /// Their message for the user.
+    pub(crate) user_message: Option<String>,
+    /// The changes that the caller could not have made, for each job description.
+    pub(crate) privileged: Vec<PrivilegedFields>,
+}
 
 /// Applies the plugins to a request, unless it retries an accepted submission.
 ///
@@ -41,49 +31,85 @@ pub(crate) async fn run_plugins<'a, E: Env>(
     groups: &[String],
     message: &'a Message,
 ) -> Result<Filtered<'a>, Message> {
-    let rules = SiteRule::of(&controller.setup().conf().job_submit_plugins);
+    let plugins = SubmitPlugin::of(&controller.setup().conf().job_submit_plugins);
     let is_retry = || flurm_ctld::is_accepted(request.key(), controller.replica().cluster());
-    if rules.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {
-        return Ok((Cow::Borrowed(message), None));
+    let mut filtered =
+        Filtered { message: Cow::Borrowed(message), user_message: None, privileged: Vec::new() };
+    if plugins.is_empty() || !flurm_ctld::is_judged(message) || is_retry() {
+        return Ok(filtered);
     }
-    let mut filtered = message.clone();
-    let mut messages = Vec::new();
-    let outcome = apply(controller, &rules, request, groups, &mut filtered, &mut messages).await;
-    let messages = (!messages.is_empty()).then(|| messages.join("\n"));
-    match outcome {
-        Ok(()) => Ok((Cow::Owned(filtered), messages)),
-        Err(refused) => Err(flurm_ctld::say(refused.message(), messages)),
-    }
-}
-
-async fn apply<E: Env>(
-    controller: &Controller<E>,
-    rules: &[SiteRule],
-    request: &Forwarded,
-    groups: &[String],
-    message: &mut Message,
-    messages: &mut Vec<String>,
-) -> Result<(), Refused> {
-    let is_het = matches!(
-        message,
-        Message::RequestSubmitBatchHetJob(_) | Message::RequestHetJobAllocation(_)
-    );
+    let is_batch_het = matches!(message, Message::RequestSubmitBatchHetJob(_));
+    let is_het = is_batch_het || matches!(message, Message::RequestHetJobAllocation(_));
     let context = SubmitContext {
         identity: request.identity(),
         user_name: request.user.as_ref().map(|(name, _)| name.as_str()),
         groups,
         changes: matches!(message, Message::RequestUpdateJob(_)),
     };
-    for (offset, desc) in (0..).zip(flurm_ctld::judged_descs(message)) {
-        for rule in rules {
-            controller.with_tables(|view| rule.apply(desc, &context, view))?;
-            match rule {
-                SiteRule::Lua => {
-                    let offset = is_het.then_some(offset);
-                    apply_script(controller, desc, offset, &context, messages).await?;
-                }
-                SiteRule::Logging => log(desc, &context),
-                _ => {}
+    let (mut lines, mut refusal) = (Vec::new(), None);
+    for (offset, desc) in (0..).zip(flurm_ctld::judged_descs(filtered.message.to_mut())) {
+        let mut job = Job {
+            desc,
+            offset: is_het.then_some(offset),
+            peer: &request.peer,
+            said: Vec::new(),
+            privileged: PrivilegedFields::default(),
+        };
+        let outcome = apply(controller, &plugins, &context, &mut job).await;
+        let prefix = if is_batch_het { format!("{offset}: ") } else { String::new() };
+        let said = job.said.iter().flat_map(|text| text.split('\n'));
+        lines.extend(said.map(|line| format!("{prefix}{line}")));
+        filtered.privileged.push(job.privileged);
+        if let Err(refused) = outcome {
+            let entry = job.desc.crontab_entry.as_ref();
+            refusal =
+                Some(match entry.filter(|_| matches!(message, Message::RequestUpdateCrontab(_))) {
+                    Some(at) => flurm_ctld::crontab_refused((at.line_start, at.line_end), &refused),
+                    None => refused.message(),
+                });
+            break;
+        }
+    }
+    filtered.user_message = (!lines.is_empty()).then(|| lines.join("\n"));
+    match refusal {
+        None => Ok(filtered),
+        Some(reply) => Err(flurm_ctld::say(reply, filtered.user_message)),
+    }
+}
+
+/// One job description on its way through the plugins.
+struct Job<'a> {
+    desc: &'a mut JobDesc,
+    /// Its index in a hetjob.
+    offset: Option<u32>,
+    /// The client's IP address; empty for a Unix socket.
+    peer: &'a str,
+    /// Messages for the user.
+    said: Vec<String>,
+    privileged: PrivilegedFields,
+}
+
+async fn apply<E: Env>(
+    controller: &Controller<E>,
+    plugins: &[SubmitPlugin],
+    context: &SubmitContext<'_>,
+    job: &mut Job<'_>,
+) -> Result<(), Refused> {
+    controller.with_tables(|view| flurm_ctld::check_before_plugins(job.desc, context, view))?;
+    for plugin in plugins {
+        match plugin {
+            SubmitPlugin::Rule(SiteRule::Lua) => apply_script(controller, context, job).await?,
+            SubmitPlugin::Rule(SiteRule::Logging) => log(job.desc, context),
+            SubmitPlugin::Rule(rule) => {
+                controller.with_tables(|view| rule.apply(job.desc, context, view))?;
+            }
+            SubmitPlugin::Throttle if context.changes => {}
+            SubmitPlugin::Throttle => {
+                let conf = controller.setup().conf();
+                let limit = conf.scheduler_parameters.number("jobs_per_user_per_hour").unwrap_or(0);
+                let owner = flurm_ctld::owner_uid(job.desc, context.identity.uid);
+                let mut throttle = controller.script().throttle.lock().await;
+                throttle.admit(owner, limit, controller.env().clock().wall())?;
             }
         }
     }
@@ -110,122 +136,26 @@ fn log(desc: &JobDesc, context: &SubmitContext<'_>) {
 /// Calls the script for one job description and applies its changes.
 async fn apply_script<E: Env>(
     controller: &Controller<E>,
-    desc: &mut JobDesc,
-    offset: Option<u32>,
     context: &SubmitContext<'_>,
-    messages: &mut Vec<String>,
+    job: &mut Job<'_>,
 ) -> Result<(), Refused> {
-    let call = controller.with_tables(|view| flurm_ctld::script_call(desc, offset, context, view));
-    let Some(call) = call else { return Ok(()) };
-    let result = call_script(controller, call).await.map_err(|text| {
+    let call =
+        controller.with_tables(|view| flurm_ctld::script_call(job.desc, job.offset, context, view));
+    let Some(mut call) = call else { return Ok(()) };
+    // Scripts base policy on this field, so the client's own claim does not count.
+    let address = if job.peer.is_empty() { "localhost" } else { job.peer };
+    call.desc.insert("alloc_node".into(), LuaValue::Text(address.into()));
+    let result = job_submit_lua::call(controller, call).await.map_err(|text| {
         tracing::error!("job_submit/lua: {text}");
         Refused::because(Errno::SLURM_ERROR.0, format!("job_submit/lua: {text}"))
     })?;
-    messages.extend(result.said.clone());
-    flurm_ctld::obey_script(desc, &result)
-}
-
-/// Calls the script, starting its process if needed. Restarts a process that has died, once.
-async fn call_script<E: Env>(
-    controller: &Controller<E>,
-    call: ScriptCall,
-) -> Result<ScriptResult, String> {
-    let request = codec::encode(&ToScript::Call(Box::new(call)));
-    let mut slot = controller.script().running.lock().await;
-    let mut again = slot.is_some();
-    loop {
-        // Take the process out of the slot: if this future is cancelled it is dropped, so a later
-        // call cannot receive this call's result.
-        let mut running = match slot.take() {
-            Some(running) => running,
-            None => start(controller).await?,
-        };
-        let exchange = exchange(controller, &mut running, &request);
-        match E::Rt::timeout(CALL_TIMEOUT, Box::pin(exchange)).await {
-            Ok(Ok(result)) => {
-                *slot = Some(running);
-                return Ok(result);
-            }
-            Ok(Err(error)) if again => {
-                tracing::warn!("job_submit/lua exited ({error}); restarting it");
-                again = false;
-            }
-            Ok(Err(error)) => return Err(format!("the script's process ended: {error}")),
-            Err(_) => {
-                kill_script(controller).await;
-                return Err(format!("the script took longer than {} s", CALL_TIMEOUT.as_secs()));
-            }
-        }
-        kill_script(controller).await;
+    job.said.extend(result.said.clone());
+    flurm_ctld::obey_script(job.desc, &result)?;
+    job.privileged.take(job.desc, &result, context.changes);
+    if let Some(label) = job.privileged.selinux_context() {
+        tracing::warn!(
+            "job_submit/lua: SELinux context {label} is recorded but not applied to tasks"
+        );
     }
-}
-
-/// Sends one call and serves the script's table requests until it returns.
-async fn exchange<E: Env>(
-    controller: &Controller<E>,
-    running: &mut Running<E>,
-    request: &[u8],
-) -> Result<ScriptResult, String> {
-    let failed = |error: std::io::Error| error.to_string();
-    write(&mut running.input, request).await.map_err(failed)?;
-    loop {
-        let bytes = read(&mut running.output).await.map_err(failed)?;
-        match codec::decode(&bytes)? {
-            FromScript::Done(result) => return Ok(result),
-            FromScript::Wants(table) => {
-                let table: BTreeMap<String, Fields> =
-                    controller.with_tables(|view| flurm_ctld::script_table(table, view));
-                let table = codec::encode(&ToScript::Table(table));
-                write(&mut running.input, &table).await.map_err(failed)?;
-            }
-        }
-    }
-}
-
-async fn write(pipe: &mut (impl AsyncWriteExt + Unpin), bytes: &[u8]) -> std::io::Result<()> {
-    pipe.write_all(&(bytes.len() as u64).to_le_bytes()).await?;
-    pipe.write_all(bytes).await?;
-    pipe.flush().await
-}
-
-async fn read(pipe: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
-    let mut length = [0; 8];
-    pipe.read_exact(&mut length).await?;
-    let length = usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX);
-    if length > ANSWER_MAX {
-        return Err(std::io::Error::other(format!("reply of {length} bytes is too large")));
-    }
-    let mut bytes = vec![0; length];
-    pipe.read_exact(&mut bytes).await?;
-    Ok(bytes)
-}
-
-async fn start<E: Env>(controller: &Controller<E>) -> Result<Running<E>, String> {
-    let file = controller.setup().conf_path().with_file_name("job_submit.lua");
-    let proc = controller.env().proc();
-    let container = controller.container_name(CONTAINER);
-    proc.container(&container).await.map_err(|error| error.to_string())?;
-    let argv = vec!["flurmlua".into(), "--job-submit".into(), file.display().to_string()];
-    let spawn = site_program::as_lua(controller.lua().to_path_buf(), argv, container);
-    let spawn = Spawn { stdin: Output::Pipe, ..spawn };
-    let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
-    let (input, output) = (child.take_pipe(Standard::Input), child.take_pipe(Standard::Output));
-    let (Some(input), Some(output)) = (input, output) else {
-        return Err("could not open pipes to the script".into());
-    };
-    Ok(Running { _child: child, input, output })
-}
-
-/// Kills the script's process and removes its container.
-async fn kill_script<E: Env>(controller: &Controller<E>) {
-    let container =
-        match controller.env().proc().container(&controller.container_name(CONTAINER)).await {
-            Ok(container) => container,
-            Err(error) => return tracing::warn!("could not kill job_submit/lua: {error}"),
-        };
-    for done in [container.kill().await.map(drop), container.remove().await] {
-        if let Err(error) = done {
-            tracing::debug!("could not clean up after job_submit/lua: {error}");
-        }
-    }
+    Ok(())
 }

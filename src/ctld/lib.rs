@@ -53,11 +53,18 @@ pub use node::topology::{address_of, has_switches, topology};
 pub use node_liveness::NodeLiveness;
 pub use plugins::burst_buffer::{BurstCall, BurstWork, burst_pools, burst_refused, burst_rules};
 pub use plugins::job_submit::{
-    FromScript, ScriptCall, ScriptResult, ScriptTable, SiteRule, SubmitContext, ToScript,
-    is_judged, judged_descs, obey_script, say, script_call, script_table,
+    SiteRule, SubmitContext, SubmitPlugin, is_judged, judged_descs, say,
 };
 pub use plugins::mail::MailProgCall;
-pub use plugins::script_fields::{FieldKind, Fields, LuaValue, settable};
+pub use plugins::privileged::{PrivilegedFields, check_before_plugins};
+pub use plugins::script_call::{
+    FromScript, ScriptCall, ScriptEvent, ScriptLevel, ScriptResult, ScriptTable, ToScript,
+    obey_script, script_call,
+};
+pub use plugins::script_fields::{FieldKind, record_write, settable};
+pub use plugins::script_records::{ASSOCIATION_FIELDS, association_fields, script_table};
+pub use plugins::script_value::{Fields, LuaValue};
+pub use plugins::throttle::SubmitThrottle;
 pub use refused::Refused;
 pub use request::{Decision, Gather, ReplyKind, Request, WillRunQuery};
 pub use view::build_info::{BuildFacts, build_info, version};

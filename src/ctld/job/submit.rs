@@ -210,7 +210,7 @@ fn submit_host(desc: &JobDesc) -> Option<String> {
 }
 
 /// Returns the uid or gid if the client set one.
-fn named_id(id: u32) -> Option<u32> {
+pub(crate) fn named_id(id: u32) -> Option<u32> {
     (id != NO_VAL && id != AUTH_NOBODY).then_some(id)
 }
 

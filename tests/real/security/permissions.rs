@@ -125,6 +125,6 @@ fn job_names_cannot_forge_log_lines() {
     let logs = fs::read_dir(cluster.folder.join("log")).unwrap();
     let text: String = logs.map(|log| fs::read_to_string(log.unwrap().path()).unwrap()).collect();
     assert!(text.contains(r"name:a\nFORGED"), "{text}");
-    assert!(text.contains(r"lua: info: a\u{a}FORGED"), "{text}");
+    assert!(text.contains(r"lua: a\nFORGED"), "{text}");
     assert!(!text.contains("\nFORGED"), "{text}");
 }

@@ -4,8 +4,6 @@
 //! commits any commands, and replies. A panic while deciding or replying fails only that request:
 //! these steps hold read locks on the state, which a panic does not poison.
 
-use std::borrow::Cow;
-
 use flurm_base::panics::{Panic, contain};
 use std::pin::Pin;
 
@@ -22,7 +20,7 @@ use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::reconfigure;
 use crate::controller::replica::SharedDiagnostics;
 use crate::controller::rpc::allocations;
-use crate::controller::rpc::job_submit;
+use crate::controller::rpc::job_submit::{self, Filtered};
 use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::node_addresses;
 use crate::controller::rpc::token_request;
@@ -177,28 +175,36 @@ async fn answer<E: Env>(
         accounting::await_first_associations(controller).await;
     }
     let prepared = contain_future(prepare(controller, request, message)).await;
-    let (resolved, message, user_message) = match prepared.map_err(internal_error) {
-        Ok(Ok(prepared)) => prepared,
-        Ok(Err(reply)) | Err(reply) => return Ok(reply),
-    };
+    let (resolved, Filtered { message, user_message, privileged }) =
+        match prepared.map_err(internal_error) {
+            Ok(Ok(prepared)) => prepared,
+            Ok(Err(reply)) | Err(reply) => return Ok(reply),
+        };
     let _serialized = match flurm_ctld::changes_association(&message) {
         true => Some(controller.association_updates().lock().await),
         false => None,
     };
     let action = contain(|| decide(controller, request, &message, resolved));
-    let action = action.unwrap_or_else(|panic| Action::Reply(internal_error(panic)));
+    let mut action = action.unwrap_or_else(|panic| Action::Reply(internal_error(panic)));
+    let second = match &mut action {
+        Action::Propose(command, _) => flurm_ctld::PrivilegedFields::apply(&privileged, command),
+        _ => None,
+    };
     let reply = execute(controller, action, request.release).await?;
+    if let Some(second) = second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
+        controller.propose(&second).await?;
+    }
     let reply = allocations::with_groups(controller, request.release, reply).await;
     Ok(flurm_ctld::say(reply, user_message))
 }
 
 /// Checks limits and permissions, performs the lookups and runs the job_submit plugins. Returns the
-/// lookup results, the filtered request and the plugins' message for the user, or else the refusal.
+/// lookup results and the filtered request, or else the refusal.
 async fn prepare<'a, E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     message: &'a Message,
-) -> Result<(Resolved, Cow<'a, Message>, Option<String>), Message> {
+) -> Result<(Resolved, Filtered<'a>), Message> {
     // `decide` checks the limits again, on what the plugins have made of the request.
     let refusal =
         flurm_ctld::exceeded_limit(message, request.key(), controller.replica().cluster());
@@ -207,9 +213,9 @@ async fn prepare<'a, E: Env>(
         .map_err(|refused| refused.message())?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
-    let (message, user_message) =
+    let filtered =
         job_submit::run_plugins(controller, request, &resolved.group_names, message).await?;
-    Ok((resolved, message, user_message))
+    Ok((resolved, filtered))
 }
 
 /// Fails unless this replica leads, is up to date and has a configuration.

@@ -3,6 +3,7 @@
 pub(crate) mod allocations;
 pub(crate) mod dispatch;
 pub(crate) mod job_submit;
+mod job_submit_lua;
 pub(crate) mod lookup;
 pub(crate) mod node_addresses;
 pub(crate) mod session;

@@ -1,6 +1,6 @@
 //! Parsers for the CPU, memory and load information in `/proc`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::BitSet;
 
@@ -86,6 +86,34 @@ pub fn cpu_order(cpuinfo: &str) -> Vec<u32> {
     cpus.into_iter().map(|(_, _, cpu)| cpu).collect()
 }
 
+/// Returns the sysfs files that [`with_topology`] needs: none on x86, where `/proc/cpuinfo` names
+/// sockets and cores itself.
+pub fn topology_files(cpuinfo: &str) -> Vec<String> {
+    match cpuinfo.lines().any(|line| line.starts_with("core id")) {
+        true => Vec::new(),
+        false => cpu_order(cpuinfo).into_iter().flat_map(files_of).collect(),
+    }
+}
+
+/// The files with a CPU's socket and with the CPUs of its core. `core_id` is not unique on arm64.
+fn files_of(cpu: u32) -> [String; 2] {
+    ["physical_package_id", "thread_siblings_list"]
+        .map(|name| format!("/sys/devices/system/cpu/cpu{cpu}/topology/{name}"))
+}
+
+/// Rewrites `/proc/cpuinfo` with the sockets and cores in `files`, the contents of
+/// [`topology_files`] by path. Leaves it unchanged if one is missing.
+pub fn with_topology(cpuinfo: String, files: &BTreeMap<String, String>) -> String {
+    let entry = |cpu| {
+        let [socket, siblings] = files_of(cpu).map(|path| files.get(&path));
+        // Firmware that describes no sockets gives -1.
+        let socket = socket?.trim().parse::<u32>().unwrap_or(0);
+        let core = siblings?.trim().split([',', '-']).next()?.parse::<u32>().ok()?;
+        Some(format!("processor: {cpu}\nphysical id: {socket}\ncore id: {core}\n"))
+    };
+    cpu_order(&cpuinfo).into_iter().map(entry).collect::<Option<String>>().unwrap_or(cpuinfo)
+}
+
 /// Parses a Linux CPU list such as `0-3,8`, skipping invalid items.
 pub fn cpu_list(text: &str) -> BitSet {
     BitSet::parse_known(text, CPUS_MAX)
@@ -112,6 +140,22 @@ pub fn load_hundredths(loadavg: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn arm64_sockets_and_threads_come_from_sysfs() {
+        let cpuinfo: String =
+            (0..8).map(|cpu| format!("processor\t: {cpu}\nCPU part\t: 0x0af\n\n")).collect();
+        let contents = (0..8).flat_map(|cpu| {
+            [format!("{}\n", 36 + cpu % 4 / 2), format!("{},{}\n", cpu % 4, cpu % 4 + 4)]
+        });
+        let files = topology_files(&cpuinfo).into_iter().zip(contents).collect();
+        assert_eq!(with_topology(cpuinfo.clone(), &BTreeMap::new()), cpuinfo);
+        let cpuinfo = with_topology(cpuinfo, &files);
+        let expected = Processors { cpus: 8, sockets: 2, cores_per_socket: 2, threads_per_core: 2 };
+        assert_eq!(processors(&cpuinfo), Some(expected));
+        assert_eq!(cpu_order(&cpuinfo), [0, 4, 1, 5, 2, 6, 3, 7]);
+        assert!(topology_files(&cpuinfo).is_empty());
+    }
 
     #[test]
     fn hyperthreads_are_distinguished_from_cores() {

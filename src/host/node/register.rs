@@ -13,6 +13,7 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
 
 use crate::net::rpc::return_code;
+use crate::node::resources::detect;
 use crate::node::state::NodeDaemon;
 
 /// Asks for the list of trackable resources (slurm_protocol_defs.h, `SLURMD_REG_FLAG_RESP`).
@@ -134,13 +135,27 @@ async fn text<E: Env>(daemon: &NodeDaemon<E>, path: &str) -> String {
     String::from_utf8_lossy(&bytes).trim_end().to_owned()
 }
 
+/// Returns the size of the file system at `TmpFS`; 0 if there is none.
+async fn tmp_disk_mib<E: Env>(daemon: &NodeDaemon<E>) -> u32 {
+    let node = daemon.conf();
+    let path = flurm_conf::Paths::for_node(&daemon.setup().conf().paths.tmp_fs, node);
+    match daemon.env().fs().capacity(Path::new(&path)).await {
+        Ok(bytes) => u32::try_from(bytes >> 20).unwrap_or(u32::MAX),
+        Err(error) if error.kind() == std::io::ErrorKind::Unsupported => node.tmp_disk_mib,
+        Err(error) => {
+            tracing::warn!("could not measure TmpFS {path}: {error}");
+            0
+        }
+    }
+}
+
 async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let conf = daemon.conf();
     let clock = daemon.env().clock();
     let now = clock.wall();
     let (meminfo, loadavg) = texts(daemon).await;
     let memory = machine::memory(&meminfo);
-    let found = machine::processors(&text(daemon, "/proc/cpuinfo").await);
+    let found = machine::processors(&detect::cpuinfo(daemon.env()).await);
     let found = found.unwrap_or(machine::Processors {
         cpus: conf.cpus,
         sockets: conf.sockets,
@@ -150,6 +165,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let release = text(daemon, "/proc/sys/kernel/osrelease").await;
     let version = text(daemon, "/proc/sys/kernel/version").await;
     let os = text(daemon, "/proc/sys/kernel/ostype").await;
+    let tmp_disk = tmp_disk_mib(daemon).await;
     let live: Vec<_> = daemon.ledger().live().collect();
     let step = |&(job, attempt, _): &(JobId, AttemptId, _)| {
         // After only a prolog launch, the controllers must not consider the script launched.
@@ -170,7 +186,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         cores: found.cores_per_socket,
         threads: found.threads_per_core,
         real_memory: if memory.total_mib > 0 { memory.total_mib } else { conf.real_memory_mib },
-        tmp_disk: conf.tmp_disk_mib,
+        tmp_disk,
         up_time: u32::try_from(now.since(daemon.booted()).as_secs()).unwrap_or(u32::MAX),
         hash_val: daemon.setup().conf().hash,
         cpu_load: machine::load_hundredths(&loadavg).unwrap_or(0),

@@ -1,13 +1,15 @@
-//! GPU detection (`AutoDetect` in gres.conf).
+//! Detection of CPUs, and of GPUs (`AutoDetect` in gres.conf).
 //!
 //! NVML is loaded in a separate process, `flurmgpu`, to isolate the node daemon from it. A failure
 //! is logged and leaves the node with its configured GPUs.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_conf::Detect;
 use flurm_node::gpus::{self, GPUS_MAX, Gpu};
+use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Child, Env, Fs, Output, Proc, Spawn, Standard};
 use tokio::io::AsyncReadExt;
 
@@ -16,7 +18,22 @@ const TEXT_MAX: usize = 64 << 10;
 /// Timeout of `flurmgpu`. Initializing an idle driver takes seconds.
 const NVML_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Detects the machine's GPUs. `root` is the parent of `proc` and `sys`.
+/// Maximum size of `/proc/cpuinfo` in bytes; enough for 1,024 CPUs.
+const CPUINFO_MAX: usize = 8 << 20;
+
+/// Returns `/proc/cpuinfo` with sockets and cores on every architecture; empty if it is unreadable.
+pub(crate) async fn cpuinfo<E: Env>(env: &E) -> String {
+    let bytes = env.fs().read(Path::new("/proc/cpuinfo"), CPUINFO_MAX).await.unwrap_or_default();
+    let cpuinfo = String::from_utf8_lossy(&bytes).into_owned();
+    let mut files = BTreeMap::new();
+    for path in machine::topology_files(&cpuinfo) {
+        let content = text(env, PathBuf::from(&path)).await;
+        files.insert(path, content);
+    }
+    machine::with_topology(cpuinfo, &files)
+}
+
+/// Detects the machine's GPUs, in the order in which their driver numbers them. `root` is the parent of `proc` and `sys`.
 pub(crate) async fn gpus<E: Env>(env: &E, detect: Detect, root: &Path, program: &Path) -> Vec<Gpu> {
     match detect {
         Detect::Off => Vec::new(),

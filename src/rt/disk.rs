@@ -108,6 +108,11 @@ pub trait Fs: Send + Sync + 'static {
     fn read_link(&self, _path: &Path) -> impl Future<Output = io::Result<PathBuf>> + Send {
         async { Err(io::ErrorKind::Unsupported.into()) }
     }
+    /// Returns the total size in bytes of the file system that holds `path`. Unsupported in
+    /// simulation.
+    fn capacity(&self, _path: &Path) -> impl Future<Output = io::Result<u64>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// Sets the permission bits of a file, directory or Unix socket.
     fn set_mode(&self, path: &Path, unix_mode: u32) -> impl Future<Output = io::Result<()>> + Send;
     /// Sets the owner and group of a file or directory.

@@ -42,14 +42,18 @@ fn short(name: &str) -> &str {
 
 /// Describes the detected hardware like `slurmd -C`.
 pub fn describe() -> String {
-    let text = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    let cpuinfo = text("/proc/cpuinfo");
+    let files =
+        machine::topology_files(&cpuinfo).into_iter().map(|path| (path.clone(), text(&path)));
+    let cpuinfo = machine::with_topology(cpuinfo, &files.collect());
     let env = Tokio::new();
     let name = env.hostname();
     let memory = machine::memory(&text("/proc/meminfo")).total_mib;
     let up = env.clock().monotonic().as_secs();
     let (days, hours) = (up / 86_400, up / 3_600 % 24);
     let (minutes, seconds) = (up / 60 % 60, up % 60);
-    let processors = match machine::processors(&text("/proc/cpuinfo")) {
+    let processors = match machine::processors(&cpuinfo) {
         Some(found) => format!(
             "CPUs={} Boards=1 SocketsPerBoard={} CoresPerSocket={} ThreadsPerCore={}",
             found.cpus, found.sockets, found.cores_per_socket, found.threads_per_core

@@ -46,6 +46,8 @@ pub struct NodeGres {
     pub(super) files: Vec<DeviceFile>,
     /// Enabled entries of [`GPU_VARIABLES`].
     variables: Vec<&'static str>,
+    /// The driver's number of each GPU, by device index; empty if they are the same.
+    driver_numbers: Vec<usize>,
 }
 
 /// A shared GRES (`mps`, `shard`) is configured on a node without GPU device files.
@@ -140,6 +142,18 @@ impl NodeGres {
         Ok(all)
     }
 
+    /// Makes the GPU variables count in the order of `detected`. Device indices follow slurm.conf,
+    /// which groups GPUs by type.
+    #[must_use]
+    pub fn numbered_as(mut self, detected: &[Gpu]) -> Self {
+        let mut gpus: Vec<_> =
+            self.files.iter().filter(|file| file.plugin_id == gres_plugin_id(GPU)).collect();
+        gpus.dedup_by_key(|file| file.number);
+        let numbers = gpus.iter().map(|file| detected.iter().position(|gpu| gpu.file == file.path));
+        self.driver_numbers = numbers.collect::<Option<_>>().unwrap_or_default();
+        self
+    }
+
     /// Encodes the GRES for the node's registration.
     pub fn registration(&self) -> Mem {
         if self.records.is_empty() {
@@ -230,9 +244,19 @@ impl NodeGres {
         indices: &[usize],
         constrained: bool,
     ) -> Vec<String> {
-        let known = list(indices.iter().map(|at| devices[*at].to_string()));
-        let seen =
-            if constrained { list(indices.iter().map(usize::to_string)) } else { known.clone() };
+        let number = |device: &u32| {
+            let index = *device as usize;
+            self.driver_numbers.get(index).copied().unwrap_or(index)
+        };
+        let numbers = indices.iter().map(|at| number(&devices[*at]));
+        // In a device cgroup, the driver counts only the accessible GPUs.
+        let rank = |own: usize| devices.iter().filter(|other| number(other) < own).count();
+        let known = list(numbers.clone().map(|number| number.to_string()));
+        let seen = if constrained {
+            list(numbers.map(|own| rank(own).to_string()))
+        } else {
+            known.clone()
+        };
         let seen = self.variables.iter().map(|name| format!("{name}={seen}"));
         std::iter::once(format!("{own}={known}")).chain(seen).collect()
     }
@@ -493,6 +517,19 @@ mod tests {
             "{entries:?}"
         );
         assert!(entries.contains(&"CUDA_VISIBLE_DEVICES=1".to_owned()), "{entries:?}");
+    }
+
+    #[test]
+    fn variables_count_detected_gpus_in_the_drivers_order() {
+        let lines = "Name=gpu Type=a File=/dev/nvidia[0,2]\nName=gpu Type=b File=/dev/nvidia1\n";
+        let gres = of_text(lines, "GresTypes=gpu\nNodeName=n1 Gres=gpu:b:1,gpu:a:2", 0).unwrap();
+        let gres =
+            gres.numbered_as(&gpus::of_lines("a|/dev/nvidia0\nb|/dev/nvidia1\na|/dev/nvidia2"));
+        // Device 0 is the GPU of type b.
+        let of_b = |constrained| gres.visible("OWN", &[0, 1], &[0], constrained)[..2].join(" ");
+        assert_eq!(of_b(false), "OWN=1 CUDA_VISIBLE_DEVICES=1");
+        assert_eq!(of_b(true), "OWN=1 CUDA_VISIBLE_DEVICES=1");
+        assert_eq!(gres.visible("OWN", &[0, 2], &[0], true)[1], "CUDA_VISIBLE_DEVICES=0");
     }
 
     #[test]

@@ -8,14 +8,13 @@ use flurm_node::binding::Topology;
 use flurm_node::machine;
 use flurm_rt::{Env, Fs};
 
-/// Maximum size of `/proc/cpuinfo` in bytes; enough for 1,024 CPUs.
-const TEXT_MAX: usize = 8 << 20;
+/// Maximum size of a CPU list in bytes.
+const TEXT_MAX: usize = 64 << 10;
 /// Maximum number of NUMA domains.
 const DOMAINS_MAX: usize = 64;
 /// Combines the core counts in slurm.conf with the machine's CPU IDs and NUMA domains.
 pub(crate) async fn load<E: Env>(env: &E, node: &NodeConf) -> Topology {
-    let text = env.fs().read(&PathBuf::from("/proc/cpuinfo"), TEXT_MAX).await.unwrap_or_default();
-    let mut order = machine::cpu_order(&String::from_utf8_lossy(&text));
+    let mut order = machine::cpu_order(&super::detect::cpuinfo(env).await);
     if order.is_empty() {
         order = (0..u32::from(node.cpus.max(1))).collect();
     }

@@ -28,11 +28,13 @@ pub(crate) async fn load<E: Env>(
     }
     let mut lines: Vec<GresLine> = conf.of_node(&node.name).cloned().collect();
     let detect = conf.detect_on(&node.name);
+    let mut found = Vec::new();
     if detect != Detect::Off {
         let root = PathBuf::from("/");
-        let found = detect::gpus(env, detect, &root, &programs.join("flurmgpu")).await;
+        found = detect::gpus(env, detect, &root, &programs.join("flurmgpu")).await;
         tracing::info!("AutoDetect found {} GPUs", found.len());
         add_detected_gpus(&mut lines, node, topology, detect, &found);
     }
-    NodeGres::new(lines, node).map_err(|error| error.to_string())
+    let gres = NodeGres::new(lines, node).map_err(|error| error.to_string())?;
+    Ok(gres.numbered_as(&found))
 }

@@ -158,7 +158,7 @@ impl OpenPmix {
             abort: Some(on_abort),
             fence: Some(on_fence),
             fetch: Some(on_fetch),
-            others: [0; 32],
+            others: [0; 64],
         }));
         let about = Vec::leak(about);
         // SAFETY: module and list live as long as the process.

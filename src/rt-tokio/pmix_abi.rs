@@ -1,6 +1,7 @@
-//! The server-side C ABI of libpmix 4, loaded on demand.
+//! The server-side C ABI of libpmix 4 to 6, loaded on demand.
 //!
 //! Source: `pmix_common.h` and `pmix_server.h` of OpenPMIx 4.2. The layouts assume 64-bit pointers.
+//! Open MPI programs also run with 5.0 and 6.1.
 #![expect(unsafe_code, reason = "FFI to libpmix")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
@@ -9,8 +10,8 @@ use crate::library::SharedLibrary;
 
 /// Soname of the supported library.
 const FILE: &CStr = c"libpmix.so.2";
-/// Version prefix that these layouts match.
-const MAJOR: &str = "4.";
+/// Version prefixes that these layouts match.
+const MAJORS: [&str; 3] = ["4.", "5.", "6."];
 
 pub(crate) const SUCCESS: c_int = 0;
 pub(crate) const ERROR: c_int = -1;
@@ -182,7 +183,7 @@ pub(crate) struct Module {
     pub(crate) fence: Option<Fence>,
     pub(crate) fetch: Option<Fetch>,
     /// 23 unused callbacks, plus space for those of later releases.
-    pub(crate) others: [usize; 32],
+    pub(crate) others: [usize; 64],
 }
 
 /// The functions of the library.
@@ -211,14 +212,14 @@ impl Library {
         // `RTLD_GLOBAL`: the library's plugins resolve its symbols.
         let library = SharedLibrary::open(FILE, libc::RTLD_LAZY | libc::RTLD_GLOBAL)?;
         let at = |name: &CStr| library.at(name);
-        // SAFETY: `PMIx_Get_version` has this signature in all releases, the others in the release
+        // SAFETY: `PMIx_Get_version` has this signature in all releases, the others in the releases
         // checked below.
         unsafe {
             let version: unsafe extern "C" fn() -> *const c_char =
                 std::mem::transmute(at(c"PMIx_Get_version")?);
             let version = CStr::from_ptr(version()).to_string_lossy().into_owned();
-            if !version.split(' ').any(|word| word.starts_with(MAJOR)) {
-                return Err(format!("found {version}, but libpmix {MAJOR}x is required"));
+            if !version.split(' ').any(|word| MAJORS.iter().any(|major| word.starts_with(major))) {
+                return Err(format!("found {version}, but libpmix 4, 5 or 6 is required"));
             }
             Ok(Self {
                 server_init: std::mem::transmute::<*mut c_void, _>(at(c"PMIx_server_init")?),

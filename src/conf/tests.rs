@@ -148,8 +148,10 @@ fn trailing_text_is_rejected() {
 
 #[test]
 fn unsupported_values_cause_errors_or_warnings() {
-    let text = errors("JobSubmitPlugins=lua,throttle");
-    assert!(text.contains("JobSubmitPlugins: `throttle` is not supported"), "{text}");
+    let text = errors("JobSubmitPlugins=lua,pbs");
+    assert!(text.contains("JobSubmitPlugins: `pbs` is not supported"), "{text}");
+    let text = errors("JobSubmitPlugins=throttle\nSchedulerParameters=jobs_per_user_per_hour=x");
+    assert!(text.contains("`x` is not a whole number"), "{text}");
     assert_eq!(warnings("JobSubmitPlugins=job_submit/lua,partition"), "");
     assert_eq!(warnings("EioTimeout=60\nMailDomain=none\nSwitchType=switch/none"), "");
     let expected = "slurm.conf:4:13: warning: VSizeFactor: `50` is accepted but has no effect yet";

@@ -269,6 +269,7 @@ pub const GLOBAL: &[Key] = &[
     key("SchedulerParameters", Text).partly(&[
         "bf_max_job_test",
         "enable_user_top",
+        "jobs_per_user_per_hour",
         "kill_invalid_depend",
         "max_array_tasks",
         "max_script_size",
@@ -345,7 +346,7 @@ pub const GLOBAL: &[Key] = &[
         "OOMKillStep",
     ]),
     key("TaskProlog", Text).honoured(),
-    key("TmpFS", Text).default("/tmp"),
+    key("TmpFS", Text).default("/tmp").honoured(),
     key("TopologyParam", Text).partly(&["TopoOptional"]),
     key("TopologyPlugin", Text).default("topology/flat").partly(&[
         "topology/flat",

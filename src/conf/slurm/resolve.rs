@@ -233,14 +233,27 @@ impl Resolver<'_> {
 
     /// Rejects unsupported `JobSubmitPlugins`, because skipping them would bypass site policy.
     fn check_job_submit_plugins(&mut self) {
-        const KNOWN: [&str; 6] =
-            ["all_partitions", "defaults", "logging", "lua", "partition", "require_timelimit"];
+        const KNOWN: [&str; 7] = [
+            "all_partitions",
+            "defaults",
+            "logging",
+            "lua",
+            "partition",
+            "require_timelimit",
+            "throttle",
+        ];
         for name in fields::list(self.text("JobSubmitPlugins")) {
             if !KNOWN.contains(&name.trim_start_matches("job_submit/")) {
                 let text =
                     format!("`{name}` is not supported; expected one of {}", KNOWN.join(", "));
                 self.error("JobSubmitPlugins", &text);
             }
+        }
+        let parameters = Parameters(self.text("SchedulerParameters").to_owned());
+        let limit = parameters.value("jobs_per_user_per_hour");
+        if let Some(limit) = limit.filter(|limit| limit.parse::<u64>().is_err()) {
+            let text = format!("jobs_per_user_per_hour: `{limit}` is not a whole number");
+            self.error("SchedulerParameters", &text);
         }
     }
 

@@ -15,7 +15,12 @@ pub fn load(path: &str) -> Result<String, String> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(format!("longer than {FILE_BYTES_MAX} bytes"));
     }
-    String::from_utf8(bytes).map_err(|error| format!("not UTF-8: {error}"))
+    flurm_conf::decode(&bytes)
+}
+
+/// Whether a daemon would try to read the optional file at `path`. Only a missing one is skipped.
+pub(crate) fn is_present(path: &Path) -> bool {
+    path.try_exists().unwrap_or(true)
 }
 
 /// Returns the path of flurm.conf, in the directory of slurm.conf.
@@ -31,7 +36,7 @@ pub fn slurm_conf(path: &Path) -> Result<Conf, Vec<Diagnostic>> {
 /// Reads flurm.conf beside slurm.conf, or takes its defaults when there is none.
 pub fn flurm_conf(slurm_conf: &Path, conf: &Conf) -> Result<FlurmConf, Vec<Diagnostic>> {
     let path = flurm_conf_path(slurm_conf);
-    if path.exists() {
+    if is_present(&path) {
         FlurmConf::parse(&load, &path.to_string_lossy(), conf)
     } else {
         FlurmConf::without_file(conf)

@@ -76,13 +76,19 @@ impl Report {
         self.push(Severity::Warning, place, Some(key), message.into());
     }
 
+    pub(crate) fn has_errors(&self) -> bool {
+        self.errors_count > 0
+    }
+
     /// Returns all diagnostics, as `Err` if any of them is an error.
     pub(crate) fn into_result(self) -> Result<Vec<Diagnostic>, Vec<Diagnostic>> {
         if self.errors_count == 0 { Ok(self.messages) } else { Err(self.messages) }
     }
 
     fn push(&mut self, severity: Severity, place: &Place, key: Option<&str>, message: String) {
-        if self.messages.len() < Self::MESSAGES_MAX {
+        // Warnings must not crowd out the first error.
+        let is_first_error = severity == Severity::Error && self.errors_count == 1;
+        if self.messages.len() < Self::MESSAGES_MAX || is_first_error {
             let (place, key) = (place.clone(), key.map(str::to_owned));
             self.messages.push(Diagnostic { place, severity, key, message });
         }

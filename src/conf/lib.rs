@@ -3,6 +3,7 @@
 //!
 //! The crate is pure: the caller supplies file contents through a [`Loader`].
 
+mod audit;
 mod diagnostic;
 mod files;
 mod keys;
@@ -13,6 +14,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
+pub use audit::{Verdict, audit, audit_unread};
 pub use diagnostic::{Diagnostic, Place, Severity};
 pub use files::associations;
 pub use files::burst_buffer::BurstConf;
@@ -24,7 +26,9 @@ pub use files::oci::{EnvFile, OciConf};
 pub use files::plugstack::{PlugStack, StackLine};
 pub use files::slurmdbd::{DbdConf, DbdStorage, Purge, PurgeUnit, Retention};
 pub use files::slurmdbd_keys::SLURMDBD as SLURMDBD_KEYS;
+pub use files::topologies::{NamedTopology, Topologies, TopologyKind};
 pub use files::topology::{SwitchConf, TopologyConf};
+pub use keys::effect::Effect;
 pub use keys::key;
 pub use keys::table;
 pub use keys::words;
@@ -38,6 +42,7 @@ pub use slurm::frequency::task_frequency_s;
 pub use slurm::node::{NodeConf, NodeState};
 pub use slurm::partition::{PartitionConf, PartitionState, Sharing};
 pub use slurm::resolve::parse;
+pub use syntax::encoding::decode;
 pub use syntax::parameters::Parameters;
 pub use syntax::source::{FILE_BYTES_MAX, FILES_MAX, INCLUDE_DEPTH_MAX, Loader};
 pub use syntax::value;

@@ -101,11 +101,7 @@ fn ill_typed_values_are_refused_with_what_is_allowed() {
             "SlurmctldPort=0",
             "3:15: error: SlurmctldPort: `0` is not a port from 1 to 65535 or a range",
         ),
-        (
-            "ReconfigFlags=x",
-            "3:15: error: ReconfigFlags: `x` is not one of KeepPartInfo, KeepPartState, KeepPowerSaveSettings",
-        ),
-        ("ReturnToService=3", "3:17: error: ReturnToService: expected 0, 1 or 2"),
+        ("PropagatePrioProcess=3", "3:22: error: PropagatePrioProcess: expected 0, 1 or 2"),
         ("FirstJobId=10\nMaxJobId=9", "3:12: error: FirstJobId: is above MaxJobId 9"),
         (
             "AuthType=auth/foo",
@@ -154,17 +150,76 @@ fn unsupported_values_cause_errors_or_warnings() {
     assert!(text.contains("`x` is not a whole number"), "{text}");
     assert_eq!(warnings("JobSubmitPlugins=job_submit/lua,partition"), "");
     assert_eq!(warnings("EioTimeout=60\nMailDomain=none\nSwitchType=switch/none"), "");
-    let expected = "slurm.conf:4:13: warning: VSizeFactor: `50` is accepted but has no effect yet";
+    let expected = "slurm.conf:4:13: warning: VSizeFactor: is not enforced";
     assert_eq!(warnings("EioTimeout=50\nVSizeFactor=50"), expected);
     let text = warnings("PrivateData=jobs,cloud");
     assert!(text.contains("PrivateData: `cloud` is not known and has no effect"), "{text}");
-    let text = errors("PartitionName=p AllocNodes=login1");
-    assert!(text.ends_with("`login1` is refused: the submit host is not verified"));
-    let expected = "slurm.conf:3:18: warning: SlurmdParameters: `l3cache_as_socket` is accepted but has \
-                    no effect yet";
+    let text = errors("TLSType=tls/s2n");
+    assert!(text.ends_with("`tls/s2n` is refused: connections would not be encrypted"));
+    assert!(!warnings("JobCompPass=secret").contains("secret"));
+    let expected =
+        "slurm.conf:3:18: warning: SlurmdParameters: `l3cache_as_socket` is not enforced";
     assert_eq!(warnings("SlurmdParameters=config_overrides,l3cache_as_socket"), expected);
     let text = warnings("CryptoType=crypto/munge");
     assert!(text.contains("CryptoType: is the old name of CredType"), "{text}");
+}
+
+#[test]
+fn what_works_causes_no_warning() {
+    let text = "LaunchParameters=use_interactive_step\nJobAcctGatherType=jobacct_gather/cgroup\n\
+                SchedulerParameters=bf_continue,bf_max_job_user=5,max_switch_wait=60\n\
+                MpiDefault=pmix_v4\nCompleteWait=32\nNodeName=n1 Procs=2 Feature=a\n\
+                PartitionName=a Nodes=n1 Priority=50 Shared=EXCLUSIVE AllocNodes=login[1-2]";
+    assert_eq!(warnings(text), "");
+}
+
+#[test]
+fn malformed_options_are_reported() {
+    let text = warnings("SchedulerParameters=bf_max_job_user=ten");
+    assert!(text.ends_with("`bf_max_job_user` is not enforced: expected a whole number"), "{text}");
+    assert!(errors("PreemptType=preempt/qso\nPreemptMode=CANCEL").contains("preempt/qos"));
+    assert!(errors("PriorityType=priority/multi").contains("priority/multifactor"));
+    assert!(errors("PriorityWeightTRES=CPU=1000,Mem").contains("`Mem` is not a `name=weight`"));
+    assert!(errors("AuthInfo=ttl=9999").contains("`ttl` must be"));
+    assert!(errors("PartitionName=p AllocNodes=a[1-").contains("unbalanced brackets"));
+}
+
+#[test]
+fn what_slurm_only_logs_is_a_warning() {
+    let rows = [
+        ("ReconfigFlags=x", "`x` is not known and has no effect"),
+        ("ReturnToService=3", "is out of range; 2 is used"),
+        ("DownNodes=n1", "unknown node n1"),
+        ("PartitionName=p OverSubscribe=YES:1", "`YES:1` has an invalid count; NO is used"),
+    ];
+    for (text, expected) in rows {
+        assert!(warnings(text).ends_with(expected), "{text}: {}", warnings(text));
+    }
+}
+
+#[test]
+fn rare_spellings_are_accepted() {
+    let conf = good(
+        "PropagateResourceLimitsExcept=\"RLIMIT_MEMLOCK CORE\"\nSlurmdDebug=10\nSuspendTime=300s\nSrunPortRange=0-0",
+    );
+    let limits = conf.propagate_limits;
+    assert!(limits.contains("NOFILE") && !limits.contains("MEMLOCK") && !limits.contains("CORE"));
+    assert_eq!((conf.number("SlurmdDebug"), conf.times.suspend_time_s), (Some(9), Limit::At(300)));
+    assert!(errors("SlurmctldPort=0-0").contains("expected a port"));
+    assert!(errors("NodeName=\"n1 CPUs=2\"").ends_with("quote each value, not the whole line"));
+}
+
+#[test]
+fn files_are_bytes() {
+    let read = |bytes: &[u8]| parse(&|_| crate::decode(bytes), ROOT).map_err(|all| show(&all));
+    let file = b"ClusterName=c # f\xfcr\0\nSlurmctldHost=h\nNodeName=n Reason=\"gr\xfcn\"\n";
+    let reason = read(file).unwrap().nodes[0].reason.clone().unwrap();
+    assert_eq!(flurm_base::text::to_bytes(&reason), b"gr\xfcn");
+    assert!(read(&[b"\xef\xbb\xbf", &file[..]].concat()).unwrap_err().contains("byte order mark"));
+    assert!(read(b"# c\rClusterName=c\rSlurmctldHost=h\r").unwrap_err().contains("CR alone"));
+    assert!(read(b"\xff\xfeC\0").unwrap_err().contains("UTF-16"));
+    let text = "\u{feff}# comment\rConstrainCores=yes\r";
+    assert!(crate::CgroupConf::parse(&|_| Ok(text.to_owned()), "c").unwrap().constrain_cores);
 }
 
 #[test]
@@ -249,7 +304,6 @@ fn invalid_node_lines_are_rejected() {
             "NodeName=n1 Sockets=1000 CoresPerSocket=1000",
             "NodeName: the line defines 1000000 CPUs; the maximum is 65535",
         ),
-        ("DownNodes=n1", "DownNodes: unknown node n1"),
     ];
     for (text, expected) in rows {
         let errors = errors(text);

@@ -1,53 +1,47 @@
-//! Blocks in topology.conf (`TopologyPlugin=topology/block`), represented as switches. Adjacent
-//! blocks are aggregated into one level per entry of `BlockSizes`.
+//! The blocks of a block topology, represented as switches. Adjacent blocks are aggregated into one
+//! level per block size.
 
-use std::collections::BTreeSet;
+use flurm_base::hostlist;
 
-use flurm_base::{Hostlist, hostlist};
-
-use crate::diagnostic::Report;
+use crate::diagnostic::{Place, Report};
+use crate::files::switches::{self, Declared};
 use crate::files::topology::SwitchConf;
-use crate::syntax::fields::Fields;
-use crate::syntax::source::Source;
 
-/// Returns all blocks and the base block size, which is 0 if there are no blocks.
-pub(crate) fn blocks(source: &Source, report: &mut Report) -> (Vec<SwitchConf>, u32) {
-    let none = std::collections::BTreeMap::new();
-    let mut blocks: Vec<SwitchConf> = Vec::new();
-    let mut seen = BTreeSet::new();
-    for record in source.records.iter().filter(|record| record.key == "BlockName") {
-        let fields = Fields::new(record, &none);
-        if !seen.insert(&record.name) {
-            report.error(
-                &record.place,
-                Some("BlockName"),
-                format!("{} is defined twice", record.name),
-            );
-        }
-        match Hostlist::parse(fields.text("Nodes").unwrap_or_default()) {
-            Ok(nodes) if !nodes.is_empty() => {
-                let (name, nodes) = (record.name.clone(), nodes.iter().collect());
-                blocks.push(SwitchConf { name, nodes, link_speed: 1, ..SwitchConf::default() });
-            }
-            Ok(_) => report.error(&record.place, Some("BlockName"), "has no Nodes"),
-            Err(error) => report.error(fields.place("Nodes"), Some("Nodes"), error.to_string()),
-        }
-    }
-    let Some(smallest) = blocks.iter().map(|block| block.nodes.len()).min() else {
-        return (blocks, 0);
+/// Returns all blocks and the base block size. `sizes` is the comma-separated list of sizes; `keys`
+/// are the keys of a block's name and of that list.
+pub(crate) fn blocks(
+    declared: &[Declared],
+    sizes: Option<(String, &Place)>,
+    [name_key, sizes_key]: [&str; 2],
+    report: &mut Report,
+) -> (Vec<SwitchConf>, u32) {
+    switches::indexes(declared, name_key, report);
+    let mut blocks: Vec<SwitchConf> = declared.iter().map(|one| one.conf.clone()).collect();
+    let Some(first) = declared.first() else { return (blocks, 0) };
+    let sizes = match sizes {
+        Some((list, place)) => listed_sizes(&list).unwrap_or_else(|| {
+            let text = "expected a base size, then that size times increasing powers of two";
+            report.error(place, Some(sizes_key), text);
+            vec![1]
+        }),
+        None => default_sizes(&blocks).unwrap_or_else(|| {
+            report.error(&first.place, Some(sizes_key), "must be set if no block has nodes");
+            vec![1]
+        }),
     };
-    let smallest = u32::try_from(smallest).unwrap_or(u32::MAX);
-    let sizes = sizes(source, smallest, report);
-    let base = sizes.first().copied().unwrap_or(smallest);
+    let base = sizes[0];
     let count = blocks.len();
     let mut below: Vec<usize> = (0..count).collect();
-    for size in sizes.iter().skip(1) {
-        let level = blocks[below[0]].level + 1;
-        let each = (size / base) as usize / (count_of(&blocks, below[0]));
+    for (level, pair) in (1..).zip(sizes.windows(2)) {
         let groups: Vec<Vec<usize>> =
-            below.chunks_exact(each.max(1)).map(<[usize]>::to_vec).collect();
+            below.chunks((pair[1] / pair[0]) as usize).map(<[usize]>::to_vec).collect();
         below.clear();
         for group in groups {
+            // A last block without a sibling moves up unchanged.
+            if let [alone] = group[..] {
+                below.push(alone);
+                continue;
+            }
             let above = blocks.len();
             group.iter().for_each(|at| blocks[*at].parent = Some(above));
             let names = leaves(&blocks, count, above);
@@ -56,38 +50,25 @@ pub(crate) fn blocks(source: &Source, report: &mut Report) -> (Vec<SwitchConf>, 
             blocks.push(SwitchConf { name, link_speed, level, children, ..SwitchConf::default() });
             below.push(above);
         }
-        if below.is_empty() {
-            break;
-        }
     }
     (blocks, base)
 }
 
-/// Parses `BlockSizes`: the base size, then increasing power-of-two multiples of it.
-fn sizes(source: &Source, smallest: u32, report: &mut Report) -> Vec<u32> {
-    let Some(written) = source.settings.get("BlockSizes").and_then(|values| values.last()) else {
-        return vec![smallest];
-    };
-    let sizes: Option<Vec<u32>> =
-        written.value.text.split(',').map(|size| size.trim().parse().ok()).collect();
-    let sizes = sizes.unwrap_or_default();
-    let base = sizes.first().copied().unwrap_or(0);
+/// Parses the base size and the increasing power-of-two multiples of it that follow.
+fn listed_sizes(list: &str) -> Option<Vec<u32>> {
+    let sizes = list.split(',').map(|size| size.trim().parse().ok());
+    let sizes: Vec<u32> = sizes.collect::<Option<_>>()?;
+    let base = sizes.first().copied().filter(|base| *base > 0)?;
     let doubles = |size: &u32| size.is_multiple_of(base) && (size / base).is_power_of_two();
     let grows = sizes.windows(2).all(|pair| pair[0] < pair[1]);
-    if base == 0 || base > smallest || !grows || !sizes.iter().all(doubles) {
-        let text = format!(
-            "expected a base size of 1 to {smallest} nodes (the smallest block), then that size times increasing powers of two"
-        );
-        report.error(&written.place, Some("BlockSizes"), text);
-        return vec![smallest];
-    }
-    sizes
+    (grows && sizes.iter().all(doubles)).then_some(sizes)
 }
 
-/// Counts the base blocks under block `at`.
-fn count_of(blocks: &[SwitchConf], at: usize) -> usize {
-    let below = blocks.iter().enumerate().filter(|(_, block)| block.parent == Some(at));
-    below.map(|(below, _)| count_of(blocks, below)).sum::<usize>().max(1)
+/// Returns the size of the first block with nodes, doubled until it covers all blocks.
+fn default_sizes(blocks: &[SwitchConf]) -> Option<Vec<u32>> {
+    let base = blocks.iter().map(|block| block.nodes.len()).find(|count| *count > 0)?;
+    let levels = 0..=blocks.len().next_power_of_two().ilog2();
+    levels.map(|level| u32::try_from(base << level).ok()).collect()
 }
 
 /// Returns the names of the base blocks under block `above`.

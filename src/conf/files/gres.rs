@@ -70,11 +70,11 @@ impl GresConf {
         let source = source::read(table::GRES, load, path, &mut report);
         let mut detect = Vec::new();
         let whole = source.settings.get("AutoDetect").and_then(|values| values.last());
-        detect.extend(whole.map(|written| (None, detect_of(written, &mut report))));
+        detect.extend(whole.map(|written| (None, detect_of(written))));
         for record in source.records.iter().filter(|record| record.key == "NodeName") {
             let Some(written) = record.fields.get("AutoDetect") else { continue };
             let nodes = expanded(&record.name, "NodeName", record, &mut report);
-            detect.extend(nodes.map(|nodes| (Some(nodes), detect_of(written, &mut report))));
+            detect.extend(nodes.map(|nodes| (Some(nodes), detect_of(written))));
         }
         let lines = source.records.iter().filter_map(|record| line(record, &mut report)).collect();
         let warnings = report.into_result()?;
@@ -99,18 +99,13 @@ impl GresConf {
     }
 }
 
-fn detect_of(written: &LocatedValue, report: &mut Report) -> Detect {
+fn detect_of(written: &LocatedValue) -> Detect {
     let text = written.value.text.to_ascii_lowercase();
     match text.as_str() {
         "nvml" => Detect::Nvml,
         "nvidia" => Detect::Nvidia,
         "rsmi" => Detect::Rsmi,
-        "" | "off" => Detect::Off,
-        other => {
-            let message = format!("{other:?} is not supported; expected nvml, nvidia, rsmi or off");
-            report.warning(&written.place, "AutoDetect", message);
-            Detect::Off
-        }
+        _ => Detect::Off,
     }
 }
 
@@ -130,7 +125,8 @@ fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
         true => Some(expanded(&record.name, "NodeName", record, report)?),
         false => None,
     };
-    let key = if fields.get("MultipleFiles").is_some() { "MultipleFiles" } else { "File" };
+    let is_set = |key: &&str| fields.get(key).is_some();
+    let key = ["MultipleFiles", "File", "Files"].into_iter().find(is_set).unwrap_or("File");
     let files = match fields.some_text(key) {
         Some(text) => expanded(&text, key, record, report)?,
         None => Vec::new(),
@@ -161,8 +157,8 @@ fn line(record: &Record, report: &mut Report) -> Option<GresLine> {
         kind: fields.some_text("Type"),
         files,
         count,
-        cores: fields.some_text("Cores"),
-        links: fields.some_text("Links"),
+        cores: fields.some_text("Cores").or_else(|| fields.some_text("CPUs")),
+        links: fields.some_text("Links").or_else(|| fields.some_text("Link")),
         flags: fields.list("Flags"),
     })
 }
@@ -230,6 +226,13 @@ mod tests {
         assert!(other.warnings[0].to_string().contains("AutoDetect"), "{:?}", other.warnings);
         assert_eq!(other.lines[0].cores.as_deref(), Some("0-3"));
         assert_eq!(parse("AutoDetect=off\n").unwrap().detect_on("n1"), Detect::Off);
+    }
+
+    #[test]
+    fn old_key_names_work() {
+        let conf = parse("Name=gpu Files=/dev/x[0-1] CPUs=0-3 Link=-1,0").unwrap();
+        let new = parse("Name=gpu File=/dev/x[0-1] Cores=0-3 Links=-1,0").unwrap();
+        assert_eq!(conf, new);
     }
 
     #[test]

@@ -13,4 +13,9 @@ pub(crate) mod slurmdbd;
 pub(crate) mod slurmdbd_keys;
 #[cfg(test)]
 mod slurmdbd_tests;
+pub(crate) mod switches;
+pub(crate) mod topologies;
 pub(crate) mod topology;
+#[cfg(test)]
+mod topology_tests;
+pub(crate) mod topology_yaml;

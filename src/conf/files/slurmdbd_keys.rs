@@ -1,7 +1,7 @@
 //! The keys of slurmdbd.conf (slurmdbd.conf(5)).
 
 use crate::Release::{V23_02, V23_11, V24_05, V25_05, V25_11, V26_05};
-use crate::keys::key::Kind::{Flag, Flags, OneOf, Text, Time};
+use crate::keys::key::Kind::{Flag, Flags, LooseFlags, OneOf, Text, Time};
 use crate::keys::key::{Key, Kind, U16, U32};
 use crate::keys::words;
 
@@ -26,7 +26,7 @@ pub const SLURMDBD: &[Key] = &[
     key("ArchiveUsage", Flag).default("no").honoured(),
     key("AuthAltParameters", Text).partly(&["jwks", "jwt_key", "userclaimfield"]),
     key("AuthAltTypes", Text).honoured(),
-    key("AuthInfo", Text).honoured(),
+    key("AuthInfo", Text).partly(&["socket", "ttl", "use_client_ids"]),
     key("AuthType", Text).default("auth/munge").honoured(),
     key("CommitDelay", U16).default("0").given("every batch is committed before its reply"),
     key("CommunicationParameters", Text).partly(&["EnableIPv6", "NoInAddrAny"]),
@@ -44,7 +44,7 @@ pub const SLURMDBD: &[Key] = &[
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("JobPurge", U16).renamed("PurgeJobAfter").honoured(),
     key("LogFile", Text).honoured(),
-    key("LogTimeFormat", OneOf(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
+    key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
     key("MaxPurgeLimit", U32).default("50000").since(V25_05).given("purges run in small batches"),
     key("MaxQueryTimeRange", Time).default("UNLIMITED").honoured(),
     key("MessageTimeout", U16).default("10").honoured(),

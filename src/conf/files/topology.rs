@@ -1,16 +1,15 @@
 //! topology.conf: the switch tree or the blocks of a cluster (topology.conf(5)).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use flurm_base::Hostlist;
 
-use crate::diagnostic::{Diagnostic, Report};
+use crate::diagnostic::{Diagnostic, Place, Report};
+use crate::files::blocks;
+use crate::files::switches::{self, Declared};
 use crate::keys::table;
 use crate::syntax::fields::Fields;
 use crate::syntax::source::{self, Loader, Record};
-
-/// Maximum height of the switch tree.
-const LEVELS_MAX: u16 = 20;
 
 /// A switch and its position in the tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,105 +44,59 @@ impl TopologyConf {
     /// Parses topology.conf at `path`.
     ///
     /// # Errors
-    /// All diagnostics, if any is an error, such as an empty switch, an unknown child or a cycle.
+    /// All diagnostics, if any is an error, such as an unknown child or a cycle.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
-        let source = source::read(table::TOPOLOGY, load, path, &mut report);
-        let mut switches = Vec::new();
-        let mut below = Vec::new();
-        let (blocks, block_size) = crate::files::blocks::blocks(&source, &mut report);
-        let is_switch = |record: &&Record| record.key == "SwitchName";
-        for record in source.records.iter().filter(is_switch) {
-            if let Some((switch, children)) = switch(record, &mut report) {
-                switches.push(switch);
-                below.push((record, children));
-            }
-        }
-        connect(&mut switches, &below, &mut report);
-        compute_levels(&mut switches, &below, &mut report);
-        if let Some((record, _)) = below.first().filter(|_| block_size > 0) {
-            report.error(&record.place, Some("SwitchName"), "cannot be combined with BlockName");
-        }
-        let warnings = report.into_result()?;
-        let switches = if block_size > 0 { blocks } else { switches };
-        Ok(Self { switches, block_size, warnings })
+        let conf = read(load, path, &mut report);
+        Ok(Self { warnings: report.into_result()?, ..conf })
     }
 }
 
-/// Parses a `SwitchName` line into the switch and the names of its children.
-fn switch(record: &Record, report: &mut Report) -> Option<(SwitchConf, Vec<String>)> {
-    let none = std::collections::BTreeMap::new();
-    let fields = Fields::new(record, &none);
-    let mut listed = |key: &str| match Hostlist::parse(fields.text(key).unwrap_or_default()) {
-        Ok(list) => Some(list.iter().collect::<Vec<String>>()),
-        Err(error) => {
-            report.error(fields.place(key), Some(key), error.to_string());
-            None
-        }
-    };
-    let (nodes, children) = (listed("Nodes")?, listed("Switches")?);
-    if nodes.is_empty() == children.is_empty() {
-        let text = "needs either Nodes or Switches";
-        report.error(&record.place, Some("SwitchName"), text);
-        return None;
+/// Reads topology.conf, leaving the diagnostics in `report`.
+pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> TopologyConf {
+    let source = source::read(table::TOPOLOGY, load, path, report);
+    let [switches, blocks] = ["SwitchName", "BlockName"].map(|key| {
+        let records = source.records.iter().filter(|record| record.key == key);
+        records.map(|record| declared(record, report)).collect::<Vec<Declared>>()
+    });
+    if blocks.is_empty() {
+        let switches = switches::tree(&switches, "SwitchName", report);
+        return TopologyConf { switches, ..TopologyConf::default() };
     }
-    let switch = SwitchConf {
+    if let Some(switch) = switches.first() {
+        report.error(&switch.place, Some("SwitchName"), "cannot be combined with BlockName");
+    }
+    let sizes = source.settings.get("BlockSizes").and_then(|values| values.last());
+    let sizes = sizes.map(|written| (written.value.text.clone(), &written.place));
+    let (switches, block_size) =
+        blocks::blocks(&blocks, sizes, ["BlockName", "BlockSizes"], report);
+    TopologyConf { switches, block_size, ..TopologyConf::default() }
+}
+
+/// Parses a `SwitchName` or `BlockName` line. One without nodes is for nodes that join later.
+fn declared(record: &Record, report: &mut Report) -> Declared {
+    let none = BTreeMap::new();
+    let fields = Fields::new(record, &none);
+    let [nodes, children] = ["Nodes", "Switches"]
+        .map(|key| hosts(fields.text(key).unwrap_or_default(), key, fields.place(key), report));
+    if !nodes.is_empty() && !children.is_empty() {
+        report.error(&record.place, Some(record.key), "has both Nodes and Switches");
+    }
+    let conf = SwitchConf {
         name: record.name.clone(),
         link_speed: fields.small("LinkSpeed", 1),
         children: fields.some_text("Switches").unwrap_or_default(),
         nodes,
         ..SwitchConf::default()
     };
-    Some((switch, children))
+    Declared { conf, children, place: record.place.clone() }
 }
 
-/// Sets the parent of each switch.
-fn connect(switches: &mut [SwitchConf], below: &[(&Record, Vec<String>)], report: &mut Report) {
-    let names: Vec<String> = switches.iter().map(|switch| switch.name.clone()).collect();
-    let mut seen = BTreeSet::new();
-    for (at, (record, children)) in below.iter().enumerate() {
-        if !seen.insert(&names[at]) {
-            report.error(
-                &record.place,
-                Some("SwitchName"),
-                format!("{} is defined twice", names[at]),
-            );
-        }
-        for child in children {
-            let found = names.iter().position(|name| name == child).filter(|found| *found != at);
-            match found {
-                None => {
-                    let text = format!("invalid child switch {child}");
-                    report.error(&record.place, Some("Switches"), text);
-                }
-                Some(found) if switches[found].parent.is_some() => {
-                    let text = format!("{child} is already a child of another switch");
-                    report.error(&record.place, Some("Switches"), text);
-                }
-                Some(found) => switches[found].parent = Some(at),
-            }
-        }
-    }
-}
-
-/// Sets the level of each switch and detects cycles.
-fn compute_levels(
-    switches: &mut [SwitchConf],
-    below: &[(&Record, Vec<String>)],
-    report: &mut Report,
-) {
-    for at in 0..switches.len() {
-        let (mut level, mut next) = (0, switches[at].parent);
-        while let Some(above) = next {
-            level += 1;
-            if level > LEVELS_MAX {
-                let text = format!("has more than {LEVELS_MAX} levels above it, or is in a cycle");
-                return report.error(&below[at].0.place, Some("SwitchName"), text);
-            }
-            switches[above].level = switches[above].level.max(level);
-            next = switches[above].parent;
-        }
-    }
+/// Expands the hostlist that `key` is set to.
+pub(crate) fn hosts(text: &str, key: &str, place: &Place, report: &mut Report) -> Vec<String> {
+    let list =
+        Hostlist::parse(text).map_err(|error| report.error(place, Some(key), error.to_string()));
+    list.map(|list| list.iter().collect()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -183,17 +136,31 @@ mod tests {
         assert_eq!((short, conf.block_size), (expected.to_vec(), 4));
         let wrong = parse(&text.replace("4,8", "4,12")).unwrap_err();
         assert!(wrong[0].to_string().contains("powers of two"), "{}", wrong[0]);
-        assert_eq!(parse(&text.replace("BlockSizes=4,8", "")).unwrap().switches.len(), 3);
+        let doubled = parse(&text.replace("BlockSizes=4,8", "")).unwrap().switches;
+        let names: Vec<&str> = doubled.iter().skip(3).map(|one| &*one.name).collect();
+        assert_eq!(names, ["b[1-2]", "b[1-3]"]);
     }
 
     #[test]
     fn invalid_trees_are_rejected_with_a_location() {
         let message = |text: &str| parse(text).unwrap_err()[0].to_string();
-        assert!(message("SwitchName=a").contains("topology.conf:1:"));
+        assert!(message("SwitchName=a Nodes=n1 Switches=b").contains("topology.conf:1:"));
         assert!(message("SwitchName=a Switches=b").contains("invalid child switch b"));
         assert!(message("SwitchName=a Nodes=n1\nSwitchName=a Nodes=n2").contains("twice"));
         assert!(message("SwitchName=a Switches=b\nSwitchName=b Switches=a").contains("cycle"));
-        let shared = "SwitchName=a Nodes=n1\nSwitchName=b Switches=a\nSwitchName=c Switches=a";
-        assert!(message(shared).contains("another switch"));
+    }
+
+    #[test]
+    fn a_switch_of_a_fat_tree_follows_the_parent_that_reaches_most() {
+        let leaves = "SwitchName=s0 Nodes=n0\nSwitchName=s1 Nodes=n1\nSwitchName=s2\n";
+        let spines = "SwitchName=a Switches=s[0-1]\nSwitchName=b Switches=s[0-2]\n\
+            SwitchName=c Switches=s[0-2]";
+        let conf = parse(&format!("{leaves}{spines}")).unwrap();
+        let short: Vec<_> = conf.switches.iter().map(|one| (one.level, one.parent)).collect();
+        assert_eq!(short, [[(0, Some(4)); 3], [(1, None); 3]].concat());
+        assert_eq!(conf.warnings, []);
+        let mesh = "SwitchName=a Switches=s[0-1]\nSwitchName=b Switches=s[1-2]";
+        let conf = parse(&format!("{leaves}{mesh}")).unwrap();
+        assert!(conf.warnings[0].message.starts_with("b shares only some switches with a"));
     }
 }

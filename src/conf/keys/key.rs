@@ -44,7 +44,7 @@ pub const U64: Kind = Kind::Number(u64::MAX);
 pub enum Status {
     /// It has the effect Slurm's manual describes.
     Honoured,
-    /// Only these options have their documented effect; others are just displayed.
+    /// Only these options have their documented effect; others are unnecessary or not enforced.
     Partly(&'static [&'static str]),
     /// Implemented by Slurm's client commands.
     ByClients,

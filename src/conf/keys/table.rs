@@ -12,24 +12,61 @@ const fn key(name: &'static str, kind: Kind) -> Key {
 }
 
 const REMOVED: &str = "removed from Slurm";
+const NO_SYSTEMD: &str = "cgroups are created without systemd";
 
 /// Supported values of `JobAcctGatherType`.
-const GATHERERS: &[&str] = &[
-    "jobacct_gather/none",
-    "jobacct_gather/linux",
-    "jobacct_gather/cgroup",
-    "none",
-    "linux",
-    "cgroup",
-];
+const GATHERERS: &[&str] =
+    &["jobacct_gather/none", "jobacct_gather/linux", "jobacct_gather/cgroup"];
 
 /// Supported values of `AccountingStorageType`.
-const STORAGES: &[&str] =
-    &["accounting_storage/none", "accounting_storage/slurmdbd", "none", "slurmdbd"];
+const STORAGES: &[&str] = &["accounting_storage/none", "accounting_storage/slurmdbd"];
 
 /// Supported values of `JobCompType`.
-const COMPLETION_LOGS: &[&str] =
-    &["jobcomp/none", "jobcomp/filetxt", "jobcomp/script", "none", "filetxt", "script"];
+const COMPLETION_LOGS: &[&str] = &["jobcomp/none", "jobcomp/filetxt", "jobcomp/script"];
+
+/// The `DebugFlags` that raise the log level of some part of a daemon.
+const DEBUG_FLAGS_HONOURED: &[&str] = &[
+    "Agent",
+    "AuditRPCs",
+    "Backfill",
+    "BurstBuffer",
+    "Net",
+    "Network",
+    "Power",
+    "PowerSave",
+    "Priority",
+    "Protocol",
+    "Script",
+    "SelectType",
+    "Steps",
+    "TraceJobs",
+    "Trigger",
+    "Triggers",
+];
+
+/// Supported `LaunchParameters`. Slurm's commands implement most of them.
+const LAUNCH_PARAMETERS: &[&str] = &[
+    "enable_nss_slurm",
+    "mpir_use_nodeaddr",
+    "srun_exclusive_allocation",
+    "test_exec",
+    "use_interactive_step",
+];
+
+/// Supported values of `AutoDetect` in gres.conf.
+const DETECTORS: &[&str] = &["nvidia", "nvml", "off", "rsmi"];
+
+/// Supported `Flags` of gres.conf.
+const GRES_FLAGS: &[&str] = &[
+    "all_sharing",
+    "amd_gpu_env",
+    "CountOnly",
+    "intel_gpu_env",
+    "no_gpu_env",
+    "nvidia_gpu_env",
+    "one_sharing",
+    "opencl_env",
+];
 
 /// Supported `SelectTypeParameters`.
 const CONSUMABLES: &[&str] = &[
@@ -60,7 +97,9 @@ const PRIORITY_FLAGS_HONOURED: &[&str] = &[
     "DEPTH_OBLIVIOUS",
     "FAIR_TREE",
     "MAX_TRES",
+    "MAX_TRES_GRES",
     "NO_FAIR_TREE",
+    "NO_NORMAL_ALL",
     "NO_NORMAL_ASSOC",
     "NO_NORMAL_PART",
     "NO_NORMAL_QOS",
@@ -117,7 +156,7 @@ pub const GLOBAL: &[Key] = &[
     key("CliFilterPlugins", Text).by_clients(),
     key("ClusterName", Text).honoured(),
     key("CommunicationParameters", Text).partly(COMMUNICATION),
-    key("CompleteWait", U16).default("0"),
+    key("CompleteWait", U16).default("0").honoured(),
     key("ControlAddr", Text).honoured(),
     key("ControlMachine", Text).honoured(),
     key("CoreSpecPlugin", Text).defunct(REMOVED),
@@ -126,7 +165,7 @@ pub const GLOBAL: &[Key] = &[
     key("CredType", Text).default("cred/munge").honoured(),
     key("CryptoType", Text).renamed("CredType"),
     key("DataParserParameters", Text).since(V24_11).by_clients(),
-    key("DebugFlags", Flags(words::DEBUG_FLAGS)).honoured(),
+    key("DebugFlags", Flags(words::DEBUG_FLAGS)).partly(DEBUG_FLAGS_HONOURED),
     key("DefCPUPerGPU", U64).honoured(),
     key("DefMemPerCPU", U64).honoured(),
     key("DefMemPerGPU", U64).honoured(),
@@ -154,7 +193,7 @@ pub const GLOBAL: &[Key] = &[
     key("GroupUpdateTime", U16).default("600").given("groups are looked up for each request"),
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("HealthCheckInterval", U16).default("0").honoured(),
-    key("HealthCheckNodeState", Flags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
+    key("HealthCheckNodeState", LooseFlags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
     key("HealthCheckProgram", Text).honoured(),
     key("HealthCheckTimeout", U16).default("60").since(V26_05).honoured(),
     key("HttpParserType", Text).since(V25_11),
@@ -182,11 +221,11 @@ pub const GLOBAL: &[Key] = &[
     key("KeepAliveTime", U32),
     key("KillOnBadExit", U16).default("0").by_clients(),
     key("KillWait", U16).default("30").honoured(),
-    key("LaunchParameters", Text),
+    key("LaunchParameters", Text).partly(LAUNCH_PARAMETERS),
     key("LaunchType", Text).defunct(REMOVED),
     key("LicenseParameters", Text).since(V26_05),
     key("Licenses", Text).honoured(),
-    key("LogTimeFormat", OneOf(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
+    key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
     key("MCSParameters", Text).honoured(),
     key("MCSPlugin", Text).honoured(),
     key("MailDomain", Text).honoured(),
@@ -206,8 +245,17 @@ pub const GLOBAL: &[Key] = &[
     key("MetricsParameters", Text).since(V26_05),
     key("MetricsType", Text).since(V25_11),
     key("MinJobAge", U32).default("300").honoured(),
-    key("MpiDefault", Text).partly(&["none", "pmi2", "pmix"]),
-    key("MpiParams", Text).partly(&["ports"]),
+    key("MpiDefault", Text).partly(&[
+        "mpi/none",
+        "mpi/pmi2",
+        "mpi/pmix",
+        "mpi/pmix_v2",
+        "mpi/pmix_v3",
+        "mpi/pmix_v4",
+        "mpi/pmix_v5",
+        "mpi/pmix_v6",
+    ]),
+    key("MpiParams", Text).partly(&["disable_slurm_hydra_bootstrap", "ports"]),
     key("NamespaceType", Text).since(V25_11).partly(NAMESPACES),
     key("NodeFeaturesPlugins", Text),
     key("OverTimeLimit", U16).default("0").honoured(),
@@ -251,7 +299,8 @@ pub const GLOBAL: &[Key] = &[
     key("PropagateResourceLimits", Flags(words::RESOURCE_LIMITS)).default("ALL").honoured(),
     key("PropagateResourceLimitsExcept", Flags(words::RESOURCE_LIMITS)).honoured(),
     key("RebootProgram", Text).honoured(),
-    key("ReconfigFlags", Flags(words::RECONFIG_FLAGS)).partly(&["KeepPartInfo", "KeepPartState"]),
+    key("ReconfigFlags", LooseFlags(words::RECONFIG_FLAGS))
+        .partly(&["KeepPartInfo", "KeepPartState"]),
     key("RequeueExit", Text).honoured(),
     key("RequeueExitHold", Text).honoured(),
     key("ResumeFailProgram", Text).honoured(),
@@ -262,35 +311,55 @@ pub const GLOBAL: &[Key] = &[
     key("ResvOverRun", U16).default("0").honoured(),
     key("ResvProlog", Text).honoured(),
     key("ReturnToService", U16).default("0").honoured(),
-    key("RoutePlugin", Text),
+    key("RoutePlugin", Text).partly(&["route/default"]),
     key("SallocDefaultCommand", Text).refused("use LaunchParameters=use_interactive_step"),
     key("SbcastParameters", Text).renamed("BcastParameters"),
     key("SchedulerAuth", Text).until(V23_11).defunct(REMOVED),
     key("SchedulerParameters", Text).partly(&[
+        "bf_interval=-1",
+        "bf_max_job_array_resv",
+        "bf_max_job_assoc",
+        "bf_max_job_part",
+        "bf_max_job_start",
         "bf_max_job_test",
+        "bf_max_job_user",
+        "bf_max_job_user_part",
         "enable_user_top",
         "jobs_per_user_per_hour",
         "kill_invalid_depend",
         "max_array_tasks",
         "max_script_size",
         "max_submit_line_size",
+        "max_switch_wait",
         "nohold_on_prolog_fail",
+        "preempt_youngest_first",
+        "reduce_completing_frag",
+        "salloc_wait_nodes",
     ]),
     key("SchedulerTimeSlice", U16).default("30").honoured(),
     key("SchedulerType", OneOf(words::SCHEDULER_TYPES)).default("sched/backfill").honoured(),
     key("ScronParameters", Text).honoured(),
-    key("SelectType", OneOf(words::SELECT_TYPES)).default("select/cons_tres").honoured(),
+    key("SelectType", OneOf(words::SELECT_TYPES)).default("select/cons_tres").partly(&[
+        "select/cons_res",
+        "select/cons_tres",
+        "select/linear",
+    ]),
     key("SelectTypeParameters", Flags(words::SELECT_PARAMETERS))
         .default("CR_Core_Memory")
         .partly(CONSUMABLES),
     key("SlurmSchedLogFile", Text).honoured(),
     key("SlurmSchedLogLevel", U16).default("0").honoured(),
     key("SlurmUser", Text).default("root").honoured(),
-    key("SlurmctldAddr", Text),
+    key("SlurmctldAddr", Text).by_clients(),
     key("SlurmctldDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("SlurmctldHttpAuthParameters", Text).since(V26_05),
     key("SlurmctldLogFile", Text).honoured(),
-    key("SlurmctldParameters", Text).partly(&["enable_configless", "idle_on_node_suspend"]),
+    key("SlurmctldParameters", Text).partly(&[
+        "allow_user_triggers",
+        "enable_configless",
+        "idle_on_node_suspend",
+        "preempt_send_user_signal",
+    ]),
     key("SlurmctldPidFile", Text).default("/var/run/slurmctld.pid").honoured(),
     key("SlurmctldPlugstack", Text).until(V22_05).defunct(REMOVED),
     key("SlurmctldPort", Ports).default("6817").honoured(),
@@ -308,9 +377,9 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmdSyslogDebug", OneOf(words::LOG_LEVELS)),
     key("SlurmdTimeout", U16).default("300").honoured(),
     key("SlurmdUser", Text).default("root").honoured(),
-    key("SrunEpilog", Text).honoured(),
-    key("SrunPortRange", Ports).honoured(),
-    key("SrunProlog", Text).honoured(),
+    key("SrunEpilog", Text).by_clients(),
+    key("SrunPortRange", Ports).by_clients(),
+    key("SrunProlog", Text).by_clients(),
     key("StateSaveLocation", Text).default("/var/spool").honoured(),
     key("SuspendExcNodes", Text).honoured(),
     key("SuspendExcParts", Text).honoured(),
@@ -321,21 +390,14 @@ pub const GLOBAL: &[Key] = &[
     key("SuspendTimeout", U16).default("30").honoured(),
     key("SwitchParameters", Text),
     key("SwitchType", Text),
-    key("TCPTimeout", U16).default("2"),
+    key("TCPTimeout", U16).default("2").by_clients(),
     key("TLSParameters", Text).since(V24_05),
     key("TLSType", Text)
         .default("tls/none")
         .since(V24_05)
         .refused("connections would not be encrypted"),
     key("TaskEpilog", Text).honoured(),
-    key("TaskPlugin", Text).partly(&[
-        "task/affinity",
-        "affinity",
-        "task/cgroup",
-        "cgroup",
-        "task/none",
-        "none",
-    ]),
+    key("TaskPlugin", Text).partly(&["task/affinity", "task/cgroup", "task/none"]),
     key("TaskPluginParam", Flags(words::TASK_PARAMETERS)).partly(&[
         "verbose",
         "threads",
@@ -383,7 +445,7 @@ pub const NODE: &[Key] = &[
     key("CPUs", U16).default("1").honoured(),
     key("CoreSpecCount", U16).default("0").honoured(),
     key("CoresPerSocket", U16).default("1").honoured(),
-    key("CpuBind", Flags(words::CPU_BINDINGS)).honoured(),
+    key("CpuBind", LooseFlags(words::CPU_BINDINGS)).honoured(),
     key("Feature", Text).honoured().renamed("Features"),
     key("Features", Text).honoured(),
     key("Gres", Text).honoured(),
@@ -410,12 +472,12 @@ pub const NODE: &[Key] = &[
 
 /// The keys of a `PartitionName=` line.
 pub const PARTITION: &[Key] = &[
-    key("AllocNodes", Text).default("ALL").refused("the submit host is not verified"),
+    key("AllocNodes", Text).default("ALL").honoured(),
     key("AllowAccounts", Text).honoured(),
     key("AllowGroups", Text).honoured(),
     key("AllowQos", Text).honoured(),
     key("Alternate", Text).honoured(),
-    key("CpuBind", Flags(words::CPU_BINDINGS)).honoured(),
+    key("CpuBind", LooseFlags(words::CPU_BINDINGS)).honoured(),
     key("DefCPUPerGPU", U64).honoured(),
     key("DefMemPerCPU", U64).honoured(),
     key("DefMemPerGPU", U64).honoured(),
@@ -425,7 +487,7 @@ pub const PARTITION: &[Key] = &[
     key("DenyAccounts", Text).honoured(),
     key("DenyQos", Text).honoured(),
     key("DisableRootJobs", Flag).honoured(),
-    key("Exclusive", Text).since(V26_05),
+    key("Exclusive", Text).since(V26_05).partly(&["NO", "NODE", "NONE", "USER"]),
     key("ExclusiveTopo", Flag).default("no").since(V24_05),
     key("ExclusiveUser", Flag).default("no").honoured(),
     key("GraceTime", U32).default("0").honoured(),
@@ -443,7 +505,7 @@ pub const PARTITION: &[Key] = &[
     key("OverTimeLimit", U16).honoured(),
     key("PowerDownOnIdle", Flag).default("no").since(V23_02).honoured(),
     key("PreemptMode", Flags(words::PREEMPT_MODES)).honoured(),
-    key("Priority", U16),
+    key("Priority", U16).honoured(),
     key("PriorityJobFactor", U16).default("1").honoured(),
     key("PriorityTier", U16).default("1").honoured(),
     key("QOS", Text).honoured(),
@@ -456,7 +518,7 @@ pub const PARTITION: &[Key] = &[
     key("SuspendTime", Text).honoured(),
     key("SuspendTimeout", U16).honoured(),
     key("TRESBillingWeights", Text).honoured(),
-    key("Topology", Text).since(V25_05),
+    key("Topology", Text).since(V25_05).honoured(),
 ];
 
 /// The keys of a `DownNodes=` line.
@@ -488,19 +550,21 @@ const NAMESPACES: &[&str] = &["namespace/tmpfs", "job_container/tmpfs"];
 
 /// The keys of gres.conf.
 pub const GRES: &[Key] = &[
-    key("AutoDetect", Text).default("off").honoured(),
+    key("AutoDetect", Text).default("off").partly(DETECTORS),
     key("Name", Kind::Line(GRES_LINE)).honoured(),
     key("NodeName", Kind::Line(GRES_LINE)).honoured(),
 ];
 
 /// The keys of a line of gres.conf.
 pub const GRES_LINE: &[Key] = &[
-    key("AutoDetect", Text).default("off").honoured(),
+    key("AutoDetect", Text).default("off").partly(DETECTORS),
     key("CPUs", Text).renamed("Cores"),
     key("Cores", Text).honoured(),
     key("Count", Text).honoured(),
     key("File", Text).honoured(),
-    key("Flags", Text).honoured(),
+    key("Files", Text).renamed("File"),
+    key("Flags", Text).partly(GRES_FLAGS),
+    key("Link", Text).renamed("Links"),
     key("Links", Text).honoured(),
     key("MultipleFiles", Text).honoured(),
     key("Name", Text).honoured(),
@@ -539,14 +603,18 @@ pub const CGROUP: &[Key] = &[
     key("AllowedSwapSpace", Percent).default("0").honoured(),
     key("MaxSwapPercent", Percent).default("100").honoured(),
     key("ConstrainDevices", Flag).default("no").honoured(),
-    key("CgroupPlugin", Text).default("autodetect"),
-    key("IgnoreSystemd", Flag).default("no"),
-    key("IgnoreSystemdOnFailure", Flag).default("no"),
+    key("CgroupPlugin", Text).default("autodetect").partly(&[
+        "autodetect",
+        "cgroup/v1",
+        "cgroup/v2",
+    ]),
+    key("IgnoreSystemd", Flag).default("no").given(NO_SYSTEMD),
+    key("IgnoreSystemdOnFailure", Flag).default("no").given(NO_SYSTEMD),
     key("EnableControllers", Flag).default("no").since(V23_11),
     key("EnableExtraControllers", Text).since(V25_05),
     key("MemorySwappiness", U64),
     key("SignalChildrenProcesses", Flag).default("no").since(V23_11),
-    key("SystemdTimeout", U64).default("1000").since(V24_05),
+    key("SystemdTimeout", U64).default("1000").since(V24_05).given(NO_SYSTEMD),
     key("AllowedDevicesFile", Text).defunct(REMOVED),
     key("AllowedKmemSpace", Text).until(V23_02).defunct(REMOVED),
     key("CgroupAutomount", Flag).default("no").until(V23_02).defunct(REMOVED),
@@ -577,7 +645,7 @@ pub const OCI: &[Key] = &[
     key("RunTimeQuery", Text).honoured(),
     key("RunTimeRun", Text).honoured(),
     key("RunTimeStart", Text).honoured(),
-    key("SrunArgs", Text).since(V23_02),
+    key("SrunArgs", Each).since(V23_02),
     key("SrunPath", Text).since(V23_02),
     key("StdIODebug", Text).since(V23_02),
     key("SyslogDebug", Text).since(V23_02),
@@ -619,7 +687,9 @@ pub const FLURM: &[Key] = &[
     key("ExplainInQueue", Flag).default("no").honoured(),
     key("FenceProgram", Text).honoured(),
     key("FenceTimeout", Span).default("60s").honoured(),
-    key("GroupCommitDelay", Span).default("0s"),
+    key("GroupCommitDelay", Span)
+        .default("0s")
+        .given("entries that arrive during one sync share the next"),
     key("HeartbeatInterval", Span).default("100ms").honoured(),
     key("HoldTime", Span).default("8s").honoured(),
     key("ListenAddr", Text).honoured(),

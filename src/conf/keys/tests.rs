@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use crate::Release;
 use crate::keys::key::{Key, Kind, Status};
-use crate::keys::table;
+use crate::keys::{table, unnecessary};
 
 const START: &str = "<!-- generated from src/conf/keys/table.rs by ci/docs; do not edit -->\n";
 
@@ -36,13 +36,19 @@ fn effect(key: &Key) -> String {
         Status::Honoured => "**honoured**".to_owned(),
         Status::Partly(list) => {
             let list: Vec<String> = list.iter().map(|word| format!("`{word}`")).collect();
-            format!("**honoured** for {}, else accepted", list.join(" "))
+            let mut text = format!("**honoured** for {}", list.join(" "));
+            for group in unnecessary::of(key.name) {
+                let list: Vec<String> =
+                    group.words.iter().map(|word| format!("`{word}`")).collect();
+                write!(text, "; unnecessary for {} ({})", list.join(" "), group.reason).unwrap();
+            }
+            text + "; else not enforced"
         }
         Status::ByClients => "**honoured** by Slurm's commands".to_owned(),
-        Status::Given(reason) => format!("not applicable: {reason}"),
-        Status::Accepted => "accepted, no effect yet".to_owned(),
+        Status::Given(reason) => format!("unnecessary: {reason}"),
+        Status::Accepted => "not enforced".to_owned(),
         Status::Refused(reason) => format!("refused unless default: {reason}"),
-        Status::Defunct(reason) => format!("no effect: {reason}"),
+        Status::Defunct(reason) => format!("unnecessary: {reason}"),
     }
 }
 
@@ -89,6 +95,7 @@ fn manual() -> String {
     section(&mut out, "Keys of a SwitchName line", table::SWITCH);
     section(&mut out, "Keys of cgroup.conf", table::CGROUP);
     section(&mut out, "Keys of burst_buffer.conf", table::BURST);
+    section(&mut out, "Keys of oci.conf", table::OCI);
     section(&mut out, "Keys of flurm.conf", table::FLURM);
     section(&mut out, "Keys of a Peer line of flurm.conf", table::PEER);
     out

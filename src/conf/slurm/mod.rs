@@ -4,6 +4,7 @@ pub(crate) mod conf;
 pub(crate) mod frequency;
 pub(crate) mod node;
 pub(crate) mod node_lines;
+mod options;
 pub(crate) mod partition;
 pub(crate) mod partition_lines;
 pub(crate) mod resolve;

@@ -284,7 +284,7 @@ impl Builder<'_> {
                 }
                 None => {
                     let text = format!("unknown node {name}");
-                    self.report.error(&record.place, Some("DownNodes"), text);
+                    self.report.warning(&record.place, "DownNodes", text);
                 }
             }
         }

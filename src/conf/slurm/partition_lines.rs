@@ -171,7 +171,7 @@ impl Builder<'_> {
             allow_qos: all_is_empty(lower(fields.list("AllowQos"))),
             deny_accounts: lower(fields.list("DenyAccounts")),
             deny_qos: lower(fields.list("DenyQos")),
-            alloc_nodes: fields.some_text("AllocNodes").filter(|t| !t.eq_ignore_ascii_case("ALL")),
+            alloc_nodes: self.alloc_nodes(fields),
             alternate: fields.some_text("Alternate"),
             qos: fields.some_text("QOS"),
             tres_billing_weights: fields.some_text("TRESBillingWeights"),
@@ -188,6 +188,18 @@ impl Builder<'_> {
         self.resolve_sharing(fields, &mut partition);
         self.resolve_conflicts(fields, &mut partition);
         partition
+    }
+
+    fn alloc_nodes(&mut self, fields: &Fields<'_>) -> Option<String> {
+        let text =
+            fields.some_text("AllocNodes").filter(|text| !text.eq_ignore_ascii_case("ALL"))?;
+        let wrong = match Hostlist::parse(&text) {
+            Ok(hosts) if !hosts.is_empty() => return Some(text),
+            Ok(_) => "expected host names or ALL".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        self.report.error(fields.place("AllocNodes"), Some("AllocNodes"), wrong);
+        None
     }
 
     fn state(&mut self, fields: &Fields<'_>) -> PartitionState {
@@ -247,6 +259,13 @@ impl Builder<'_> {
         if let Some(text) = fields.text(key) {
             match Sharing::parse(text) {
                 Some(sharing) => partition.sharing = sharing,
+                None if ["YES:", "FORCE:"]
+                    .iter()
+                    .any(|it| text.to_ascii_uppercase().starts_with(it)) =>
+                {
+                    let wrong = format!("`{text}` has an invalid count; NO is used");
+                    self.report.warning(fields.place(key), key, wrong);
+                }
                 None => {
                     let wrong = format!("`{text}` is not NO, EXCLUSIVE, YES[:n] or FORCE[:n]");
                     self.report.error(fields.place(key), Some(key), wrong);
@@ -305,7 +324,7 @@ pub(crate) fn suspend_time(text: &str) -> Option<Limit> {
     if never.iter().any(|word| word.eq_ignore_ascii_case(text)) {
         return Some(Limit::Unlimited);
     }
-    text.parse().ok().map(Limit::from_wire)
+    text.strip_suffix('s').unwrap_or(text).parse().ok().map(Limit::from_wire)
 }
 
 fn limit16(number: u64) -> Limit {

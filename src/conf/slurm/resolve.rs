@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::Span;
 
-use crate::diagnostic::{Diagnostic, Place, Report};
+use crate::diagnostic::{Diagnostic, Place, Report, Severity};
 use crate::keys::key::{Key, Kind};
 use crate::keys::table;
 use crate::slurm::conf::{
@@ -12,6 +12,7 @@ use crate::slurm::conf::{
     ReturnToService, Setting, Times,
 };
 use crate::slurm::node_lines;
+use crate::slurm::options;
 use crate::slurm::partition_lines;
 use crate::syntax::fields;
 use crate::syntax::source::{self, Loader, Source};
@@ -149,9 +150,7 @@ impl Resolver<'_> {
         self.correct("MaxJobId", 0, 0x3ff_ffff, 0x3ff_ffff);
         self.correct("EpilogMsgTime", 0, 1_000_000, 2_000);
         self.correct("HealthCheckTimeout", 1, u64::MAX, 60);
-        if self.number("ReturnToService") > 2 {
-            self.error("ReturnToService", "expected 0, 1 or 2");
-        }
+        self.correct("ReturnToService", 0, 2, 2);
         if self.number("PropagatePrioProcess") > 2 {
             self.error("PropagatePrioProcess", "expected 0, 1 or 2");
         }
@@ -162,9 +161,7 @@ impl Resolver<'_> {
             let count = last - first + 1;
             self.put("MaxJobCount", &count.to_string(), Some(count));
         }
-        if self.number("MaxArraySize") > 4_000_001 {
-            self.error("MaxArraySize", "must not be above 4000001");
-        }
+        self.correct("MaxArraySize", 0, 4_000_001, 4_000_001);
         if self.is_set("MaxDBDMsgs") && self.number("MaxDBDMsgs") < 10_000 {
             self.error("MaxDBDMsgs", "must be at least 10000");
         }
@@ -174,11 +171,20 @@ impl Resolver<'_> {
         if self.number("MessageTimeout") > 100 {
             self.warning("MessageTimeout", "values above 100 delay failure detection");
         }
+        if self.number("SlurmctldPort") == 0 {
+            self.error("SlurmctldPort", "expected a port from 1 to 65535 or a range");
+        }
         let port = self.number("SlurmdPort");
         if port == 0 || port > u64::from(u16::MAX) {
             self.error("SlurmdPort", "expected a port from 1 to 65535");
         }
         self.check_plugins();
+        for (severity, key, text) in options::problems(&self.settings) {
+            match severity {
+                Severity::Error => self.error(key, &text),
+                Severity::Warning => self.warning(key, &text),
+            }
+        }
         self.exclusive("DefMemPerNode", "DefMemPerCPU");
         self.exclusive("MaxMemPerNode", "MaxMemPerCPU");
     }
@@ -228,7 +234,7 @@ impl Resolver<'_> {
             (false, false) => self.error("PreemptType", "needs a PreemptMode other than OFF"),
             _ => {}
         }
-        self.check_authentication();
+        self.check_plugin_names();
     }
 
     /// Rejects unsupported `JobSubmitPlugins`, because skipping them would bypass site policy.
@@ -257,13 +263,15 @@ impl Resolver<'_> {
         }
     }
 
-    /// Validates the authentication plugins. As in Slurm, the type prefix is optional.
-    fn check_authentication(&mut self) {
-        let kinds: [(&str, &[&str]); 4] = [
+    /// Validates the plugins for which a default would be wrong. As in Slurm, the type prefix is optional.
+    fn check_plugin_names(&mut self) {
+        let kinds: [(&str, &[&str]); 6] = [
             ("AuthType", &["auth/munge", "auth/slurm", "auth/none"]),
             ("AuthAltTypes", &["auth/jwt", "auth/munge", "auth/slurm"]),
             ("CredType", &["cred/munge", "auth/slurm", "cred/none"]),
             ("HashPlugin", &["hash/k12", "hash/sha3"]),
+            ("PreemptType", &["preempt/partition_prio", "preempt/qos"]),
+            ("PriorityType", &["priority/basic", "priority/multifactor"]),
         ];
         for (key, known) in kinds {
             for name in fields::list(self.text(key)) {

@@ -207,15 +207,8 @@ fn settings_are_as_slurm_sees_them() {
 }
 
 /// Lines that only one of Slurm and FLURM accepts.
-const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
-    ("ReconfigFlags=x", "Slurm logs an error and drops all flags"),
-    ("ReturnToService=7", "Slurm takes every number above 1 for 2 in some places only"),
-    ("PartitionName=p OverSubscribe=YES:0", "Slurm logs an error and uses NO"),
-    ("DownNodes=n1 State=DOWN", "only the controller checks that the node exists"),
-    ("Include nothere.conf", "Slurm waits a minute for the file to appear, and then refuses"),
-    ("HealthCheckNodeState=SLEEPY", "Slurm logs an error and runs no checks"),
-    ("MaxArraySize=5000000", "Slurm logs an error and runs out of memory later"),
-];
+const KNOWN_DIFFERENCES: &[(&str, &str)] =
+    &[("Include nothere.conf", "Slurm waits a minute for the file to appear, and then refuses")];
 
 #[test]
 fn files_are_accepted_and_refused_as_slurm_does() {

@@ -1,10 +1,14 @@
 //! Reads configuration files: follows `Include`, looks up each key and validates its value.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::Release;
+use crate::audit::Verdict;
 use crate::diagnostic::{Place, Report};
+use crate::keys::effect::{Effect, effects, is_default};
 use crate::keys::key::{self, Key, Kind, Status};
+use crate::syntax::encoding;
 use crate::syntax::lines::{self, Content, RawPair, Token};
 use crate::syntax::value::{self, Value};
 
@@ -14,6 +18,8 @@ pub const FILE_BYTES_MAX: usize = 16 << 20;
 pub const INCLUDE_DEPTH_MAX: usize = 16;
 /// Maximum total number of files.
 pub const FILES_MAX: usize = 1024;
+/// Maximum number of distinct keys and options whose effect is kept.
+pub(crate) const VERDICTS_MAX: usize = 1000;
 
 /// Returns the contents of the file at a path, or an error message.
 pub type Loader<'a> = &'a dyn Fn(&str) -> Result<String, String>;
@@ -45,6 +51,8 @@ pub(crate) struct Source {
     pub(crate) files: Vec<String>,
     /// Slurm's hash over all files, used to detect nodes with a different configuration.
     pub(crate) hash: u32,
+    /// The effect of each key and option, where it is first set.
+    pub(crate) verdicts: Vec<Verdict>,
 }
 
 /// Reads `root` and what it includes.
@@ -89,10 +97,19 @@ impl Reader<'_> {
             return error(self.report, format!("{path} is larger than {FILE_BYTES_MAX} bytes"));
         }
         self.source.files.push(path.to_owned());
+        let (text, is_marked) = encoding::without_mark(&text);
+        let has_returns = encoding::has_bare_returns(text);
+        // Slurm's commands read slurm.conf too, and fail on either.
+        if key::find(self.table, "SlurmctldHost").is_some() && (is_marked || has_returns) {
+            let what = if is_marked { "a byte order mark" } else { "lines that end with CR alone" };
+            let place = Place { file: path.to_owned(), line: 1, column: 1, length: 1 };
+            self.report.error(&place, None, format!("has {what}, which Slurm's commands reject"));
+        }
+        let text = &*if has_returns { Cow::Owned(text.replace('\r', "\n")) } else { text.into() };
         let mut summed = 0;
-        for line in &lines::logical_lines(&text) {
-            let bytes = &text.as_bytes()[summed..line.bytes_end];
-            self.source.hash = checksum(self.source.hash, bytes);
+        for line in &lines::logical_lines(text) {
+            let bytes = flurm_base::text::to_bytes(&text[summed..line.bytes_end]);
+            self.source.hash = checksum(self.source.hash, &bytes);
             summed = line.bytes_end;
             match line.content() {
                 Content::Include(name) => self.include(path, &name, depth),
@@ -147,7 +164,10 @@ impl Reader<'_> {
     }
 
     fn setting(&mut self, path: &str, key: &'static Key, pair: &RawPair) {
-        let Some(written) = self.check(path, key, pair) else { return };
+        let Some(written) = self.check(path, self.table, key, pair) else { return };
+        if let Some(name) = key.renamed {
+            self.report.warning(&written.place, key.name, format!("is the old name of {name}"));
+        }
         let values = self.source.settings.entry(key.name).or_default();
         if key.kind != Kind::Each && !values.is_empty() {
             let text = format!("is set again, overriding line {}", values[0].place.line);
@@ -160,7 +180,14 @@ impl Reader<'_> {
     fn record(&mut self, path: &str, key: &'static Key, fields: &'static [Key], pairs: &[RawPair]) {
         let Some((head, pairs)) = pairs.split_first() else { return };
         let place = place(path, &head.value);
-        self.check_status(key, &head.value.text, &place);
+        if head.value.text.contains('=') && head.value.text.contains(char::is_whitespace) {
+            return self.report.error(
+                &place,
+                Some(key.name),
+                "quote each value, not the whole line",
+            );
+        }
+        self.check_status(self.table, key, &head.value.text, &place);
         let mut record =
             Record { key: key.name, name: head.value.text.clone(), place, fields: BTreeMap::new() };
         for pair in pairs {
@@ -168,7 +195,7 @@ impl Reader<'_> {
                 self.unknown(path, fields, Some(key.name), &pair.key);
                 continue;
             };
-            let Some(written) = self.check(path, field, pair) else { continue };
+            let Some(written) = self.check(path, fields, field, pair) else { continue };
             let place = written.place.clone();
             if record.fields.insert(field.name, written).is_some() {
                 let text = "is set twice on this line; the last value is used";
@@ -179,7 +206,13 @@ impl Reader<'_> {
     }
 
     /// Parses and validates the value of a pair.
-    fn check(&mut self, path: &str, key: &'static Key, pair: &RawPair) -> Option<LocatedValue> {
+    fn check(
+        &mut self,
+        path: &str,
+        table: &'static [Key],
+        key: &'static Key,
+        pair: &RawPair,
+    ) -> Option<LocatedValue> {
         let place = place(path, &pair.value);
         if let Some(operator) = pair.operator {
             let text = format!("`{operator}=` is treated as `=`");
@@ -191,7 +224,7 @@ impl Reader<'_> {
                     let text = format!("`{word}` is not known and has no effect");
                     self.report.warning(&place, key.name, text);
                 }
-                self.check_status(key, &value.text, &place);
+                self.check_status(table, key, &value.text, &place);
                 Some(LocatedValue { value, place })
             }
             Err(message) => {
@@ -201,39 +234,40 @@ impl Reader<'_> {
         }
     }
 
-    /// Reports a value that is unsupported, or a key that is obsolete or renamed.
-    fn check_status(&mut self, key: &Key, shown: &str, place: &Place) {
-        let usual = is_default(key, shown);
+    /// Records the effect of a value, and reports one that is refused, obsolete or not enforced.
+    fn check_status(&mut self, table: &'static [Key], key: &Key, shown: &str, place: &Place) {
         match key.status {
-            Status::Honoured | Status::ByClients | Status::Given(_) => {}
-            Status::Partly(_) | Status::Accepted if usual => {}
-            Status::Partly(words) => {
-                let known = |part: &&str| words.iter().any(|word| word.eq_ignore_ascii_case(part));
-                let parts = shown.split(',').map(str::trim).filter(|part| !part.is_empty());
-                let names = parts.map(|part| part.split('=').next().unwrap_or(part));
-                for name in names.filter(|name| !known(name)) {
-                    let text = format!("`{}` is accepted but has no effect yet", shorten(name));
-                    self.report.warning(place, key.name, text);
-                }
-            }
-            Status::Accepted => {
-                let text = format!("`{}` is accepted but has no effect yet", shorten(shown));
-                self.report.warning(place, key.name, text);
-            }
-            Status::Refused(_) if usual => {}
-            Status::Refused(reason) => {
+            Status::Refused(reason) if !is_default(key, shown) => {
                 let text = format!("`{}` is refused: {reason}", shorten(shown));
-                self.report.error(place, Some(key.name), text);
+                return self.report.error(place, Some(key.name), text);
             }
             Status::Defunct(reason) => {
-                self.report.warning(place, key.name, format!("has no effect: {reason}"));
+                self.report.warning(place, key.name, format!("is ignored: {reason}"));
             }
+            _ if key.until < Release::LAST => {
+                let text = format!("was removed from Slurm after release {}", key.until);
+                self.report.warning(place, key.name, text);
+            }
+            _ => {}
         }
-        if let Some(name) = key.renamed {
-            self.report.warning(place, key.name, format!("is the old name of {name}"));
-        } else if key.until < Release::LAST {
-            let text = format!("was removed from Slurm after release {}", key.until);
-            self.report.warning(place, key.name, text);
+        for (option, effect) in effects(table, key, shown) {
+            let verdicts = &mut self.source.verdicts;
+            let is_same =
+                |one: &Verdict| one.effect == effect && one.key == key.name && one.option == option;
+            if verdicts.len() >= VERDICTS_MAX || verdicts.iter().any(is_same) {
+                continue;
+            }
+            if effect == Effect::NotEnforced {
+                let subject = option.as_deref().map(|name| format!("`{}` ", shorten(name)));
+                let text = format!("{}is not enforced", subject.unwrap_or_default());
+                self.report.warning(place, key.name, text);
+            }
+            verdicts.push(Verdict {
+                place: place.clone(),
+                key: key.name.to_owned(),
+                option,
+                effect,
+            });
         }
     }
 
@@ -252,20 +286,7 @@ impl Reader<'_> {
     }
 }
 
-/// Returns whether a value equals the key's default. For a key without one, `…/none` and the empty
-/// string count.
-fn is_default(key: &Key, shown: &str) -> bool {
-    let default = value::read(key.kind, key.default).map(|value| value.text);
-    let none = shown.is_empty() || shown.eq_ignore_ascii_case("none") || shown.ends_with("/none");
-    match (key.kind, default) {
-        (_, Ok(default)) if !key.default.is_empty() => shown.eq_ignore_ascii_case(&default),
-        (Kind::Flag, _) => shown == "no",
-        (Kind::Text | Kind::Flags(_) | Kind::LooseFlags(_), _) => none,
-        _ => false,
-    }
-}
-
-fn place(file: &str, token: &Token) -> Place {
+pub(crate) fn place(file: &str, token: &Token) -> Place {
     let file = file.to_owned();
     Place { file, line: token.line, column: token.column, length: token.length }
 }

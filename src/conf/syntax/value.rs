@@ -3,6 +3,7 @@
 use flurm_base::BitSet;
 
 use crate::keys::key::Kind;
+use crate::keys::words::LOG_LEVELS;
 
 /// A validated value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +49,17 @@ pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
             let tenths = percent(text).ok_or_else(|| format!("`{text}` is not a percentage"))?;
             Ok(plain(format!("{}.{}%", tenths / 10, tenths % 10), Some(tenths)))
         }
+        // `scontrol show config` prints an unset range like this.
+        Kind::Ports if text == "0-0" => Ok(plain(String::new(), None)),
         Kind::Ports => {
             let (first, last) = ports(text)
                 .ok_or_else(|| format!("`{text}` is not a port from 1 to 65535 or a range"))?;
             Ok(plain(show_ports(first, last), Some(u64::from(first))))
         }
         Kind::OneOf(words) => {
+            // Slurm takes any higher log level for the highest.
+            let is_high = words == LOG_LEVELS && text.parse::<u16>().is_ok_and(|level| level > 9);
+            let text = if is_high { "9" } else { text };
             let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
             let (word, number) =
                 found.ok_or_else(|| format!("`{text}` is not one of {}", list(words)))?;
@@ -72,7 +78,9 @@ pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
 
 fn flags(text: &str, words: &[(&str, u64)]) -> Value {
     let (mut bits, mut shown, mut skipped) = (0, Vec::new(), Vec::new());
-    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+    for part in text.split([',', ' ', '\t']).filter(|part| !part.is_empty()) {
+        // Resource limits may have the prefix of their C names.
+        let part = part.strip_prefix("RLIMIT_").unwrap_or(part);
         match words.iter().find(|(word, _)| word.eq_ignore_ascii_case(part)) {
             Some((word, number)) => {
                 bits |= number;

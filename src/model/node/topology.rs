@@ -42,8 +42,8 @@ impl Topology {
         self.switches.is_empty()
     }
 
-    /// Each node's path of switch indexes from leaf to root. A node on several leaves uses the
-    /// first.
+    /// Each node's switch at every level, from its leaf to its root. Where a level is skipped, the
+    /// switch below stands for it. A node on several leaves uses the first.
     pub fn ways_up(&self) -> BTreeMap<&NodeName, Vec<u16>> {
         let mut paths = BTreeMap::new();
         for (at, leaf) in self.switches.iter().enumerate().filter(|(_, one)| !one.nodes.is_empty())
@@ -51,9 +51,13 @@ impl Topology {
             let mut path = vec![u16::try_from(at).unwrap_or(u16::MAX)];
             let mut next = leaf.parent;
             // Bounded, because a stored topology is not guaranteed to be acyclic.
-            while let Some(above) = next.filter(|_| path.len() <= self.switches.len()) {
+            for _ in 0..self.switches.len() {
+                let Some(above) = next else { break };
+                let switch = self.switches.get(usize::from(above));
+                let level = switch.map_or(0, |switch| usize::from(switch.level));
+                path.resize(level.max(path.len()), path[path.len() - 1]);
                 path.push(above);
-                next = self.switches.get(usize::from(above)).and_then(|switch| switch.parent);
+                next = switch.and_then(|switch| switch.parent);
             }
             for node in &leaf.nodes {
                 paths.entry(node).or_insert_with(|| path.clone());
@@ -110,5 +114,18 @@ mod tests {
         assert_eq!(paths, [vec![0, 1], vec![2, 1], vec![3]]);
         assert_eq!(topology.nodes_below(1), [NodeName::from("a"), NodeName::from("b")]);
         assert_eq!(topology.nodes_below(3), [NodeName::from("c")]);
+    }
+
+    #[test]
+    fn paths_of_an_uneven_tree_meet_at_the_same_level() {
+        let switch = |level, parent, nodes: &[&str]| {
+            let nodes = nodes.iter().map(|node| NodeName::from(*node)).collect();
+            Switch { level, parent, nodes, ..Switch::default() }
+        };
+        let (top, middle) = (switch(2, None, &[]), switch(1, Some(0), &[]));
+        let switches = vec![top, middle, switch(0, Some(1), &["a"]), switch(0, Some(0), &["b"])];
+        let topology = Topology { switches, ..Topology::default() };
+        let paths: Vec<_> = topology.ways_up().into_values().collect();
+        assert_eq!(paths, [vec![2, 1, 0], vec![3, 3, 0]]);
     }
 }

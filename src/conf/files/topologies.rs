@@ -1,0 +1,193 @@
+//! The topologies of a cluster, from topology.yaml or else from `TopologyPlugin` and topology.conf.
+//!
+//! Jobs are placed by the default topology only. The warnings name whatever asks for another.
+
+use std::collections::BTreeSet;
+
+use flurm_base::hostlist;
+
+use crate::Conf;
+use crate::diagnostic::{Diagnostic, Place, Report};
+use crate::files::topology::{self, TopologyConf};
+use crate::files::topology_yaml;
+use crate::syntax::source::Loader;
+
+/// The plugin of a topology.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TopologyKind {
+    /// No structure.
+    #[default]
+    Flat,
+    /// A hierarchy of switches.
+    Tree,
+    /// Blocks of nodes.
+    Block,
+    /// Rings; not enforced.
+    Ring,
+    /// Three-dimensional tori; not enforced.
+    Torus,
+}
+
+impl TopologyKind {
+    /// The kind that `TopologyPlugin` selects.
+    pub fn of(conf: &Conf) -> Self {
+        match conf.text("TopologyPlugin").trim_start_matches("topology/") {
+            "tree" => Self::Tree,
+            "block" => Self::Block,
+            "ring" => Self::Ring,
+            "torus3d" | "3d_torus" => Self::Torus,
+            _ => Self::Flat,
+        }
+    }
+}
+
+/// One topology.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedTopology {
+    /// The name by which partitions and nodes refer to it.
+    pub name: String,
+    /// Its plugin.
+    pub kind: TopologyKind,
+    /// Its switches or blocks.
+    pub conf: TopologyConf,
+    pub(crate) place: Place,
+}
+
+/// All topologies of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Topologies {
+    /// Never empty; the first is the default.
+    all: Vec<NamedTopology>,
+    /// Warnings from parsing.
+    pub warnings: Vec<Diagnostic>,
+}
+
+impl Default for Topologies {
+    /// One flat topology.
+    fn default() -> Self {
+        let flat = NamedTopology {
+            name: Self::DEFAULT_NAME.to_owned(),
+            kind: TopologyKind::Flat,
+            conf: TopologyConf::default(),
+            place: Place::default(),
+        };
+        Self { all: vec![flat], warnings: Vec::new() }
+    }
+}
+
+impl Topologies {
+    /// The name of the only topology of a cluster without topology.yaml.
+    pub const DEFAULT_NAME: &str = "default";
+
+    /// The topology of a cluster that has no topology.yaml and needs no topology.conf.
+    pub fn without_file(conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
+        let path = conf.files.first().map_or("slurm.conf", String::as_str);
+        Self::single(TopologyConf::default(), path, conf, Report::default())
+    }
+
+    /// Reads topology.conf at `path`.
+    pub fn parse_conf(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
+        let mut report = Report::default();
+        let read = topology::read(load, path, &mut report);
+        let (wanted, key) = match TopologyKind::of(conf) {
+            TopologyKind::Block => (read.block_size > 0, "BlockName"),
+            _ => (read.block_size == 0 && !read.switches.is_empty(), "SwitchName"),
+        };
+        if !wanted && !report.has_errors() {
+            let text = format!("no line sets it, as {} requires", conf.text("TopologyPlugin"));
+            report.error(&Place { file: path.to_owned(), ..Place::default() }, Some(key), text);
+        }
+        Self::single(read, path, conf, report)
+    }
+
+    /// Reads topology.yaml at `path`, which overrides `TopologyPlugin`.
+    pub fn parse_yaml(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
+        let mut report = Report::default();
+        let all = topology_yaml::read(load, path, &mut report);
+        if let Some(first) = all.first().filter(|first| !first.is_enforced()) {
+            let text =
+                format!("`{}` is not enforced: jobs are placed as in a flat one", first.name);
+            report.warning(&first.place, "topology", text);
+        }
+        Self::checked(all, conf, report)
+    }
+
+    /// The topology by which jobs are placed.
+    pub fn cluster_default(&self) -> &NamedTopology {
+        &self.all[0]
+    }
+
+    /// Finds a topology by its name.
+    pub fn named(&self, name: &str) -> Option<&NamedTopology> {
+        self.all.iter().find(|topology| topology.name == name)
+    }
+
+    fn single(
+        read: TopologyConf,
+        path: &str,
+        conf: &Conf,
+        report: Report,
+    ) -> Result<Self, Vec<Diagnostic>> {
+        let (name, kind) = (Self::DEFAULT_NAME.to_owned(), TopologyKind::of(conf));
+        let place = Place { file: path.to_owned(), ..Place::default() };
+        Self::checked(vec![NamedTopology { name, kind, conf: read, place }], conf, report)
+    }
+
+    /// Compares the topologies with the nodes and partitions of slurm.conf.
+    fn checked(
+        all: Vec<NamedTopology>,
+        conf: &Conf,
+        mut report: Report,
+    ) -> Result<Self, Vec<Diagnostic>> {
+        if let Some(first) = all.first().filter(|_| !report.has_errors()) {
+            first.check_nodes(conf, &mut report);
+            for (name, user) in references(conf) {
+                let text = match all.iter().any(|topology| topology.name == name) {
+                    true if name == first.name => continue,
+                    true => format!("jobs are placed by the default topology {}", first.name),
+                    false => "no topology has this name".to_owned(),
+                };
+                let text = format!("`{name}` is not enforced for {user}: {text}");
+                report.warning(&first.place, "Topology", text);
+            }
+        }
+        let warnings = report.into_result()?;
+        assert!(!all.is_empty(), "a file without a topology is an error");
+        Ok(Self { all, warnings })
+    }
+}
+
+impl NamedTopology {
+    /// Whether FLURM can place jobs by it.
+    pub fn is_enforced(&self) -> bool {
+        !matches!(self.kind, TopologyKind::Ring | TopologyKind::Torus)
+    }
+
+    fn check_nodes(&self, conf: &Conf, report: &mut Report) {
+        let listed = self.conf.switches.iter().flat_map(|switch| &switch.nodes);
+        let listed: BTreeSet<&String> = listed.collect();
+        let outside = conf.nodes.iter().filter(|node| !listed.contains(&node.name));
+        let outside = outside.filter(|node| node.topology.is_none()).map(|node| node.name.as_str());
+        let outside = hostlist::compress(outside);
+        if !outside.is_empty() && !self.conf.switches.is_empty() {
+            let text = format!("{} does not connect {outside}: no job can span them", self.name);
+            report.warning(&self.place, "topology", text);
+        }
+    }
+}
+
+/// Returns each topology that slurm.conf names, with the partitions and the first node that do.
+fn references(conf: &Conf) -> Vec<(&str, String)> {
+    let partitions = conf.partitions.iter().filter_map(|partition| {
+        Some((partition.topology.as_deref()?, format!("partition {}", partition.name)))
+    });
+    let mut found: Vec<(&str, String)> = partitions.collect();
+    let mut seen = BTreeSet::new();
+    for node in &conf.nodes {
+        let entries = node.topology.iter().flat_map(|entries| entries.split(','));
+        let names = entries.filter_map(|entry| entry.split(':').next());
+        let new = names.filter(|name| seen.insert(*name));
+        found.extend(new.map(|name| (name, format!("node {}", node.name))));
+    }
+    found
+}

@@ -1,0 +1,64 @@
+//! Validates the values inside the keys that take a list of options.
+
+use std::collections::BTreeMap;
+
+use crate::diagnostic::Severity;
+use crate::syntax::fields;
+use crate::{Parameters, Setting};
+
+/// Longest lifetime of a credential (`AuthInfo=ttl`), in seconds.
+const TTL_MAX_S: u64 = 3_600;
+
+/// Options that take a whole number, by key.
+const NUMBERS: [(&str, &[&str]); 2] = [
+    ("AuthAltParameters", &["max_token_lifespan"]),
+    (
+        "SchedulerParameters",
+        &[
+            "bf_max_job_array_resv",
+            "bf_max_job_assoc",
+            "bf_max_job_part",
+            "bf_max_job_start",
+            "bf_max_job_test",
+            "bf_max_job_user",
+            "bf_max_job_user_part",
+            "max_array_tasks",
+            "max_script_size",
+            "max_submit_line_size",
+            "max_switch_wait",
+        ],
+    ),
+];
+
+/// Returns the severity, key and message of each problem.
+pub(super) fn problems(
+    settings: &BTreeMap<String, Setting>,
+) -> Vec<(Severity, &'static str, String)> {
+    let options = |key: &str| Parameters(settings[key].text.clone());
+    let mut found = Vec::new();
+    for (key, names) in NUMBERS {
+        let given = options(key);
+        for name in names.iter().filter(|name| given.has(name) && given.number(name).is_none()) {
+            let text = format!("`{name}` is not enforced: expected a whole number");
+            found.push((Severity::Warning, key, text));
+        }
+    }
+    let mut error = |key, text| found.push((Severity::Error, key, text));
+    let info = options("AuthInfo");
+    if info.value("ttl").is_some() && info.number("ttl").is_none_or(|ttl| ttl > TTL_MAX_S) {
+        error("AuthInfo", format!("`ttl` must be a number of seconds up to {TTL_MAX_S}"));
+    }
+    for name in ["use_jwt_client_ids", "use_jwt_client_ids_only"] {
+        if info.has(name) {
+            error("AuthInfo", format!("`{name}` is not supported"));
+        }
+    }
+    for item in fields::list(&settings["PriorityWeightTRES"].text) {
+        let weight = item.split_once('=').map(|(_, weight)| weight.trim());
+        let number = weight.map(|weight| weight.trim_end_matches(char::is_alphabetic));
+        if number.and_then(|number| number.parse::<f64>().ok()).is_none() {
+            error("PriorityWeightTRES", format!("`{item}` is not a `name=weight`"));
+        }
+    }
+    found
+}

@@ -11,9 +11,6 @@ use crate::select::place::place;
 use crate::select::reservations::ReservationFilter;
 use crate::{NodeView, PlannedStart, Snapshot};
 
-/// Maximum bookings per job array (`bf_max_job_array_resv` in slurm.conf(5)).
-const ARRAY_PLANNED_MAX: u32 = 20;
-
 /// Placeholder user for future bookings, which do not affect current node ownership.
 const NOBODY: User = (u64::MAX, false);
 
@@ -34,8 +31,10 @@ pub(crate) struct BackfillRequest<'a, 'd> {
     pub(crate) partition: &'a str,
     pub(crate) demand: &'d Demand,
     pub(crate) length: Span,
-    /// Tasks of an array; 1 for a job.
+    /// Tasks of an array to book; 1 for a job.
     pub(crate) tasks: u32,
+    /// Whether only one task waits, whose booking may then move to another partition.
+    pub(crate) is_single: bool,
     /// Earliest allowed start; aligns hetjob components.
     pub(crate) from: Time,
     /// No nodes are excluded for other hetjob components.
@@ -166,13 +165,13 @@ impl<'a> Backfill<'a> {
     ) -> bool {
         if let Some(before) = self.bookings.get(&request.job) {
             let before = before.first().map(|booking| booking.from);
-            if request.tasks == 1 {
+            if request.is_single {
                 self.move_earlier(request, gate, usable, before);
             }
             return true;
         }
         let mut is_planned = false;
-        for _ in 0..request.tasks.min(ARRAY_PLANNED_MAX) {
+        for _ in 0..request.tasks {
             if self.planned >= self.snapshot.planned_max {
                 break;
             }

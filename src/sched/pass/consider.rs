@@ -27,11 +27,10 @@ impl<'a> Pass<'a> {
         if let Some(reason) = self.waits_for(job, partition) {
             return self.explain(job, reason, String::new());
         }
-        let first = self.blocked.get(partition.conf.name.as_str());
-        if self.backfill.is_none() && first.is_some_and(|first| *first != job.id) {
-            return self.explain(job, Reason::Priority, String::new());
+        if self.is_paused(partition) {
+            return self.explain_pause(job);
         }
-        if self.quotas.is_spent(partition) {
+        if self.is_out_of_reach(job, partition) || self.quotas.is_spent(partition) {
             return self.explain(job, Reason::Priority, String::new());
         }
         let bounds = match self.bounds(job, partition) {
@@ -49,6 +48,9 @@ impl<'a> Pass<'a> {
                 self.is_cut = true;
                 return;
             }
+            if nth > started && self.is_out_of_reach(job, partition) {
+                return self.explain(job, Reason::Priority, String::new());
+            }
             let Some(licenses) = self.licenses.choose(&job.spec) else {
                 self.explain(job, Reason::Licenses, String::new());
                 return;
@@ -60,6 +62,7 @@ impl<'a> Pass<'a> {
                         return self.explain(job, reason, String::new());
                     }
                     self.licenses.take(&licenses);
+                    self.count_start(job, partition);
                     self.start(job, partition, placed, length);
                 }
                 None if self.waits_for_quota(partition, &demands, length, &bounds) => {
@@ -148,7 +151,11 @@ impl<'a> Pass<'a> {
         }
         let demand = demands.last().expect("the caller checked that there is a demand");
         match self.backfill.is_some() {
-            true => self.plan_backfill(job, partition, demand, bounds, job.tasks_startable - nth),
+            true => {
+                let tasks = job.tasks_startable - nth;
+                let booked = self.depth.book(job, partition, tasks);
+                self.plan_backfill(job, partition, demand, bounds, (booked, tasks));
+            }
             false => self.find_blocked(job, partition, demand, bounds),
         }
     }
@@ -202,6 +209,7 @@ impl<'a> Pass<'a> {
             return false;
         };
         self.licenses.take(licenses);
+        self.count_start(job, partition);
         self.start(job, partition, placed, length(Limit::Max(minutes), over));
         let start = self.starts.last_mut().expect("a start was just recorded");
         start.time_limit = Some(minutes);

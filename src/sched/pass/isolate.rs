@@ -12,10 +12,13 @@ use flurm_model::{Cluster, Job, JobSpec, Limit, LimitUsage, PriorityCalculator};
 
 use crate::pass::plan::{Plan, plan_tracked};
 use crate::snapshot::build::{job_view, schedulable};
-use crate::{JobView, Snapshot};
+use crate::{JobView, Policy, Snapshot};
 
 /// Maximum number of jobs that one call of [`plan_isolating`] blames; each costs further passes.
 const CULPRITS_MAX: usize = 16;
+
+/// What a pass enforces besides its snapshot.
+type Rules<'r, 'l> = (&'r Option<LimitUsage<'l>>, &'r Policy);
 
 /// A pending job on which the scheduler panics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +53,19 @@ pub fn plan_isolating(
     snapshot: &mut Snapshot,
     ledger: &Option<LimitUsage<'_>>,
 ) -> (Result<Plan, Panic>, Vec<Culprit>) {
+    plan_isolating_under(snapshot, ledger, &Policy::default())
+}
+
+/// Like [`plan_isolating`], under the leader's `policy`.
+pub fn plan_isolating_under(
+    snapshot: &mut Snapshot,
+    ledger: &Option<LimitUsage<'_>>,
+    policy: &Policy,
+) -> (Result<Plan, Panic>, Vec<Culprit>) {
+    let rules = (ledger, policy);
     let mut culprits = Vec::new();
     loop {
-        let (panic, current) = match try_pass(snapshot, ledger) {
+        let (panic, current) = match try_pass(snapshot, rules) {
             Ok(plan) => return (Ok(plan), culprits),
             Err(failure) => failure,
         };
@@ -60,8 +73,8 @@ pub fn plan_isolating(
             return (Err(panic), culprits);
         }
         let suspect = snapshot.pending.iter().position(|job| Some(job.id) == current);
-        let blamed = suspect.filter(|at| is_to_blame(snapshot, *at, ledger));
-        let Some(at) = blamed.or_else(|| bisect(snapshot.clone(), ledger)) else {
+        let blamed = suspect.filter(|at| is_to_blame(snapshot, *at, rules));
+        let Some(at) = blamed.or_else(|| bisect(snapshot.clone(), rules)) else {
             return (Err(panic), culprits);
         };
         let job = snapshot.pending.remove(at);
@@ -72,15 +85,15 @@ pub fn plan_isolating(
 /// Runs a pass. A panic comes with the job that was being considered, if any.
 fn try_pass(
     snapshot: &Snapshot,
-    ledger: &Option<LimitUsage<'_>>,
+    (ledger, policy): Rules<'_, '_>,
 ) -> Result<Plan, (Panic, Option<JobId>)> {
     let current = Cell::new(None);
-    let plan = contain(|| plan_tracked(snapshot, ledger.clone(), &current));
+    let plan = contain(|| plan_tracked(snapshot, ledger.clone(), policy, &current));
     plan.map_err(|panic| (panic, current.get()))
 }
 
 /// Returns whether the pass gets past the job at index `at` once a plain job replaces it.
-fn is_to_blame(snapshot: &mut Snapshot, at: usize, ledger: &Option<LimitUsage<'_>>) -> bool {
+fn is_to_blame(snapshot: &mut Snapshot, at: usize, rules: Rules<'_, '_>) -> bool {
     let job = &snapshot.pending[at];
     let plain = JobView {
         spec: plain_spec(&job.spec),
@@ -92,7 +105,7 @@ fn is_to_blame(snapshot: &mut Snapshot, at: usize, ledger: &Option<LimitUsage<'_
         ..job.clone()
     };
     let job = std::mem::replace(&mut snapshot.pending[at], plain);
-    let passes = match try_pass(snapshot, ledger) {
+    let passes = match try_pass(snapshot, rules) {
         Ok(_) => true,
         Err((_, current)) => current.is_some_and(|other| other != job.id),
     };
@@ -101,20 +114,20 @@ fn is_to_blame(snapshot: &mut Snapshot, at: usize, ledger: &Option<LimitUsage<'_
 }
 
 /// Blames the last job of the shortest prefix of the queue that panics.
-fn bisect(mut snapshot: Snapshot, ledger: &Option<LimitUsage<'_>>) -> Option<usize> {
+fn bisect(mut snapshot: Snapshot, rules: Rules<'_, '_>) -> Option<usize> {
     let all = std::mem::take(&mut snapshot.pending);
-    try_pass(&snapshot, ledger).ok()?;
+    try_pass(&snapshot, rules).ok()?;
     let (mut good, mut bad) = (0, all.len());
     while good + 1 < bad {
         let middle = good.midpoint(bad);
         snapshot.pending = all[..middle].to_vec();
-        match try_pass(&snapshot, ledger) {
+        match try_pass(&snapshot, rules) {
             Ok(_) => good = middle,
             Err(_) => bad = middle,
         }
     }
     snapshot.pending = all[..bad].to_vec();
-    bad.checked_sub(1).filter(|at| is_to_blame(&mut snapshot, *at, ledger))
+    bad.checked_sub(1).filter(|at| is_to_blame(&mut snapshot, *at, rules))
 }
 
 /// A request for one CPU by the same user.

@@ -7,6 +7,7 @@ pub(crate) mod license;
 mod pending;
 mod placement;
 pub(crate) mod plan;
+pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod quota;
 mod state;

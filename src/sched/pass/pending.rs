@@ -56,14 +56,51 @@ impl<'a> Pass<'a> {
         ledger.refuses(&job.spec, &partition.conf.name, amounts, job.time_limit)
     }
 
-    /// Books the earliest interval in which the job fits and records its pending reason.
+    /// Whether an earlier job of the partition waits for resources.
+    fn is_behind(&self, job: &JobView, partition: &PartitionView) -> bool {
+        self.blocked.get(partition.conf.name.as_str()).is_some_and(|first| *first != job.id)
+    }
+
+    /// Whether only backfill could start the job, and it is off or has reached a limit.
+    pub(crate) fn is_out_of_reach(&self, job: &'a JobView, partition: &'a PartitionView) -> bool {
+        self.is_behind(job, partition)
+            && (self.backfill.is_none() || self.depth.left(job, partition) == 0)
+    }
+
+    /// Counts a start against the limits of backfill, if it is one by backfill.
+    pub(crate) fn count_start(&mut self, job: &'a JobView, partition: &'a PartitionView) {
+        if self.is_behind(job, partition) {
+            self.depth.start(job, partition);
+        }
+    }
+
+    /// Whether `CompleteWait` keeps the partition from starting jobs.
+    pub(crate) fn is_paused(&self, partition: &PartitionView) -> bool {
+        self.policy.paused.contains_key(&partition.conf.name)
+    }
+
+    /// Records that `CompleteWait` delays a job. One that already waits its turn keeps its reason,
+    /// so that the end of a job does not rewrite the whole queue.
+    pub(crate) fn explain_pause(&mut self, job: &JobView) {
+        let reason = match job.reason {
+            Reason::Priority
+            | Reason::RequiredNodeNotAvailable
+            | Reason::BadConstraints
+            | Reason::Licenses => job.reason,
+            _ => Reason::Resources,
+        };
+        self.explain(job, reason, String::from("waiting for completing jobs (CompleteWait)"));
+    }
+
+    /// Books the earliest intervals for `tasks` of the job's `waiting` tasks, and records its
+    /// pending reason.
     pub(crate) fn plan_backfill(
         &mut self,
         job: &'a JobView,
         partition: &'a PartitionView,
         demand: &Demand,
         bounds: &NodeBounds,
-        tasks: u32,
+        (tasks, waiting): (u32, u32),
     ) {
         let name = partition.conf.name.as_str();
         let length = length(job.time_limit, self.over(partition));
@@ -78,6 +115,7 @@ impl<'a> Pass<'a> {
             demand: &within_limit,
             length,
             tasks,
+            is_single: waiting == 1,
             from,
             alone,
         };

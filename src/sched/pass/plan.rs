@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{JobId, Time};
 use flurm_model::{Command, LimitUsage, NodeName, Reason, Start};
 
-use crate::Snapshot;
 use crate::pass::queue::queue;
 use crate::pass::state::Pass;
 use crate::preempt::victims::Preempt;
+use crate::{Policy, Snapshot};
 
 /// A job's pending reason, with details.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,8 @@ pub struct Plan {
     pub planned: BTreeMap<JobId, PlannedStart>,
     /// Preemption to commit; the rest of the queue is left to the next pass.
     pub preempt: Option<Preempt>,
-    /// Deadline for the next pass: a job becomes preemptable or a `--switches` wait expires.
+    /// Deadline for the next pass: a job becomes preemptable, or `CompleteWait` or a `--switches`
+    /// wait expires.
     pub again_at: Option<Time>,
     /// Jobs waiting for resources that are already being released.
     pub awaited: BTreeSet<JobId>,
@@ -87,16 +88,22 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
 
 /// Runs one pass, enforcing the association and QOS limits in `ledger`.
 pub fn plan_within(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>) -> Plan {
-    plan_tracked(snapshot, ledger, &Cell::new(None))
+    plan_under(snapshot, ledger, &Policy::default())
+}
+
+/// Like [`plan_within`], under the leader's `policy`.
+pub fn plan_under(snapshot: &Snapshot, ledger: Option<LimitUsage<'_>>, policy: &Policy) -> Plan {
+    plan_tracked(snapshot, ledger, policy, &Cell::new(None))
 }
 
 /// Runs one pass, keeping the job under consideration in `current`.
 pub(crate) fn plan_tracked(
     snapshot: &Snapshot,
     ledger: Option<LimitUsage<'_>>,
+    policy: &Policy,
     current: &Cell<Option<JobId>>,
 ) -> Plan {
-    let mut pass = Pass::new(snapshot, ledger);
+    let mut pass = Pass::new(snapshot, ledger, policy);
     for (job, partition) in queue(snapshot) {
         flurm_base::work::tick();
         current.set(Some(job.id));

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{Amounts, Hold, LimitUsage, Reason, Sharing, Start, Tenants};
 
+use crate::backfill::depth::Depth;
 use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
 use crate::pass::placement::Candidates;
@@ -13,7 +14,7 @@ use crate::pass::plan::{Explanation, Plan};
 use crate::pass::quota::Quotas;
 use crate::preempt::requests::PreemptPlanner;
 use crate::preempt::victims::Preempt;
-use crate::{JobView, NodeView, PartitionView, Snapshot};
+use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
 
 /// Whether the job or its partition excludes other users from the job's nodes.
 pub(crate) fn keeps_others_off(job: &JobView, partition: &PartitionView) -> bool {
@@ -34,6 +35,9 @@ fn is_closed(snapshot: &Snapshot) -> bool {
 /// Mutable state of one pass.
 pub(crate) struct Pass<'a> {
     pub(crate) snapshot: &'a Snapshot,
+    pub(super) policy: &'a Policy,
+    /// The jobs that backfill has tried.
+    pub(super) depth: Depth<'a>,
     pub(crate) nodes: Vec<NodeView>,
     pub(crate) licenses: crate::Licenses,
     pub(crate) ledger: Option<LimitUsage<'a>>,
@@ -74,14 +78,20 @@ pub(crate) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot, ledger: Option<LimitUsage<'a>>) -> Self {
+    pub(super) fn new(
+        snapshot: &'a Snapshot,
+        ledger: Option<LimitUsage<'a>>,
+        policy: &'a Policy,
+    ) -> Self {
         let mut vacant = snapshot.nodes.clone();
         vacant.iter_mut().for_each(NodeView::vacate);
         Self {
             snapshot,
+            policy,
+            depth: Depth::new(policy.backfill),
             nodes: snapshot.nodes.clone(),
             licenses: snapshot.licenses.clone(),
-            preemption: PreemptPlanner::new(snapshot, &ledger),
+            preemption: PreemptPlanner::new(snapshot, &ledger, policy),
             ledger,
             quotas: Quotas::new(snapshot),
             is_closed: is_closed(snapshot),
@@ -170,7 +180,8 @@ impl<'a> Pass<'a> {
         let planned =
             self.backfill.map(|backfill| backfill.planned(&self.nodes)).unwrap_or_default();
         let room = self.snapshot.room.again_at.filter(|_| !waiting.is_empty());
-        let again_at = room.into_iter().chain(self.snapshot.switch_waits()).min();
+        let pauses = self.policy.paused.values().copied();
+        let again_at = room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min();
         let (starts, preempt, awaited) = (self.starts, self.preempt, self.awaited);
         Plan { starts, waiting, planned, preempt, again_at, awaited }
     }

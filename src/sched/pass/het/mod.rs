@@ -47,6 +47,14 @@ impl<'a> Pass<'a> {
                 self.explain(one, own, String::new());
             });
         }
+        if members.iter().any(|one| self.partitions_of(one).iter().all(|it| self.is_paused(it))) {
+            return members.iter().for_each(|one| self.explain_pause(one));
+        }
+        if self.backfill.is_some() && !self.count_components(&members) {
+            return members
+                .iter()
+                .for_each(|one| self.explain(one, Reason::Priority, String::new()));
+        }
         let before = self.checkpoint();
         let start = members.iter().all(|one| self.start_anywhere(one));
         self.apart.clear();
@@ -56,6 +64,22 @@ impl<'a> Pass<'a> {
         }
         self.roll_back(before);
         self.wait_together(&members);
+    }
+
+    /// Counts each component as tried by backfill, which alone starts hetjobs in Slurm. Returns
+    /// false if one is beyond a limit in all of its partitions.
+    fn count_components(&mut self, members: &[&'a JobView]) -> bool {
+        let within = |one: &&'a JobView| {
+            let mut partitions = self.partitions_of(one).into_iter();
+            Some((*one, partitions.find(|partition| !self.is_out_of_reach(one, partition))?))
+        };
+        let Some(all) = members.iter().map(within).collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        for (one, partition) in all {
+            self.depth.book(one, partition, 1);
+        }
+        true
     }
 
     fn partitions_of(&self, job: &JobView) -> Vec<&'a PartitionView> {
@@ -83,7 +107,8 @@ impl<'a> Pass<'a> {
 
     fn start_in(&mut self, job: &'a JobView, partition: &'a PartitionView) -> bool {
         let blocked = self.blocked.contains_key(partition.conf.name.as_str());
-        if self.waits_for(job, partition).is_some() || (self.backfill.is_none() && blocked) {
+        let waits = self.waits_for(job, partition).is_some() || self.is_paused(partition);
+        if waits || (self.backfill.is_none() && blocked) {
             return false;
         }
         let Ok(bounds) = self.bounds(job, partition) else { return false };
@@ -140,7 +165,7 @@ impl<'a> Pass<'a> {
                 return self.explain(job, Reason::Licenses, String::new());
             }
             match self.backfill.is_some() {
-                true => self.plan_backfill(job, partition, last, &bounds, 1),
+                true => self.plan_backfill(job, partition, last, &bounds, (1, 1)),
                 false => self.find_blocked(job, partition, last, &bounds),
             }
         }

@@ -230,10 +230,11 @@ fn has_word(list: &str, word: &str) -> bool {
 }
 
 /// Number of pending jobs that backfill plans for: `bf_max_job_test`, 500 by default
-/// (slurm.conf(5)), or 0 with `sched/builtin`.
+/// (slurm.conf(5)), or 0 with `sched/builtin` or `bf_interval=-1`.
 fn jobs_planned_max(conf: &Conf) -> u32 {
     const TESTED: u32 = 500;
-    if conf.scheduler_type.ends_with("builtin") {
+    let is_off = conf.scheduler_parameters.value("bf_interval") == Some("-1");
+    if is_off || conf.scheduler_type.ends_with("builtin") {
         return 0;
     }
     let configured = conf.scheduler_parameters.number("bf_max_job_test");
@@ -308,13 +309,19 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     wanted.then_some(rules)
 }
 
-/// Parses `CPU=1000,Mem=0.25,GRES/gpu=3000` into lower-case names and weights in thousandths. Skips
-/// malformed entries.
+/// Parses `CPU=1000,Mem=0.25,GRES/gpu=3000` into lower-case names and weights in thousandths. A
+/// weight with a unit, such as `Mem=250G`, is per that unit.
 fn weights(text: &str) -> Vec<(String, u64)> {
     let pair = |part: &str| {
         let (name, weight) = part.split_once('=')?;
-        let weight: f64 = weight.trim().parse().ok()?;
-        Some((name.trim().to_ascii_lowercase(), (weight * 1_000.0).round() as u64))
+        let (name, weight) = (name.trim().to_ascii_lowercase(), weight.trim().to_ascii_lowercase());
+        let number = weight.trim_end_matches(char::is_alphabetic);
+        let unit = weight[number.len()..].chars().next();
+        let power = (1..).zip("kmgtp".chars()).find(|(_, letter)| Some(*letter) == unit);
+        // Memory and burst buffers are counted in MB.
+        let counted = if name == "mem" || name.starts_with("bb/") { 2 } else { 0 };
+        let per = power.map_or(1.0, |(power, _)| 1_024_f64.powi(power - counted));
+        Some((name, (number.parse::<f64>().ok()? / per * 1_000.0).round() as u64))
     };
     text.split(',').filter_map(pair).collect()
 }

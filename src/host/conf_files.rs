@@ -5,7 +5,6 @@
 //! same order on a hit and a miss.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use flurm_conf::associations::{Associations, Parsed};
 use flurm_conf::{
     BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
-    JobContainerConf, Loader, OciConf, TopologyConf,
+    JobContainerConf, Loader, OciConf, Topologies,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -31,7 +30,7 @@ static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
 static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
 static OCI_CONFS: ParseCache<OciConf> = ParseCache::new();
-static TOPOLOGIES: ParseCache<TopologyConf> = ParseCache::new();
+static TOPOLOGIES: ParseCache<Topologies> = ParseCache::new();
 
 /// A file's path and its text or read error.
 type File = (String, Result<String, String>);
@@ -235,28 +234,34 @@ pub(crate) async fn read_job_container_conf<E: Env>(
     read(env, &root, None, &ParseCache::new(), parse).await
 }
 
-/// Reads topology.conf beside slurm.conf if a topology plugin is configured.
+/// Reads topology.yaml beside slurm.conf, or else topology.conf if `TopologyPlugin` uses it.
+pub(crate) async fn read_topologies<E: Env>(
+    env: &E,
+    conf_path: &Path,
+    conf: &Arc<Conf>,
+) -> Result<Arc<Topologies>, String> {
+    let yaml = conf_path.with_file_name("topology.yaml");
+    let is_yaml = exists(env, &yaml).await?;
+    if !is_yaml && !flurm_ctld::has_switches(conf) {
+        return Topologies::without_file(conf).map(Arc::new).map_err(joined);
+    }
+    let path = if is_yaml { yaml } else { conf_path.with_file_name("topology.conf") };
+    let root = path.to_string_lossy().into_owned();
+    let parse = |load: Loader<'_>| match is_yaml {
+        true => Topologies::parse_yaml(load, &root, conf),
+        false => Topologies::parse_conf(load, &root, conf),
+    };
+    read(env, &root, Some(conf), &TOPOLOGIES, parse).await
+}
+
+/// Reads the default topology.
 pub(crate) async fn read_topology<E: Env>(
     env: &E,
     conf_path: &Path,
-    conf: &Conf,
+    conf: &Arc<Conf>,
 ) -> Result<Topology, String> {
-    if !flurm_ctld::has_switches(conf) {
-        return Ok(Topology::default());
-    }
-    let root = conf_path.with_file_name("topology.conf").to_string_lossy().into_owned();
-    let parse = |load: Loader<'_>| TopologyConf::parse(load, &root);
-    let tree = read(env, &root, None, &TOPOLOGIES, parse).await?;
-    for warning in &tree.warnings {
-        tracing::warn!("{warning}");
-    }
-    let listed: BTreeSet<&String> = tree.switches.iter().flat_map(|one| &one.nodes).collect();
-    let others = conf.nodes.iter().map(|node| &node.name).filter(|name| !listed.contains(name));
-    let others: Vec<&str> = others.map(String::as_str).collect();
-    if !others.is_empty() {
-        tracing::warn!("topology.conf: no switch connects {}", others.join(","));
-    }
-    Ok(flurm_ctld::topology(conf, &tree))
+    let all = read_topologies(env, conf_path, conf).await?;
+    Ok(flurm_ctld::topology(conf, &all.cluster_default().conf))
 }
 
 /// Whether an optional file exists. Other open errors propagate, so that a permission or disk
@@ -318,7 +323,7 @@ fn try_parse<T>(
 async fn read_text<E: Env>(env: &E, path: &str) -> Result<String, String> {
     let bytes = env.fs().read(Path::new(path), FILE_BYTES_MAX).await;
     let bytes = bytes.map_err(|error| error.to_string())?;
-    String::from_utf8(bytes).map_err(|_| "the file is not text".into())
+    flurm_conf::decode(&bytes)
 }
 
 fn joined(diagnostics: Vec<Diagnostic>) -> String {

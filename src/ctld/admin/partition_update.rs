@@ -196,12 +196,10 @@ fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), R
     put(&change.allow_qos, &mut conf.allow_qos);
     put(&change.deny_qos, &mut conf.deny_qos);
     if let Some(list) = &change.allow_alloc_nodes {
-        if !list.is_empty() && !list.eq_ignore_ascii_case("ALL") {
-            // Refused as in slurm.conf: the submit host is reported by the client and not verified.
-            let text = "AllocNodes is not supported: the submit host is not verified";
-            return Err(Refused::because(Errno::NotSupported.number(), text));
-        }
-        conf.alloc_nodes = Vec::new();
+        conf.alloc_nodes = match list.eq_ignore_ascii_case("ALL") {
+            true => Vec::new(),
+            false => nodes(&change.allow_alloc_nodes, "AllocNodes")?,
+        };
     }
     if let Some(name) = &change.alternate {
         conf.alternate = (!name.is_empty()).then(|| PartitionName::from(name.as_str()));

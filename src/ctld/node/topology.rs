@@ -1,5 +1,8 @@
-//! Converts topology.conf to the replicated state, and that to `scontrol show topology`.
+//! Converts a topology to the replicated state, and that to `scontrol show topology`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_base::Hostlist;
 use flurm_conf::{Conf, TopologyConf};
 use flurm_model::{NodeName, Switch, Topology};
 use flurm_wire::Message;
@@ -44,47 +47,65 @@ impl ViewContext<'_> {
         asked.unwrap_or(most).min(most)
     }
 
-    /// All switches.
+    /// The switches or blocks of the default topology.
     pub(crate) fn switches(&self) -> Message {
-        let topology = &self.cluster.settings().topology;
-        let switch = |(at, switch): (usize, &Switch)| messages::Switch {
-            level: switch.level,
-            link_speed: switch.link_speed,
-            name: Some(switch.name.clone()),
-            nodes: Some(self.host_list(&topology.nodes_below(u16::try_from(at).unwrap_or(0)))),
-            switches: (!switch.children.is_empty()).then(|| switch.children.clone()),
-        };
-        Message::ResponseTopoInfo(TopologyResponse {
-            plugin_id: match (topology.is_flat(), topology.block_size) {
-                (true, _) => TOPOLOGY_FLAT,
-                (false, 0) => TOPOLOGY_TREE,
-                (false, _) => TOPOLOGY_BLOCK,
-            },
-            switches: topology.switches.iter().enumerate().map(switch).collect(),
-            blocks: topology
-                .switches
-                .iter()
-                .zip(0..)
-                .map(|(one, at)| self.block(one, at))
-                .collect(),
-            tori: Vec::new(),
-            rings: Vec::new(),
-        })
+        describe(self, &self.cluster.settings().topology)
     }
 }
 
-impl ViewContext<'_> {
-    fn block(&self, block: &Switch, at: u16) -> messages::Block {
-        let topology = &self.cluster.settings().topology;
-        let leaves = |at: u16| topology.blocks_below(at);
+/// Builds the reply that shows `topology`.
+pub(crate) fn describe(view: &ViewContext<'_>, topology: &Topology) -> Message {
+    let leaves = leaves(topology);
+    let nodes = |at: usize| {
+        Some(view.host_list(leaves[at].iter().flat_map(|leaf| &topology.switches[*leaf].nodes)))
+    };
+    let switch = |(at, switch): (usize, &Switch)| messages::Switch {
+        level: switch.level,
+        link_speed: switch.link_speed,
+        name: Some(switch.name.clone()),
+        nodes: nodes(at),
+        switches: (!switch.children.is_empty()).then(|| switch.children.clone()),
+    };
+    let block = |(at, block): (usize, &Switch)| {
+        // An incomplete aggregate has the size of its level.
+        let count = u32::try_from(leaves[at].len().next_power_of_two()).unwrap_or(u32::MAX);
         messages::Block {
             aggregated: block.level > 0,
-            block_index: at,
+            block_index: u16::try_from(at).unwrap_or(u16::MAX),
             name: Some(block.name.clone()),
-            nodes: Some(self.host_list(&topology.nodes_below(at))),
-            size: topology.block_size.saturating_mul(leaves(at)),
+            nodes: nodes(at),
+            size: topology.block_size.saturating_mul(count),
         }
+    };
+    Message::ResponseTopoInfo(TopologyResponse {
+        plugin_id: match (topology.is_flat(), topology.block_size) {
+            (true, _) => TOPOLOGY_FLAT,
+            (false, 0) => TOPOLOGY_TREE,
+            (false, _) => TOPOLOGY_BLOCK,
+        },
+        switches: topology.switches.iter().enumerate().map(switch).collect(),
+        blocks: topology.switches.iter().enumerate().map(block).collect(),
+        tori: Vec::new(),
+        rings: Vec::new(),
+    })
+}
+
+/// Returns the leaves that each switch reaches. It follows the children, because a switch of a fat
+/// tree has several parents and the state names only one.
+fn leaves(topology: &Topology) -> Vec<BTreeSet<usize>> {
+    let switches = &topology.switches;
+    let indexes: BTreeMap<&str, usize> = switches.iter().map(|one| &*one.name).zip(0..).collect();
+    let mut order: Vec<usize> = (0..switches.len()).collect();
+    order.sort_by_key(|at| switches[*at].level);
+    let mut leaves: Vec<BTreeSet<usize>> = vec![BTreeSet::new(); switches.len()];
+    for at in order {
+        let children = Hostlist::parse(&switches[at].children).unwrap_or_else(|_| Hostlist::new());
+        let children = children.iter().filter_map(|name| indexes.get(name.as_str()).copied());
+        let reached = children.flat_map(|child| leaves[child].iter().copied());
+        let reached = reached.chain((switches[at].level == 0).then_some(at)).collect();
+        leaves[at] = reached;
     }
+    leaves
 }
 
 /// Returns a node's `SLURM_TOPOLOGY_ADDR` and `SLURM_TOPOLOGY_ADDR_PATTERN`: its switches from the

@@ -75,7 +75,7 @@ impl ViewContext<'_> {
             suspend_time: crate::node::power::time_of(conf.suspend_time_s, NO_VAL),
             allow_accounts: list(&conf.allow_accounts),
             allow_groups: list(&conf.allow_groups),
-            allow_alloc_nodes: list(&names(&conf.alloc_nodes)),
+            allow_alloc_nodes: hosts(&conf.alloc_nodes),
             allow_qos: list(&conf.allow_qos),
             qos_char: conf.qos.clone(),
             alternate: conf.alternate.as_ref().map(|name| name.to_string()),
@@ -103,8 +103,8 @@ fn job_defaults(conf: &PartitionConf) -> Option<Vec<JobDefault>> {
     Some(all.into_iter().filter_map(of).collect())
 }
 
-fn names(nodes: &[NodeName]) -> Vec<String> {
-    nodes.iter().map(|name| name.to_string()).collect()
+fn hosts(names: &[NodeName]) -> Option<String> {
+    (!names.is_empty()).then(|| flurm_base::hostlist::compress(names.iter().map(NodeName::as_str)))
 }
 
 fn list(values: &[String]) -> Option<String> {

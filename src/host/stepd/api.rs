@@ -18,12 +18,12 @@ use flurm_node::batch::BatchOrder;
 use flurm_node::step::StepOrder;
 use flurm_rt::{
     Addr, AsyncRuntime, Container, Env, Fs, Mutex as AsyncMutex, Net, Peer, PeerCredential, Proc,
-    User,
 };
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Release};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::setup::Setup;
+use crate::spool::passwd::{self, JobUser};
 use crate::spool::{AttemptDir, batch_container, container_name, step_container};
 use crate::stepd::io::hub::Hub;
 use crate::stepd::io::x11::Forwarded;
@@ -66,7 +66,6 @@ pub(crate) struct Facts {
     node_id: u32,
     uid: u32,
     gid: u32,
-    groups: Vec<u32>,
     memory_mb: u64,
 }
 
@@ -81,7 +80,6 @@ impl Facts {
             node_id: order.node_id,
             uid: order.uid,
             gid: order.gid,
-            groups: order.groups.clone(),
             memory_mb: order.memory_mb,
         }
     }
@@ -96,7 +94,6 @@ impl Facts {
             node_id: 0,
             uid: order.uid,
             gid: order.gid,
-            groups: order.groups.clone(),
             memory_mb: order.memory_mb,
         }
     }
@@ -120,6 +117,8 @@ struct Inner<E: Env> {
     hub: Option<Hub<E>>,
     x11: Option<Forwarded>,
     path: PathBuf,
+    /// The record of the job's user.
+    passwd: PathBuf,
     /// Serializes creation and removal of the socket.
     socket_lock: <E::Rt as AsyncRuntime>::Mutex<()>,
 }
@@ -138,8 +137,11 @@ pub(crate) fn start<E: Env>(
         BATCH_STEP => batch_container(&scope),
         step => step_container(&scope, step),
     };
+    // A step's directory is inside its attempt's.
+    let attempt = dir.path().parent().filter(|_| facts.step != BATCH_STEP);
+    let passwd = passwd::path(attempt.unwrap_or(dir.path()));
     let (setup, socket_lock) = (setup.clone(), AsyncMutex::new(()));
-    let inner = Inner { setup, facts, container, hub, x11, path, socket_lock };
+    let inner = Inner { setup, facts, container, hub, x11, path, passwd, socket_lock };
     let api = StepdApi { inner: Arc::new(inner) };
     detach::<E>(api.clone().serve());
     api
@@ -204,26 +206,10 @@ impl<E: Env> StepdApi<E> {
         container.adopt(pid).await
     }
 
-    async fn user(&self) -> Option<User> {
-        self.inner.setup.users().user_by_id(self.inner.facts.uid).await.ok().flatten()
-    }
-
-    /// Returns the names and GIDs of the job's groups.
-    async fn groups(&self) -> Vec<(String, u32)> {
-        let facts = &self.inner.facts;
-        let mut numbers = facts.groups.clone();
-        if numbers.is_empty() {
-            numbers = self.user().await.map(|user| user.groups).unwrap_or_default();
-        }
-        if !numbers.contains(&facts.gid) {
-            numbers.insert(0, facts.gid);
-        }
-        let mut named = Vec::new();
-        for gid in numbers {
-            let name = self.inner.setup.users().group_name(gid).await.ok().flatten();
-            named.extend(name.map(|name| (name, gid)));
-        }
-        named
+    /// The job's user, with `enable_nss_slurm`. Asking the name service instead would lead back
+    /// here through nss_slurm.
+    async fn user(&self) -> Option<JobUser> {
+        passwd::read(self.env(), &self.inner.passwd).await
     }
 
     async fn tasks(&self) -> Vec<RunningTask> {
@@ -386,33 +372,30 @@ impl<E: Env> Session<E> {
     async fn send_user(&mut self) -> io::Result<()> {
         let (mode, uid) = (self.int().await?, self.unsigned().await?);
         let name = self.text().await?;
-        let user = self.api.user().await;
-        let is_named = user.as_ref().is_some_and(|user| user.uid == uid || user.name == name);
-        let Some(user) = user else { return self.put(&[0]).await };
-        if !self.may_see(mode, is_named).await {
+        let Some(user) = self.api.user().await else { return self.put(&[0]).await };
+        let (own_uid, gid) = (self.api.inner.facts.uid, self.api.inner.facts.gid);
+        if !self.may_see(mode, own_uid == uid || user.name == name).await {
             return self.put(&[0]).await;
         }
         self.put(&[1]).await?;
         self.put_text(&user.name).await?;
         self.put_text("x").await?;
-        self.put(&[user.uid.cast_signed(), self.api.inner.facts.gid.cast_signed()]).await?;
+        self.put(&[own_uid.cast_signed(), gid.cast_signed()]).await?;
         self.put_text(&user.gecos).await?;
-        self.put_text(&user.home.to_string_lossy()).await?;
-        self.put_text(&user.shell.to_string_lossy()).await
+        self.put_text(&user.home).await?;
+        self.put_text(&user.shell).await
     }
 
     async fn send_groups(&mut self) -> io::Result<()> {
         let (mode, gid) = (self.int().await?, self.unsigned().await?);
         let name = self.text().await?;
-        let mut groups = self.api.groups().await;
+        let Some(user) = self.api.user().await else { return self.put(&[0]).await };
+        let mut groups = user.groups;
         let is_asked = |group: &(String, u32)| group.1 == gid || group.0 == name;
         if !matches!(mode, getpw_mode::ALWAYS | getpw_mode::PROCESSES) {
             groups.retain(is_asked);
         }
-        let Some(user) = self.api.user().await.filter(|_| !groups.is_empty()) else {
-            return self.put(&[0]).await;
-        };
-        if !self.may_see(mode, true).await {
+        if groups.is_empty() || !self.may_see(mode, true).await {
             return self.put(&[0]).await;
         }
         self.put(&[signed(groups.len())]).await?;

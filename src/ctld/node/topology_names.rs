@@ -1,0 +1,148 @@
+//! The names of topologies (topology.yaml), which only the controllers' files know.
+//!
+//! The replicated state holds the default topology, always under the name `default`. The leader
+//! translates the names in requests and replies, and shows the other topologies from its files.
+
+use flurm_base::Time;
+use flurm_conf::{Conf, Topologies, TopologyKind};
+use flurm_model::{Cluster, Config, Errno};
+use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
+use flurm_wire::{Message, Release};
+
+use crate::node::topology::{describe, topology};
+use crate::refused::Refused;
+use crate::view::context::ViewContext;
+
+const STORED: &str = Topologies::DEFAULT_NAME;
+
+/// Sets the default topology of `config`, and its nodes' positions in it.
+pub fn configure(config: &mut Config, conf: &Conf, all: &Topologies) {
+    let default = all.cluster_default();
+    config.settings.topology = topology(conf, &default.conf);
+    for node in config.nodes.iter_mut().filter(|node| !node.topology.is_empty()) {
+        node.topology = renamed(&node.topology, &default.name, STORED);
+    }
+}
+
+/// Returns the request with the stored name in a node's `Topology=`; `None` if nothing changes.
+///
+/// # Errors
+/// An update names another topology than the default.
+pub fn to_stored(message: &Message, all: &Topologies) -> Result<Option<Message>, Refused> {
+    let name = all.cluster_default().name.as_str();
+    let in_line = |line: &Option<String>| line.as_deref().map(|line| renamed_in_line(line, name));
+    let mut changed = match message {
+        Message::RequestUpdateNode(_)
+        | Message::RequestCreateNode(_)
+        | Message::MessageNodeRegistrationStatus(_)
+            if name != STORED =>
+        {
+            message.clone()
+        }
+        _ => return Ok(None),
+    };
+    match &mut changed {
+        Message::RequestUpdateNode(update) => {
+            let Some(places) = &mut update.topology_str else { return Ok(None) };
+            if let Some((other, _)) = entries(places).find(|(other, _)| *other != name) {
+                return Err(unavailable(format!(
+                    "{other}: jobs are placed by topology {name} only"
+                )));
+            }
+            *places = renamed(places, name, STORED);
+        }
+        Message::RequestCreateNode(create) => create.extra = in_line(&create.extra),
+        Message::MessageNodeRegistrationStatus(node) => {
+            node.dynamic_conf = in_line(&node.dynamic_conf);
+        }
+        _ => {}
+    }
+    Ok(Some(changed))
+}
+
+/// Puts the default topology's own name into a listing of nodes.
+pub fn to_shown(reply: &mut Message, all: &Topologies) {
+    let name = all.cluster_default().name.as_str();
+    if let Message::ResponseNodeInfo(listing) = reply
+        && name != STORED
+    {
+        for places in listing.nodes.iter_mut().filter_map(|node| node.topology_str.as_mut()) {
+            *places = renamed(places, STORED, name).into();
+        }
+    }
+}
+
+/// Answers `scontrol show topology [NAME]` for a client of `release`.
+pub fn show(
+    name: Option<&str>,
+    release: Release,
+    (conf, all): (&Conf, &Topologies),
+    cluster: &Cluster,
+    now: Time,
+) -> Message {
+    let default = all.cluster_default();
+    let name = name.filter(|name| !name.is_empty()).unwrap_or(&default.name);
+    let Some(named) = all.named(name) else {
+        return unavailable(format!("no topology is named {name}")).message();
+    };
+    // A client can decode only the plugins that it has loaded. Before 25.05 it does not read
+    // topology.yaml, and so has that of `TopologyPlugin`. Before 23.11 all replies are switches.
+    let loaded = TopologyKind::of(conf);
+    if (Release::V23_11..Release::V25_05).contains(&release) && loaded != named.kind {
+        return match loaded {
+            TopologyKind::Flat => Message::ResponseTopoInfo(TopologyResponse {
+                plugin_id: TOPOLOGY_FLAT,
+                ..TopologyResponse::default()
+            }),
+            _ => unavailable("TopologyPlugin differs from topology.yaml".to_owned()).message(),
+        };
+    }
+    if !named.is_enforced() {
+        return unavailable(format!("{name}: rings and tori are not supported")).message();
+    }
+    let view = ViewContext::new(cluster, now);
+    match name == default.name {
+        true => view.switches(),
+        false => describe(&view, &topology(conf, &named.conf)),
+    }
+}
+
+fn unavailable(text: String) -> Refused {
+    Refused::because(Errno::RequestedTopoConfigUnavailable.number(), text)
+}
+
+/// Splits `NAME:UNIT,…` into each name and what follows it.
+fn entries(places: &str) -> impl Iterator<Item = (&str, &str)> {
+    let entries = places.split(',').filter(|entry| !entry.is_empty());
+    entries.map(|entry| entry.split_at(entry.find(':').unwrap_or(entry.len())))
+}
+
+/// Keeps the positions in topology `from`, and renames it.
+fn renamed(places: &str, from: &str, to: &str) -> String {
+    let own = entries(places).filter(|(name, _)| *name == from);
+    own.map(|(_, units)| format!("{to}{units}")).collect::<Vec<_>>().join(",")
+}
+
+/// Applies [`renamed`] to the `Topology=` of a `NodeName=` line.
+fn renamed_in_line(line: &str, from: &str) -> String {
+    let word = |word: &str| match word.split_once('=') {
+        Some((key, places)) if key.eq_ignore_ascii_case("Topology") => {
+            format!("{key}=\"{}\"", renamed(places.trim_matches('"'), from, STORED))
+        }
+        Some(_) | None => word.to_owned(),
+    };
+    line.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_position_in_the_default_topology_is_stored() {
+        assert_eq!(renamed("gpu:b1,fabric:top:s1", "fabric", STORED), "default:top:s1");
+        assert_eq!(renamed("default:s1", "fabric", STORED), "");
+        let line = renamed_in_line("NodeName=n topology=fabric:s1 Reason=\"a  b\"", "fabric");
+        assert_eq!(line, "NodeName=n topology=\"default:s1\" Reason=\"a  b\"");
+    }
+}

@@ -171,6 +171,96 @@ fn configuration_errors_have_a_location() {
     assert!(err.contains("slurm.conf:15:1: error: "), "{err}");
 }
 
+/// Runs `flurm conf check` and returns its exit code and its output without the directory.
+fn check(site: &Site, options: &[&str]) -> (Option<i32>, String) {
+    let args = [&["conf", "check"], options].concat();
+    let (code, out, _) = outcome(&run(FLURM, &args, Some(&site.conf())));
+    (code, out.replace(&format!("{}/", site.0.display()), ""))
+}
+
+#[test]
+fn the_check_fails_on_each_side_file_that_is_read() {
+    let rows = [
+        ("associations.conf", ""),
+        ("burst_buffer.conf", "BurstBufferType=burst_buffer/lua"),
+        ("cgroup.conf", ""),
+        ("flurm.conf", ""),
+        ("gres.conf", "GresTypes=gpu"),
+        ("job_submit.lua", "JobSubmitPlugins=lua"),
+        ("oci.conf", ""),
+        ("topology.conf", "TopologyPlugin=topology/tree"),
+        ("topology.yaml", ""),
+    ];
+    for (name, line) in rows {
+        let is_wrong = |site: &Site| {
+            std::fs::write(site.0.join(name), "Nonsense here=1\n").unwrap();
+            let (code, out) = check(site, &[]);
+            let is_named =
+                out.lines().any(|line| line.starts_with(name) && line.contains(" error: "));
+            assert_eq!(code, Some(i32::from(is_named)), "{out}");
+            is_named
+        };
+        assert!(is_wrong(&Site::new("side", 21_491, line)), "{name}");
+        assert!(line.is_empty() || !is_wrong(&Site::new("side", 21_491, "")), "{name} is unused");
+    }
+}
+
+#[test]
+fn slurmdbd_conf_is_checked_on_request() {
+    let site = Site::new("dbd", 21_491, "");
+    let file = site.0.join("slurmdbd.conf");
+    assert!(check(&site, &["--dbd"]).1.contains("slurmdbd.conf: error: does not exist"));
+    std::fs::write(&file, "StorageType=accounting_storage/mysql\nStoragePass=secret\n").unwrap();
+    assert_eq!(check(&site, &[]).0, Some(0));
+    for options in [&["--dbd", "--all"][..], &["--all", "-f", file.to_str().unwrap()]] {
+        let (code, out) = check(&site, options);
+        assert_eq!(code, Some(1), "{out}");
+        assert!(
+            out.contains("slurmdbd.conf:1:13: error: StorageType") && !out.contains("secret"),
+            "{out}"
+        );
+    }
+}
+
+#[test]
+fn the_check_tells_honoured_unnecessary_and_unenforced_settings_apart() {
+    let site = Site::new(
+        "effects",
+        21_491,
+        "SchedulerParameters=bf_max_job_user=5,bf_continue,bf_busy_nodes",
+    );
+    std::fs::write(site.0.join("acct_gather.conf"), b"# f\xfcr\nProfileHDF5Dir=/x\n").unwrap();
+    std::fs::write(site.0.join("cgroup.conf"), b"# f\xfcr\nConstrainCores=yes\n").unwrap();
+    let (code, out) = check(&site, &["--all"]);
+    assert_eq!(code, Some(0), "{out}");
+    for expected in [
+        "slurm.conf:15:21: note: SchedulerParameters: `bf_max_job_user` is honoured",
+        "slurm.conf:15:21: note: SchedulerParameters: `bf_continue` is unnecessary here: ",
+        "slurm.conf:15:21: warning: SchedulerParameters: `bf_busy_nodes` is not enforced",
+        "acct_gather.conf:2:1: warning: ProfileHDF5Dir: is not enforced",
+        "cgroup.conf: warning: ConstrainCores: is not enforced without TaskPlugin=task/cgroup",
+        " honoured, 1 unnecessary here, 3 not enforced\nslurm.conf: 0 errors, 3 warnings",
+    ] {
+        assert!(out.contains(expected), "{expected} in {out}");
+    }
+    assert!(!check(&site, &[]).1.contains("is honoured"));
+}
+
+#[test]
+fn a_controller_does_not_start_with_a_missing_or_wrong_side_file() {
+    for (line, name, text) in [
+        ("TopologyPlugin=topology/tree", "topology.conf", None),
+        ("", "topology.yaml", Some("- topology: t")),
+        ("BurstBufferType=burst_buffer/lua", "burst_buffer.conf", Some("Nonsense")),
+    ] {
+        let site = Site::new("standby", 21_498, line);
+        text.inspect(|text| std::fs::write(site.0.join(name), text).unwrap());
+        let (code, _, err) = outcome(&run(FLURMCTLD, &["-D", "--host", "c1"], Some(&site.conf())));
+        assert_eq!((code, check(&site, &[]).0), (Some(1), Some(1)), "{name}");
+        assert!(err.contains(name), "{err}");
+    }
+}
+
 #[test]
 fn a_controller_does_not_start_with_accounts_that_cannot_be_read() {
     let site = Site::new("accounts", 21_497, "");

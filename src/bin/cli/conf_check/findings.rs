@@ -1,0 +1,108 @@
+//! Collects and formats the results of `flurm conf check`.
+
+use std::path::Path;
+
+use flurm_conf::key::Key;
+use flurm_conf::{Diagnostic, Effect, Place, Severity, Verdict};
+
+use crate::conf_files;
+
+/// The diagnostics of all files, and the effects of their settings.
+#[derive(Default)]
+pub(super) struct Findings {
+    diagnostics: Vec<Diagnostic>,
+    verdicts: Vec<Verdict>,
+}
+
+/// Returns a diagnostic about a file as a whole.
+pub(super) fn about(path: &str, severity: Severity, message: impl Into<String>) -> Diagnostic {
+    let place = Place { file: path.to_owned(), ..Place::default() };
+    Diagnostic { place, severity, key: None, message: message.into() }
+}
+
+impl Findings {
+    /// Adds the diagnostics of the file at `path` and, if it has `keys`, the effect of each.
+    pub(super) fn add(&mut self, keys: Option<&'static [Key]>, path: &str, found: Vec<Diagnostic>) {
+        self.diagnostics.extend(found);
+        let verdicts = keys.map(|keys| flurm_conf::audit(keys, &conf_files::load, path));
+        self.verdicts.extend(verdicts.into_iter().flatten());
+    }
+
+    /// Adds a `key=value` file that no daemon reads.
+    pub(super) fn add_unread(&mut self, path: &str) {
+        let warning = |text: String| about(path, Severity::Warning, text);
+        match flurm_conf::audit_unread(&conf_files::load, path) {
+            Ok(verdicts) => {
+                self.diagnostics.extend(verdicts.iter().map(|one| Diagnostic {
+                    place: one.place.clone(),
+                    key: Some(one.key.clone()),
+                    ..warning("is not enforced".to_owned())
+                }));
+                self.verdicts.extend(verdicts);
+            }
+            Err(why) => {
+                self.diagnostics.push(warning(format!("is not enforced, and unreadable: {why}")))
+            }
+        }
+    }
+
+    pub(super) fn has_errors(&self) -> bool {
+        self.count(Severity::Error) > 0
+    }
+
+    /// Formats the notes, then the warnings and errors, then a summary for slurm.conf at `path`.
+    pub(super) fn text(&self, path: &Path, lists_honoured: bool) -> String {
+        let mut lines = Vec::new();
+        let (mut honoured, mut unnecessary, mut unenforced) = (0, 0, 0);
+        for verdict in &self.verdicts {
+            let Verdict { place: Place { file, line, column, .. }, key, option, .. } = verdict;
+            let option = option.as_ref().map(|name| format!("`{name}` ")).unwrap_or_default();
+            let note = format!("{file}:{line}:{column}: note: {key}: {option}is");
+            match self.effect(verdict) {
+                Effect::Honoured => {
+                    honoured += 1;
+                    lines.extend(lists_honoured.then(|| format!("{note} honoured")));
+                }
+                Effect::Unnecessary(reason) => {
+                    unnecessary += 1;
+                    lines.push(format!("{note} unnecessary here: {reason}"));
+                }
+                // It has a warning.
+                _ => unenforced += 1,
+            }
+        }
+        lines.extend(self.diagnostics.iter().map(Diagnostic::to_string));
+        let (errors, warnings) = (self.count(Severity::Error), self.count(Severity::Warning));
+        if errors == 0 {
+            lines.push(format!(
+                "settings: {honoured} honoured, {unnecessary} unnecessary here, {unenforced} not enforced"
+            ));
+        }
+        lines.push(format!("{}: {errors} errors, {warnings} warnings\n", path.display()));
+        lines.join("\n")
+    }
+
+    /// A supported setting is not honoured if a warning says that its value is not enforced, or
+    /// that another setting overrides it.
+    fn effect(&self, verdict: &Verdict) -> Effect {
+        let is_about = |one: &&Diagnostic| {
+            let is_named = |option: &String| {
+                one.message.to_lowercase().starts_with(&format!("`{}`", option.to_lowercase()))
+            };
+            one.key.as_ref() == Some(&verdict.key) && verdict.option.as_ref().is_none_or(is_named)
+        };
+        let denies = |one: &Diagnostic| {
+            ["is not enforced", "ignored"].iter().any(|words| one.message.contains(words))
+        };
+        match verdict.effect {
+            Effect::Honoured if self.diagnostics.iter().filter(is_about).any(denies) => {
+                Effect::NotEnforced
+            }
+            effect => effect,
+        }
+    }
+
+    fn count(&self, severity: Severity) -> usize {
+        self.diagnostics.iter().filter(|one| one.severity == severity).count()
+    }
+}

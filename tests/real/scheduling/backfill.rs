@@ -1,9 +1,10 @@
 //! Backfill: smaller jobs fill gaps without delaying the highest-priority job.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Shape, eventually};
+use flurm_tests::{Client, Cluster, Shape, eventually, skip};
 
-use crate::{each_release, ended, reaches};
+use crate::execution::programs::prepared;
+use crate::{BOB, UNTIL_FINISHED, alice, each_release, ended, finish, reaches, unix_time};
 
 /// Waits until a job has this pending reason.
 #[track_caller]
@@ -89,4 +90,67 @@ fn a_job_that_needs_less_time_takes_what_the_gap_has() {
         }
         cluster.wait_idle();
     });
+}
+
+#[test]
+fn backfill_tries_only_so_many_jobs_of_one_user() {
+    let shape = Shape::small().line("SchedulerParameters=bf_max_job_user=1,bf_interval=1");
+    let cluster = Cluster::start(&shape);
+    let (client, other) = (alice(&cluster), cluster.client().user(BOB));
+    let long = client.sbatch(&["-w", "n1", "--exclusive", "-t", "10"], UNTIL_FINISHED);
+    reaches(&client, long, "RUNNING");
+    let first = client.sbatch(&["-N2", "--exclusive", "-t", "5"], "exit 0");
+    wait_reason(&client, first, "Resources");
+    let own = client.sbatch(&["--exclusive", "-t", "1"], "exit 0");
+    let others = other.sbatch(&["--exclusive", "-t", "1"], "exit 0");
+    assert_eq!(ended(&other, others).get("JobState"), "COMPLETED");
+    wait_reason(&client, own, "Priority");
+    finish(&cluster, long);
+    assert_eq!(ended(&client, own).get("JobState"), "COMPLETED");
+    cluster.assert_healthy();
+}
+
+/// Starts a cluster whose epilog on n1 lasts until the file `go` exists, and a job that is then
+/// completing there.
+fn completing(shape: Shape) -> (Cluster, Client) {
+    let epilog = "while [ $SLURMD_NODENAME = n1 -a ! -e WORK/go ]; do sleep 0.1; done";
+    let cluster = prepared(&shape.line("Epilog=FOLDER/epilog"), &[("epilog", epilog)]);
+    let client = alice(&cluster);
+    reaches(&client, client.sbatch(&["-p", "one"], "exit 0"), "COMPLETING");
+    (cluster, client)
+}
+
+fn with_complete_wait(seconds: u32) -> Shape {
+    let shape = Shape::small().line(format!("CompleteWait={seconds}"));
+    shape.partition("PartitionName=one Nodes=n1").partition("PartitionName=two Nodes=n2")
+}
+
+#[test]
+fn complete_wait_holds_the_partitions_near_a_completing_job() {
+    if against_slurm() {
+        return skip("Slurm also withholds the nodes of the held partitions from the others");
+    }
+    let shape = with_complete_wait(3600).line("SchedulerParameters=reduce_completing_frag");
+    let (cluster, client) = completing(shape);
+    let near = client.sbatch(&["-w", "n2"], "exit 0");
+    let far = client.sbatch(&["-p", "two"], "exit 0");
+    assert_eq!(ended(&client, far).get("JobState"), "COMPLETED");
+    assert_eq!(client.job(near).get("JobState"), "PENDING");
+    std::fs::write(cluster.work().join("go"), "").unwrap();
+    assert_eq!(ended(&client, near).get("JobState"), "COMPLETED");
+    cluster.assert_healthy();
+}
+
+#[test]
+fn complete_wait_ends_although_the_job_is_still_completing() {
+    let (cluster, client) = completing(with_complete_wait(3));
+    let started = ended(&client, client.sbatch(&["-p", "two"], "exit 0"));
+    let completing = client.job(1);
+    assert_eq!(completing.get("JobState"), "COMPLETING");
+    assert!(
+        unix_time(&started, "StartTime") - unix_time(&completing, "EndTime") >= 3,
+        "{started:?}"
+    );
+    std::fs::write(cluster.work().join("go"), "").unwrap();
+    cluster.wait_idle();
 }

@@ -17,9 +17,12 @@ pub use analysis::feasible::{could_run, feasible};
 pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
 pub use analysis::metrics::{CompletedJob, QueueMetrics, measure};
 pub use analysis::replay::{RecordedJob, ReplayOutcome, replay};
-pub use pass::isolate::{Culprit, plan_isolating, snapshot_culprits};
+pub use pass::isolate::{Culprit, plan_isolating, plan_isolating_under, snapshot_culprits};
 pub use pass::license::Licenses;
-pub use pass::plan::{Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_within};
+pub use pass::plan::{
+    Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_under, plan_within,
+};
+pub use pass::policy::{BackfillLimits, Policy};
 pub use pass::queue::first_in_line;
 pub use preempt::gang::{TimeSlices, turns};
 pub use preempt::victims::{Preempt, PreemptCandidates, Victim, VictimAllocation};

@@ -13,7 +13,7 @@ use crate::backfill::timeline::Placed;
 use crate::pass::queue::queue;
 use crate::preempt::victims::{Preempt, PreemptCandidates, ProjectedNodes, Victim};
 use crate::select::demand::Demand;
-use crate::{JobView, NodeView, PartitionView, Snapshot};
+use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
 
 /// Maximum dry runs per pass; further requests are left to the next pass.
 const DRY_RUNS_MAX: u32 = 20;
@@ -63,6 +63,7 @@ type FailedRequest = (PartitionName, Rank, Demand, Limit);
 /// Preemption state of one pass.
 pub(crate) struct PreemptPlanner<'a> {
     snapshot: &'a Snapshot,
+    policy: &'a Policy,
     /// Limit usage at the start of the pass.
     ledger: Option<LimitUsage<'a>>,
     later: Option<ProjectedNodes>,
@@ -71,9 +72,13 @@ pub(crate) struct PreemptPlanner<'a> {
 }
 
 impl<'a> PreemptPlanner<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot, ledger: &Option<LimitUsage<'a>>) -> Self {
+    pub(crate) fn new(
+        snapshot: &'a Snapshot,
+        ledger: &Option<LimitUsage<'a>>,
+        policy: &'a Policy,
+    ) -> Self {
         let ledger = ledger.as_ref().filter(|_| !snapshot.room.ranks.is_off()).cloned();
-        Self { snapshot, ledger, later: None, dry_runs: 0, vain: BTreeSet::new() }
+        Self { snapshot, policy, ledger, later: None, dry_runs: 0, vain: BTreeSet::new() }
     }
 
     /// Whether preemption is off or no resources can be released.
@@ -210,7 +215,7 @@ impl<'a> PreemptPlanner<'a> {
             },
             near: snapshot.near,
         };
-        let plan = crate::plan_within(&rehearsal, self.ledger.clone());
+        let plan = crate::plan_under(&rehearsal, self.ledger.clone(), self.policy);
         let is_its = |start: &Start| start.job == id && start.partition == *name;
         plan.starts.into_iter().filter(is_its).nth(before as usize)
     }

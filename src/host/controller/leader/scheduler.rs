@@ -16,7 +16,7 @@ use flurm_base::{JobId, Span, Time};
 use flurm_ctld::{Expected, SchedulerPass, StartEstimates};
 use flurm_model::{Command, LimitUsage, NodeName, Reason};
 use flurm_rt::{AsyncRuntime, Clock, Env};
-use flurm_sched::{Culprit, Plan, STARTS_MAX, Snapshot};
+use flurm_sched::{Culprit, Plan, Policy, STARTS_MAX, Snapshot};
 
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::SCHEDULER;
@@ -171,11 +171,14 @@ impl Scheduler {
             (
                 Snapshot::among(cluster, now, &first.jobs, &first.nodes),
                 LimitUsage::apart(cluster, now),
+                flurm_ctld::scheduling_policy(&controller.setup().conf(), cluster, now),
             )
         });
         // The next full pass deals with a panic.
-        let Ok((snapshot, usage)) = seen else { return Ok(()) };
-        let (Ok((plan, _)), _) = run_plan::<E>(snapshot, usage).await else { return Ok(()) };
+        let Ok((snapshot, usage, policy)) = seen else { return Ok(()) };
+        let (Ok((plan, _)), _) = run_plan::<E>(snapshot, usage, policy).await else {
+            return Ok(());
+        };
         if plan.starts.is_empty() {
             return Ok(());
         }
@@ -232,9 +235,10 @@ async fn quarantine<E: Env>(
 async fn run_plan<E: Env>(
     mut snapshot: Snapshot,
     usage: Option<LimitUsage<'static>>,
+    policy: Policy,
 ) -> (Result<(Plan, Vec<JobId>), Panic>, Vec<Culprit>) {
     let work = move || {
-        let (plan, culprits) = flurm_sched::plan_isolating(&mut snapshot, &usage);
+        let (plan, culprits) = flurm_sched::plan_isolating_under(&mut snapshot, &usage, &policy);
         let first = || flurm_sched::first_in_line(&snapshot, FIRST_MAX.get());
         (plan.and_then(|plan| Ok((plan, contain(first)?))), culprits)
     };
@@ -262,7 +266,8 @@ async fn pass<E: Env>(controller: &Controller<E>) -> (Result<PassResult, Panic>,
         let cluster = replica.cluster();
         let queue = cluster.pending_count();
         // The queue is usually empty; skip the snapshot then.
-        let copy = || (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now));
+        let policy = || flurm_ctld::scheduling_policy(&controller.setup().conf(), cluster, now);
+        let copy = || (Snapshot::of(cluster, now), LimitUsage::apart(cluster, now), policy());
         match contain(|| (queue > 0).then(copy)) {
             Ok(seen) => (queue, seen),
             Err(panic) => return (Err(panic), flurm_sched::snapshot_culprits(cluster, now)),
@@ -270,7 +275,7 @@ async fn pass<E: Env>(controller: &Controller<E>) -> (Result<PassResult, Panic>,
     };
     let begun = controller.env().clock().monotonic();
     let (planned, culprits) = match seen {
-        Some((snapshot, usage)) => run_plan::<E>(snapshot, usage).await,
+        Some((snapshot, usage, policy)) => run_plan::<E>(snapshot, usage, policy).await,
         None => (Ok((Plan::default(), Vec::new())), Vec::new()),
     };
     let took = controller.env().clock().monotonic() - begun;

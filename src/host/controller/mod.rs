@@ -7,6 +7,7 @@ pub(crate) mod identity;
 pub(crate) mod leader;
 pub(crate) mod members;
 pub(crate) mod orders;
+pub(crate) mod passwd;
 pub(crate) mod peers;
 pub(crate) mod reconfigure;
 pub(crate) mod replica;

@@ -389,6 +389,16 @@ async fn launch_batch<E: Env>(
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
+    if !known {
+        let dir = daemon.spool().attempt(job, attempt);
+        crate::spool::passwd::save(
+            daemon.env(),
+            dir.path(),
+            flurm_wire::BATCH_STEP,
+            &credential.id,
+        )
+        .await;
+    }
     let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env);
     if prolog::is_unprepared(daemon, job, attempt).await

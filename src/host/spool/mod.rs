@@ -6,6 +6,7 @@
 
 pub(crate) mod energy;
 pub(crate) mod limits;
+pub(crate) mod passwd;
 pub(crate) mod plugins;
 pub(crate) mod procfs;
 pub(crate) mod report;

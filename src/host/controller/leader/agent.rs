@@ -284,8 +284,9 @@ async fn sign<E: Env>(
 
 async fn sign_credential<E: Env>(
     controller: &Controller<E>,
-    body: CredentialBody,
+    mut body: CredentialBody,
 ) -> Result<Credential, OrderError> {
+    crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
     let signed = controller.setup().auth().sign_credential(body, Release::NEWEST, reader).await;
     Ok(signed?)

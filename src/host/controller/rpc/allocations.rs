@@ -194,7 +194,8 @@ pub(crate) async fn step_created<E: Env>(
         Some(view.step_credential(view.cluster.job(job)?, made, release))
     });
     let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
-    let Some(body) = body else { return gone() };
+    let Some(mut body) = body else { return gone() };
+    crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
     let signed = controller.setup().auth().sign_credential(body, release, reader).await;
     let credential = match signed {

@@ -126,7 +126,7 @@ async fn begin_extern_step<E: Env>(
         tracing::error!(job = order.job.0, "could not launch the extern step: {text}");
         Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR
     })?;
-    let begun = steps::begin(daemon, &dir, (&order, plugins.as_ref())).await;
+    let begun = steps::begin(daemon, &dir, (&order, plugins.as_ref()), &body.id).await;
     if !matches!(begun, Errno::SLURM_SUCCESS | Errno::ESLURMD_STEP_EXISTS) {
         return Err(begun);
     }

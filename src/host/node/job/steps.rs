@@ -93,7 +93,7 @@ pub(crate) async fn launch<E: Env>(
     let facts = facts.with_job_control(&launch.spank_job_env);
     let plugins = |plugins| SpankOrder::of_step(plugins, &order, &launch, &body);
     match spank::order(daemon, plugins).await {
-        Ok(plugins) => Ok(accept(daemon, (&order, plugins.as_ref()), &facts).await),
+        Ok(plugins) => Ok(accept(daemon, (&order, plugins.as_ref()), &facts, &body.id).await),
         Err(text) => {
             tracing::error!(job, "refused a step: {text}");
             Ok(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR)
@@ -129,7 +129,12 @@ async fn confirm_after_boot<E: Env>(
 }
 
 /// Records the step's attempt in the ledger and starts the step daemon.
-async fn accept<E: Env>(daemon: &NodeDaemon<E>, orders: Orders<'_>, facts: &JobFacts) -> Errno {
+async fn accept<E: Env>(
+    daemon: &NodeDaemon<E>,
+    orders: Orders<'_>,
+    facts: &JobFacts,
+    user: &flurm_wire::records::Identity,
+) -> Errno {
     let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
     if let Err(errno) = confirm_after_boot(daemon, job, attempt).await {
@@ -156,7 +161,7 @@ async fn accept<E: Env>(daemon: &NodeDaemon<E>, orders: Orders<'_>, facts: &JobF
         return errno;
     }
     let dir = daemon.spool().attempt(job, attempt).step(order.step);
-    begin(daemon, &dir, orders).await
+    begin(daemon, &dir, orders, user).await
 }
 
 /// Starts the step daemon of an accepted step, at most once.
@@ -164,6 +169,7 @@ pub(crate) async fn begin<E: Env>(
     daemon: &NodeDaemon<E>,
     dir: &AttemptDir,
     orders: Orders<'_>,
+    user: &flurm_wire::records::Identity,
 ) -> Errno {
     let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
@@ -177,6 +183,7 @@ pub(crate) async fn begin<E: Env>(
             return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
         }
     }
+    crate::spool::passwd::save(daemon.env(), of_attempt.path(), order.step, user).await;
     let started = start(daemon, dir, orders).await;
     if started != Errno::SLURM_SUCCESS
         && let Err(error) = daemon.env().fs().remove(&of_attempt.claim(order.step)).await

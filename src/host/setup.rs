@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::{Span, Time, codec, fnv1a};
-use flurm_conf::{CgroupConf, Conf, FlurmConf};
+use flurm_conf::{CgroupConf, Conf, FlurmConf, Topologies};
 use flurm_ctld::BuildFacts;
 use flurm_model::{AssociationSource, Storage, Tuning};
 use flurm_raft::Member;
@@ -19,7 +19,7 @@ use crate::auth::current::AuthCell;
 use crate::auth::settings::{AuthSettings, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
-    read_flurm_conf, read_topology,
+    read_flurm_conf, read_topologies,
 };
 use crate::configless;
 use crate::lookup::hosts::Families;
@@ -42,6 +42,10 @@ pub(crate) struct Files {
     cgroup: Arc<CgroupConf>,
     /// Read on controllers with embedded accounting only.
     pub(crate) dbd: Arc<flurm_conf::DbdConf>,
+    /// Read on controllers only.
+    pub(crate) topologies: Arc<Topologies>,
+    /// Read on controllers with burst buffers only.
+    burst: Arc<flurm_conf::BurstConf>,
 }
 
 impl Files {
@@ -71,7 +75,16 @@ impl Files {
             true => read_dbd_conf(env, conf_path).await?,
             false => Arc::default(),
         };
-        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd })
+        let topologies = match role {
+            Role::Controller => read_topologies(env, conf_path, &conf).await?,
+            Role::Node => Arc::default(),
+        };
+        let burst = match role == Role::Controller && conf.text("BurstBufferType").ends_with("lua")
+        {
+            true => read_burst_conf(env, conf_path).await?,
+            false => Arc::default(),
+        };
+        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd, topologies, burst })
     }
 
     /// The controllers as Raft members.
@@ -338,10 +351,12 @@ impl<E: Env> Setup<E> {
     pub(crate) async fn cluster_config(&self, read: &Files) -> Result<flurm_model::Config, String> {
         let mut config = flurm_ctld::cluster_config(&read.conf, self.slurm_uid);
         flurm_ctld::add_flurm_settings(&mut config.settings, &read.flurm);
-        config.settings.topology = read_topology(&self.env, &self.conf_path, &read.conf).await?;
+        flurm_ctld::topology_names::configure(&mut config, &read.conf, &read.topologies);
+        read.topologies.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         config.misplaced().iter().for_each(|wrong| tracing::error!("{wrong}"));
         if let Some(rules) = &mut config.settings.burst {
-            *rules = flurm_ctld::burst_rules(&*read_burst_conf(&self.env, &self.conf_path).await?);
+            *rules = flurm_ctld::burst_rules(&read.burst);
+            read.burst.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         let file = read_associations(&self.env, &self.conf_path).await?;
         config.settings.recording = flurm_ctld::accounting::recording(&read.conf, &read.flurm);

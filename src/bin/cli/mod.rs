@@ -65,12 +65,13 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum ConfCommand {
-    /// Check slurm.conf and the flurm.conf in the same directory
+    /// Check slurm.conf and the files beside it that the daemons read
     ///
-    /// Prints each error and warning with its file and line.
+    /// Prints each error and warning with its file and line, and tells which
+    /// settings are honoured, unnecessary here, or not enforced.
     /// Exits with 1 if there are errors, which would prevent a daemon from starting.
     #[command(verbatim_doc_comment)]
-    Check,
+    Check(conf_check::Options),
 }
 
 /// Runs `flurm` with `args`, which excludes the program name.
@@ -114,7 +115,7 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
             print!("{}", whatif::run(&record, &confs)?);
             Ok(ExitCode::SUCCESS)
         }
-        Command::Conf(ConfCommand::Check) => Ok(conf_check::run(&conf?)),
+        Command::Conf(ConfCommand::Check(options)) => Ok(conf_check::run(&conf?, options)),
         Command::Wire(wire) => wire.execute(),
         Command::Version => Ok(print_version()),
     }

@@ -8,6 +8,7 @@ pub(crate) mod job;
 #[cfg(test)]
 mod role_tests;
 pub(crate) mod rpc;
+pub mod submit_host;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
@@ -29,6 +30,8 @@ pub(crate) struct Applicant<'a> {
     pub account: Option<&'a str>,
     /// The requested QOS.
     pub qos: Option<&'a str>,
+    /// The sender's host; see [`submit_host`].
+    pub host: Option<&'a str>,
 }
 
 /// Refuses the job unless all of `names` (or the default partition, if empty) admit it. Unknown
@@ -62,6 +65,7 @@ fn admits(
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
     check_user(cluster, conf, applicant.caller, applicant.owner_uid, applicant.groups)?;
+    submit_host::check(conf, applicant.host)?;
     if !passes(applicant.account, &conf.allow_accounts, &conf.deny_accounts) {
         let text = format!("partition {name} does not allow this account");
         return Err(Refused::because(WireErrno::ESLURM_INVALID_ACCOUNT.0, text));
@@ -140,7 +144,7 @@ mod tests {
 
     fn applicant(uid: u32) -> Applicant<'static> {
         let caller = Identity { uid, gid: uid };
-        Applicant { caller, owner_uid: uid, groups: &[], account: None, qos: None }
+        Applicant { caller, owner_uid: uid, groups: &[], account: None, qos: None, host: None }
     }
 
     /// Returns the errno with which a partition with `rules` refuses the applicant, or 0.

@@ -48,6 +48,7 @@ pub(crate) fn check_access(
         groups: &request.group_names,
         account: account.as_deref(),
         qos: qos.as_deref(),
+        host: spec.submit_host.as_deref(),
     };
     cluster.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))?;
     if !spec.partitions.is_empty() {

@@ -118,6 +118,10 @@ fn validate_association(
             groups: &request.group_names,
             account: spec.account.as_deref(),
             qos: spec.qos.as_deref(),
+            host: match request.message {
+                Message::RequestUpdateJob(desc) => desc.alloc_node.as_deref(),
+                _ => None,
+            },
         };
         access::check(cluster, &spec.partitions, &applicant)?;
     }

@@ -9,4 +9,5 @@ pub(crate) mod power;
 pub(crate) mod reports;
 pub(crate) mod selection;
 pub(crate) mod topology;
+pub mod topology_names;
 pub(crate) mod update;

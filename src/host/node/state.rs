@@ -154,7 +154,7 @@ impl<E: Env> Clone for NodeDaemon<E> {
 async fn address_of<E: Env>(
     env: &E,
     conf_path: &Path,
-    conf: &Conf,
+    conf: &Arc<Conf>,
     node: &NodeConf,
 ) -> Result<NodeAddress, String> {
     let topology = read_topology(env, conf_path, conf).await?;

@@ -10,4 +10,6 @@ pub(crate) mod preemption;
 pub(crate) mod priority;
 pub(crate) mod reservations;
 pub(crate) mod sharing;
+pub(crate) mod submit_hosts;
 pub(crate) mod topology;
+pub(crate) mod topology_yaml;

@@ -5,9 +5,10 @@
 //! these steps hold read locks on the state, which a panic does not poison.
 
 use flurm_base::panics::{Panic, contain};
+use std::borrow::Cow;
 use std::pin::Pin;
 
-use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request};
+use flurm_ctld::{Action, Identity, Refused, ReplyKind, Request, topology_names};
 use flurm_model::{Command, Reply};
 use flurm_rt::{Clock, Env};
 use flurm_wire::messages::{ControlStatus, ReturnCode};
@@ -23,6 +24,7 @@ use crate::controller::rpc::allocations;
 use crate::controller::rpc::job_submit::{self, Filtered};
 use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::node_addresses;
+use crate::controller::rpc::submit_host;
 use crate::controller::rpc::token_request;
 use crate::controller::shutdown;
 use crate::controller::state::{Controller, ProposeFailure};
@@ -194,7 +196,8 @@ async fn answer<E: Env>(
     if let Some(second) = second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
         controller.propose(&second).await?;
     }
-    let reply = allocations::with_groups(controller, request.release, reply).await;
+    let mut reply = allocations::with_groups(controller, request.release, reply).await;
+    topology_names::to_shown(&mut reply, &controller.setup().files().topologies);
     Ok(flurm_ctld::say(reply, user_message))
 }
 
@@ -213,9 +216,19 @@ async fn prepare<'a, E: Env>(
         .map_err(|refused| refused.message())?;
     let resolved = lookup::resolve(controller, request, message).await;
     let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
-    let filtered =
-        job_submit::run_plugins(controller, request, &resolved.group_names, message).await?;
-    Ok((resolved, filtered))
+    let renamed = topology_names::to_stored(message, &controller.setup().files().topologies);
+    let message = match renamed.map_err(|refused| refused.message())? {
+        Some(renamed) => Cow::Owned(renamed),
+        None => submit_host::verified(controller, &request.peer, message).await,
+    };
+    let Filtered { message: filtered, user_message, privileged } =
+        job_submit::run_plugins(controller, request, &resolved.group_names, &message).await?;
+    let changed = match filtered {
+        Cow::Owned(changed) => Some(changed),
+        Cow::Borrowed(_) => None,
+    };
+    let message = changed.map_or(message, Cow::Owned);
+    Ok((resolved, Filtered { message, user_message, privileged }))
 }
 
 /// Fails unless this replica leads, is up to date and has a configuration.
@@ -364,6 +377,12 @@ fn decide<E: Env>(
     let replica = controller.replica();
     let estimates = controller.estimates();
     let conf = controller.setup().conf();
+    if let Message::RequestTopoInfo(query) = message {
+        let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
+        let files = (&*conf, &*controller.setup().files().topologies);
+        let name = query.name.as_deref();
+        return Action::Reply(topology_names::show(name, release, files, replica.cluster(), now));
+    }
     let request = Request {
         identity: request.identity(),
         message,

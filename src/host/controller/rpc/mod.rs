@@ -7,4 +7,5 @@ mod job_submit_lua;
 pub(crate) mod lookup;
 pub(crate) mod node_addresses;
 pub(crate) mod session;
+mod submit_host;
 pub(crate) mod token_request;

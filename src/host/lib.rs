@@ -16,7 +16,7 @@ mod lookup;
 mod net;
 pub mod node;
 mod notify;
-mod plugstack;
+pub mod plugstack;
 mod setup;
 mod site_program;
 mod spool;

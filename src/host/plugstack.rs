@@ -18,7 +18,7 @@ pub(crate) const READY: &str = "ready";
 ///
 /// # Errors
 /// A file exists but is unreadable, or the includes do not end.
-pub(crate) async fn read<E: Env>(
+pub async fn read<E: Env>(
     env: &E,
     conf: &Conf,
     conf_path: &Path,

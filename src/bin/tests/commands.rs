@@ -186,6 +186,7 @@ fn the_check_fails_on_each_side_file_that_is_read() {
         ("cgroup.conf", ""),
         ("flurm.conf", ""),
         ("gres.conf", "GresTypes=gpu"),
+        ("job_container.conf", "JobContainerType=job_container/tmpfs"),
         ("job_submit.lua", "JobSubmitPlugins=lua"),
         ("oci.conf", ""),
         ("topology.conf", "TopologyPlugin=topology/tree"),
@@ -202,6 +203,17 @@ fn the_check_fails_on_each_side_file_that_is_read() {
         };
         assert!(is_wrong(&Site::new("side", 21_491, line)), "{name}");
         assert!(line.is_empty() || !is_wrong(&Site::new("side", 21_491, "")), "{name} is unused");
+    }
+}
+
+#[test]
+fn a_missing_spank_plugin_fails_the_check_only_if_it_is_required() {
+    let site = Site::new("spank", 21_491, "");
+    std::fs::write(site.0.join("plugstack.conf"), "include *.stack\n").unwrap();
+    for (kind, expected) in [("optional", 0), ("required", 1)] {
+        std::fs::write(site.0.join("a.stack"), format!("{kind} /none/a.so\n")).unwrap();
+        let (code, out) = check(&site, &[]);
+        assert!(code == Some(expected) && out.contains("/none/a.so is not on"), "{out}");
     }
 }
 

@@ -108,8 +108,14 @@ const PRIORITY_FLAGS_HONOURED: &[&str] = &[
 ];
 
 /// Supported `CommunicationParameters`. The two `block_` options are always on.
-const COMMUNICATION: &[&str] =
-    &["block_null_hash", "block_zero_hash", "NoCtldInAddrAny", "NoInAddrAny"];
+const COMMUNICATION: &[&str] = &[
+    "block_null_hash",
+    "block_zero_hash",
+    "DisableIPv4",
+    "EnableIPv6",
+    "NoCtldInAddrAny",
+    "NoInAddrAny",
+];
 
 /// The top-level keys of slurm.conf.
 pub const GLOBAL: &[Key] = &[
@@ -333,6 +339,7 @@ pub const GLOBAL: &[Key] = &[
         "max_switch_wait",
         "nohold_on_prolog_fail",
         "preempt_youngest_first",
+        "requeue_delay",
         "reduce_completing_frag",
         "salloc_wait_nodes",
     ]),

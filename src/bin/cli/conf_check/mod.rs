@@ -2,6 +2,7 @@
 //! does on FLURM.
 
 mod findings;
+mod node_plugins;
 mod script;
 mod side_files;
 
@@ -53,6 +54,10 @@ fn check(path: &Path, options: Options, findings: &mut Findings) {
     for file in SIDE_FILES {
         file.check(&site, findings);
     }
+    let path_text = path.to_string_lossy();
+    findings.add(None, &path_text, node_plugins::namespace_type(&conf, &path_text));
+    // `PlugStackConfig` may name a file anywhere.
+    findings.add(None, &path_text, node_plugins::plugstack(&conf, path));
 }
 
 /// Returns the diagnostics of a parse, whether it succeeded or not.

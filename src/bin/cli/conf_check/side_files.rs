@@ -10,7 +10,7 @@ use flurm_conf::{
 use flurm_node::launch::NodeGres;
 
 use super::findings::{Findings, about};
-use super::{all, script};
+use super::{all, node_plugins, script};
 use crate::conf_files::{is_present, load};
 
 /// What decides which files are read.
@@ -163,6 +163,12 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
             true => flurmdbd(path),
             false => all(DbdConf::parse(&load, path), |conf| conf.warnings),
         },
+    },
+    SideFile {
+        name: "job_container.conf",
+        need: |site| Need::required_if(node_plugins::has_namespaces(site.conf), "NamespaceType"),
+        keys: None,
+        validate: |site, path| node_plugins::job_container(site.conf, path),
     },
     SideFile::unread("acct_gather.conf"),
     SideFile::unread("helpers.conf"),

@@ -9,7 +9,7 @@ use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
 use crate::access::identity::Identity;
-use crate::job::submit::{limit, memory, text};
+use crate::job::submit::{limit, memory, nodes, text};
 use crate::node::selection;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind};

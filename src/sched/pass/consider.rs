@@ -52,8 +52,7 @@ impl<'a> Pass<'a> {
                 return self.explain(job, Reason::Priority, String::new());
             }
             let Some(licenses) = self.licenses.choose(&job.spec) else {
-                self.explain(job, Reason::Licenses, String::new());
-                return;
+                return self.explain(job, Reason::Licenses, String::new());
             };
             match self.place_now(partition, &demands, length, &bounds) {
                 Some(placed) => {

@@ -34,19 +34,27 @@ fn a_partition_takes_jobs_only_from_its_alloc_nodes() {
             assert_denied(client, "sbatch", &[&[claim], &submit[..]].concat());
         }
 
-        let held = client.sbatch(&["--hold"], "true");
-        let job = format!("JobId={held}");
-        // Slurm's releases differ in the error.
-        client.run("scontrol", &["update", &job, "Partition=away"]).refused();
-        assert_eq!(client.job(held).get("Partition"), "main");
-        for (hosts, partition) in [(&*here, "away"), ("ALL", "main"), ("ALL", "away")] {
+        let allow = |hosts: &str| {
             root.run("scontrol", &["update", "PartitionName=away", &format!("AllocNodes={hosts}")])
                 .ok();
-            client.run("scontrol", &["update", &job, &format!("Partition={partition}")]).ok();
-            assert_eq!(client.job(held).get("Partition"), partition);
+        };
+        for hosts in [&here, "ALL"] {
+            allow(hosts);
+            assert_eq!(
+                ended(client, client.sbatch(&["-p", "away"], "true")).get("JobState"),
+                "COMPLETED"
+            );
+            allow("127.0.0.[8-9]");
+            assert_denied(client, "sbatch", &submit);
         }
-        root.run("scontrol", &["update", "PartitionName=away", "AllocNodes=127.0.0.[8-9]"]).ok();
-        assert_denied(client, "sbatch", &submit);
-        client.run("scancel", &[&held.to_string()]).ok();
+        // Slurm 22.05 moves the job despite its error, and 26.05 refuses a permitted move too.
+        if !against_slurm() {
+            let held = client.sbatch(&["--hold"], "true");
+            let job = format!("JobId={held}");
+            assert_denied(client, "scontrol", &["update", &job, "Partition=away"]);
+            client.run("scontrol", &["update", &job, "Partition=here"]).ok();
+            assert_eq!(client.job(held).get("Partition"), "here");
+            client.run("scancel", &[&held.to_string()]).ok();
+        }
     });
 }

@@ -385,19 +385,11 @@ async fn launch_batch<E: Env>(
     let prepared = daemon.ledger().phase(job, attempt).is_some() && !planted;
     let known = prepared && !daemon.ledger().awaits_script(job, attempt);
     let plugins = |plugins| SpankOrder::of_batch(plugins, &launch, &credential);
-    if !known && let Err(text) = attempts::write_order(daemon, &order, plugins).await {
+    if !known
+        && let Err(text) = attempts::write_order(daemon, &order, &credential.id, plugins).await
+    {
         tracing::error!(target: NODE_RPC, job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
-    }
-    if !known {
-        let dir = daemon.spool().attempt(job, attempt);
-        crate::spool::passwd::save(
-            daemon.env(),
-            dir.path(),
-            flurm_wire::BATCH_STEP,
-            &credential.id,
-        )
-        .await;
     }
     let facts = daemon.with_local(|local| job_facts(local, &credential, attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env);

@@ -73,6 +73,7 @@ const KILLED: u32 = 9;
 pub(crate) async fn write_order<E: Env>(
     daemon: &NodeDaemon<E>,
     order: &BatchOrder,
+    user: &flurm_wire::records::Identity,
     plugins: impl FnOnce(Vec<Plugin>) -> SpankOrder,
 ) -> Result<(), String> {
     let plugins = spank::order(daemon, plugins).await?;
@@ -82,6 +83,7 @@ pub(crate) async fn write_order<E: Env>(
     for part in [dir.durable(), dir.path()] {
         fs.create_folder(part, 0o751).await.map_err(|e| failed("the attempt's directory", e))?;
     }
+    crate::spool::passwd::save(daemon.env(), dir.path(), flurm_wire::BATCH_STEP, user).await;
     let script = flurm_base::text::to_bytes(&order.script);
     fs.put(&dir.script(), &script, 0o700).await.map_err(|e| failed("the script", e))?;
     let owned = fs.set_owner(&dir.script(), order.uid, order.gid).await;

@@ -67,12 +67,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         nodes_max: number(conf, "MaxNodeCount").unwrap_or(0),
         node_sets: conf.node_sets.clone(),
         node_set_lists: conf.node_set_lists.clone(),
-        requeue_delay: match conf.scheduler_parameters.number("requeue_delay") {
-            Some(seconds) => {
-                flurm_model::RequeueDelay::Fixed(flurm_base::Span::secs(seconds.min(1 << 31)))
-            }
-            None => flurm_model::RequeueDelay::BackOff,
-        },
+        requeue_delay: requeue_delay(conf),
         slurmd_port: conf.slurmd_port,
         cores_in_blocks: conf.select_type_parameters & CR_CORE_DEFAULT_DIST_BLOCK != 0,
         mail_domain: Some(conf.text("MailDomain").to_owned()).filter(|name| !name.is_empty()),
@@ -110,6 +105,12 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         config_overrides: conf.slurmd_parameters.has("config_overrides"),
         batch_requeue_max: u16::try_from(jobs.requeues_max).unwrap_or(u16::MAX),
     }
+}
+
+fn requeue_delay(conf: &Conf) -> flurm_model::RequeueDelay {
+    use flurm_model::RequeueDelay::{BackOff, Fixed};
+    let seconds = conf.scheduler_parameters.number("requeue_delay");
+    seconds.map_or(BackOff, |seconds| Fixed(flurm_base::Span::secs(seconds.min(1 << 31))))
 }
 
 /// The host adds the associations and their source.

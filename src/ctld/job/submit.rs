@@ -106,11 +106,7 @@ fn job(
         requests.spank_environment = strings(&desc.spank_job_env);
     }
     let size = size(desc)?;
-    if submitter.client_release >= flurm_wire::Release::V23_02.version()
-        && number(desc.min_nodes).is_some_and(|least| nodes_required.len() > least as usize)
-    {
-        requests.bitflags |= NODES_ARE_CANDIDATES;
-    }
+    requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
     let gres = crate::node::gres::of_job(&requests, &size, submitter.gres_types)?;
     Ok(JobSpec {
         name: desc.name.as_deref().unwrap_or_default().to_owned(),
@@ -159,6 +155,13 @@ fn job(
         array: array(desc, submitter.array_size_max)?.map(Box::new),
         cron: None,
     })
+}
+
+/// Since 23.02, a `--nodelist` with more nodes than the job needs names candidates.
+fn nodelist_flag(desc: &JobDesc, submitter: &Submitter<'_>, named: &[NodeName]) -> u64 {
+    let is_longer = number(desc.min_nodes).is_some_and(|least| named.len() > least as usize);
+    let is_new = submitter.client_release >= flurm_wire::Release::V23_02.version();
+    if is_longer && is_new { NODES_ARE_CANDIDATES } else { 0 }
 }
 
 /// `--reboot`.

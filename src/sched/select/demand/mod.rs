@@ -127,6 +127,11 @@ fn has_all(spec: &JobSpec, conf: &PartitionConf, select: Select) -> bool {
     wants_all || gives_all || specialized || select.unit == SelectUnit::Node
 }
 
+/// Returns the nodes of `--nodelist` if `applies`, and otherwise none.
+fn named_if(spec: &JobSpec, applies: bool) -> BTreeSet<NodeName> {
+    spec.nodes_required.iter().filter(|_| applies).cloned().collect()
+}
+
 /// Preferred node count: the top of a range, except that a job with per-job GRES takes only the
 /// nodes it needs (source: `get_node_cnts`).
 fn nodes_wanted(spec: &JobSpec, units: u32, has_totals: bool, (min, max): (u32, u32)) -> u32 {
@@ -178,19 +183,14 @@ impl Demand {
         let nodes_max = size.nodes_max.unwrap_or(u32::MAX).min(conf.nodes_max.or(u32::MAX));
         let has_totals = gres.iter().any(|request| request.per_job > 0);
         let step = gres.iter().map(|request| request.tasks_each).max().unwrap_or(0).max(1);
-        let named: BTreeSet<NodeName> = spec.nodes_required.iter().cloned().collect();
-        let (required, candidates) = match spec.chooses_among_nodes() {
-            true => (BTreeSet::new(), named),
-            false => (named, BTreeSet::new()),
-        };
         let per_node_max = size.tasks_per_node.map_or(u32::MAX, u32::from).min(tasks_max(&gres));
         Self {
             units,
             nodes_min,
             nodes_max,
             nodes_wanted: nodes_wanted(spec, units, has_totals, (nodes_min, nodes_max)),
-            required,
-            candidates,
+            required: named_if(spec, !spec.chooses_among_nodes()),
+            candidates: named_if(spec, spec.chooses_among_nodes()),
             contiguous: spec.contiguous,
             excluded: spec.nodes_excluded.iter().cloned().collect(),
             constraint,
@@ -200,8 +200,7 @@ impl Demand {
             tasks_per_core: size.tasks_per_core.map(u32::from).filter(|count| *count > 0),
             cpus_per_node_min: size.cpus_on_each_node(),
             cpus_per_node_max: conf.cpus_per_node_max,
-            // If memory is consumable, a job that requests none gets all of each node's, as in
-            // Slurm.
+            // As in Slurm, a job that requests no consumable memory gets all of each node's.
             memory: select.memory.then(|| size.memory.unwrap_or(by_gres)),
             tmp_disk_mb: size.tmp_disk_mb,
             sockets: size.sockets_per_node.map_or(0, u32::from),

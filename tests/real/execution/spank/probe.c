@@ -129,7 +129,7 @@ CALLBACK(init)
 {
     loader = getpid();
     forked = mmap(NULL, sizeof(*forked), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    return spank_option_register(spank, &option) ?: record("init", spank, arguments);
+    return (int) spank_option_register(spank, &option) ?: record("init", spank, arguments);
 }
 
 CALLBACK(init_post_opt)

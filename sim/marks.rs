@@ -33,6 +33,7 @@ pub const KNOWN: &[&str] = &[
     "a job ran when its reservation ended",
     "a job starts where another stands aside",
     "a job stood aside for another",
+    "a job that is requeued again and again had to wait",
     "a job that makes the scheduler panic was held",
     "a job that stood aside goes on",
     "a job was cancelled because its dependency cannot be met",

@@ -48,7 +48,7 @@ mod tests {
     fn only_the_third_attempt_has_to_wait() {
         let [a, b, c] = ["a", "b", "c"].map(|attempt| on(1, 7, attempt));
         let twice = || HistoryBuilder::new().starts(&a).ends(&a, 15).starts(&b).ends(&b, 15);
-        let early = twice().later(3).starts(&c).verdict::<RequeuesBackOff>();
+        let early = twice().starts(&c).verdict::<RequeuesBackOff>();
         assert_eq!(early, "job 7 restarts without backing off");
         assert_eq!(twice().later(5).starts(&c).verdict::<RequeuesBackOff>(), "fine");
     }

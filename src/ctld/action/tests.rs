@@ -82,9 +82,17 @@ fn infeasible_job_is_refused_on_submit_and_test_only() {
         send(ALICE, &Message::RequestResourceAllocation(desc(2))),
         Action::Propose(..)
     ));
+    let unavailable = Errno::RequestedNodeConfigUnavailable;
     for request in [Message::RequestResourceAllocation, Message::RequestJobWillRun] {
-        assert_refused(send(ALICE, &request(desc(3))), Errno::RequestedNodeConfigUnavailable);
+        let desc = JobDesc { pn_min_tmp_disk: 1 << 30, ..*desc(1) };
+        assert_refused(send(ALICE, &request(desc.into())), unavailable);
     }
+    // A job with more CPUs than its partition waits, but has no start time.
+    assert!(matches!(
+        send(ALICE, &Message::RequestResourceAllocation(desc(3))),
+        Action::Propose(..)
+    ));
+    assert_refused(send(ALICE, &Message::RequestJobWillRun(desc(3))), unavailable);
 }
 
 #[test]
@@ -99,7 +107,8 @@ fn infeasible_crontab_job_gets_a_crontab_reply() {
 
 #[test]
 fn retry_of_accepted_submission_is_never_refused() {
-    let infeasible = Message::RequestResourceAllocation(desc(3));
+    let infeasible = JobDesc { pn_min_tmp_disk: 1 << 30, ..*desc(1) };
+    let infeasible = Message::RequestResourceAllocation(infeasible.into());
     assert!(matches!(action(&cluster(), ALICE, Some(KEY), &infeasible), Action::Propose(..)));
     let desc = JobDesc { partition: Some("deleted".into()), ..JobDesc::default() };
     let invalid = Message::RequestResourceAllocation(Box::new(desc));

@@ -196,12 +196,17 @@ impl<'a> Pass<'a> {
         } else if place(demand, &self.vacant, &partition.nodes).is_some() {
             let text = String::from("required nodes are DOWN, drained or not responding");
             self.explain(job, Reason::Resources, text);
-        } else if job.spec.size.nodes_min as usize > partition.nodes.len() {
-            self.explain(job, Reason::PartitionNodeLimit, String::new());
         } else if u64::from(job.spec.size.cpus_min)
             > partition.nodes.iter().map(|at| u64::from(self.nodes[*at].cpus)).sum()
         {
-            self.explain(job, Reason::PartitionConfig, String::new());
+            self.explain(
+                job,
+                Reason::PartitionConfig,
+                String::from("the partition has too few CPUs"),
+            );
+        } else if job.spec.size.nodes_min as usize > partition.nodes.len() {
+            let text = String::from("the partition has too few nodes");
+            self.explain(job, Reason::PartitionNodeLimit, text);
         } else {
             let text = String::from("no nodes in the partition can ever satisfy the request");
             self.explain(job, Reason::BadConstraints, text);

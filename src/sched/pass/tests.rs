@@ -81,7 +81,7 @@ fn a_job_that_waits_for_something_else_blocks_nobody() {
     assert_eq!(
         line(&s),
         "1=JobHeldUser, 2=BeginTime, 3=PartitionTimeLimit, 4=PartitionNodeLimit, \
-         5=PartitionDown, 6=PartitionInactive, 7=BadConstraints, 8=BadConstraints, 9=n1:1"
+         5=PartitionDown, 6=PartitionInactive, 7=BadConstraints, 8=PartitionConfig, 9=n1:1"
     );
 }
 

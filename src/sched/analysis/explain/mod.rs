@@ -107,6 +107,7 @@ fn is_resource_reason(reason: Reason) -> bool {
             | Reason::Priority
             | Reason::PartitionTimeLimit
             | Reason::PartitionNodeLimit
+            | Reason::PartitionConfig
             | Reason::PartitionDown
             | Reason::PartitionInactive
             | Reason::RequiredNodeNotAvailable

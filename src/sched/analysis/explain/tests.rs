@@ -57,7 +57,7 @@ fn a_job_that_never_fits_says_so_and_ends_the_search() {
     let mut s = cluster(&[4]);
     let job = add_job(&mut s, 8, |_, _| {});
     let found = found(&s, job);
-    assert_eq!(words(&found), ["BadConstraints"]);
+    assert_eq!(words(&found), ["PartitionConfig"]);
     assert_eq!(found.ways_out, [Suggestion::Tasks(4)]);
 }
 

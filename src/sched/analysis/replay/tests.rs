@@ -81,7 +81,10 @@ fn rejected_and_unschedulable_jobs_are_reported() {
     other.spec.partitions = vec![PartitionName::from("gone")];
     let fates = replay(&config(1, true), &[other, job(0, 64, 10), job(0, 1, 10)]).unwrap();
     assert!(matches!(fates[0], ReplayOutcome::Refused(_)), "{fates:?}");
-    assert!(matches!(&fates[1], ReplayOutcome::Waits(why) if why == "BadConstraints"), "{fates:?}");
+    assert!(
+        matches!(&fates[1], ReplayOutcome::Waits(why) if why == "PartitionConfig"),
+        "{fates:?}"
+    );
     assert!(matches!(fates[2], ReplayOutcome::Started(_, 1)), "{fates:?}");
 }
 

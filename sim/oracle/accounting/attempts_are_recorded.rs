@@ -12,6 +12,9 @@ use crate::world::{Nanos, SECOND};
 /// `--duplicates`.
 pub(in crate::oracle) struct AttemptsAreRecorded;
 
+/// Slurm's `JOB_CANCELLED`.
+const CANCELLED: u32 = 4;
+
 /// A run of a batch script, in true seconds since the epoch.
 struct Run<'a> {
     process: &'a JobProcess,
@@ -85,7 +88,14 @@ fn check_listings(records: &[&SeenAttempt], job: &Evidence<'_>) -> Result<(), St
         let Some(record) = records.get(*restarts as usize) else {
             return Err(format!("{} records after {restarts} restarts", records.len()));
         };
-        let lasts_s = if record.start == 0 { 0 } else { record.end - record.start };
+        // As in Slurm, a job that is cancelled while its requeue completes is still listed with the
+        // nodes and times of the attempt that ran.
+        let previous = records[..*restarts as usize].last();
+        let ran = previous.filter(|previous| {
+            (record.state, record.start) == (CANCELLED, 0) && previous.nodes == seen.nodes
+        });
+        let timed = ran.unwrap_or(record);
+        let lasts_s = if timed.start == 0 { 0 } else { timed.end - timed.start };
         // As in Slurm, the record of a killed job ends before its script has exited.
         let exit = if record.state == state::FAILED { record.exit } else { seen.exit };
         let recorded = (record.state, exit, lasts_s.unsigned_abs());

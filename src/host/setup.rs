@@ -11,7 +11,8 @@ use flurm_ctld::BuildFacts;
 use flurm_model::{AssociationSource, Storage, Tuning};
 use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Ident};
-use flurm_wire::{Message, Release};
+use flurm_wire::messages::ReturnCode;
+use flurm_wire::{Errno, Message, Release};
 use sha2::{Digest, Sha256};
 
 use crate::auth::Auth;
@@ -452,7 +453,13 @@ impl<E: Env> Setup<E> {
 
     /// The configuration files for a configless client or node.
     pub async fn config_files(&self, flags: u32) -> Message {
-        Message::ResponseConfig(configless::serve::files(self, flags).await)
+        match configless::serve::files(self, flags).await {
+            Ok(files) => Message::ResponseConfig(files),
+            Err(text) => {
+                tracing::error!("cannot send the configuration to a node: {text}");
+                Message::ResponseSlurmRc(ReturnCode { return_code: Errno::SLURM_ERROR.0 })
+            }
+        }
     }
 }
 

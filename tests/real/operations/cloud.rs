@@ -74,6 +74,22 @@ fn configless_nodes_get_changed_files_and_scripts() {
         let ran = client.run("srun", &["printenv", "FETCHED"]);
         if ran.out == "yes\n" { Ok(()) } else { Err(ran) }
     });
+
+    // A file that the controller cannot read must not vanish from the node.
+    let side_file = cluster.slurm_conf().with_file_name("mpi.conf");
+    let copy = client.run("srun", &["printenv", "SLURM_CONF"]).ok();
+    let copy = std::path::Path::new(copy.trim()).with_file_name("mpi.conf");
+    fs::write(&side_file, "# kept\n").unwrap();
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+    eventually("the node has the file", || fs::read(&copy));
+    fs::remove_file(&side_file).unwrap();
+    std::os::unix::fs::symlink(&side_file, &side_file).unwrap();
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+    eventually("the controller names the file", || {
+        let log = fs::read_to_string(cluster.log("c1")).unwrap();
+        if log.contains("cannot send the configuration to a node") { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(fs::read_to_string(&copy).unwrap(), "# kept\n");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::identity::Identity;
 use crate::access::job::{modifiable_job, modifiable_target};
-use crate::job::kill_filter::KillFilter;
+use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, code};
@@ -90,6 +90,7 @@ pub(crate) fn kill_jobs(
     let (mut ids, mut refused) = (Vec::new(), Vec::new());
     let filter = KillFilter::new(kill)?;
     let (mut records, mut arrays) = (BTreeSet::new(), BTreeSet::new());
+    let mut named = NamedTasks::default();
     for text in &kill.jobs {
         let target = Target::parse(text, settings.array_size_max())?;
         let found = match modifiable_target(caller, cluster, &target) {
@@ -104,14 +105,14 @@ pub(crate) fn kill_jobs(
         match found {
             Found::Job(id) | Found::Het(id) | Found::First(id) => _ = records.insert(id),
             Found::Tasks(array, None) => _ = arrays.insert(array),
-            Found::Tasks(array, Some(tasks)) => {
-                let tasks = filter.tasks(cluster, array, &tasks);
-                if !tasks.is_empty() {
-                    ids.push(array);
-                    let found = Found::Tasks(array, Some(tasks));
-                    commands.push(Box::new(found.command(now, by, act()).0));
-                }
-            }
+            Found::Tasks(array, Some(tasks)) => named.add(array, tasks)?,
+        }
+    }
+    for (array, tasks) in named.merged() {
+        let tasks = filter.tasks(cluster, array, &tasks);
+        if !tasks.is_empty() {
+            ids.push(array);
+            commands.push(Box::new(Found::Tasks(array, Some(tasks)).command(now, by, act()).0));
         }
     }
     records.extend(arrays.iter().filter_map(|id| cluster.array(*id)).flat_map(|all| &all.records));

@@ -1,9 +1,9 @@
 //! The filters of `scancel --ctld` (`REQUEST_KILL_JOBS`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Job, JobBase, NodeName, TaskSet};
+use flurm_model::{Cluster, Errno, Job, JobBase, NodeName, TaskSet};
 use flurm_wire::NO_VAL;
 use flurm_wire::messages::KillJobs;
 
@@ -12,6 +12,36 @@ use crate::refused::Refused;
 
 /// The state that scancel sends without `--state` (slurm.h, `JOB_END`).
 const ANY_STATE: u32 = 12;
+
+/// Most task IDs in one request, repetitions included. It exceeds the largest `MaxArraySize`.
+const NAMED_TASKS_MAX: u64 = 5_000_000;
+
+/// The array tasks that a request names. Each array is filtered once, however often it is named.
+#[derive(Default)]
+pub(super) struct NamedTasks {
+    by_array: BTreeMap<JobId, Vec<TaskSet>>,
+    count: u64,
+}
+
+impl NamedTasks {
+    pub(super) fn add(&mut self, array: JobId, tasks: TaskSet) -> Result<(), Refused> {
+        self.count += u64::from(tasks.count());
+        if self.count > NAMED_TASKS_MAX {
+            let text = format!("a request may name at most {NAMED_TASKS_MAX} array tasks");
+            return Err(Refused::because(Errno::NotSupported.number(), text));
+        }
+        self.by_array.entry(array).or_default().push(tasks);
+        Ok(())
+    }
+
+    /// Returns each array with the union of its named tasks.
+    pub(super) fn merged(self) -> impl Iterator<Item = (JobId, TaskSet)> {
+        self.by_array.into_iter().map(|(array, sets)| {
+            let tasks: BTreeSet<u32> = sets.iter().flat_map(TaskSet::iter).collect();
+            (array, tasks.into_iter().collect())
+        })
+    }
+}
 
 pub(super) struct KillFilter<'a> {
     kill: &'a KillJobs,

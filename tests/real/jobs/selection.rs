@@ -56,6 +56,13 @@ fn filters_of_the_controller_spare_other_jobs() {
         assert_eq!(client.job(id).get("JobState"), "PENDING");
         cancel(&["999999", &id.to_string()]);
         reaches(client, id, "CANCELLED");
+        let array = client.sbatch(&["--hold", "--array=0-1000"], "true");
+        let tasks = || client.run("squeue", &["-hr", "-o%K", "-j", &array.to_string()]).ok();
+        let all = format!("{array}_[0-1000]");
+        cancel(&vec![all.as_str(); 5000]);
+        assert_eq!(tasks().lines().count(), 1001, "the request names too many tasks");
+        cancel(&[&format!("{array}_[0-600]"), &format!("{array}_[500-999]")]).ok();
+        assert_eq!(tasks(), "1000\n");
         cancel(&["--user=backup"]).ok();
         queue_is_empty(client);
     });

@@ -174,7 +174,16 @@ fn what_works_causes_no_warning() {
 }
 
 #[test]
+fn namespace_plugin_none_is_no_plugin() {
+    for line in ["JobContainerType=job_container/none", "NamespaceType=namespace/none"] {
+        assert_eq!(good(line).text("NamespaceType"), "", "{line}");
+    }
+}
+
+#[test]
 fn malformed_options_are_reported() {
+    let text = warnings("SchedulerParameters=requeue_delay=soon");
+    assert!(text.ends_with("`requeue_delay` is not enforced: expected a whole number"), "{text}");
     let text = warnings("SchedulerParameters=bf_max_job_user=ten");
     assert!(text.ends_with("`bf_max_job_user` is not enforced: expected a whole number"), "{text}");
     assert!(errors("PreemptType=preempt/qso\nPreemptMode=CANCEL").contains("preempt/qos"));

@@ -26,6 +26,7 @@ const NUMBERS: [(&str, &[&str]); 2] = [
             "max_script_size",
             "max_submit_line_size",
             "max_switch_wait",
+            "requeue_delay",
         ],
     ),
 ];

@@ -1,4 +1,4 @@
-//! What the node's policy hands to the operating-system layer to run SPANK plugins (spank(8)).
+//! Input of the runtime's SPANK plugin host (spank(8)).
 
 use serde::{Deserialize, Serialize};
 

@@ -16,7 +16,7 @@ pub struct Verdict {
     pub key: String,
     /// The name of the option, if the key's options differ in their effect.
     pub option: Option<String>,
-    /// What it does.
+    /// Whether it is honoured, unnecessary or not enforced.
     pub effect: Effect,
 }
 

@@ -21,7 +21,7 @@ pub struct PluginStack {
     pub dirs: Vec<String>,
     /// slurm.conf, for plugins that call libslurm.
     pub slurm_conf: PathBuf,
-    /// What the plugins are loaded for.
+    /// The SPANK context.
     pub context: PluginContext,
 }
 
@@ -123,7 +123,7 @@ pub trait Plugins: Send + Sync {
     fn release_tasks(&self);
 }
 
-/// What a task does between `slurm_spank_task_init` and exec. It has to do this itself, because the
+/// A task's setup between `slurm_spank_task_init` and exec. It runs in the task, because the
 /// callback may change its environment and namespaces. It reports errors on its own stderr.
 #[derive(Clone, Debug)]
 pub struct PluginTask {

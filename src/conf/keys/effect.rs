@@ -1,10 +1,10 @@
-//! What a setting does on FLURM: for a key, or for each word of a key that takes a list of options.
+//! The support status of a key, or of each option of a key that takes a list.
 
 use crate::keys::key::{self, Key, Kind, Status};
 use crate::keys::unnecessary;
 use crate::syntax::value;
 
-/// What a setting does on FLURM.
+/// The support status of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {

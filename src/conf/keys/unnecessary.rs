@@ -90,7 +90,7 @@ const GROUPS: &[Group] = &[
     Group { key: "SlurmctldParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },
     Group {
         key: "SlurmctldParameters",
-        reason: "requests are served concurrently, without a global lock",
+        reason: "requests are served asynchronously",
         words: &["enable_async_reply", "enable_rpc_queue", "validate_nodeaddr_threads"],
     },
     Group { key: "SlurmdParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },

@@ -22,7 +22,7 @@ pub(crate) const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/us
 const INIT_MAX: Duration = Duration::from_secs(60);
 /// Timeout of `slurm_spank_slurmd_exit`.
 const EXIT_MAX: Duration = Duration::from_secs(4);
-/// What is assumed if the helper did not say, so that no required callback is skipped.
+/// The default if the helper reports no callbacks, so that no required callback is skipped.
 const ALL_SCRIPTS: JobScripts = JobScripts { prolog: true, epilog: true };
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
@@ -99,7 +99,7 @@ async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, Stri
     let answer = E::Rt::timeout(INIT_MAX, Box::pin(answer::<E>(output))).await;
     let Some(answer) = answer.ok().flatten() else {
         tracing::error!(
-            "spank: a plugin crashed or hangs in the slurmd context; going on without it"
+            "spank: a plugin crashed or hung in the slurmd context; continuing without it"
         );
         return Ok(ALL_SCRIPTS);
     };

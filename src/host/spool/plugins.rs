@@ -1,4 +1,4 @@
-//! What a node daemon and a step daemon share to handle failing SPANK plugins, and namespaces.
+//! SPANK failure handling and namespace lookup, shared by the node and step daemons.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ pub(crate) async fn died_in_callback<E: Env>(env: &E, dir: &AttemptDir) -> bool 
     process.is_some_and(|(pid, started)| !env.proc().alive(pid, started))
 }
 
-/// Tells srun that this node's tasks have failed, and then that their launch has. After a failed
+/// Sends srun a task exit for this node's tasks, and then a launch failure. After a failed
 /// launch alone srun exits with 0, and after a crash alone it may wait forever.
 pub(crate) async fn fail_tasks<E: Env>(setup: &Setup<E>, order: &StepOrder, errno: Errno) {
     let Some(port) = order.port_among(&order.response_ports) else { return };

@@ -231,7 +231,7 @@ async fn start<E: Env>(
     init_plugins(env, spank, (&user, &order.work_dir), &mut spawn).await?;
     let conf = setup.conf();
     let programs = Programs { site: &conf.paths.task_prolog, user: None };
-    // The prolog and `TMPDIR` follow `slurm_spank_task_init`, so such a script sees to them itself,
+    // The prolog and `TMPDIR` follow `slurm_spank_task_init`, so such a script handles them itself,
     // unless its environment has to go into an OCI bundle first.
     let defers = spank.is_active() && order.container.is_none();
     let (programs, own) = programs.split(defers);

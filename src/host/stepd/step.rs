@@ -444,7 +444,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let conf = self.srun.setup.conf();
         let programs =
             Programs { site: &conf.paths.task_prolog, user: order.task_prolog.as_deref() };
-        // Prologs and `TMPDIR` follow `slurm_spank_task_init`, so such a task sees to them itself,
+        // Prologs and `TMPDIR` follow `slurm_spank_task_init`, so such a task handles them itself,
         // unless its environment has to go into an OCI bundle first.
         let has_plugins = self.links.spank.is_active();
         let defers = has_plugins && self.oci.is_none();

@@ -1,4 +1,4 @@
-//! What SPANK plugins learn about a step, and the record that takes it to the step daemon.
+//! A step's SPANK items (`spank_get_item`), and the record that passes them to the step daemon.
 //!
 //! Source of the values: `slurmstepd_job.c`, and the observed behaviour of slurmd.
 

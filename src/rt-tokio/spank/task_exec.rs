@@ -1,4 +1,4 @@
-//! What a task does after `slurm_spank_task_init`: its prologs, `TMPDIR`, the search for its
+//! Task startup after `slurm_spank_task_init`: its prologs, `TMPDIR`, the search for its
 //! program, and exec. All of them see the namespaces and the environment that the plugins left.
 #![expect(unsafe_code, reason = "calls execve")]
 

@@ -17,7 +17,7 @@ use crate::{JobView, Policy, Snapshot};
 /// Maximum number of jobs that one call of [`plan_isolating`] blames; each costs further passes.
 const CULPRITS_MAX: usize = 16;
 
-/// What a pass enforces besides its snapshot.
+/// The accounting limits and the policy of a pass.
 type Rules<'r, 'l> = (&'r Option<LimitUsage<'l>>, &'r Policy);
 
 /// A pending job on which the scheduler panics.

@@ -1,4 +1,4 @@
-//! What a task finds around it: streams, files, directories, limits and bytes.
+//! A task's execution environment: streams, files, directories, limits and bytes.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What nodes measure and report when they register.
+//! Hardware detection and node registration.
 
 use flurm_tests::{Cluster, Shape, eventually};
 

@@ -1,5 +1,5 @@
-//! `flurm conf check`: validates slurm.conf and the files beside it, and tells what each setting
-//! does on FLURM.
+//! `flurm conf check`: validates slurm.conf and the files beside it, and reports the support
+//! status of each setting.
 
 mod findings;
 mod node_plugins;

@@ -1,11 +1,11 @@
-//! Checks job_submit.lua with `flurmlua --check`, which loads it as a controller would.
+//! Checks job_submit.lua with `flurmlua --check`, which compiles it without running it.
 
 use std::io::{self, Read};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Time allowed for the script's top-level code.
+/// Time allowed for `flurmlua --check`.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size limit of the output that is kept, in bytes.
 const OUTPUT_MAX: u64 = 64 << 10;

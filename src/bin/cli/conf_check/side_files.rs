@@ -13,7 +13,7 @@ use super::findings::{Findings, about};
 use super::{all, node_plugins, script};
 use crate::conf_files::{is_present, load};
 
-/// What decides which files are read.
+/// The settings that select the side files to check.
 pub(super) struct Site<'a> {
     /// Path of slurm.conf.
     pub(super) path: &'a Path,

@@ -56,7 +56,7 @@ pub(super) async fn call<E: Env>(
 }
 
 /// Calls the `loaded` script, unless its process has ended or the file or the configuration has
-/// changed. Then it loads the script anew, and keeps the previous one only if that fails.
+/// changed. Then it reloads the script, and keeps the previous one only if that fails.
 async fn call_current<E: Env>(
     controller: &Controller<E>,
     mut loaded: Option<Running<E>>,

@@ -33,7 +33,8 @@ pub(crate) async fn cpuinfo<E: Env>(env: &E) -> String {
     machine::with_topology(cpuinfo, &files)
 }
 
-/// Detects the machine's GPUs, in the order in which their driver numbers them. `root` is the parent of `proc` and `sys`.
+/// Detects the machine's GPUs, in the order in which their driver numbers them.
+/// `root` is the parent of `proc` and `sys`.
 pub(crate) async fn gpus<E: Env>(env: &E, detect: Detect, root: &Path, program: &Path) -> Vec<Gpu> {
     match detect {
         Detect::Off => Vec::new(),

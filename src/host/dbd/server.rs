@@ -11,7 +11,7 @@ use flurm_wire::{DbdMessage, Errno, Frame, Message, Release, frame};
 
 use super::session::Session;
 use super::statistics::Statistics;
-use super::{Backend, GREETING};
+use super::{Backend, GREETING, daemon};
 use crate::net::frame_io::write_frame;
 use crate::net::sessions::{Connection, Connections};
 use crate::task::detach;
@@ -25,8 +25,8 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Pause before a request tries again to take a unit of a [`Quota`].
 const QUEUE_PAUSE: Duration = Duration::from_millis(5);
-/// persist_conn.h, `PERSIST_FLAG_P_USER_CASE`.
-const PRESERVE_USER_CASE: u16 = 1 << 3;
+/// The accepted connection types. `sacctmgr ping` sends 0, persist_conn.h's `PERSIST_TYPE_NONE`.
+const CONNECTION_TYPES: [u16; 2] = [0, persist_types::DBD];
 
 /// Counts something per user.
 #[derive(Clone, Default)]
@@ -133,11 +133,7 @@ impl Server {
         let reply = match &admitted {
             Ok((_, caller, _)) => PersistRc {
                 comment: Some(GREETING.into()),
-                flags: if backend.conf().settings.preserve_user_case {
-                    PRESERVE_USER_CASE
-                } else {
-                    0
-                },
+                flags: daemon::connection_flags(&backend.conf().file),
                 rc: 0,
                 ret_info: caller.version,
             },
@@ -172,7 +168,9 @@ async fn authenticate<E: Env>(
         ));
     }
     let init = match frame.message() {
-        Ok(Message::RequestPersistInit(init)) if init.persist_type == persist_types::DBD => init,
+        Ok(Message::RequestPersistInit(init)) if CONNECTION_TYPES.contains(&init.persist_type) => {
+            init
+        }
         _ => {
             let text = "expected a connection to the accounting storage, without TLS";
             return Err(Refusal::new(Errno::SLURM_UNEXPECTED_MSG_ERROR, text));

@@ -26,8 +26,8 @@ const FLAGS: [(&str, u32); 5] = [
     ("DisableArchiveCommands", 4),
     ("DisableRollups", 5),
 ];
-/// `PERSIST_FLAG_P_USER_CASE`.
-const PRESERVE_USER_CASE: u16 = 1 << 3;
+/// The `Parameters` behind `PERSIST_FLAG_P_*_CASE`, with their bit numbers.
+const CASE_FLAGS: [(&str, u16); 2] = [("PreserveCaseUser", 3), ("PreserveCaseResource", 7)];
 /// `LOG_LEVEL_END`, which stands for a level that is not set.
 const LOG_LEVEL_UNSET: u16 = 10;
 
@@ -42,6 +42,12 @@ pub fn settings(conf: &DbdConf, zone: Zone) -> Settings {
         query_range_max_s: conf.query_range_max_s(),
         zone,
     }
+}
+
+/// Returns the flags that tell sacctmgr which names not to convert to lower case.
+pub(crate) fn connection_flags(conf: &DbdConf) -> u16 {
+    let parameters = conf.parameters("Parameters");
+    CASE_FLAGS.iter().map(|(name, bit)| u16::from(parameters.has(name)) << bit).sum()
 }
 
 /// Returns the condition of the periodic archive and purge; `None` if nothing is purged.
@@ -123,7 +129,6 @@ pub(super) fn address(conf: &DbdConf) -> Option<String> {
 fn record(conf: &DbdConf) -> DbdConfig {
     let short = |key| u16::try_from(conf.number(key)).unwrap_or(u16::MAX);
     let ages = &conf.retention;
-    let keeps_case = conf.parameters("Parameters").has("PreserveCaseUser");
     let syslog_level = conf.text("DebugLevelSyslog").map(|_| short("DebugLevelSyslog"));
     DbdConfig {
         archive_dir: conf.text("ArchiveDir"),
@@ -140,7 +145,7 @@ fn record(conf: &DbdConf) -> DbdConfig {
         max_purge_limit: u32::try_from(conf.number("MaxPurgeLimit")).unwrap_or(u32::MAX),
         max_time_range: conf.query_range_max_s().unwrap_or(u32::MAX),
         parameters: conf.text("Parameters"),
-        persist_conn_rc_flags: if keeps_case { PRESERVE_USER_CASE } else { 0 },
+        persist_conn_rc_flags: connection_flags(conf),
         pid_file: conf.text("PidFile"),
         purge_event: packed(ages.events),
         purge_job: packed(ages.jobs),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use flurm_conf::DbdConf;
 use flurm_dbd::history::archive;
 use flurm_dbd::write::Operation;
 use flurm_dbd::{Caller, Refusal};
@@ -17,6 +18,8 @@ use super::{Backend, daemon};
 const DIRECTORY_DEFAULT: &str = "/tmp";
 /// Size limit of a file for `sacctmgr archive load`; far above what one purge batch writes.
 const FILE_BYTES_MAX: usize = 1 << 30;
+/// slurmdb.h, `SLURMDB_PURGE_ARCHIVE`.
+const ARCHIVE: u32 = 1 << 19;
 
 fn failed(text: String) -> Refusal {
     Refusal::new(Errno::SLURM_ERROR, text)
@@ -29,9 +32,10 @@ pub(crate) async fn enforce_retention<E: Env>(backend: &impl Backend<E>) -> Resu
     dump(backend, &Request { caller: Arc::new(Caller::daemon("")), conf, now }, &cond).await
 }
 
-/// Fills in the settings that `sacctmgr archive dump` leaves to slurmdbd.conf.
-fn with_defaults(mut cond: ArchiveCond, request: &Request) -> ArchiveCond {
-    let Some(own) = daemon::retention(&request.conf.file) else { return cond };
+/// Fills in the settings that `sacctmgr archive dump` leaves to slurmdbd.conf. A keyword without an
+/// age, such as `Jobs`, archives at the configured age.
+fn with_defaults(mut cond: ArchiveCond, conf: &DbdConf) -> ArchiveCond {
+    let Some(own) = daemon::retention(conf) else { return cond };
     let ages = [
         (&mut cond.purge_event, own.purge_event),
         (&mut cond.purge_job, own.purge_job),
@@ -40,9 +44,15 @@ fn with_defaults(mut cond: ArchiveCond, request: &Request) -> ArchiveCond {
         (&mut cond.purge_suspend, own.purge_suspend),
         (&mut cond.purge_txn, own.purge_txn),
         (&mut cond.purge_usage, own.purge_usage),
+        (&mut cond.purge_jobscript, own.purge_jobscript),
+        (&mut cond.purge_jobenv, own.purge_jobenv),
     ];
-    for (age, default) in ages.into_iter().filter(|(age, _)| **age == NO_VAL) {
-        *age = default;
+    for (age, default) in ages {
+        *age = match *age {
+            NO_VAL => default,
+            ARCHIVE => ARCHIVE | default,
+            given => given,
+        };
     }
     cond.archive_dir = cond.archive_dir.or(own.archive_dir);
     cond
@@ -57,7 +67,7 @@ pub(super) async fn dump<E: Env>(
     if cond.archive_script.is_some() {
         return Err(failed("an archive script is not supported; nothing was purged".into()));
     }
-    let cond = with_defaults(cond.clone(), request);
+    let cond = with_defaults(cond.clone(), &request.conf.file);
     let directory = PathBuf::from(cond.archive_dir.as_deref().unwrap_or(DIRECTORY_DEFAULT));
     let store = backend.store().await?;
     while store.roll_up(backend.env(), &request.conf.settings).await? {}
@@ -108,4 +118,28 @@ pub(super) async fn load<E: Env>(
         backend.write(request.write(backend.env(), Operation::Archive(edit))).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_keyword_without_an_age_archives_at_the_configured_age() {
+        let text = "PurgeJobAfter=2days\nPurgeEventAfter=2days\nPurgeStepAfter=2days";
+        let conf = DbdConf::parse(&|_| Ok(text.to_owned()), "slurmdbd.conf").unwrap();
+        let (two_days, one_hour) = (0x2_0002, 0x1_0001);
+        let given = ArchiveCond {
+            purge_job: ARCHIVE,
+            purge_event: NO_VAL,
+            purge_step: one_hour,
+            purge_txn: ARCHIVE,
+            ..ArchiveCond::default()
+        };
+        let cond = with_defaults(given, &conf);
+        assert_eq!(
+            [cond.purge_job, cond.purge_event, cond.purge_step, cond.purge_txn],
+            [ARCHIVE | two_days, two_days, one_hour, NO_VAL]
+        );
+    }
 }

@@ -8,6 +8,9 @@ use super::Catalog;
 use super::entities::{Association, Count, Limits, PerTres, QosAccess, TresCounts};
 use crate::Refusal;
 
+/// slurm.h, `MAX_VAL64`: the value at which `+=` saturates.
+const TRES_SUM_MAX: u64 = u64::MAX - 15;
+
 /// The field of the record `R` that carries a limit.
 pub(super) struct Field<R, L, V> {
     limit: L,
@@ -222,9 +225,9 @@ fn apply_tres(counts: &mut TresCounts, item: &str, catalog: &Catalog) -> Option<
     let old = counts.get(&id).copied().unwrap_or(0);
     let (sign, digits) = split_sign(value);
     match (sign, digits.parse::<u64>().ok()?) {
-        (_, INFINITE64) => counts.remove(&id),
-        (_, NO_VAL64) => None,
-        (Some(true), count) => counts.insert(id, old.saturating_add(count).min(NO_VAL64 - 1)),
+        (None, INFINITE64) => counts.remove(&id),
+        (None, NO_VAL64) => None,
+        (Some(true), count) => counts.insert(id, old.saturating_add(count).min(TRES_SUM_MAX)),
         (Some(false), count) => counts.insert(id, old.saturating_sub(count)),
         (None, count) => counts.insert(id, count),
     };

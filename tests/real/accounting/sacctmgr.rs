@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use flurm_tests::accounting::DBD;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{
     Accounting, Client, Cluster, Daemons, Ran, Release, Shape, eventually, releases, skip,
 };
 
+use super::external::prints;
 use crate::{ALICE, alice};
 
 const SESSION: &str = include_str!("sacctmgr/session.sh");
@@ -158,4 +160,36 @@ fn rights_follow_the_catalog_and_jobs_hold_their_association() {
             if ran.out.contains("Deleting accounts") { Ok(()) } else { Err(ran.err) }
         });
     }
+}
+
+#[test]
+fn ping_reaches_the_store_and_relative_tres_limits_saturate() {
+    let cluster = Cluster::start(&shape());
+    for release in releases(&[Release::V24_11, Release::V26_05]) {
+        let user = alice(&cluster).release(release);
+        prints(&user, "sacctmgr ping", "slurmdbd(primary) at 127.0.0.1 is UP");
+    }
+    let root = cluster.client().release(Release::V26_05);
+    let beyond = "9".repeat(30);
+    for (change, limit) in [
+        ("cpu=4,node=2".to_owned(), "cpu=4,node=2"),
+        (format!("cpu+={beyond},node-={beyond}"), "cpu=18446744073709551600,node=0"),
+        ("cpu=-1".to_owned(), "node=0"),
+    ] {
+        sacctmgr(&root, &format!("modify qos normal set MaxTRES={change}")).ok();
+        assert_eq!(sacctmgr(&root, "show qos normal format=MaxTRES").ok().trim_end(), limit);
+    }
+}
+
+#[test]
+fn preserve_case_resource_keeps_the_case_of_a_new_resource() {
+    let cluster = Cluster::start(&shape().accounting(Accounting::Sqlite));
+    let root = cluster.client().release(Release::V26_05);
+    sacctmgr(&root, "add resource First count=1").ok();
+    let path = cluster.slurmdbd_conf(DBD);
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, text + "Parameters=PreserveCaseResource\n").unwrap();
+    sacctmgr(&root, "reconfigure").ok();
+    sacctmgr(&root, "add resource Second count=1").ok();
+    assert_eq!(sacctmgr(&root, "show resource format=name").ok(), "first\nSecond\n");
 }

@@ -6,7 +6,7 @@ use flurm_model::{
     store_flags,
 };
 use flurm_wire::dbd::{JobComplete, JobHeavy, JobStart, JobSuspend, StepCompleted, StepStarted};
-use flurm_wire::{DbdMessage, INFINITE, INTERACTIVE_STEP, NO_VAL, StepId, UnixTime};
+use flurm_wire::{DbdMessage, INFINITE, INTERACTIVE_STEP, NO_VAL, NO_VAL64, StepId, UnixTime};
 
 use super::messages::{Target, node_lists};
 use super::usage;
@@ -37,6 +37,24 @@ fn minutes(limit: Limit) -> u32 {
 /// Slurm prefixes a digest with the number of its hash plugin.
 fn digest_text(digest: Option<[u8; 32]>) -> Option<String> {
     digest.map(|digest| format!("2:{}", hex::encode(&digest)))
+}
+
+/// Formats a job's TRES. Energy that has not been measured is `NO_VAL64`, which sacct leaves blank.
+fn with_unknown_energy(allocated: &[(String, u64)], target: &Target<'_>) -> Option<String> {
+    let mut counts = allocated.to_vec();
+    if !counts.is_empty() && counts.iter().all(|(name, _)| name != "energy") {
+        counts.push(("energy".into(), NO_VAL64));
+    }
+    target.ids.tres_text(&counts)
+}
+
+/// Formats a job's TRES once steps have ended. If usage is gathered, no energy means 0 joules.
+fn measured(allocated: &[(String, u64)], target: &Target<'_>) -> Option<String> {
+    if target.flags & Target::NO_USAGE == 0 {
+        target.ids.tres_text(allocated)
+    } else {
+        with_unknown_energy(allocated, target)
+    }
 }
 
 pub(super) fn job(job: &JobRecord, target: &Target<'_>) -> Vec<DbdMessage> {
@@ -103,7 +121,7 @@ fn start(job: &JobRecord, target: &Target<'_>) -> JobStart {
         submit_line: request.submit_line.clone(),
         submit_time: UnixTime(job.key.submit_s),
         timelimit: minutes(job.time_limit),
-        tres_alloc_str: target.ids.tres_text(&job.allocated),
+        tres_alloc_str: with_unknown_energy(&job.allocated, target),
         tres_req_str: target.ids.tres_text(&job.requested),
         uid: request.uid,
         wckey: request.wckey.clone(),
@@ -159,7 +177,7 @@ fn complete(job: &JobRecord, end: &JobEnd, target: &Target<'_>) -> JobComplete {
         start_time: time(job.start),
         submit_time: UnixTime(job.key.submit_s),
         system_comment: None,
-        tres_alloc_str: target.ids.tres_text(&job.allocated),
+        tres_alloc_str: measured(&job.allocated, target),
     }
 }
 
@@ -247,7 +265,7 @@ pub(super) fn step_end(step: &StepEnd, target: &Target<'_>) -> DbdMessage {
         exit_code: step.status,
         jobacct: step.usage.as_deref().map(usage::write),
         job_submit_time: UnixTime(step.key.submit_s),
-        job_tres_alloc_str: target.ids.tres_text(&step.job_allocated),
+        job_tres_alloc_str: measured(&step.job_allocated, target),
         req_uid: NO_USER,
         start_time: step.start.into(),
         state: step.state.unwrap_or(JobBase::Running.number()) as u16,

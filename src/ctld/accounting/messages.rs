@@ -18,11 +18,16 @@ pub struct Target<'a> {
     pub cluster: &'a str,
     /// Its IDs.
     pub ids: &'a Ids,
-    /// `AccountingStoreFlags`.
+    /// `AccountingStoreFlags`, and [`Target::NO_USAGE`].
     pub flags: u32,
     /// Whether it takes the controller's record indexes. slurmdbd before 24.11 assigns its own, and
     /// finds a record by job ID and submit time.
     pub takes_indexes: bool,
+}
+
+impl Target<'_> {
+    /// In `flags`: `JobAcctGatherType` is not set. Slurm's flags do not use this bit.
+    pub const NO_USAGE: u32 = 1 << 31;
 }
 
 /// Returns the messages of a record; none for the records that concern only the catalog.

@@ -116,3 +116,45 @@ fn suspensions_and_requeues_are_recorded_and_private() {
     assert_eq!(run(&cluster.client().user(BOB), &format!("{states} -a")), "");
     cluster.assert_healthy();
 }
+
+#[test]
+fn a_resize_keeps_the_original_sluid_and_a_requeue_replaces_it() {
+    let cluster = Cluster::start(&embedded());
+    let (root, client) = (cluster.client(), alice(&cluster).release(Release::V26_05));
+    let id = client.sbatch(&["-N2"], UNTIL_FINISHED);
+    reaches(&client, id, "RUNNING");
+    let sluid = || run(&client, &format!("squeue -h -j {id} -o %s")).trim().to_owned();
+    let first = sluid();
+    run(&root, &format!("scontrol update job {id} NodeList=n1"));
+    let fields = "-DX -o State,NNodes,OriginalSLUID";
+    let parts = [format!("RESIZING|2|{first}"), format!("RUNNING|1|{first}")];
+    lists(&client, &format!("{fields} -j {id}"), &parts);
+    lists(&client, &format!("{fields} -j {first}"), &parts);
+    let own = run(&client, &format!("sacct -nPDX -j {id} -o SLUID"));
+    assert_eq!(own.matches(&first).count(), 1, "{own}");
+
+    run(&root, &format!("scontrol requeuehold {id}"));
+    reaches(&client, id, "PENDING");
+    let second = eventually("the next attempt is queued", || {
+        Some(sluid()).filter(|sluid| *sluid != first).ok_or(())
+    });
+    lists(&client, &format!("-DX -o OriginalSLUID -j {id}"), &[first.clone(), first, second]);
+    cluster.assert_healthy();
+}
+
+#[test]
+fn energy_is_unknown_until_it_is_measured_or_set() {
+    for (gatherer, joules) in [("none", ""), ("linux", "0")] {
+        let line = format!("JobAcctGatherType=jobacct_gather/{gatherer}");
+        let cluster = Cluster::start(&embedded().nodes(1).line(&line));
+        let client = alice(&cluster).release(Release::V26_05);
+        let id = client.sbatch(&[], UNTIL_FINISHED);
+        let energy = format!("sacct -nPX -j {id} -o State,ConsumedEnergy");
+        prints(&client, &energy, "RUNNING|");
+        finish(&cluster, id);
+        prints(&client, &energy, &format!("COMPLETED|{joules}"));
+        let root = cluster.client().release(Release::V26_05);
+        run(&root, &format!("sacctmgr -i modify job {id} set tres=energy=123"));
+        prints(&client, &energy, "COMPLETED|123");
+    }
+}

@@ -105,7 +105,9 @@ impl Batch<'_> {
         };
         let flags = self.request_texts(start)?;
         let wckey = self.wckey(catalog, start, submit);
+        let sluid = self.original_sluid(start, submit);
         let job = self.job(job_id, submit);
+        job.sluid = sluid;
         if is_resized && job.state == state::RESIZING && job.time_end <= submit {
             // The previous record began in the same second, so this one replaces it.
             (job.state, job.time_end) = (state::RUNNING, 0);
@@ -119,6 +121,21 @@ impl Batch<'_> {
             (job.wckey, job.wckey_id) = wckey;
         }
         Ok(IdRc { job_id, db_index: job.db_index, flags, return_code: 0 })
+    }
+
+    /// Returns the SLUID of the attempt that a record belongs to. FLURM's controller reports the
+    /// record's own index, which differs after a resize.
+    fn original_sluid(&self, start: &JobStart, submit: i64) -> u64 {
+        if start.sluid == 0 || start.sluid != start.db_index {
+            return start.sluid;
+        }
+        let shares_attempt = |job: &&Job| {
+            job.db_index == start.db_index
+                || job.state == state::RESIZING && job.time_submit < submit
+        };
+        let mut reported = self.attempts(start.job_id).filter(|job| job.sluid != 0);
+        let latest = reported.rfind(|job| job.time_submit <= submit);
+        latest.filter(shares_attempt).map_or(start.sluid, |job| job.sluid)
     }
 
     /// Returns the name and ID of a job's wckey, unless they stay as they are.
@@ -280,7 +297,6 @@ fn set_numbers(job: &mut Job, start: &JobStart) {
     if job.time_end == 0 {
         job.state = job.state.max(start.job_state & state::BASE);
     }
-    job.sluid = start.sluid;
     job.time_eligible = seconds(start.eligible_time);
     job.time_start = seconds(start.start_time);
     (job.uid, job.gid) = (start.uid, start.gid);

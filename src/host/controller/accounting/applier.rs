@@ -15,7 +15,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Location};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::Release;
 
-use super::{Outage, cluster_name, recovery, storage, window};
+use super::{Outage, cluster_name, recovery, storage, target_flags, window};
 use crate::controller::state::Controller;
 use crate::dbd::Store;
 
@@ -248,10 +248,9 @@ impl<E: Env> Applier<'_, E> {
         entries: Entries,
     ) -> Result<(), StoreError> {
         let (controller, through) = (self.controller, batch.through);
-        let flags = controller.replica().cluster().settings().recording.flags;
         let transaction = Transaction {
             cluster: cluster_name(controller),
-            flags,
+            flags: target_flags(controller),
             settings: super::embedded::server_conf(controller).settings,
             now: controller.env().clock().wall(),
             batch,

@@ -15,7 +15,7 @@ use flurm_wire::messages::SelectedStep;
 use flurm_wire::{DbdMessage, Errno, Registry, Release, StepId, persist};
 
 use super::applier::{self, Entries};
-use super::{agent, cluster_name, propose, window};
+use super::{agent, cluster_name, propose, target_flags, window};
 use crate::controller::state::Controller;
 use crate::dbd::SEQUENCED_BATCH;
 use crate::dbd::client::Client;
@@ -51,20 +51,17 @@ impl Delivery {
         ids: &Ids,
     ) -> Result<bool, String> {
         let (cluster, is_flurmdbd) = (cluster_name(controller), client.is_flurmdbd);
-        let (window, entries, flags) = {
+        let (window, entries) = {
             let replica = controller.replica();
             let (state, window) = (replica.cluster(), window(replica.cluster()));
             let is_alone =
                 |record: &Record| !is_flurmdbd && matches!(record, Record::Suspension { .. });
-            (
-                window,
-                applier::next_entries(state, window.trimmed, is_alone),
-                state.settings().recording.flags,
-            )
+            (window, applier::next_entries(state, window.trimmed, is_alone))
         };
         let Some(&(through, _)) = entries.last() else { return Ok(false) };
         let takes_indexes = is_flurmdbd || client.release >= Release::V24_11;
-        let target = Target { cluster: &cluster, ids, flags, takes_indexes };
+        let target =
+            Target { cluster: &cluster, ids, flags: target_flags(controller), takes_indexes };
         let mut act = OutboxAct::Trim { queue: Queue::Accounting, epoch: window.epoch, through };
         if !is_flurmdbd {
             self.send_to_slurmdbd(client, &entries, &target).await?;

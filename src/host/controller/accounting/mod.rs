@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::Span;
-use flurm_ctld::accounting::Tables;
+use flurm_ctld::accounting::{Tables, Target};
 use flurm_dbd::replication::{Cursor, Window};
 use flurm_dbd::write::Outcome;
 use flurm_model::{Cluster, Command, OutboxAct, Queue, Reply, Storage};
@@ -30,6 +30,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchSender};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::dbd::Store;
 use crate::notify::Notify;
+use crate::spool::report::gathers;
 use crate::task::detach;
 
 pub(crate) use peer::{RELEASE as PEER_RELEASE, serve as serve_peer};
@@ -133,6 +134,12 @@ fn storage<E: Env>(controller: &Controller<E>) -> Storage {
 
 fn cluster_name<E: Env>(controller: &Controller<E>) -> String {
     controller.replica().cluster().settings().cluster_name.to_lowercase()
+}
+
+/// The value of [`Target::flags`].
+fn target_flags<E: Env>(controller: &Controller<E>) -> u32 {
+    let usage = if gathers(&controller.setup().conf()) { 0 } else { Target::NO_USAGE };
+    controller.replica().cluster().settings().recording.flags | usage
 }
 
 fn window(cluster: &Cluster) -> Window {

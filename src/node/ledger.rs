@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{AttemptId, JobId, Time};
+use flurm_wire::{NO_VAL, StepId};
 use serde::{Deserialize, Serialize};
 
 use crate::record;
@@ -343,6 +344,15 @@ impl Ledger {
         live.map(|(job, entry)| (*job, entry.attempt, entry.phase))
     }
 
+    /// Returns the live attempt that a client names by job ID or, from 26.05 on, by SLUID alone.
+    pub fn live_attempt(&self, id: StepId) -> Option<(JobId, AttemptId)> {
+        let mut live = self.live().map(|(job, attempt, _)| (job, attempt));
+        match id.job_id {
+            0 | NO_VAL => live.find(|(_, attempt)| attempt.0 == id.sluid),
+            job_id => live.find(|(job, _)| job.0 == job_id),
+        }
+    }
+
     /// Returns the attempt's phase, if it is the job's newest known attempt.
     pub fn phase(&self, job: JobId, attempt: AttemptId) -> Option<Phase> {
         let entry = self.jobs.get(&job).filter(|entry| entry.attempt == attempt)?;
@@ -419,6 +429,18 @@ mod tests {
 
     fn at(secs: i64) -> Time {
         Time::from_secs(secs)
+    }
+
+    #[test]
+    fn a_live_attempt_is_found_by_job_id_or_sluid() {
+        let mut ledger = Ledger::default();
+        ledger.on_launch(1, None, JOB, FIRST);
+        let by_sluid = |attempt: AttemptId| StepId::job(NO_VAL).with_sluid(attempt.0);
+        assert_eq!(ledger.live_attempt(StepId::job(JOB.0)), Some((JOB, FIRST)));
+        assert_eq!(ledger.live_attempt(by_sluid(FIRST)), Some((JOB, FIRST)));
+        assert_eq!(ledger.live_attempt(by_sluid(SECOND)), None);
+        ledger.on_ended(at(1), JOB, FIRST);
+        assert_eq!(ledger.live_attempt(by_sluid(FIRST)), None);
     }
 
     #[test]

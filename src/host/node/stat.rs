@@ -1,6 +1,5 @@
 //! Resource usage and PIDs of steps on this node, for sstat and scontrol.
 
-use flurm_base::JobId;
 use flurm_ctld::Identity;
 use flurm_node::attach::RunningTask;
 use flurm_node::usage::account;
@@ -88,9 +87,8 @@ async fn part<E: Env>(
     wanted: StepId,
     caller: Identity,
 ) -> Result<Part, Errno> {
-    let job = JobId(wanted.job_id);
-    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
-    let attempt = live.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
+    let live = daemon.ledger().live_attempt(wanted);
+    let (job, attempt) = live.ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
     let parts = attempts::parts(daemon, job, attempt).await;
     let part = parts.into_iter().find(|part| match part.step {
         None => wanted.step_id == BATCH_STEP,

@@ -5,9 +5,9 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Shape, eventually, skip};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
 
-use crate::{alice, each_release, first_text};
+use crate::{alice, all_releases, each_release, first_text};
 
 /// A command that runs a shell line on a new pseudo-terminal.
 fn terminal(client: &Client, line: &str) -> Command {
@@ -164,6 +164,28 @@ fn sattach_shows_what_was_written_before_and_after_it_came() {
         assert_eq!((ran.status.code(), attached.status.code()), (Some(7), Some(7)));
         fs::remove_file(cluster.work().join("go")).unwrap();
         fs::remove_file(cluster.work().join("up")).unwrap();
+    });
+}
+
+#[test]
+fn sattach_accepts_a_sluid() {
+    all_releases(&Shape::small(), |cluster, client| {
+        if client.of_release() < Release::V26_05 {
+            return;
+        }
+        let (step, _) = start_step(cluster, client);
+        let job = client.run("scontrol", &["-d", "show", "job"]).ok();
+        let sluid = job.split_whitespace().find_map(|word| word.strip_prefix("SLUID="));
+        let id = format!("{}.0", sluid.unwrap());
+        let mut attach = client.command("sattach", &[&id]);
+        let mut attach = attach.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut stdout = BufReader::new(attach.stdout.take().unwrap());
+        let mut seen = String::new();
+        stdout.read_line(&mut seen).unwrap();
+        fs::write(cluster.work().join("go"), "").unwrap();
+        stdout.read_to_string(&mut seen).unwrap();
+        step.wait_with_output().unwrap();
+        assert_eq!((seen.as_str(), attach.wait().unwrap().code()), ("first\nsecond\n", Some(7)));
     });
 }
 

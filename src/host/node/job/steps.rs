@@ -300,11 +300,11 @@ pub(crate) async fn signal<E: Env>(
     request: &SignalTasks,
     caller: Identity,
 ) -> Errno {
-    let job = JobId(request.step_id.job_id);
+    let live = daemon.ledger().live_attempt(request.step_id);
+    let job = live.map_or(JobId(request.step_id.job_id), |(job, _)| job);
     // Clients before 24.11 do not name the attempt.
-    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
     let attempt = match request.step_id.sluid {
-        0 => live,
+        0 => live.map(|(_, attempt)| attempt),
         sluid => Some(AttemptId(sluid)),
     };
     let Some(attempt) = attempt else { return Errno::ESLURM_INVALID_JOB_ID };
@@ -348,9 +348,8 @@ pub(crate) async fn attach<E: Env>(
         local_pids: Vec::new(),
         executable_names: Vec::new(),
     };
-    let job = JobId(request.step_id.job_id);
-    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
-    let Some(attempt) = live else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
+    let live = daemon.ledger().live_attempt(request.step_id);
+    let Some((job, attempt)) = live else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
     let parts = attempts::parts(daemon, job, attempt).await.into_iter();
     let mut here = parts.filter(|part| part.step.is_some_and(|step| request.step_id.means(step)));
     let Some(part) = here.next() else { return refused(Errno::ESLURM_INVALID_JOB_ID) };
@@ -485,9 +484,8 @@ pub(crate) const fn concerns_steps(request: &SignalTasks) -> bool {
 
 /// Writes a message to a batch job's stderr file (`_rpc_job_notify`).
 pub(crate) async fn notify_job<E: Env>(daemon: &NodeDaemon<E>, request: &JobNotify) -> Errno {
-    let job = JobId(request.step_id.job_id);
-    let live = daemon.ledger().live().find(|(id, ..)| *id == job).map(|(_, attempt, _)| attempt);
-    let Some(attempt) = live else { return Errno::ESLURM_INVALID_JOB_ID };
+    let live = daemon.ledger().live_attempt(request.step_id);
+    let Some((job, attempt)) = live else { return Errno::ESLURM_INVALID_JOB_ID };
     let parts = attempts::parts(daemon, job, attempt).await;
     let Some(script) = parts.into_iter().find(|part| part.step.is_none()) else {
         return Errno::ESLURM_INVALID_JOB_ID;

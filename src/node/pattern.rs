@@ -1,5 +1,7 @@
 //! File name patterns of `--output`, `--error` and `--input` (sbatch(1), "filename pattern").
 
+use flurm_wire::Release;
+
 /// Values of the replacement symbols.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names<'a> {
@@ -66,6 +68,20 @@ pub(crate) fn expand_with(
     out
 }
 
+/// Returns whether `%N` is the node name for a client's jobs. It is the host name before 25.11
+/// (source: `fname_create`).
+pub(crate) fn uses_node_name(client: Release) -> bool {
+    client >= Release::V25_11
+}
+
+/// Replaces `%N` with `node`, and leaves the rest of the pattern for [`expand`].
+pub(crate) fn with_node_name(name: &str, node: &str) -> String {
+    if name.contains('\\') {
+        return name.to_owned();
+    }
+    expand_with(name, |letter, _| (letter == 'N').then(|| node.to_owned()))
+}
+
 /// A host name without its domain.
 pub fn short(hostname: &str) -> &str {
     hostname.split('.').next().unwrap_or(hostname)
@@ -115,6 +131,12 @@ mod tests {
     #[test]
     fn a_backslash_switches_patterns_off() {
         assert_eq!(expand("a\\%j", &NAMES), "a%j");
+    }
+
+    #[test]
+    fn the_node_name_replaces_only_its_own_symbol() {
+        assert_eq!(with_node_name("%4j-%N-%3N-%%N-%", "a.b"), "%4j-a.b-a.b-%%N-%");
+        assert_eq!(with_node_name("a\\%N", "n1"), "a\\%N");
     }
 
     #[test]

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use flurm_base::{AttemptId, BitSet, CgroupLimits, JobId};
-use flurm_wire::INTERACTIVE_STEP;
+use flurm_wire::{INTERACTIVE_STEP, Release};
 use serde::{Deserialize, Serialize};
 
 use crate::batch::NodeAddress;
 use crate::binding::Binding;
 use crate::devices::TaskDevices;
-use crate::pattern::{expand_with, short};
+use crate::pattern::{expand_with, short, uses_node_name};
 use crate::record;
 
 /// Bits of [`StepOrder::flags`] (slurm.h, `LAUNCH_*`).
@@ -379,6 +379,9 @@ impl StepOrder {
             's' => number(self.step),
             't' => number(self.global_task_id(task)),
             'n' => number(self.global_node_id()),
+            'N' if Release::from_version(self.release).is_some_and(uses_node_name) => {
+                Some(self.node_name.clone())
+            }
             'N' => Some(short(&self.hostname).to_owned()),
             'u' => Some(self.user_name.clone()),
             'x' => Some(self.variable("SLURM_JOB_NAME").unwrap_or_default().to_owned()),

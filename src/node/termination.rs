@@ -21,6 +21,7 @@ pub mod signals {
 }
 
 const SIGKILL: u16 = 9;
+const SIGCONT: u16 = 18;
 /// The highest signal number of Linux.
 const SIGNAL_MAX: u16 = 64;
 
@@ -28,6 +29,17 @@ const SIGNAL_MAX: u16 = 64;
 pub const fn ends(signal: u16) -> bool {
     matches!(signal, SIGKILL | signals::TERM)
         || signal > SIGNAL_MAX && signal != signals::DEBUG_WAKE
+}
+
+/// Returns the signals that begin the termination of a job, in order.
+///
+/// SIGTERM comes first at a time limit or preemption, so a stopped task does not run again
+/// (source: `_rpc_timelimit`).
+pub const fn job_signals(reason: u16) -> [u16; 2] {
+    match reason {
+        signals::TIME_LIMIT | signals::PREEMPTED => [signals::TERM, SIGCONT],
+        _ => [SIGCONT, signals::TERM],
+    }
 }
 
 /// Formats the message for `entity` (`JOB 5`, `STEP 5.0`), signalled at local time `local`.
@@ -48,6 +60,12 @@ pub fn line(entity: &str, node: &str, local: Time, signal: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sigterm_precedes_sigcont_only_at_a_time_limit_or_preemption() {
+        let reasons = [signals::TIME_LIMIT, signals::PREEMPTED, signals::TERM];
+        assert_eq!(reasons.map(job_signals), [[15, 18], [15, 18], [18, 15]]);
+    }
 
     #[test]
     fn message_names_step_and_reason() {

@@ -433,7 +433,7 @@ impl<'a, E: Env> Launcher<'a, E> {
     ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
         let order = self.srun.order;
         if local_id == 0 {
-            self.log.begins().await;
+            self.log.begins(order.tasks.len()).await;
         }
         let argv = match order.argv_of(local_id) {
             Ok(argv) if !argv.is_empty() => argv,

@@ -7,6 +7,7 @@ use flurm_wire::records::{BatchJobLaunch, CredentialBody};
 use super::{LaunchError, LocalNode, cgroup, cpus, environment, gres};
 use crate::access::check_node;
 use crate::batch::{BatchOrder, OPEN_MODE_APPEND};
+use crate::pattern::{uses_node_name, with_node_name};
 
 /// Builds a batch script's order. The caller has verified that SlurmUser or root sent `launch`.
 ///
@@ -26,6 +27,11 @@ pub fn batch_order(
     own.extend(environment::of_batch(local, launch, body));
     // For the script's srun (source: `setup_env`).
     own.extend((launch.overcommit != 0).then(|| "SLURM_OVERCOMMIT=1".to_owned()));
+    // The order does not record the client's release, on which `%N` depends.
+    let file = |name: &str| match uses_node_name(environment::client_of(launch)) {
+        true => with_node_name(name, &local.node.name),
+        false => name.to_owned(),
+    };
     Ok(BatchOrder {
         job: JobId(body.step_id.job_id),
         attempt: AttemptId(body.step_id.sluid),
@@ -50,9 +56,9 @@ pub fn batch_order(
         argv: launch.argv.clone(),
         environment: environment::with_overrides(&launch.environment, own),
         work_dir: launch.work_dir.clone().unwrap_or_else(|| "/tmp".into()),
-        std_in: launch.std_in.clone(),
-        std_out: launch.std_out.clone(),
-        std_err: launch.std_err.clone(),
+        std_in: launch.std_in.as_deref().map(file),
+        std_out: launch.std_out.as_deref().map(file),
+        std_err: launch.std_err.as_deref().map(file),
         open_mode: match launch.open_mode {
             0 if local.conf.jobs.file_append => OPEN_MODE_APPEND,
             asked => asked,

@@ -12,15 +12,20 @@ use crate::batch::end_told;
 /// Protocol version and select plugin ID in `SLURM_WORKING_CLUSTER`, for 22.05 and 23.02 clients.
 const WORKING_CLUSTER_TAIL: &str = "9728:109";
 
+/// Returns the release of the client that submitted a batch job.
+pub(super) fn client_of(launch: &BatchJobLaunch) -> Release {
+    let version = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
+    let client = version.and_then(|version| Release::from_version(version.parse().ok()?));
+    client.unwrap_or(Release::OLDEST)
+}
+
 /// Returns the variables of a batch script.
 pub(super) fn of_batch(
     local: &LocalNode<'_>,
     launch: &BatchJobLaunch,
     body: &CredentialBody,
 ) -> Vec<String> {
-    let version = launch.spank_job_env.iter().find_map(|entry| entry.strip_prefix(CLIENT_ENTRY));
-    let client = version.and_then(|version| Release::from_version(version.parse().ok()?));
-    let client = client.unwrap_or(Release::OLDEST);
+    let client = client_of(launch);
     let mut entries = Vec::new();
     if client < Release::V23_11 {
         let cluster = local.conf.cluster_name.clone();

@@ -261,6 +261,21 @@ fn unconfigured_gres_is_rejected() {
 }
 
 #[test]
+fn file_names_have_the_node_name_from_25_11_and_the_host_name_before() {
+    all_releases(&Shape::small(), |cluster, client| {
+        let id = client.sbatch(&["-w", "n2", "-o", "job-%j-%N"], "true");
+        assert_eq!(crate::ended(client, id).get("JobState"), "COMPLETED");
+        let name = match client.of_release() {
+            Release::V26_05 => "n2".to_owned(),
+            _ => flurm_tests::conf::hostname(),
+        };
+        assert!(cluster.work().join(format!("job-{id}-{name}")).exists());
+        client.run("srun", &["-w", "n2", "-o", &format!("step-{id}-%N"), "true"]).ok();
+        assert!(cluster.work().join(format!("step-{id}-{name}")).exists());
+    });
+}
+
+#[test]
 fn slurmd_debug_sets_the_forwarded_log_level() {
     all_releases(&Shape::small(), |cluster, client| {
         // Later releases restrict `--slurmd-debug` to root.
@@ -275,6 +290,7 @@ fn slurmd_debug_sets_the_forwarded_log_level() {
             _ => (said("verbose"), said("debug2")),
         };
         assert!(little.contains("debug levels are stderr='verbose'"), "{little}");
+        assert!(little.contains("starting 1 tasks"), "{little}");
         assert!(
             little.contains("exited with exit code 0") && !little.contains("debug:"),
             "{little}"
@@ -562,4 +578,23 @@ fn tasks_stop_for_a_debugger() {
         srun.stdout.take().unwrap().read_to_string(&mut said).unwrap();
         assert_eq!((said.as_str(), srun.wait().unwrap().code()), ("runs\nruns\n", Some(0)));
     });
+}
+
+#[test]
+fn a_stopped_task_does_not_run_again_at_the_time_limit() {
+    let cluster = Cluster::start(&Shape::small());
+    let (root, client) = (cluster.client(), alice(&cluster));
+    // The end of a reservation is a time limit that can be shorter than a minute.
+    let users = format!("Users={}", crate::ALICE);
+    let words = ["create", "ReservationName=r", "StartTime=now", "Duration=60", &users, "Nodes=n1"];
+    root.run("scontrol", &words).ok();
+    let id = client.sbatch(&["--reservation=r"], "echo $$ > pid; kill -STOP $$; : > ran");
+    let pid = first_text(&cluster.work().join("pid"));
+    eventually("the script is stopped", || {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
+        if stat.contains(") T ") { Ok(()) } else { Err(stat) }
+    });
+    root.run("scontrol", &["update", "ReservationName=r", "EndTime=now+2"]).ok();
+    assert_eq!(crate::ended(&client, id).get("JobState"), "TIMEOUT");
+    assert!(!cluster.work().join("ran").exists());
 }

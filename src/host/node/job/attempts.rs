@@ -12,7 +12,7 @@ use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::SpankOrder;
 use flurm_node::ledger::Phase;
 use flurm_node::programs::JobExit;
-use flurm_node::termination::signals;
+use flurm_node::termination::{self, signals};
 use flurm_rt::{
     Addr, AsyncRuntime, Clock, Container, Env, ForkServer, Fs, Handed, Net, Output, Proc, Spawn,
 };
@@ -62,8 +62,6 @@ static KILL_PAUSE: Knob<Duration> = Knob::new(
 );
 /// Maximum tries to read or remove a record.
 const FILE_TRIES_MAX: u32 = 50;
-const SIGTERM: i32 = 15;
-const SIGCONT: i32 = 18;
 /// Wait status of a process that SIGKILL ended.
 const KILLED: u32 = 9;
 
@@ -576,7 +574,7 @@ async fn clean_up<E: Env>(
     for part in &parts {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
     }
-    terminate_gracefully(&daemon, job, &parts).await;
+    terminate_gracefully(&daemon, job, &parts, signal).await;
     // Step daemons write their exit records here; remove the directories only afterwards.
     for part in &parts {
         destroy_part(&daemon, (job, attempt), part).await;
@@ -637,14 +635,19 @@ async fn report_epilog_complete<E: Env>(
 }
 
 /// Sends SIGTERM to all parts and waits up to `KillWait` for them to exit.
-async fn terminate_gracefully<E: Env>(daemon: &NodeDaemon<E>, job: JobId, parts: &[Part]) {
+async fn terminate_gracefully<E: Env>(
+    daemon: &NodeDaemon<E>,
+    job: JobId,
+    parts: &[Part],
+    reason: u16,
+) {
     let mut containers = Vec::new();
     for part in parts {
         containers.extend(container(daemon, job, &part.container).await);
     }
     for container in &containers {
-        for signal in [SIGCONT, SIGTERM] {
-            if let Err(error) = container.signal(signal).await {
+        for signal in termination::job_signals(reason) {
+            if let Err(error) = container.signal(signal.into()).await {
                 tracing::warn!(target: ATTEMPT, job = job.0, "could not signal the job: {error}");
             }
         }

@@ -50,10 +50,11 @@ impl<E: Env> StepLog<E> {
         self.source.write_text(&self.hub, &line).await;
     }
 
-    /// Logs the level before the tasks start.
-    pub(crate) async fn begins(&self) {
+    /// Logs the level and the number of local tasks before they start.
+    pub(crate) async fn begins(&self, tasks: usize) {
         let own = LEVELS.get(usize::from(self.level)).unwrap_or(&"debug2");
         self.write_text(VERBOSE, &format!("debug levels are stderr='{own}'")).await;
+        self.write_text(VERBOSE, &format!("starting {tasks} tasks")).await;
     }
 
     /// Logs the started tasks, given as (PID, task ID).

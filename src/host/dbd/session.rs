@@ -169,8 +169,7 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
             DbdMessage::DbdFini(_) => drop(self.draft.take()),
             DbdMessage::DbdRegisterCtld(request) => return self.register(request).await,
             DbdMessage::DbdGetConfig(_) => {
-                let boot = Time::from_secs(request.conf.settings.zone.local(request.conf.started));
-                return Ok(daemon::config_reply(&request.conf.file, self.caller.release(), boot));
+                return Ok(daemon::effective_config(&request.conf, self.caller.release()));
             }
             DbdMessage::DbdGetStats
             | DbdMessage::DbdClearStats

@@ -193,3 +193,15 @@ fn preserve_case_resource_keeps_the_case_of_a_new_resource() {
     sacctmgr(&root, "add resource Second count=1").ok();
     assert_eq!(sacctmgr(&root, "show resource format=name").ok(), "first\nSecond\n");
 }
+
+#[test]
+fn show_config_has_the_settings_that_come_from_slurm_conf() {
+    let cluster = Cluster::start(&shape().line("TrackWCKey=yes").line("PrivateData=usage,jobs"));
+    for release in releases(&Release::ALL) {
+        let shown = cluster.client().release(release).run("sacctmgr", &["show", "config"]).ok();
+        let shown = shown.replace(' ', "").to_lowercase();
+        assert!(shown.contains("\ntrackwckey=yes\n"), "{shown}");
+        // sacctmgr 26.05 prints the PrivateData of its own slurm.conf.
+        assert!(shown.contains("\nprivatedata=jobs,usage\n"), "{shown}");
+    }
+}

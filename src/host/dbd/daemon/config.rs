@@ -3,10 +3,12 @@
 use flurm_base::{Time, Zone, calendar};
 use flurm_conf::key::{Key, Kind};
 use flurm_conf::{DbdConf, NO_VAL, Purge, PurgeUnit, Retention, SLURMDBD_KEYS};
-use flurm_dbd::Settings;
+use flurm_dbd::{Settings, private};
 use flurm_wire::dbd::{ArchiveCond, DbdConfig, Listing};
 use flurm_wire::records::KeyPair;
 use flurm_wire::{DbdMessage, Release};
+
+use crate::dbd::ServerConf;
 
 /// Keys that `sacctmgr show config` omits; Slurm 26.05 hides the same storage keys.
 const HIDDEN: [&str; 7] = [
@@ -99,6 +101,47 @@ pub fn config_reply(conf: &DbdConf, release: Release, boot: Time) -> DbdMessage 
     let pair = |(name, value): (&str, _)| KeyPair { name: Some(name.to_owned()), value };
     let records: Vec<KeyPair> = pairs.into_iter().map(pair).collect();
     DbdMessage::DbdGotConfigKeypairs(Listing { records: Some(records), return_code: 0 })
+}
+
+/// Like [`config_reply`], with the `TrackWCKey` and `PrivateData` that are in force. An embedded
+/// store also takes them from slurm.conf.
+pub(crate) fn effective_config(conf: &ServerConf, release: Release) -> DbdMessage {
+    let ServerConf { file, settings, started } = conf;
+    let mut reply = config_reply(file, release, Time::from_secs(settings.zone.local(*started)));
+    match &mut reply {
+        DbdMessage::DbdGotConfig(record) => record.track_wckey = settings.track_wckey.into(),
+        DbdMessage::DbdGotConfigKeypairs(listing) => {
+            for pair in listing.records.iter_mut().flatten() {
+                match pair.name.as_deref() {
+                    Some("TrackWCKey") if settings.track_wckey && !file.flag("TrackWCKey") => {
+                        let yes = if release < Release::V24_05 { "Yes" } else { "yes" };
+                        pair.value = Some(yes.into());
+                    }
+                    Some("PrivateData") if settings.private_data != file.private_data() => {
+                        pair.value = Some(private_text(settings.private_data));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        _ => {}
+    }
+    reply
+}
+
+/// The words of `PrivateData` that concern accounting.
+fn private_text(bits: u16) -> String {
+    let words = [
+        ("accounts", private::ACCOUNTS),
+        ("events", private::EVENTS),
+        ("jobs", private::JOBS),
+        ("reservations", private::RESERVATIONS),
+        ("usage", private::USAGE),
+        ("users", private::USERS),
+    ];
+    let set: Vec<&str> =
+        words.into_iter().filter(|(_, bit)| bits & bit != 0).map(|(word, _)| word).collect();
+    if set.is_empty() { "none".into() } else { set.join(",") }
 }
 
 fn shown(conf: &DbdConf, key: &Key, release: Release) -> Option<String> {

@@ -17,7 +17,7 @@ use flurm_rt::{AsyncRuntime, Env};
 use futures_util::future::{Either, join4, select};
 
 use self::backend::Daemon;
-pub(super) use self::config::connection_flags;
+pub(super) use self::config::{connection_flags, effective_config};
 pub use self::config::{config_reply, retention, settings};
 use super::server::Server;
 use super::{Backend, archive};

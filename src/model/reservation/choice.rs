@@ -1,11 +1,12 @@
-//! Jobs that list several reservations and run in any one of them (sbatch(1), `--reservation`).
+//! Jobs whose reservation is chosen when they start: those that list several (sbatch(1),
+//! `--reservation`), and those that a `MAGNETIC` one attracts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::Time;
 
-use crate::{Cluster, Job, JobBase, Requests, Start};
+use crate::{Cluster, Job, JobBase, JobSpec, NodeBounds, Requests, Start};
 
 impl Requests {
     /// Sets the reservations from a `--reservation` value: `a`, or `a,b` for either.
@@ -16,6 +17,17 @@ impl Requests {
         let names: Vec<String> = distinct.map(str::to_owned).collect();
         self.reservation = names.first().cloned();
         self.reservations_any = if names.len() > 1 { names } else { Vec::new() };
+    }
+
+    /// Puts a job that requested no reservation into a `MAGNETIC` one, for one attempt.
+    pub fn attract(&mut self, name: &str) {
+        self.reservation = Some(name.to_owned());
+        self.reservations_any = vec![name.to_owned()];
+    }
+
+    /// Whether the reservation was set by [`Self::attract`]: a requested list never has one entry.
+    pub fn is_attracted(&self) -> bool {
+        self.reservations_any.len() == 1
     }
 
     /// The `--reservation` value, regardless of which reservation was chosen.
@@ -50,27 +62,65 @@ impl Job {
     pub(crate) fn reservations(&self) -> impl Iterator<Item = &String> {
         let requests = &self.spec.requests;
         let waits = self.base == JobBase::Pending;
-        let all = requests.reservations().filter(move |_| waits);
+        let all = requests.reservations().filter(move |_| waits && !requests.is_attracted());
         all.chain(requests.reservation.iter().filter(move |_| !waits))
     }
 }
 
 impl Cluster {
-    /// Chooses the first of a job's listed reservations that allows all nodes of `start`.
+    /// Chooses the reservation in which `start` takes place, if the job leaves a choice.
     pub(crate) fn enter_reservation(&mut self, at: Time, start: &Start) {
         let Some(job) = self.jobs.get(&start.job) else { return };
-        if job.spec.requests.reservations_any.is_empty() || job.base != JobBase::Pending {
-            return;
-        }
         // The partition may have been removed since the scheduling pass; the start is then refused.
-        if !self.partitions.contains_key(&start.partition) {
+        if job.base != JobBase::Pending || !self.partitions.contains_key(&start.partition) {
             return;
         }
+        let requests = &job.spec.requests;
+        if requests.reservation.is_none() || requests.is_attracted() {
+            self.enter_magnetic(at, start);
+        } else if !requests.reservations_any.is_empty() {
+            self.enter_listed(at, start);
+        }
+    }
+
+    /// Whether the reservation in `spec` admits the job and allows all nodes of `start`.
+    fn is_within(&self, at: Time, start: &Start, spec: &JobSpec) -> bool {
+        let own = spec.requests.reservation.as_ref().and_then(|name| self.reservations.get(name));
+        let has_all = |bounds: NodeBounds| start.placements.iter().all(|it| bounds.allow(&it.node));
+        own.is_some_and(|own| self.reservation_admits(own, spec, &start.partition))
+            && self.bounds_of(at, start, spec).is_ok_and(has_all)
+    }
+
+    /// Chooses the first `MAGNETIC` reservation in which `start` is valid, or else none.
+    fn enter_magnetic(&mut self, at: Time, start: &Start) {
+        let job = &self.jobs[&start.job];
+        let attracted = self.reservations.values().filter(|one| one.is_magnetic()).map(|one| {
+            let mut spec = (*job.spec).clone();
+            spec.requests.attract(&one.name);
+            spec
+        });
+        let specs: Vec<JobSpec> =
+            attracted.filter(|spec| self.is_within(at, start, spec)).collect();
+        for spec in specs {
+            self.change_job(at, start.job, |job, _| job.spec = Arc::new(spec));
+            if self.check_start(at, start).is_ok() {
+                return;
+            }
+        }
+        if self.jobs[&start.job].spec.requests.is_attracted() {
+            self.change_job(at, start.job, |job, _| {
+                Arc::make_mut(&mut job.spec).requests.reserve(None);
+            });
+        }
+    }
+
+    /// Chooses the first of a job's listed reservations that allows all nodes of `start`.
+    fn enter_listed(&mut self, at: Time, start: &Start) {
+        let job = &self.jobs[&start.job];
         let has_all = |name: &&String| {
             let mut spec = (*job.spec).clone();
             spec.requests.reservation = Some((*name).clone());
-            let bounds = self.bounds_of(at, start, &spec);
-            bounds.is_ok_and(|bounds| start.placements.iter().all(|part| bounds.allow(&part.node)))
+            self.is_within(at, start, &spec)
         };
         let found = job.spec.requests.reservations_any.iter().find(has_all).cloned();
         if found.is_some() && found != job.spec.requests.reservation {

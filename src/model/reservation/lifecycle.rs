@@ -147,7 +147,8 @@ impl Cluster {
         }
         let running = |job: &crate::Job| {
             let named = job.spec.requests.reservation.as_ref() == Some(&wanted.name);
-            named && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
+            let has_ended = job.base.is_terminal() && wanted.is_revised();
+            named && !has_ended && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
         };
         if self.holding().any(running) {
             return Err(Refusal::from(Errno::ReservationBusy));

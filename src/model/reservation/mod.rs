@@ -3,6 +3,7 @@
 //! A job outside a reservation cannot use its nodes if their times could overlap. A job inside one
 //! is confined to its nodes and time. The scheduler checks both, and `apply` checks them again.
 
+mod access;
 pub(crate) mod availability;
 pub(crate) mod choice;
 pub(crate) mod lifecycle;
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 use flurm_base::{Span, Time};
 use serde::{Deserialize, Serialize};
 
-use crate::{Chosen, GresGrant, Job, JobSpec, Limit, NodeName, PartitionName, Reason};
+use crate::{Chosen, GresGrant, Job, JobBase, JobSpec, Limit, NodeName, PartitionName, Reason};
 
 /// Reservation flags, with Slurm's bit values (slurm.h, `RESERVE_FLAG_*`).
 pub mod reservation_flags {
@@ -72,6 +73,10 @@ pub mod reservation_flags {
     pub const USER_DELETE: u64 = 1 << 39;
     /// The start time may be in the past.
     pub const FORCE_START: u64 = 1 << 42;
+    /// Not a flag of Slurm, and never shown. The controller sets it in every reservation that it
+    /// proposes. A reservation without it comes from a log of 0.1.0, and `apply` keeps that
+    /// release's rules of access, overlap and attraction for it.
+    pub const REVISED: u64 = 1 << 62;
     /// All recurrence flags.
     pub const COMES_AGAIN: u64 = DAILY | WEEKLY | WEEKDAY | WEEKEND | HOURLY;
 }
@@ -80,6 +85,10 @@ const HOUR: Span = Span::secs(3_600);
 const YEAR: Span = Span::secs(365 * 24 * 3_600);
 /// Maximum occurrences of a recurring reservation to step through; over a year of hourly ones.
 const PERIODS_MAX: u32 = 10_000;
+/// Every kind of recurrence repeats weekly, after a first occurrence that may be on any day.
+const CYCLE: Span = Span::secs(14 * 24 * 3_600);
+/// Maintenance that starts later than this does not exclude nodes from a recurring reservation.
+const MAINT_HORIZON: Span = Span::secs(7 * 24 * 3_600);
 
 /// A reservation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,6 +167,16 @@ impl Reservation {
         self.flags & flag != 0
     }
 
+    /// Whether it has [`flags::REVISED`].
+    const fn is_revised(&self) -> bool {
+        self.has(flags::REVISED)
+    }
+
+    /// Whether jobs that request no reservation become its jobs if they can run in it.
+    pub const fn is_magnetic(&self) -> bool {
+        self.is_revised() && self.has(flags::MAGNETIC)
+    }
+
     /// Whether it is active at `now`.
     pub fn is_active(&self, now: Time) -> bool {
         self.floats.is_none() && self.start <= now && now < self.end
@@ -171,7 +190,8 @@ impl Reservation {
         (start.min(end), end)
     }
 
-    /// Whether a job may use it.
+    /// Whether its lists name a job. [`crate::Cluster::reservation_admits`] also considers
+    /// `SlurmUser` and the account hierarchy.
     pub fn lets_in(&self, spec: &JobSpec) -> bool {
         let of_group = self.groups.iter().any(|(_, gid)| spec.groups.contains(gid));
         let named = listed(&self.users, spec.user_name.as_deref());
@@ -213,7 +233,8 @@ impl Reservation {
         // As in Slurm, a job without a time limit counts as one year (`YEAR_SECONDS`).
         let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
         let stays = ends.is_none_or(|end| end > self.start);
-        !is_its && stays && !self.lends_to(&job.spec)
+        let has_ended = !matches!(job.base, JobBase::Running | JobBase::Suspended);
+        !is_its && stays && !self.lends_to(&job.spec) && !(has_ended && self.is_revised())
     }
 
     /// Days from an occurrence on `weekday` to the next; `None` if hourly or not recurring
@@ -257,6 +278,38 @@ impl Reservation {
             weekday = then;
         }
         false
+    }
+
+    /// Start and end of this and the following occurrences.
+    fn occurrences(&self) -> impl Iterator<Item = (Time, Time)> {
+        let next = |&(start, end, weekday): &(Time, Time, u8)| {
+            flurm_base::work::tick();
+            let (period, then) = self.next_after(weekday)?;
+            Some((start + period, end + period, then))
+        };
+        let all = std::iter::successors(Some((self.start, self.end, self.weekday)), next);
+        all.take(PERIODS_MAX as usize).map(|(start, end, _)| (start, end))
+    }
+
+    /// Whether both recur and any two of their occurrences overlap.
+    fn recurs_with(&self, other: &Self) -> bool {
+        if !self.has(flags::COMES_AGAIN) || !other.has(flags::COMES_AGAIN) {
+            return false;
+        }
+        let horizon = self.start.max(other.start) + CYCLE;
+        let mut others = other.occurrences().peekable();
+        self.occurrences().take_while(|(start, _)| *start < horizon).any(|(start, end)| {
+            while others.next_if(|(_, ends)| *ends <= start).is_some() {}
+            others.peek().is_some_and(|(starts, _)| *starts < end)
+        })
+    }
+
+    /// Whether this recurs and `other` is a single maintenance beyond [`MAINT_HORIZON`]
+    /// (`_resv_time_overlap`).
+    fn is_long_before(&self, other: &Self) -> bool {
+        let is_single = other.has(flags::MAINT) && !other.has(flags::COMES_AGAIN);
+        let is_far = other.start >= self.end && other.start > self.start + MAINT_HORIZON;
+        self.has(flags::COMES_AGAIN) && is_single && is_far
     }
 
     /// Advances to the next occurrence, keeping the local time of day. Returns whether it recurs.
@@ -311,7 +364,8 @@ impl NodeBounds {
     }
 }
 
-/// The node restrictions for a job that would start at `now`.
+/// The node restrictions for a job that would start at `now`. Access to a reservation with
+/// [`flags::REVISED`] is for the caller to check, with [`crate::Cluster::reservation_admits`].
 ///
 /// # Errors
 /// The pending reason, if the job's reservation is missing, inaccessible or inactive.
@@ -330,8 +384,12 @@ pub fn bounds<'a>(
         None => None,
         Some(name) => {
             let own = reservations.clone().find(|one| one.name == *name);
-            let own = own.filter(|own| own.lets_in(spec)).ok_or(Reason::Reservation)?;
+            let own = own.filter(|own| own.is_revised() || own.lets_in(spec));
+            let own = own.ok_or(Reason::Reservation)?;
             if !own.has(flags::FLEX) {
+                if spec.requests.is_attracted() && until > own.end {
+                    return Err(Reason::Reservation);
+                }
                 // The job is terminated when the reservation ends.
                 until = until.min(own.end);
                 let at_any_time = flurm_base::planted::is("model_starts_reserved_jobs_at_any_time");

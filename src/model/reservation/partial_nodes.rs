@@ -108,7 +108,10 @@ impl Cluster {
             };
         }
         let is_named = !wanted.nodes.is_empty();
-        let names = if is_named { wanted.nodes.clone() } else { self.candidate_nodes(wanted)? };
+        let mut names = if is_named { wanted.nodes.clone() } else { self.candidate_nodes(wanted)? };
+        if !is_named {
+            self.prefer_unreserved(wanted, &mut names);
+        }
         let rooms: Vec<(NodeName, NodeRoom)> = names
             .into_iter()
             .filter_map(|name| self.free_during(wanted, &name).map(|room| (name, room)))
@@ -121,9 +124,12 @@ impl Cluster {
             true => select_per_node(wanted, &rooms),
             false => spread(Needs::of(wanted, count), count, &rooms),
         };
-        let parts = parts.ok_or_else(|| {
+        let mut parts = parts.ok_or_else(|| {
             Refusal::new(Errno::NodesBusy, "too few cores or devices are free at that time")
         })?;
+        if wanted.is_revised() {
+            parts.sort_by_key(|(name, _)| self.nodes.get(name).map(|node| node.index));
+        }
         wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();
         wanted.parts = parts;
         Ok(())
@@ -132,7 +138,7 @@ impl Cluster {
     /// A node's free resources during the reservation; `None` if another one holds the whole node.
     fn free_during(&self, wanted: &Reservation, name: &NodeName) -> Option<NodeRoom> {
         let node = self.nodes.get(name).filter(|node| !node.removed)?;
-        if self.reserved_by_other(wanted, name).is_some() {
+        if self.is_reserved_by_other(wanted, name) {
             return None;
         }
         let parts = self.gres_shared(name).unwrap_or_else(|| [].into());

@@ -46,13 +46,13 @@ impl Cluster {
                 let text = format!("unknown reservation {name}");
                 Err(Refusal::new(Errno::ReservationInvalid, text))
             }
-            Some(own) if !own.lets_in(spec) => {
+            Some(own) if !self.admits_in_any(own, spec, &spec.partitions) => {
                 let text = format!("the job has no access to reservation {name}");
                 Err(Refusal::new(Errno::ReservationAccess, text))
             }
             Some(_) => Ok(()),
         };
-        spec.requests.reservations().try_for_each(check)
+        spec.requests.reservations().filter(|_| !spec.requests.is_attracted()).try_for_each(check)
     }
 
     pub(crate) fn put_reservation(
@@ -117,7 +117,11 @@ impl Cluster {
             if self.nodes.get(name).is_none_or(|node| node.removed) {
                 return Err(Refusal::from(Errno::InvalidNodeName));
             }
-            if let Some(other) = self.reserved_by_other(wanted, name) {
+            let excludes = |other: &&Reservation| {
+                !wanted.is_revised() || !other.has(flags::MAINT | flags::OVERLAP)
+            };
+            let conflict = self.holders(wanted, name).find(excludes);
+            if let Some(other) = conflict.filter(|_| !wanted.has(flags::MAINT | flags::OVERLAP)) {
                 let text = format!("node {name} is in reservation {} at that time", other.name);
                 return Err(Refusal::new(Errno::ReservationOverlap, text));
             }
@@ -129,18 +133,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Another reservation that holds all of `node` at an overlapping time. As in Slurm, a
-    /// partial-node reservation is not a conflict: jobs get what both leave.
-    pub(crate) fn reserved_by_other(
-        &self,
-        wanted: &Reservation,
-        node: &NodeName,
-    ) -> Option<&Reservation> {
-        if wanted.has(flags::MAINT | flags::OVERLAP) {
-            return None;
-        }
-        let mut others = self.reservations.values().filter(|other| other.name != wanted.name);
-        others.find(|other| {
+    /// Whether another reservation keeps `node` from being selected. As in Slurm, a partial-node
+    /// reservation is not a conflict: jobs get what both leave.
+    pub(crate) fn is_reserved_by_other(&self, wanted: &Reservation, node: &NodeName) -> bool {
+        let excludes = |other: &Reservation| !wanted.is_revised() || !other.has(flags::OVERLAP);
+        !wanted.has(flags::MAINT | flags::OVERLAP) && self.holders(wanted, node).any(excludes)
+    }
+
+    /// The other reservations that hold all of `node` at an overlapping time.
+    fn holders(&self, wanted: &Reservation, node: &NodeName) -> impl Iterator<Item = &Reservation> {
+        let others = self.reservations.values().filter(|other| other.name != wanted.name);
+        others.filter(|other| {
             let has_it = other.parts.is_empty() && other.nodes.contains(node);
             has_it && self.overlap_in_time(wanted, other)
         })
@@ -148,7 +151,11 @@ impl Cluster {
 
     /// Whether two reservations overlap in time.
     pub(crate) fn overlap_in_time(&self, one: &Reservation, other: &Reservation) -> bool {
-        other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end)
+        let meet = || other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end);
+        match one.is_revised() {
+            true => !one.is_long_before(other) && (meet() || one.recurs_with(other)),
+            false => meet(),
+        }
     }
 
     /// Whether another reservation holds part of `node` at an overlapping time.
@@ -180,19 +187,31 @@ impl Cluster {
             let text = format!("only {} of {count} nodes are free at that time", nodes.len());
             return Err(Refusal::new(Errno::NodesBusy, text));
         }
+        if wanted.is_revised() {
+            nodes.sort_by_key(|name| self.nodes.get(name).map(|node| node.index));
+        }
         Ok(nodes)
     }
 
-    /// Candidate nodes that are entirely free during the reservation.
+    /// Candidate nodes that are entirely available during the reservation, best first.
     pub(crate) fn free_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
         let free = |name: &NodeName| {
-            self.reserved_by_other(wanted, name).is_none()
+            !self.is_reserved_by_other(wanted, name)
                 && !self.is_partly_reserved(wanted, name)
                 && !self.is_taken(wanted, name)
         };
         let mut nodes = self.candidate_nodes(wanted)?;
         nodes.retain(free);
+        self.prefer_unreserved(wanted, &mut nodes);
         Ok(nodes)
+    }
+
+    /// Sorts unreserved nodes first, then those of `OVERLAP` reservations (`_select_nodes`).
+    pub(crate) fn prefer_unreserved(&self, wanted: &Reservation, nodes: &mut [NodeName]) {
+        if wanted.is_revised() {
+            let is_exclusive = |other: &Reservation| !other.has(flags::OVERLAP);
+            nodes.sort_by_cached_key(|name| self.holders(wanted, name).map(is_exclusive).max());
+        }
     }
 
     /// Usable nodes that match the reservation's partition and features, whether free or not.
@@ -222,12 +241,12 @@ impl Cluster {
         name: &str,
         events: &mut Events,
     ) -> Outcome {
-        if !self.reservations.contains_key(name) {
+        let Some(one) = self.reservations.get(name) else {
             return Err(Refusal::from(Errno::ReservationInvalid));
-        }
+        };
         let uses = |job: &Job| {
-            let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
-            let open = runs || job.flags.has(JobFlags::COMPLETING) || job.base == JobBase::Pending;
+            let completes = job.flags.has(JobFlags::COMPLETING) && !one.is_revised();
+            let open = !job.base.is_terminal() || completes;
             open && job.reservations().any(|own| own == name)
         };
         let blind = flurm_base::planted::is("model_deletes_reservations_in_use");
@@ -297,9 +316,10 @@ impl Cluster {
             && !flurm_base::planted::is("model_starts_what_lost_its_reservation");
         for id in waiting {
             self.change_job(at, id, |job, _| {
+                let requested = !job.spec.requests.is_attracted();
                 let has_other = Arc::make_mut(&mut job.spec).requests.leave_reservation(name);
                 let waits = job.base == JobBase::Pending && job.hold == Hold::None && !has_other;
-                if holds && waits {
+                if holds && waits && requested {
                     flurm_base::sometimes!("a job was held because its reservation is over");
                     crate::job::lifecycle::hold_for(job, Reason::ReservationDeleted, "");
                 }

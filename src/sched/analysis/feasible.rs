@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Errno, JobSpec, Limit, Node, PartitionName, Refusal};
+use flurm_model::reservation_flags::{ANY_NODES, FLEX};
+use flurm_model::{Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal};
 
 use crate::select::demand::Demand;
 use crate::select::place::place;
@@ -12,11 +13,48 @@ use crate::{PartitionView, Snapshot};
 /// Nodes sampled per partition in addition to the job's minimum node count.
 const FEW: usize = 16;
 
-/// Checks that a job could ever run in one of `partitions`.
-///
+/// Checks that a job could ever run in one of `partitions`, and in one of its reservations.
+pub fn could_run(
+    cluster: &Cluster,
+    now: Time,
+    spec: &JobSpec,
+    partitions: &[PartitionName],
+) -> Result<(), Refusal> {
+    could_run_anywhere(cluster, now, spec, partitions)?;
+    let Some(names) = spec.requests.reservation_text() else { return Ok(()) };
+    let fits = |name: &str| could_run_in(cluster, now, spec, partitions, name);
+    if spec.requests.is_attracted() || names.split(',').any(fits) {
+        return Ok(());
+    }
+    let text = format!("the job does not fit on the nodes of reservation {names}");
+    Err(Refusal::new(Errno::RequestedNodeConfigUnavailable, text))
+}
+
+/// Whether a job fits on a reservation's nodes. As in Slurm, only an active reservation is checked,
+/// and its nodes count in full even if it has only some of their cores (`_build_node_list`).
+fn could_run_in(
+    cluster: &Cluster,
+    now: Time,
+    spec: &JobSpec,
+    partitions: &[PartitionName],
+    name: &str,
+) -> bool {
+    let own = cluster.reservation(name).filter(|own| own.is_active(now));
+    let Some(own) = own.filter(|own| !own.has(FLEX | ANY_NODES)) else { return true };
+    let nodes = own.nodes.iter().filter_map(|name| cluster.node(name));
+    let mut nodes: Vec<&Node> = nodes.filter(|node| !node.removed).collect();
+    nodes.sort_by_key(|node| node.index);
+    let has = |name: &NodeName| {
+        let find = |node: &Node| nodes.binary_search_by_key(&node.index, |it| it.index).is_ok();
+        cluster.node(name).is_some_and(find)
+    };
+    spec.nodes_required.iter().all(has)
+        && feasible(&Snapshot::idle_of(cluster, now, &nodes), spec, partitions).is_ok()
+}
+
 /// This is on the submit path and nearly every job fits on a small sample of nodes, so all nodes
 /// are examined only if the sample fails.
-pub fn could_run(
+fn could_run_anywhere(
     cluster: &Cluster,
     now: Time,
     spec: &JobSpec,

@@ -57,7 +57,7 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
     let job = match asked {
         ForecastTarget::Waiting(job) => job,
         ForecastTarget::New(spec, partitions) => {
-            snapshot.pending.push(view_of(spec, partitions, now));
+            snapshot.pending.push(view_of(cluster, spec, partitions, now));
             NOT_YET
         }
     };
@@ -72,7 +72,7 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
 }
 
 /// View of a hypothetical job with the lowest priority.
-fn view_of(spec: &JobSpec, partitions: &[PartitionName], now: Time) -> JobView {
+fn view_of(cluster: &Cluster, spec: &JobSpec, partitions: &[PartitionName], now: Time) -> JobView {
     JobView {
         id: NOT_YET,
         attempt: flurm_base::AttemptId(0),
@@ -93,7 +93,7 @@ fn view_of(spec: &JobSpec, partitions: &[PartitionName], now: Time) -> JobView {
         exemptions: flurm_model::Exemptions::default(),
         may_reserve: true,
     }
-    .in_each_reservation()
+    .in_each_reservation(cluster)
 }
 
 fn end_of(start: Time, limit: Limit) -> Time {
@@ -315,7 +315,7 @@ mod tests {
         let mut s = cluster(&[4]);
         add_job(&mut s, 4, |_, _| {});
         let spec = flurm_model::JobSpec::default();
-        s.pending.push(view_of(&spec, &[PartitionName::from("main")], NOW));
+        s.pending.push(view_of(&Cluster::default(), &spec, &[PartitionName::from("main")], NOW));
         assert_eq!(after(future(s).start_of(NOT_YET, 100)), Some(10));
     }
 }

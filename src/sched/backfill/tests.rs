@@ -205,7 +205,7 @@ fn a_job_starts_in_any_of_its_reservations() {
         });
     }
     for view in &mut s.pending {
-        *view = view.clone().in_each_reservation();
+        *view = view.clone().in_each_reservation(&flurm_model::Cluster::default());
     }
     assert_eq!(line(&s), "1=n1:4, 2=n2:4, 3=Resources");
 }

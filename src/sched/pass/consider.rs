@@ -17,6 +17,16 @@ const MINUTES_MAX: u32 = 365 * 24 * 60;
 
 impl<'a> Pass<'a> {
     pub(super) fn consider(&mut self, job: &'a JobView, partition: &'a PartitionView) {
+        let has_reason =
+            job.spec.requests.is_attracted().then(|| self.reasons.contains_key(&job.id));
+        self.start_or_explain(job, partition);
+        // The pending reason of an attracted job is the one that it has outside the reservation.
+        if has_reason == Some(false) {
+            self.reasons.remove(&job.id);
+        }
+    }
+
+    fn start_or_explain(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let started = self.started.get(&job.id).copied().unwrap_or(0);
         if started >= job.tasks {
             return;
@@ -39,8 +49,7 @@ impl<'a> Pass<'a> {
         };
         let demands = self.demands(job, partition);
         if demands.is_empty() {
-            let text = String::from("invalid feature constraint");
-            return self.explain(job, Reason::BadConstraints, text);
+            return self.explain(job, Reason::BadConstraints, "invalid feature constraint".into());
         }
         let length = length(job.time_limit, self.over(partition));
         for nth in started..job.tasks_startable {
@@ -64,6 +73,7 @@ impl<'a> Pass<'a> {
                     self.count_start(job, partition);
                     self.start(job, partition, placed, length);
                 }
+                None if job.spec.requests.is_attracted() => return,
                 None if self.waits_for_quota(partition, &demands, length, &bounds) => {
                     let text = String::from("the partition has reached MaxCPUsPerNode");
                     return self.explain(job, Reason::Resources, text);

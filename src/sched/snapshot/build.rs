@@ -297,5 +297,5 @@ pub(crate) fn job_view(
         het: job.het.clone(),
         elsewhere: Vec::new(),
     }
-    .in_each_reservation()
+    .in_each_reservation(cluster)
 }

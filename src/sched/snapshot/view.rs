@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, BitSet, JobId, Time};
 use flurm_model::{
-    Cores, Fences, GresGrant, GresPart, GresRequest, Hold, JobSpec, Layout, Limit, NodeName,
-    NodeRoom, PartitionConf, PartitionName, Reason, Tenants,
+    Cluster, Cores, Fences, GresGrant, GresPart, GresRequest, Hold, JobSpec, Layout, Limit,
+    NodeName, NodeRoom, PartitionConf, PartitionName, Reason, Reservation, Tenants,
 };
 
 /// A node's capacity and current usage.
@@ -211,7 +211,7 @@ pub struct JobView {
     pub tasks_startable: u32,
     /// Hetjob membership; all components start together.
     pub het: Option<Box<flurm_model::Het>>,
-    /// Copies of the job for its alternative reservations.
+    /// Copies of the job for its alternative reservations, or for those that attract it.
     pub elsewhere: Vec<JobView>,
     /// The partition limits from which its QOS exempts it.
     pub exemptions: flurm_model::Exemptions,
@@ -220,17 +220,48 @@ pub struct JobView {
 }
 
 impl JobView {
-    /// Fills `elsewhere` with one copy per alternative reservation.
-    pub(crate) fn in_each_reservation(mut self) -> Self {
+    /// Fills `elsewhere` with one copy per alternative or `MAGNETIC` reservation.
+    pub(crate) fn in_each_reservation(mut self, cluster: &Cluster) -> Self {
+        if self.spec.requests.is_attracted() {
+            // It is left from an earlier attempt or array task.
+            Arc::make_mut(&mut self.spec).requests.reserve(None);
+        }
         let requests = &self.spec.requests;
-        let names = requests.reservations_any.iter();
-        let others = names.filter(|name| Some(*name) != requests.reservation.as_ref());
-        let view = |name: &String| {
+        let view = |change: &dyn Fn(&mut JobSpec)| {
             let mut spec = (*self.spec).clone();
-            spec.requests.reservation = Some(name.clone());
-            Self { spec: Arc::new(spec), ..self.clone() }
+            change(&mut spec);
+            Self { spec: Arc::new(spec), ..self.clone() }.where_admitted(cluster)
         };
-        self.elsewhere = others.map(view).collect();
+        let elsewhere = if requests.reservation.is_none() && self.het.is_none() {
+            let admits = |one: &&Reservation| {
+                self.partitions.iter().any(|name| cluster.reservation_admits(one, &self.spec, name))
+            };
+            let magnetic = cluster.reservations().filter(|one| one.is_magnetic()).filter(admits);
+            magnetic.map(|one| view(&|spec| spec.requests.attract(&one.name))).collect()
+        } else {
+            let names = requests.reservations_any.iter();
+            let others = names.filter(|name| Some(*name) != requests.reservation.as_ref());
+            others
+                .map(|name| view(&|spec| spec.requests.reservation = Some(name.clone())))
+                .collect()
+        };
+        Self { elsewhere, ..self.where_admitted(cluster) }
+    }
+
+    /// Keeps the partitions in which the job's reservation admits it. With none, the job waits.
+    fn where_admitted(mut self, cluster: &Cluster) -> Self {
+        let name = self.spec.requests.reservation.as_deref();
+        let Some(own) = name.and_then(|name| cluster.reservation(name)) else { return self };
+        let admits = |partition| cluster.reservation_admits(own, &self.spec, partition);
+        let admitted: Vec<bool> = self.partitions.iter().map(admits).collect();
+        if !admitted.contains(&true) {
+            self.depends = self.depends.or(Some(Reason::Reservation));
+            return self;
+        }
+        let mut keep = admitted.iter();
+        self.partitions.retain(|_| keep.next() == Some(&true));
+        let mut keep = admitted.iter();
+        self.priorities.retain(|_| keep.next() == Some(&true));
         self
     }
 }

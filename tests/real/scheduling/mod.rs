@@ -8,6 +8,7 @@ pub(crate) mod gres;
 pub(crate) mod licenses;
 pub(crate) mod preemption;
 pub(crate) mod priority;
+pub(crate) mod reservation_rules;
 pub(crate) mod reservations;
 pub(crate) mod sharing;
 pub(crate) mod submit_hosts;

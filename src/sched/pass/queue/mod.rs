@@ -22,7 +22,12 @@ pub(crate) fn queue(snapshot: &Snapshot) -> Vec<Entry<'_>> {
         snapshot.partitions.iter().map(|view| (view.conf.name.as_str(), view)).collect();
     let mut entries: Vec<(u32, &JobView, &PartitionView)> =
         Vec::with_capacity(snapshot.pending.len());
-    let views = snapshot.pending.iter().flat_map(|job| iter::once(job).chain(&job.elsewhere));
+    let views = snapshot.pending.iter().flat_map(|job| {
+        // A job is tried in the `MAGNETIC` reservations that attract it before it is tried outside.
+        let attracted = job.elsewhere.partition_point(|view| view.spec.requests.is_attracted());
+        let (before, after) = job.elsewhere.split_at(attracted);
+        before.iter().chain(iter::once(job)).chain(after)
+    });
     for job in views {
         fault_point(Place::Queue, &job.spec.name);
         for (nth, name) in job.partitions.iter().enumerate() {

@@ -1,5 +1,7 @@
 //! `scontrol create`, `update`, `delete` and `show reservation`.
 
+mod lists;
+
 use std::collections::BTreeMap;
 
 use flurm_base::license::LicenseList;
@@ -13,7 +15,6 @@ use flurm_wire::records::{
 };
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL64, Release, UnixTime};
 
-use crate::access::visibility::Visibility;
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Request};
 use crate::view::context::ViewContext;
@@ -103,12 +104,14 @@ pub(crate) fn answer(
     };
     put_times(change, create, now, &mut wanted)?;
     put_flags(change, create, now, &mut wanted)?;
-    put_lists(change, create, request, &mut wanted);
+    lists::check(change, create, cluster)?;
+    lists::put(change, create, request, &mut wanted)?;
     put_amounts(change, &mut wanted)?;
     put_nodes(change, cluster, &mut wanted)?;
     check_whole_partition(change, &wanted)?;
     check_cores(request.release, change, &wanted)?;
     check_replacing(change, &wanted)?;
+    wanted.flags |= flags::REVISED;
     if wanted.name.is_empty() {
         wanted.name = fresh_name(&wanted, cluster);
     }
@@ -137,7 +140,8 @@ pub(crate) fn delete(
 fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> Result<(), Refused> {
     let known = name.and_then(|name| cluster.reservation(name));
     let open = known.filter(|one| one.has(flags::USER_DELETE));
-    let own = open.is_some_and(|one| Visibility::of(request, cluster).is_user_of(one));
+    let open = open.zip(request.user.as_ref());
+    let own = open.is_some_and(|(one, (user, gids))| cluster.is_reservation_user(one, user, gids));
     match own || request.identity.is_operator(cluster.settings()) {
         true => Ok(()),
         false => Err(Errno::UserIdMissing.into()),
@@ -214,11 +218,7 @@ fn put_flags(
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     let taken = if change.flags & NO_PURGE_COMP != 0 { taken | flags::PURGE_COMP } else { taken };
-    let other_times = given & flags::COMES_AGAIN;
-    if other_times.count_ones() > 1 {
-        let text = "Reservation has multiple reoccurring flags. Please specify only one";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
-    }
+    check_recurrence(wanted.flags & !taken | given)?;
     if given & flags::TIME_FLOAT != 0 {
         if !create {
             let text = "TIME_FLOAT can only be set when a reservation is created";
@@ -228,11 +228,19 @@ fn put_flags(
         let lasts = lasts.then(|| wanted.end.since(wanted.start));
         wanted.floats = Some((wanted.start.since(now), lasts));
     }
-    if other_times != 0 {
-        wanted.flags &= !flags::COMES_AGAIN;
-    }
     wanted.flags = (wanted.flags | given) & !taken;
     Ok(())
+}
+
+/// A reservation recurs in at most one way, and not at all if it floats.
+fn check_recurrence(all: u64) -> Result<(), Refused> {
+    let text = match (all & flags::COMES_AGAIN).count_ones() {
+        0 => return Ok(()),
+        1 if all & flags::TIME_FLOAT == 0 => return Ok(()),
+        1 => "a TIME_FLOAT reservation cannot recur",
+        _ => "a reservation can have only one of HOURLY, DAILY, WEEKDAY, WEEKEND and WEEKLY",
+    };
+    Err(Refused::because(Errno::NotSupported.number(), text))
 }
 
 /// `PART_NODES` requires a partition and `Nodes=ALL`.
@@ -349,61 +357,6 @@ fn put_tres(part: &str, wanted: &mut Reservation) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Applies an update to a name list. `+=` and `-=` also work on a deny list (`_update_uid_list`).
-fn changed(before: &[String], update: Vec<String>, create: bool) -> Vec<String> {
-    if create || !update.iter().any(|name| name.starts_with(['+', '-'])) {
-        return update;
-    }
-    let mut names = before.to_vec();
-    let denies = before.first().map(|first| first.starts_with('-'));
-    for one in update {
-        let name = one.trim_start_matches(['+', '-']);
-        names.retain(|known| known.trim_start_matches('-') != name);
-        match (one.starts_with('+'), denies) {
-            (true, None | Some(false)) => names.push(name.to_owned()),
-            (false, None | Some(true)) => names.push(format!("-{name}")),
-            (true, Some(true)) | (false, Some(false)) => {}
-        }
-    }
-    names
-}
-
-fn put_lists(
-    change: &UpdateReservation,
-    create: bool,
-    request: &Request<'_>,
-    wanted: &mut Reservation,
-) {
-    let list = |text: &str| -> Vec<String> {
-        text.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
-    };
-    if let Some(users) = change.users.as_deref() {
-        wanted.users = changed(&wanted.users, list(users), create);
-    }
-    if let Some(accounts) = change.accounts.as_deref() {
-        wanted.accounts = changed(&wanted.accounts, list(accounts), create);
-    }
-    if let Some(text) = change.groups.as_deref() {
-        let named = request.named_groups.iter();
-        let is = |sign: &str, name: &str| list(text).contains(&format!("{sign}{name}"));
-        let added: Vec<_> = named.clone().filter(|(name, _)| is("+", name)).cloned().collect();
-        wanted.groups.retain(|(name, _)| !is("-", name) && !is("+", name));
-        match text.contains(['+', '-']) {
-            true => wanted.groups.extend(added),
-            false => wanted.groups = named.cloned().collect(),
-        }
-    }
-    if let Some(qos) = change.qos.as_deref() {
-        wanted.qos = list(qos);
-    }
-    if let Some(partitions) = change.allowed_parts.as_deref() {
-        wanted.partitions_allowed = list(partitions);
-    }
-    if let Some(comment) = change.comment.as_deref() {
-        wanted.comment = (!comment.is_empty()).then(|| comment.to_owned());
-    }
-}
-
 fn put_nodes(
     change: &UpdateReservation,
     cluster: &Cluster,
@@ -430,6 +383,11 @@ fn put_nodes(
     let Some(text) = change.node_list.as_deref().filter(|text| !text.is_empty()) else {
         if wanted.is_partial() && wanted.parts.is_empty() && !wanted.has(flags::SPEC_NODES) {
             wanted.nodes = Vec::new();
+        }
+        if wanted.partition.is_none() && (wanted.nodes_wanted > 0 || wanted.is_partial()) {
+            // Select from a partition that its jobs may use (`_validate_and_set_partition`).
+            let first = wanted.partitions_allowed.first().and_then(|name| cluster.partition(name));
+            wanted.partition = first.map(|partition| partition.conf.name.clone());
         }
         return Ok(());
     };
@@ -497,7 +455,7 @@ impl ViewContext<'_> {
             core_cnt: cores,
             end_time: UnixTime(end.secs()),
             features: one.features.clone(),
-            flags: one.flags,
+            flags: one.flags & !flags::REVISED,
             licenses: (!licenses.is_empty()).then_some(licenses),
             max_start_delay: u32::try_from(one.lends_for.as_secs()).unwrap_or(u32::MAX),
             name: Some(one.name.clone()),
@@ -553,23 +511,4 @@ fn reserved_tres(one: &Reservation, cpus: u32) -> String {
     }
     let gres = counts.into_iter().map(|(name, count)| format!("{name}={count}"));
     gres.chain([format!("cpu={cpus}")]).collect::<Vec<_>>().join(",")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_are_added_and_removed() {
-        let names = |text: &str| -> Vec<String> {
-            text.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
-        };
-        let after =
-            |before: &str, update: &str| changed(&names(before), names(update), false).join(",");
-        assert_eq!(after("a,b", "c"), "c");
-        assert_eq!(after("a,b", "+c,-a"), "b,c");
-        assert_eq!(after("-a,-b", "+a,-c"), "-b,-c");
-        assert_eq!(after("", "+a"), "a");
-        assert_eq!(changed(&[], names("-a"), true), ["-a"]);
-    }
 }

@@ -1,0 +1,111 @@
+//! Who may use a reservation, where the answer depends on `SlurmUser` or the account hierarchy.
+
+use std::slice;
+
+use super::listed;
+use crate::{Cluster, JobSpec, PartitionName, Reservation, enforce};
+
+/// Protocol version of Slurm 23.11, from which root and `SlurmUser` may use any reservation.
+const RELEASE_23_11: u16 = 40 << 8;
+
+/// Whether `names` is a deny list.
+fn denies(names: &[String]) -> bool {
+    names.first().is_some_and(|first| first.starts_with('-'))
+}
+
+impl Reservation {
+    /// Whether `Users` or `Groups` permit a user; true if neither is set.
+    fn permits_user(&self, name: Option<&str>, gids: &[u32]) -> bool {
+        match self.groups.is_empty() {
+            true => self.users.is_empty() || listed(&self.users, name),
+            false => self.groups.iter().any(|(_, gid)| gids.contains(gid)),
+        }
+    }
+
+    /// Whether an entry of `Accounts` also covers subaccounts. Allow lists of both users and
+    /// accounts name single associations (`_set_assoc_list`).
+    fn covers_subaccounts(&self) -> bool {
+        let allows_users =
+            !self.groups.is_empty() || !self.users.is_empty() && !denies(&self.users);
+        !allows_users || denies(&self.accounts)
+    }
+}
+
+impl Cluster {
+    /// Whether a job may use a reservation when it runs in `partition`.
+    pub fn reservation_admits(
+        &self,
+        one: &Reservation,
+        spec: &JobSpec,
+        partition: &PartitionName,
+    ) -> bool {
+        self.admits_in_any(one, spec, slice::from_ref(partition))
+    }
+
+    /// Whether a job may use a reservation in at least one of `partitions`
+    /// (`_valid_job_access_resv`).
+    pub(super) fn admits_in_any(
+        &self,
+        one: &Reservation,
+        spec: &JobSpec,
+        partitions: &[PartitionName],
+    ) -> bool {
+        if !one.is_revised() || one.floats.is_some() {
+            return one.lets_in(spec);
+        }
+        let is_slurm_user = spec.uid == 0 || spec.uid == self.settings.slurm_uid;
+        if is_slurm_user && spec.client_release >= RELEASE_23_11 {
+            return true;
+        }
+        let permits = |names: &[String], name| names.is_empty() || listed(names, name);
+        let account = spec.account.as_deref();
+        let permits_account = |partition| {
+            let found = self.association_for(spec.uid, account, partition);
+            match found.filter(|_| self.enforces_associations()) {
+                Some(at) => self.permits_association(one, at),
+                None => permits(&one.accounts, account),
+            }
+        };
+        one.permits_user(spec.user_name.as_deref(), &spec.groups)
+            && permits(&one.qos, spec.qos.as_deref())
+            && partitions.iter().any(|partition| {
+                permits(&one.partitions_allowed, Some(partition.as_str()))
+                    && (one.accounts.is_empty() || permits_account(partition))
+            })
+    }
+
+    /// Whether a reservation admits a user by name, group or account, whatever QOS and partition it
+    /// requires (`_validate_user_access`). If associations are enforced, one denied account of the
+    /// user is enough to exclude them.
+    pub fn is_reservation_user(&self, one: &Reservation, name: &str, gids: &[u32]) -> bool {
+        if !one.permits_user(Some(name), gids) {
+            return false;
+        }
+        if one.accounts.is_empty() {
+            return !one.users.is_empty() || !one.groups.is_empty();
+        }
+        let mut own = self.associations().iter().enumerate().filter(|(_, it)| it.user == name);
+        match (self.enforces_associations(), denies(&one.accounts)) {
+            (true, true) => own.all(|(at, _)| self.permits_association(one, at)),
+            (true, false) => own.any(|(at, _)| self.permits_association(one, at)),
+            (false, true) => true,
+            (false, false) => own.any(|(_, it)| listed(&one.accounts, Some(&it.account))),
+        }
+    }
+
+    fn enforces_associations(&self) -> bool {
+        self.settings.accounting.enforce & enforce::ASSOCIATIONS != 0
+    }
+
+    /// Whether `Accounts` permits the association with index `at`.
+    fn permits_association(&self, one: &Reservation, at: usize) -> bool {
+        let depth = if one.covers_subaccounts() { usize::MAX } else { 1 };
+        let is_listed = self.associations_up(at).take(depth).any(|at| {
+            let account = &self.associations()[at].account;
+            one.accounts
+                .iter()
+                .any(|name| name.trim_start_matches('-').eq_ignore_ascii_case(account))
+        });
+        is_listed != denies(&one.accounts)
+    }
+}

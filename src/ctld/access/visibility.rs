@@ -1,6 +1,6 @@
 //! Filters listings by `PrivateData` and by hidden or group-restricted partitions.
 
-use flurm_model::{Cluster, Errno, Job, JobSpec, Partition, Reservation};
+use flurm_model::{Cluster, Errno, Job, Partition, Reservation};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
@@ -83,27 +83,10 @@ impl<'a> Visibility<'a> {
 
     /// Whether a reservation is listed. With `PrivateData=reservations`, only its users see it.
     pub(crate) fn reservation(self, reservation: &Reservation) -> bool {
-        self.private_data & RESERVATIONS == 0 || self.is_user_of(reservation)
-    }
-
-    /// Whether a reservation admits the caller by name, by group or through one of their accounts,
-    /// whatever QOS and partition it requires (`_validate_user_access`).
-    pub(crate) fn is_user_of(self, reservation: &Reservation) -> bool {
-        let Some((name, groups)) = self.user else { return false };
-        let Reservation { users, groups: named_groups, accounts, .. } = reservation;
-        let lists = Reservation {
-            users: users.clone(),
-            groups: named_groups.clone(),
-            accounts: accounts.clone(),
-            ..Reservation::default()
+        let is_user = |(name, gids): &(String, Vec<u32>)| {
+            self.cluster.is_reservation_user(reservation, name, gids)
         };
-        let own = self.cluster.associations().iter().filter(|one| one.user == *name);
-        let mut spec =
-            JobSpec { user_name: Some(name.clone()), groups: groups.clone(), ..JobSpec::default() };
-        std::iter::once(None).chain(own.map(|one| Some(one.account.clone()))).any(|account| {
-            spec.account = account;
-            lists.lets_in(&spec)
-        })
+        self.private_data & RESERVATIONS == 0 || self.user.is_some_and(is_user)
     }
 
     /// Whether the usage of an association is visible. `user` is empty for an account. With

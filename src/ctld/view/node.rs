@@ -119,7 +119,8 @@ impl ViewContext<'_> {
     fn tenant(&self, node: &Node) -> (Option<u32>, Option<&str>) {
         let jobs = || self.cluster.jobs_on(&node.conf.name).map(|job| &job.spec);
         let owner = jobs().find(|spec| spec.sharing == Some(Sharing::User)).map(|spec| spec.uid);
-        let apart = |spec: &&Arc<JobSpec>| spec.sharing == Some(Sharing::Mcs);
+        let apart =
+            |spec: &&Arc<JobSpec>| spec.sharing == Some(Sharing::Mcs) && spec.keeps_others_off();
         (owner, jobs().find(apart).and_then(|spec| spec.requests.mcs_label.as_deref()))
     }
 }

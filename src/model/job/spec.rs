@@ -303,7 +303,7 @@ pub struct Requests {
     /// `SiteFactor`: a priority adjustment set by an operator.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub site_factor: i32,
-    /// All reservations of a `--reservation` list; empty unless there are several.
+    /// All reservations of a `--reservation` list of several, or the one that attracted the job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservations_any: Vec<String>,
     /// [`Batch::spank_environment`] of a job without a script.

@@ -11,7 +11,7 @@ use crate::{
     Allocation, Chosen, Cluster, Constraint, CoreMap, Cores, Event, Fences, GresPart, GresRequest,
     Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
     NodeAllocationState, NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse,
-    PartitionConf, PartitionName, Placement, Reason, Reply, Sharing, Start, StartRefusal,
+    PartitionConf, PartitionName, Placement, Reason, Reply, Start, StartRefusal,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -160,6 +160,10 @@ impl Cluster {
             (None, true) => job.time_limit,
             (None, false) => job.time_limit_from(at).min(time_max),
         };
+        let own = spec.requests.reservation.as_ref().and_then(|name| self.reservations.get(name));
+        if own.is_some_and(|own| !self.reservation_admits(own, spec, &start.partition)) {
+            return Err(Reason::Reservation);
+        }
         crate::node_bounds(self.reservations.values(), spec, limit, at)
     }
 
@@ -497,5 +501,5 @@ fn may_run(job: &Job, minutes: u32) -> bool {
 
 /// Whether the job or its partition requires nodes exclusive to the user or MCS label.
 fn keeps_others_off(job: &Job, conf: &PartitionConf) -> bool {
-    job.spec.sharing.is_some_and(Sharing::keeps_others_off) || conf.exclusive_user
+    job.spec.keeps_others_off() || conf.exclusive_user
 }

@@ -71,7 +71,7 @@ fn labels_are_given_by_user_account_or_group() {
     assert_eq!(label(rules(McsLabels::User), None, apart), Ok((named("alice"), apart)));
     assert_eq!(label(rules(McsLabels::User), Some("bob"), None), Err(Errno::InvalidMcsLabel));
     assert_eq!(label(rules(McsLabels::None), Some("bob"), None), Ok((named("bob"), None)));
-    assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, None)));
+    assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, apart)));
     let groups =
         McsLabels::Group(vec![("staff".into(), 6), ("wheel".into(), 8), ("adm".into(), 7)]);
     assert_eq!(label(rules(groups.clone()), None, apart), Ok((named("wheel"), apart)));

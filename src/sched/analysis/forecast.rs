@@ -196,7 +196,7 @@ impl Projection {
         let limit = start.time_limit.map_or(job.time_limit, Limit::Max);
         let end = end_of(self.snapshot.now, limit);
         let who = job.spec.tenant();
-        let closed = job.spec.sharing.is_some_and(flurm_model::Sharing::keeps_others_off)
+        let closed = job.spec.keeps_others_off()
             || self.snapshot.partition(&start.partition).is_some_and(|one| one.conf.exclusive_user);
         let job = &mut self.snapshot.pending[at];
         let licenses = self.snapshot.licenses.choose(&job.spec).unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Amounts, Hold, LimitUsage, Reason, Sharing, Start, Tenants};
+use flurm_model::{Amounts, Hold, LimitUsage, Reason, Start, Tenants};
 
 use crate::backfill::depth::Depth;
 use crate::backfill::plan::Backfill;
@@ -18,7 +18,7 @@ use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
 
 /// Whether the job or its partition excludes other users from the job's nodes.
 pub(crate) fn keeps_others_off(job: &JobView, partition: &PartitionView) -> bool {
-    job.spec.sharing.is_some_and(Sharing::keeps_others_off) || partition.conf.exclusive_user
+    job.spec.keeps_others_off() || partition.conf.exclusive_user
 }
 
 /// Whether any running or pending job excludes other users from its nodes.
@@ -26,10 +26,7 @@ fn is_closed(snapshot: &Snapshot) -> bool {
     let closed = |node: &NodeView| matches!(node.tenants, Tenants::One { closed: true, .. });
     snapshot.nodes.iter().any(closed)
         || snapshot.partitions.iter().any(|partition| partition.conf.exclusive_user)
-        || snapshot
-            .pending
-            .iter()
-            .any(|job| job.spec.sharing.is_some_and(Sharing::keeps_others_off))
+        || snapshot.pending.iter().any(|job| job.spec.keeps_others_off())
 }
 
 /// Mutable state of one pass.

@@ -53,10 +53,7 @@ impl Cluster {
         let labelled = spec.requests.mcs_label.is_some();
         match (rules.select, spec.sharing) {
             (McsSelect::Always, None) if labelled => spec.sharing = Some(Sharing::Mcs),
-            // `--exclusive=mcs` has no effect without a label or with `noselect`.
-            (_, Some(Sharing::Mcs)) if !labelled || rules.select == McsSelect::Never => {
-                spec.sharing = None;
-            }
+            (McsSelect::Never, Some(Sharing::Mcs)) if labelled => spec.sharing = None,
             _ => {}
         }
         Ok(())

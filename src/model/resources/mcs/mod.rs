@@ -49,6 +49,13 @@ pub struct McsRules {
 }
 
 impl JobSpec {
+    /// Whether the job's nodes are exclusive to its [tenant](Self::tenant). `--exclusive=mcs` has
+    /// no effect without a label.
+    pub fn keeps_others_off(&self) -> bool {
+        let unlabelled = self.sharing == Some(Sharing::Mcs) && self.requests.mcs_label.is_none();
+        self.sharing.is_some_and(Sharing::keeps_others_off) && !unlabelled
+    }
+
     /// The job's identity for `--exclusive=user` and `--exclusive=mcs`: its UID or a hash of its
     /// label.
     pub fn tenant(&self) -> u64 {

@@ -169,7 +169,7 @@ impl Demand {
         if flurm_base::planted::is("model_ignores_constraints") {
             constraint = Constraint::default();
         }
-        let user_only = spec.sharing.is_some_and(Sharing::keeps_others_off) || conf.exclusive_user;
+        let user_only = spec.keeps_others_off() || conf.exclusive_user;
         let cpus_per_unit = if size.overcommit { 1 } else { size.cpus_per_task_or_default() };
         let tasks = size.tasks_or_default().max(1);
         let by_cpus = size.cpus_min.div_ceil(cpus_per_unit);

@@ -260,7 +260,7 @@ fn requeue_job(
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
-        None => Target::number(requeue.job.0.job_id),
+        None => Target::of(requeue.job.0),
     };
     let (found, _) = modifiable_target(caller, cluster, &target)?;
     let flags = RequeueFlags {
@@ -291,6 +291,11 @@ fn single(
         return Err(Errno::InvalidJobId.into());
     }
     match msg.show_flags & crate::view::explain::SHOW_FINDINGS {
+        // A SLUID names one task, although its job ID may be that of the whole array.
+        0 if job.array.is_some() && msg.job.0.sluid != 0 => {
+            let task = view.cluster.job(JobId(id)).ok_or(Errno::InvalidJobId)?;
+            Ok(listed(view, vec![shown(view, task, msg.show_flags)]))
+        }
         0 => Ok(records(view, JobId(id), msg.show_flags, visibility)),
         _ => Ok(listed(view, vec![view.explained(job, visibility)])),
     }
@@ -344,7 +349,8 @@ fn job_states(
     };
     let named = |job: &Job| {
         let own = tasks_of(job.id).next().is_some();
-        wanted.is_empty() || own || job.array.as_deref().is_some_and(of_array)
+        let of_het = job.het.as_ref().is_some_and(|het| tasks_of(het.leader).next().is_some());
+        wanted.is_empty() || own || of_het || job.array.as_deref().is_some_and(of_array)
     };
     let listed = |job: &&Job| named(job) && visibility.job(job);
     let state = |job| crate::view::array::state(cluster, job);

@@ -9,6 +9,7 @@ use crate::access::identity::Identity;
 use crate::view::estimates::StartEstimates;
 
 /// An authenticated request, with the lookup results and settings needed to decide it.
+#[derive(Clone)]
 pub struct Request<'a> {
     /// The caller.
     pub identity: Identity,

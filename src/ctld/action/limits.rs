@@ -197,7 +197,7 @@ fn jobs(descs: &[JobDesc], settings: &Settings) -> Checked {
     let (mut hosts, mut conditions) = (0, 0);
     for desc in descs {
         job_texts(desc, settings)?;
-        job_numbers(desc)?;
+        job_numbers(desc, settings)?;
         // The handler refuses a malformed list.
         let lists = [&desc.req_nodes, &desc.exc_nodes].into_iter().flatten();
         hosts +=
@@ -233,8 +233,13 @@ fn exec_bytes(strings: &[impl Deref<Target = str>]) -> u64 {
     strings.iter().map(|text| text.len() as u64 + EXEC_ENTRY_BYTES).sum()
 }
 
-fn job_numbers(desc: &JobDesc) -> Checked {
-    NODES.number("--nodes", desc.min_nodes)?;
+fn job_numbers(desc: &JobDesc, settings: &Settings) -> Checked {
+    // Under `EnforcePartLimits`, Slurm compares the CPUs of these nodes with the partition's first.
+    let errno = match settings.enforce_part_limits {
+        flurm_model::EnforcePartLimits::No => NODES.errno,
+        _ => Errno::ESLURM_TOO_MANY_REQUESTED_CPUS,
+    };
+    Bound { errno, ..NODES }.number("--nodes", desc.min_nodes)?;
     TASKS.number("--ntasks", desc.num_tasks)?;
     CPUS.number("CPU count", desc.min_cpus)?;
     memory(desc.pn_min_memory)?;

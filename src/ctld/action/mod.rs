@@ -14,7 +14,7 @@ use crate::access::identity::Identity;
 use crate::access::job::{job_to_notify, sbcast_credential};
 use crate::access::rpc::{STATS_RESET, unsupported};
 use crate::dispatch::answer;
-use crate::job::{admission, data_budget, will_run};
+use crate::job::{admission, data_budget, sluid, will_run};
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind, Request};
 use crate::view::context::ViewContext;
@@ -56,6 +56,14 @@ pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     if let Some(refusal) = limits::exceeded_limit(request.message, request.key, cluster) {
         return Action::Reply(refusal);
     }
+    match sluid::with_job_id(request.message, cluster) {
+        Ok(None) => admit(request, cluster, now),
+        Ok(Some(message)) => admit(&Request { message: &message, ..request.clone() }, cluster, now),
+        Err(refused) => Action::Reply(refused.message()),
+    }
+}
+
+fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     let view = ViewContext::new(cluster, now);
     match data_budget::enforce(answer(request, cluster, now), cluster) {
         Decision::Reply(reply) => match admission::accepted_before(request, cluster) {

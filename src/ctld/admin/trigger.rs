@@ -91,7 +91,7 @@ pub(crate) fn set(
 
 fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
     let (known, of) = match sent.res_type {
-        OF_JOB => (OF_JOBS, Watched::Job(job_of(sent)?)),
+        OF_JOB => (OF_JOBS, Watched::Job(job_of(sent, cluster)?)),
         OF_NODE => {
             let named = sent.res_id.as_deref().filter(|list| !list.starts_with('*'));
             let names = nodes(&named, "--node")?;
@@ -113,7 +113,11 @@ fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
     Ok(of)
 }
 
-fn job_of(sent: &Sent) -> Result<JobId, Refused> {
+fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refused> {
+    if let Some(sluid) = sent.res_id.as_deref().and_then(flurm_wire::token::sluid_of) {
+        let job = cluster.job_of_attempt(flurm_base::AttemptId(sluid));
+        return Ok(job.ok_or(Errno::InvalidJobId)?.id);
+    }
     let id = sent.res_id.as_deref().and_then(|id| id.parse().ok()).filter(|id| *id != 0);
     id.map(JobId).ok_or_else(|| Errno::InvalidJobId.into())
 }
@@ -126,7 +130,7 @@ pub(crate) fn clear(
     now: Time,
 ) -> Result<Decision, Refused> {
     let [sent] = &msg.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
-    let job = if sent.res_type == OF_JOB { Some(job_of(sent)?) } else { None };
+    let job = if sent.res_type == OF_JOB { Some(job_of(sent, cluster)?) } else { None };
     let id = Some(sent.trig_id).filter(|id| *id != 0);
     let uid = Some(sent.user_id).filter(|uid| *uid != NO_VAL);
     if job.is_none() && id.is_none() && uid.is_none() {

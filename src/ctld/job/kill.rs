@@ -26,7 +26,7 @@ pub(crate) fn kill_job(
     let named = kill.sjob_id.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
-        None => Target::number(kill.step_id.job_id),
+        None => Target::of(kill.step_id),
     };
     let (found, _) = modifiable_target(caller, cluster, &target)?;
     check_signal(kill.signal)?;

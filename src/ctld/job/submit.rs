@@ -105,6 +105,7 @@ fn job(
     if batch.is_none() {
         requests.spank_environment = strings(&desc.spank_job_env);
     }
+    super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let size = size(desc)?;
     requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
     let gres = crate::node::gres::of_job(&requests, &size, submitter.gres_types)?;

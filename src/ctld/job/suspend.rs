@@ -30,7 +30,7 @@ pub(crate) fn answer(
     let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
     let target = match named {
         Some(text) => Target::parse(text, settings.array_size_max())?,
-        None => Target::number(msg.job.0.job_id),
+        None => Target::of(msg.job.0),
     };
     let (found, job) = modifiable_target(caller, cluster, &target)?;
     if !caller.is_operator(settings) && !caller.coordinates(job, settings) {

@@ -1,11 +1,13 @@
 //! Job ID expressions: a job, an array, array tasks or a hetjob component.
 //!
-//! The forms are `7`, `7_3`, `7_[1-3,5]`, `7_[1-6%2]`, `7_*` and `7+1` (scontrol(1), scancel(1)).
+//! The forms are `7`, `7_3`, `7_[1-3,5]`, `7_[1-6%2]`, `7_*`, `7+1` and a SLUID (scontrol(1),
+//! scancel(1)).
 
-use flurm_base::{JobId, Time};
+use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutcome, TaskSet};
 use flurm_wire::messages::{JobArrayError, JobArrayErrors, ReturnCode};
-use flurm_wire::{Errno as WireErrno, Message};
+use flurm_wire::token::sluid_of;
+use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::refused::Refused;
 use crate::request::ReplyKind;
@@ -17,6 +19,8 @@ pub(crate) struct Target {
     tasks: Option<TaskSet>,
     /// The component of a heterogeneous job.
     component: Option<u32>,
+    /// The SLUID of one job record, which takes the place of the other fields.
+    attempt: Option<AttemptId>,
 }
 
 /// A [`Target`] resolved against the cluster.
@@ -35,7 +39,13 @@ pub(crate) enum Found {
 impl Target {
     /// Targets a plain job ID.
     pub(crate) fn number(job: u32) -> Self {
-        Self { job: JobId(job), tasks: None, component: None }
+        Self { job: JobId(job), tasks: None, component: None, attempt: None }
+    }
+
+    /// Targets the record with the SLUID of `id`, or without one its job ID.
+    pub(crate) fn of(id: StepId) -> Self {
+        let attempt = Some(AttemptId(id.sluid)).filter(|_| id.sluid != 0);
+        Self { attempt, ..Self::number(id.job_id) }
     }
 
     /// The job or array that the expression names.
@@ -48,10 +58,13 @@ impl Target {
         let text = text.trim();
         let invalid = || Refused::from(Errno::InvalidJobId);
         let number = |text: &str| text.parse::<u32>().ok();
+        if let Some(sluid) = sluid_of(text) {
+            return Ok(Self::of(StepId::job(0).with_sluid(sluid)));
+        }
         if let Some((job, offset)) = text.split_once('+') {
             let job = number(job).filter(|job| *job != 0).ok_or_else(invalid)?;
             let component = Some(number(offset).ok_or_else(invalid)?);
-            return Ok(Self { job: JobId(job), tasks: None, component });
+            return Ok(Self { component, ..Self::number(job) });
         }
         let (job, tasks) = match text.split_once('_') {
             None => (text, None),
@@ -63,13 +76,18 @@ impl Target {
             }
         };
         let job = number(job).filter(|job| *job != 0).ok_or_else(invalid)?;
-        Ok(Self { job: JobId(job), tasks, component: None })
+        Ok(Self { tasks, ..Self::number(job) })
     }
 
     /// Resolves the target. Also returns one of its jobs, for permission checks: all tasks of an
     /// array have the same owner.
     pub(crate) fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refused> {
         let invalid = || Refused::from(Errno::InvalidJobId);
+        if let Some(attempt) = self.attempt {
+            let job = cluster.job_of_attempt(attempt).ok_or_else(invalid)?;
+            let leads = job.het.is_some() && !job.is_led();
+            return Ok((if leads { Found::First(job.id) } else { Found::Job(job.id) }, job));
+        }
         if let Some(offset) = self.component {
             let job = cluster.component(self.job, offset).ok_or_else(invalid)?;
             return Ok((if offset == 0 { Found::First(job.id) } else { Found::Job(job.id) }, job));

@@ -49,6 +49,7 @@ pub(crate) fn answer(
     {
         constraint::check(cluster, text.as_deref().filter(|text| !text.is_empty()), errno)?;
     }
+    super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;
     update_admission::validate(request, caller, &found, &mut changes, cluster, now)?;
     // A priority set by an unprivileged user is only temporary (`ESLURM_PRIO_RESET_FAIL`).
     let temporary = matches!(changes.priority, Some(PriorityChange::Set(_)));
@@ -72,6 +73,7 @@ pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Ref
     let size_max = cluster.settings().array_size_max();
     match (&desc.job_id_str, desc.job_number()) {
         (Some(text), _) if !text.is_empty() => Target::parse(text, size_max),
+        _ if desc.step_id.sluid != 0 => Ok(Target::of(desc.step_id)),
         (_, Some(number)) => Ok(Target::number(number)),
         (_, None) => Err(Errno::InvalidJobId.into()),
     }

@@ -70,12 +70,21 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
         WillRunQuery::Waiting(job) => (Some(*job), ForecastTarget::Waiting(*job)),
         WillRunQuery::New(spec) => {
             if let Some(refusal) = infeasible(cluster, spec, now) {
-                return Refused::from(refusal).message();
+                // srun prints an explanation as an error, where scripts expect only the verdict.
+                return match spec.batch {
+                    Some(_) => Refused::from(refusal).message(),
+                    None => Refused::from(refusal.errno).message(),
+                };
             }
             (None, ForecastTarget::New(spec, &spec.partitions))
         }
     };
-    match flurm_sched::forecast(cluster, now, asked) {
+    // Like Slurm, estimate a held or dependent job as if it were eligible.
+    let as_new = || {
+        let job = cluster.job(job?)?;
+        flurm_sched::forecast(cluster, now, ForecastTarget::New(&job.spec, &job.spec.partitions))
+    };
+    match flurm_sched::forecast(cluster, now, asked).or_else(as_new) {
         Some(Forecast { start, partition, placements }) => {
             view.will_run(job, start, &partition, &placements)
         }

@@ -170,7 +170,8 @@ pub(crate) const ROWS: &[Row] = rows! {
         "distributes a job's cores over sockets; steps use their own setting",
         "binding::jobs_have_cores_of_their_own";
     "error" "input" "output" "open-mode" ["std_err" "std_in" "std_out" "open_mode"] Honoured,
-        "with `%A`, `%a`, `%j`, `%J`, `%N`, `%u`, `%x`, `%%` and widths",
+        "with `%A`, `%a`, `%j`, `%J`, `%N`, `%u`, `%x`, `%%` and widths; `%N` is the node name for \
+         clients from 25.11 on, and otherwise the short host name",
         "submission::output_patterns_name_the_files",
         "submission::open_mode_decides_whether_output_is_kept";
     "exclude" "nodelist" "nodefile" ["exc_nodes" "req_nodes"] Honoured,

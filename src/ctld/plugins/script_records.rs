@@ -139,7 +139,7 @@ pub(super) fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
         &LuaValue::List(1, batch.map(|batch| batch.argv.clone()).unwrap_or_default()),
     );
     put(fields, "script", &batch.map(|batch| batch.script.as_str()));
-    let spank = batch.map_or(&[][..], |batch| &batch.spank_environment);
+    let spank = batch.map_or(&spec.requests.spank_environment, |batch| &batch.spank_environment);
     put(fields, "spank_job_env", &list(spank));
     put(fields, "spank_job_env_size", &spank.len());
     let unsplit = job.array.as_ref().filter(|array| array.task.is_none());
@@ -154,7 +154,7 @@ pub(super) fn job_fields(job: &Job, view: &ViewContext<'_>) -> Fields {
     put(fields, "best_switch", &1_u8);
     put(fields, "wait4switch_start", &0_u8);
     for name in ["sluid", "original_sluid"] {
-        put(fields, name, &sluid(info.step_id.sluid));
+        put(fields, name, &flurm_wire::token::sluid_text(info.step_id.sluid));
     }
     all
 }
@@ -188,11 +188,4 @@ fn by_id(tres: &str, view: &ViewContext<'_>) -> String {
         Some(format!("{id}={}", digits.parse::<f64>().ok()? * 1_024_f64.powi(power as i32)))
     };
     tres.split(',').filter_map(entry).collect::<Vec<_>>().join(",")
-}
-
-/// Formats a SLUID as clients do: `s` and 13 digits of Crockford's base 32.
-fn sluid(id: u64) -> String {
-    const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-    let digits = (0..13).rev().map(|at| char::from(DIGITS[(id >> (5 * at)) as usize % 32]));
-    std::iter::once('s').chain(digits).collect()
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::{JobId, RequestKey, Span, Time};
+use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 
 use crate::cluster::data;
 use crate::job::dependency::dependents::Dependents;
@@ -25,6 +25,8 @@ pub(crate) struct UserCounts {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
     pub(crate) pending: BTreeSet<(Reverse<u32>, Time, JobId)>,
+    /// Every job record by its current attempt.
+    pub(crate) attempts: BTreeSet<(AttemptId, JobId)>,
     pub(crate) begins: BTreeSet<(Time, JobId)>,
     pub(crate) deadlines: BTreeSet<(Time, JobId)>,
     pub(crate) warnings: BTreeSet<(Time, JobId)>,
@@ -208,6 +210,7 @@ impl Index {
         let id = job.id;
         crate::job::array::count(&mut self.arrays, job, add);
         self.dependents.count(job, add);
+        put(&mut self.attempts, (job.attempt, id), add);
         let records = u64::from(job.tasks_waiting().max(1));
         self.jobs_with_tasks = match add {
             true => self.jobs_with_tasks + records,

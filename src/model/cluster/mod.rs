@@ -134,6 +134,12 @@ impl Cluster {
         self.jobs.get(&id)
     }
 
+    /// Looks up a job by its current attempt, which is Slurm's SLUID.
+    pub fn job_of_attempt(&self, attempt: flurm_base::AttemptId) -> Option<&Job> {
+        let mut found = self.index.attempts.range((attempt, JobId(0))..=(attempt, JobId(u32::MAX)));
+        self.job(found.next()?.1)
+    }
+
     /// The records of a job array: its split-off tasks and its meta record.
     pub fn array(&self, array: JobId) -> Option<&crate::ArrayUse> {
         self.index.arrays.get(&array)

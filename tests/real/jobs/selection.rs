@@ -111,3 +111,46 @@ fn a_long_nodelist_names_candidates() {
         assert_eq!(ended(client, both).get("NodeList"), "n[1,3]");
     });
 }
+
+#[test]
+fn a_sluid_selects_one_attempt_of_one_record() {
+    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |_, client| {
+        let field = |job: &str, format: &str| client.run("squeue", &["-hj", job, "-o", format]);
+        let array = client.sbatch(&["--array=0-1"], UNTIL_FINISHED).to_string();
+        // The last task has the job ID of the whole array.
+        let (first, last) = (format!("{array}_0"), format!("{array}_1"));
+        eventually("both tasks run", || {
+            let states = field(&array, "%T").ok();
+            if states.matches("RUNNING").count() == 2 { Ok(()) } else { Err(states) }
+        });
+        let sluid = field(&last, "%s").ok().trim().to_owned();
+        assert_eq!(field(&sluid, "%i").ok().trim(), last);
+        let shown = client.run("scontrol", &["-o", "show", "job", &sluid]).ok();
+        assert_eq!(shown.matches("ArrayTaskId=").count(), 1, "{shown}");
+        client.run("scontrol", &["update", &format!("job={sluid}"), "comment=chosen"]).ok();
+        assert_eq!(field(&last, "%k").ok().trim(), "chosen");
+        assert_eq!(field(&first, "%k").ok().trim(), "(null)");
+        let inside = ["--overlap", &format!("--jobid={first}"), "printenv", "SLURM_JOB_ID"];
+        assert_eq!(client.run("srun", &inside).ok(), field(&first, "%A").ok());
+        client.run("scontrol", &["requeuehold", &sluid]).ok();
+        eventually("the SLUID of the ended attempt is unknown", || {
+            let ran = field(&sluid, "%i");
+            if ran.err.contains("Invalid job id") { Ok(()) } else { Err(ran.out) }
+        });
+        client.run("scancel", &[field(&last, "%s").ok().trim()]).ok();
+        assert_eq!(field(&first, "%T").ok().trim(), "RUNNING");
+    });
+}
+
+#[test]
+fn a_state_query_lists_all_components_and_a_held_job_has_an_estimate() {
+    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |_, client| {
+        let het = client.sbatch(&["--hold", "-n1", ":", "-n1"], "true").to_string();
+        let listed = client.run("squeue", &["-h", "--only-job-state", "-o%i", "-j", &het]).ok();
+        assert_eq!(listed.lines().count(), 2, "{listed}");
+        let held = client.sbatch(&["--hold", "--exclusive=mcs"], "true");
+        assert_eq!(client.job(held).get("Exclusive"), "MCS");
+        let ran = client.run("srun", &["--test-only", &format!("--jobid={held}")]);
+        assert!(ran.err.contains(&format!("Job {held} to start at")), "{}", ran.err);
+    });
+}

@@ -15,5 +15,9 @@ pub(crate) async fn load<E: Env>(env: &E) -> Zone {
     let name = variable.as_deref().map_or("/etc/localtime", |text| text.trim_start_matches(':'));
     let file = env.fs().read(&Path::new("/usr/share/zoneinfo").join(name), FILE_BYTES_MAX).await;
     let zone = file.ok().and_then(|bytes| Zone::parse(&bytes));
-    zone.or_else(|| Zone::of_rule(name)).unwrap_or_default()
+    let zone = zone.or_else(|| Zone::of_rule(name));
+    if zone.is_none() && variable.is_some() && !matches!(name, "" | "UTC") {
+        tracing::warn!("TZ={name:?} is neither a zone file nor a POSIX rule; using UTC");
+    }
+    zone.unwrap_or_default()
 }

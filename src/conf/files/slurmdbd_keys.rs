@@ -48,7 +48,7 @@ pub const SLURMDBD: &[Key] = &[
     key("MaxPurgeLimit", U32).default("50000").since(V25_05).given("purges run in small batches"),
     key("MaxQueryTimeRange", Time).default("UNLIMITED").honoured(),
     key("MessageTimeout", U16).default("10").honoured(),
-    key("Parameters", Text).partly(&["PreserveCaseUser"]),
+    key("Parameters", Text).partly(&["PreserveCaseUser", "PreserveCaseResource"]),
     key("PidFile", Text).default("/var/run/slurmdbd.pid").honoured(),
     key("PluginDir", Text).default("/usr/lib/slurm").given("flurmdbd loads no plugins"),
     key("PrivateData", Flags(words::PRIVATE_DATA)).honoured(),

@@ -17,8 +17,8 @@ use flurm_rt::{AsyncRuntime, Env};
 use futures_util::future::{Either, join4, select};
 
 use self::backend::Daemon;
-pub(super) use self::config::{connection_flags, effective_config};
 pub use self::config::{config_reply, retention, settings};
+pub(super) use self::config::{connection_flags, effective_config};
 use super::server::Server;
 use super::{Backend, archive};
 use crate::{LogControl, Notify, Own};

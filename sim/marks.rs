@@ -4,6 +4,7 @@
 /// Every mark. A test compares the list with the sources.
 pub const KNOWN: &[&str] = &[
     "FenceProgram failed",
+    "a MAGNETIC reservation attracted a job",
     "a broadcast was aborted because its file hung",
     "a cancelled script told how it ended",
     "a change of controllers was refused",

@@ -42,6 +42,8 @@ const RESUME_JOB: u16 = 1;
 const IGNORE_JOBS: u64 = 1 << 6;
 /// Delete the reservation once it is idle (slurm.h, `RESERVE_FLAG_PURGE_COMP`).
 const PURGE_COMP: u64 = 1 << 20;
+/// Attract jobs that name no reservation (slurm.h, `RESERVE_FLAG_MAGNETIC`).
+const MAGNETIC: u64 = 1 << 32;
 /// `--kill-on-invalid-dep` (slurm.h).
 const KILL_INV_DEP: u64 = 1 << 0;
 /// A port that no client listens on.
@@ -218,6 +220,17 @@ fn booked(name: &str, nodes: u32, lasts_min: u32, idle_max_s: u32) -> Message {
     }))
 }
 
+fn magnetic() -> Message {
+    Message::RequestCreateReservation(Box::new(UpdateReservation {
+        name: Some("magnetic".into()),
+        node_list: Some("ALL".into()),
+        duration: 1,
+        users: Some("root".into()),
+        flags: IGNORE_JOBS | MAGNETIC,
+        ..UpdateReservation::default()
+    }))
+}
+
 /// Builds the message that `scontrol` sends for an order.
 fn order_message(order: &Order) -> Message {
     let job = |job: u32| JobDesc { job_id_str: Some(job.to_string().into()), ..JobDesc::default() };
@@ -258,6 +271,7 @@ fn order_message(order: &Order) -> Message {
         Order::Book { name, nodes, lasts_min, idle_max_s } => {
             booked(name, *nodes, *lasts_min, *idle_max_s)
         }
+        Order::Attract => magnetic(),
         Order::Unreserve(name) => {
             let name = Some(format!("of-{name}"));
             Message::RequestDeleteReservation(ReservationName { name })

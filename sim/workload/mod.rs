@@ -26,6 +26,7 @@ mod submit_twice;
 mod submit_urgent;
 mod submit_with_retry;
 mod suspend_jobs;
+mod use_magnetic;
 mod use_reservations;
 
 use std::fmt::Debug;
@@ -134,6 +135,7 @@ kinds! {
     "submit_twice" => submit_twice::SubmitTwice,
     "submit_placed" => submit_placed::SubmitPlaced,
     "use_reservations" => use_reservations::UseReservations,
+    "use_magnetic" => use_magnetic::UseMagnetic,
     "provoke_panics" => provoke_panics::ProvokePanics,
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,

@@ -161,6 +161,8 @@ pub enum Order {
         /// Idle seconds after which it is purged.
         idle_max_s: u32,
     },
+    /// `scontrol create reservation`, for root, of all nodes for one minute, with `Flags=MAGNETIC`.
+    Attract,
     /// `scontrol update job NumNodes=`.
     Shrink(u32, u32),
     /// `scontrol delete reservation`.
@@ -193,6 +195,7 @@ impl Order {
             | Self::Resume(_)
             | Self::Reserve(..)
             | Self::Book { .. }
+            | Self::Attract
             | Self::Unreserve(_)
             | Self::Down(_)
             | Self::Reconfigure

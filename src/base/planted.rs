@@ -65,6 +65,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ),
     ("model_lets_equals_make_room", "jobs preempt others of equal rank"),
     ("model_forgets_reservations", "jobs start on nodes that are reserved for others"),
+    ("model_spares_attracted_jobs", "jobs outlive the MAGNETIC reservation that attracted them"),
     ("model_forgets_request_keys", "a repeated submission becomes a second job"),
     ("model_grants_more_than_a_node_has", "a start does not check for free resources"),
     ("model_ignores_constraints", "a job starts on nodes without the features it asks for"),

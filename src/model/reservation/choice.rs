@@ -104,6 +104,7 @@ impl Cluster {
         for spec in specs {
             self.change_job(at, start.job, |job, _| job.spec = Arc::new(spec));
             if self.check_start(at, start).is_ok() {
+                flurm_base::sometimes!("a MAGNETIC reservation attracted a job");
                 return;
             }
         }

@@ -71,7 +71,13 @@ impl Cluster {
         }
         let others = self.free_nodes(one).ok()?;
         let fresh = others.iter().filter(|name| !one.nodes.contains(name) && self.is_vacant(name));
-        let fresh: Vec<&NodeName> = fresh.take(useless.len()).collect();
+        let fresh: Vec<&NodeName> = match one.set_constraint() {
+            None => fresh.take(useless.len()).collect(),
+            Some(constraint) => {
+                let offered: Vec<&NodeName> = fresh.collect();
+                self.select_by_features(&constraint, &kept, &offered, useless.len())?
+            }
+        };
         if fresh.is_empty() {
             return None;
         }

@@ -6,6 +6,7 @@
 mod access;
 pub(crate) mod availability;
 pub(crate) mod choice;
+mod features;
 pub(crate) mod lifecycle;
 pub(crate) mod partial_nodes;
 #[cfg(test)]
@@ -234,7 +235,8 @@ impl Reservation {
         let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
         let stays = ends.is_none_or(|end| end > self.start);
         let has_ended = !matches!(job.base, JobBase::Running | JobBase::Suspended);
-        !is_its && stays && !self.lends_to(&job.spec) && !(has_ended && self.is_revised())
+        let is_exempt = is_its || self.lends_to(&job.spec) || has_ended && self.is_revised();
+        stays && !is_exempt
     }
 
     /// Days from an occurrence on `weekday` to the next; `None` if hourly or not recurring

@@ -182,6 +182,17 @@ impl Cluster {
             return Err(Refusal::from(Errno::InvalidNodeName));
         }
         let mut nodes = self.free_nodes(wanted)?;
+        if let Some(constraint) = wanted.set_constraint() {
+            let offered: Vec<&NodeName> = nodes.iter().collect();
+            let chosen =
+                self.select_by_features(&constraint, &[], &offered, count).ok_or_else(|| {
+                    Refusal::new(
+                        Errno::NodesBusy,
+                        format!("no {count} free nodes have these features"),
+                    )
+                })?;
+            nodes = chosen.into_iter().cloned().collect();
+        }
         nodes.truncate(count);
         if nodes.len() < count {
             let text = format!("only {} of {count} nodes are free at that time", nodes.len());
@@ -292,6 +303,8 @@ impl Cluster {
         let runs = |job: &&Job| {
             matches!(job.base, JobBase::Running | JobBase::Suspended)
                 && job.spec.requests.reservation.as_deref() == Some(name)
+                && !(job.spec.requests.is_attracted()
+                    && flurm_base::planted::is("model_spares_attracted_jobs"))
         };
         let running: Vec<_> = self.jobs.values().filter(runs).map(|job| job.id).collect();
         let leaves_by = Some(at + self.settings.reservation_over_run);

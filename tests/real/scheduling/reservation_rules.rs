@@ -76,6 +76,27 @@ fn nodes_of_an_overlap_reservation_are_selected_last() {
 }
 
 #[test]
+fn feature_counts_and_alternatives_select_and_replace_nodes() {
+    let cluster = Cluster::start(&Shape::small().nodes(5));
+    let root = cluster.client();
+    for (nodes, feature) in [("n[1-2]", "a"), ("n[3-5]", "b")] {
+        let features = format!("AvailableFeatures={feature} ActiveFeatures={feature}");
+        scontrol(&root, &format!("update NodeName={nodes} {features}")).ok();
+    }
+    create(&root, "same", "Users=root NodeCnt=3 Features=[a|b]").ok();
+    assert_eq!(shown(&root, "same", "Nodes"), "n[3-5]");
+    delete(&root, "same");
+    create(&root, "many", "Users=root NodeCnt=4 Features=[a*3&b*1]").refused();
+    create(&root, "r", "Users=root NodeCnt=2 Features=[a*1&b*1]").ok();
+    assert_eq!(shown(&root, "r", "Nodes"), "n[1,3]");
+    scontrol(&root, "update NodeName=n3 State=DOWN Reason=test").ok();
+    eventually("another node with b replaces n3", || {
+        let nodes = shown(&root, "r", "Nodes");
+        if nodes == "n[1,4]" { Ok(()) } else { Err(nodes) }
+    });
+}
+
+#[test]
 fn a_completing_job_holds_neither_its_reservation_nor_its_nodes() {
     each_release(&Shape::small().nodes(1).line("KillWait=5"), |cluster, client| {
         let root = root_of(cluster, client);

@@ -190,16 +190,20 @@ fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused>
     if size_max == 0 {
         return Err(refuse("MaxArraySize is 0".into()));
     }
-    let (list, most) = match text.split_once('%') {
-        None => (text.as_str(), None),
-        Some((list, most)) => {
-            let number = most.parse::<u32>();
-            (
-                list,
-                Some(number.map_err(|_| refuse(format!("invalid array task throttle {most:?}")))?),
-            )
+    // Any range may have a throttle, and the first one counts. An empty one, as from an unset shell
+    // variable, sets no limit.
+    let (mut ranges, mut most) = (Vec::new(), None);
+    for range in text.split(',') {
+        let (range, throttle) = range.split_once('%').map_or((range, None), |(r, t)| (r, Some(t)));
+        ranges.push(range);
+        if let Some(throttle) = throttle.map(|text| text.trim_end_matches(']')) {
+            let number = if throttle.is_empty() { Ok(0) } else { throttle.parse::<u32>() };
+            let number =
+                number.map_err(|_| refuse(format!("invalid array task throttle {throttle:?}")))?;
+            most.get_or_insert(number);
         }
-    };
+    }
+    let list = &ranges.join(",");
     let tasks = TaskSet::parse(list, size_max).map_err(refuse)?;
     let step = list.split_once(':').and_then(|(_, rest)| rest.split(',').next());
     let step = step.and_then(|step| step.parse().ok()).unwrap_or(1);

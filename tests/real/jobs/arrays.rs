@@ -165,6 +165,16 @@ fn arrays_that_the_site_does_not_take_are_refused_in_slurms_words() {
 }
 
 #[test]
+fn a_throttle_may_be_empty_or_follow_any_range() {
+    let cluster = Cluster::start(&Shape::small());
+    let client = alice(&cluster);
+    for (array, shown) in [("1-3%", "1-3"), ("1-3%2,7-8%5", "1-3,7-8%2"), ("[1-3%2]", "1-3%2")] {
+        let id = client.sbatch(&["-H", &format!("--array={array}")], "exit 0");
+        assert_eq!(queue(&client, id, &[]), [format!("{id}_[{shown}] PENDING JobHeldUser")]);
+    }
+}
+
+#[test]
 fn another_user_cannot_touch_an_array() {
     let cluster = Cluster::start(&Shape::small());
     let client = alice(&cluster);

@@ -22,6 +22,9 @@ const OF_CONTROLLER: u16 = 3;
 const OF_SLURMDBD: u16 = 4;
 const OF_DATABASE: u16 = 5;
 const OF_OTHERS: u16 = 7;
+/// In a stored trigger's events: it was set by SLUID, by which `strigger --get` then finds it. Slurm's
+/// events do not use this bit.
+const BY_SLUID: u32 = 1 << 31;
 /// Bias added to offsets on the wire.
 const OFFSET_ZERO: i32 = 0x8000;
 
@@ -76,9 +79,10 @@ pub(crate) fn set(
         return Err(Refused::because(Errno::AccessDenied.number(), text));
     }
     let [sent] = &msg.triggers[..] else { return Err(Errno::NotSupported.into()) };
+    let by_sluid = sent.res_type == OF_JOB && sluid_in(sent).is_some();
     let trigger = Trigger {
         of: watched(sent, cluster)?,
-        events: sent.trig_type,
+        events: sent.trig_type | if by_sluid { BY_SLUID } else { 0 },
         offset_s: i32::from(sent.offset) - OFFSET_ZERO,
         permanent: sent.flags & PERMANENT != 0,
         uid: caller.uid,
@@ -113,8 +117,12 @@ fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
     Ok(of)
 }
 
+fn sluid_in(sent: &Sent) -> Option<u64> {
+    sent.res_id.as_deref().and_then(flurm_wire::token::sluid_of)
+}
+
 fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refused> {
-    if let Some(sluid) = sent.res_id.as_deref().and_then(flurm_wire::token::sluid_of) {
+    if let Some(sluid) = sluid_in(sent) {
         let job = cluster.job_of_attempt(flurm_base::AttemptId(sluid));
         return Ok(job.ok_or(Errno::InvalidJobId)?.id);
     }
@@ -145,7 +153,12 @@ pub(crate) fn clear(
 pub(crate) fn shown(view: &ViewContext<'_>) -> Message {
     let show = |(id, trigger): (u32, &Trigger)| {
         let (res_type, res_id) = match &trigger.of {
-            Watched::Job(job) => (OF_JOB, job.to_string()),
+            Watched::Job(job) => match view.cluster.job(*job) {
+                Some(job) if trigger.events & BY_SLUID != 0 => {
+                    (OF_JOB, flurm_wire::token::sluid_text(job.attempt.0))
+                }
+                _ => (OF_JOB, job.to_string()),
+            },
             Watched::Nodes(names) if names.is_empty() => (OF_NODE, String::from("*")),
             Watched::Nodes(names) => (OF_NODE, view.host_list(names)),
             Watched::Controllers => (OF_CONTROLLER, String::from("*")),
@@ -158,7 +171,7 @@ pub(crate) fn shown(view: &ViewContext<'_>) -> Message {
             trig_id: id,
             res_type,
             res_id: Some(res_id),
-            trig_type: trigger.events,
+            trig_type: trigger.events & !BY_SLUID,
             control_inx: 0,
             offset: u16::try_from(trigger.offset_s + OFFSET_ZERO).unwrap_or(0),
             user_id: trigger.uid,

@@ -99,7 +99,6 @@ fn job(
         let text = format!("{name} is both required and excluded");
         return Err(Refused::because(Errno::InvalidNodeName.number(), text));
     }
-    let work_dir = text(&desc.work_dir);
     let mut requests = requests(desc);
     requests.reserve(desc.reservation.as_deref());
     if batch.is_none() {
@@ -122,7 +121,7 @@ fn job(
         comment: text(&desc.comment),
         admin_comment: text(&desc.admin_comment)
             .filter(|_| submitter.level >= Level::Administrator),
-        work_dir: work_dir.unwrap_or_else(|| "/".into()),
+        work_dir: text(&desc.work_dir).unwrap_or_else(|| "/".into()),
         streams: streams(desc).into(),
         batch,
         size: crate::node::gres::sized(size, &gres),

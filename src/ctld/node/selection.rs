@@ -1,6 +1,7 @@
-//! Node lists in administrative requests: names, `ALL` and `NodeSet`s, with `+` and `-` in updates.
+//! Node lists in administrative requests: names, `ALL`, `NodeSet`s and host names, with `+` and `-`
+//! in updates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
 use flurm_model::{Cluster, Errno, NodeName};
@@ -12,6 +13,7 @@ pub(crate) fn select(cluster: &Cluster, text: &str, key: &str) -> Result<Vec<Nod
     let invalid = |cause: String| Refused::because(Errno::InvalidNodeName.number(), cause);
     let words = Hostlist::parse(text).map_err(|error| invalid(format!("{key}={text}: {error}")))?;
     let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut by_host = None;
     for word in words.iter().filter(|word| seen.insert(word.clone())) {
         if let Some(node) = cluster.node(&word) {
             names.push(node.conf.name.clone());
@@ -19,13 +21,27 @@ pub(crate) fn select(cluster: &Cluster, text: &str, key: &str) -> Result<Vec<Nod
             let nodes = cluster.nodes().filter(|node| !node.removed);
             names.extend(nodes.map(|node| node.conf.name.clone()));
         } else {
-            let members = node_set(cluster, &word);
+            let of_host = || {
+                let first =
+                    by_host.get_or_insert_with(|| first_nodes(cluster)).get(word.as_str())?;
+                Some(vec![(*first).clone()])
+            };
+            let members = node_set(cluster, &word).or_else(of_host);
             names.extend(members.ok_or_else(|| invalid(format!("{word}: no such node")))?);
         }
     }
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));
     Ok(names)
+}
+
+/// Returns the first node of each `NodeHostname`, which Slurm accepts as an alias.
+fn first_nodes(cluster: &Cluster) -> BTreeMap<&str, &NodeName> {
+    let mut first = BTreeMap::new();
+    for node in cluster.nodes().filter(|node| !node.removed) {
+        first.entry(node.conf.hostname.as_str()).or_insert(&node.conf.name);
+    }
+    first
 }
 
 /// Returns whether `text` changes a list instead of replacing it (`Nodes+=`, `Nodes-=`).

@@ -114,7 +114,7 @@ fn a_long_nodelist_names_candidates() {
 
 #[test]
 fn a_sluid_selects_one_attempt_of_one_record() {
-    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |_, client| {
+    with_releases(&[Release::V26_05], Cluster::start(&Shape::small()), |cluster, client| {
         let field = |job: &str, format: &str| client.run("squeue", &["-hj", job, "-o", format]);
         let array = client.sbatch(&["--array=0-1"], UNTIL_FINISHED).to_string();
         // The last task has the job ID of the whole array.
@@ -130,6 +130,10 @@ fn a_sluid_selects_one_attempt_of_one_record() {
         client.run("scontrol", &["update", &format!("job={sluid}"), "comment=chosen"]).ok();
         assert_eq!(field(&last, "%k").ok().trim(), "chosen");
         assert_eq!(field(&first, "%k").ok().trim(), "(null)");
+        let root = cluster.client().release(Release::V26_05);
+        let job = format!("--jobid={sluid}");
+        root.run("strigger", &["--set", &job, "--fini", "--program=/bin/true"]).ok();
+        assert!(root.run("strigger", &["--get", &job]).ok().contains("fini"));
         let inside = ["--overlap", &format!("--jobid={first}"), "printenv", "SLURM_JOB_ID"];
         assert_eq!(client.run("srun", &inside).ok(), field(&first, "%A").ok());
         client.run("scontrol", &["requeuehold", &sluid]).ok();

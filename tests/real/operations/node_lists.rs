@@ -19,6 +19,15 @@ fn all_and_node_sets_stand_for_their_nodes() {
 }
 
 #[test]
+fn a_host_name_stands_for_its_first_node() {
+    let cluster = cluster();
+    let root = cluster.client();
+    let nodes = format!("Nodes={}", flurm_tests::conf::hostname());
+    root.run("scontrol", &["create", "PartitionName=p", &nodes]).ok();
+    assert_eq!(root.run("sinfo", &["-h", "-pp", "-o%N"]).ok(), "n1\n");
+}
+
+#[test]
 fn lists_of_addresses_pair_up_with_nodes() {
     let cluster = cluster();
     let root = cluster.client();

@@ -116,7 +116,9 @@ impl Server {
         let name = format!("empty-{self:?}").to_lowercase();
         let template = cache().join(&name);
         if !template.exists() {
-            let fresh = cache().join(format!("{name}.{}", std::process::id()));
+            // A PID is not unique among the PID namespaces of ci/conformance.
+            let unique = fs::read_to_string("/proc/sys/kernel/random/uuid").expect("read a UUID");
+            let fresh = cache().join(format!("{name}.{}", unique.trim()));
             fs::create_dir_all(&fresh).expect("create a data directory");
             match self {
                 Self::Mariadb => initialise_mariadb(&fresh),

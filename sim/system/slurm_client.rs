@@ -224,11 +224,17 @@ fn magnetic() -> Message {
     Message::RequestCreateReservation(Box::new(UpdateReservation {
         name: Some("magnetic".into()),
         node_list: Some("ALL".into()),
-        duration: 1,
+        duration: 4,
         users: Some("root".into()),
         flags: IGNORE_JOBS | MAGNETIC,
         ..UpdateReservation::default()
     }))
+}
+
+fn shortened() -> Message {
+    let name = Some("magnetic".into());
+    let change = UpdateReservation { name, duration: 1, ..UpdateReservation::default() };
+    Message::RequestUpdateReservation(Box::new(change))
 }
 
 /// Builds the message that `scontrol` sends for an order.
@@ -272,6 +278,7 @@ fn order_message(order: &Order) -> Message {
             booked(name, *nodes, *lasts_min, *idle_max_s)
         }
         Order::Attract => magnetic(),
+        Order::Shorten => shortened(),
         Order::Unreserve(name) => {
             let name = Some(format!("of-{name}"));
             Message::RequestDeleteReservation(ReservationName { name })

@@ -1,4 +1,4 @@
-//! Reserves every node for a minute with `MAGNETIC`, and submits jobs that name no reservation.
+//! Reserves every node with `MAGNETIC`, submits jobs that name no reservation, and then shortens it.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,14 @@ use crate::world::history::{Answer, Effect, History, Order};
 use crate::world::script::Plan;
 use crate::world::{Nanos, SECOND, TaskFuture};
 
-/// Duration of the reservation that [`Order::Attract`] creates.
+/// Time limit of the jobs, which fit in the reservation until it is shortened.
+const LIMIT_MIN: u32 = 2;
+/// Duration of the reservation after [`Order::Shorten`].
 const LASTS: Nanos = 60 * SECOND;
 /// Allowance for detection, the termination request and `KillWait`.
 const END_MAX: Nanos = 20 * SECOND;
 
-/// One operator, whose jobs have no time limit.
+/// One operator.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UseMagnetic {
@@ -52,29 +54,32 @@ impl Workload for UseMagnetic {
                 let (run, cpus) =
                     (what.run.draw(&mut ctx.rng), what.cpus.draw(&mut ctx.rng) as u32);
                 let plan = Plan { run, cpus, key: Some(key.clone()), ..Plan::default() };
-                ctx.submit(&JobRequest { key, plan, ..JobRequest::default() }).await;
+                let time_limit_min = Some(LIMIT_MIN);
+                ctx.submit(&JobRequest { key, plan, time_limit_min, ..JobRequest::default() })
+                    .await;
             }
+            ctx.pause(SpanRange::secs(5, 20)).await;
+            ctx.order(Order::Shorten).await;
         })
     }
 
     /// A job that starts during the reservation belongs to it, and so ends with it.
     fn check(&self, history: &History) -> Result<(), String> {
         let healed = history.healed_at().unwrap_or(Nanos::MAX);
-        let (mut surely_active_until, mut ends_by) = (0, Nanos::MAX);
+        let (mut created, mut is_whole, mut ends_by) = (0, false, Nanos::MAX);
         let mut attracted = BTreeMap::new();
         for (at, effect) in history.effects() {
             match effect {
-                Effect::Ordering(Order::Attract) => {
-                    surely_active_until =
-                        (at + LASTS).saturating_sub(history.clocks_wrong + SECOND);
-                }
-                Effect::Ordered(Order::Attract, Answer::Done) => {
-                    ends_by = healed.max(at + LASTS).saturating_add(END_MAX + history.clocks_wrong);
+                Effect::Ordered(Order::Attract, Answer::Done) => (created, is_whole) = (*at, true),
+                Effect::Ordering(Order::Shorten) => is_whole = false,
+                Effect::Ordered(Order::Shorten, Answer::Done) => {
+                    let end = healed.max(*at).max(created + LASTS);
+                    ends_by = end.saturating_add(END_MAX + history.clocks_wrong);
                 }
                 Effect::Started(process) => {
                     let is_own =
                         process.key.as_ref().is_some_and(|key| key.starts_with("attracted-"));
-                    attracted.insert(process.job, is_own && *at < surely_active_until);
+                    attracted.insert(process.job, is_own && is_whole);
                 }
                 Effect::Gone(process, _)
                     if attracted.get(&process.job) == Some(&true) && *at > ends_by =>

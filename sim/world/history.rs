@@ -161,8 +161,10 @@ pub enum Order {
         /// Idle seconds after which it is purged.
         idle_max_s: u32,
     },
-    /// `scontrol create reservation`, for root, of all nodes for one minute, with `Flags=MAGNETIC`.
+    /// `scontrol create reservation`, for root, of all nodes for four minutes, with `Flags=MAGNETIC`.
     Attract,
+    /// `scontrol update reservation Duration=1`, of the one that [`Order::Attract`] created.
+    Shorten,
     /// `scontrol update job NumNodes=`.
     Shrink(u32, u32),
     /// `scontrol delete reservation`.
@@ -196,6 +198,7 @@ impl Order {
             | Self::Reserve(..)
             | Self::Book { .. }
             | Self::Attract
+            | Self::Shorten
             | Self::Unreserve(_)
             | Self::Down(_)
             | Self::Reconfigure

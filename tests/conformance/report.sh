@@ -4,6 +4,7 @@
 #   report.sh WORK
 #
 # WORK/flurm has a line `RELEASE TEST VERDICT` for every test, and WORK/slurm for those that did not pass.
+# WORK/commit names the commit that was tested.
 set -euo pipefail
 work="$1" here="$(dirname "$0")"
 
@@ -44,7 +45,8 @@ rows() { # release, whether Slurm passes them (1 or 0)
 cat <<HEAD
 # Slurm's own testsuite against FLURM
 
-\`ci/conformance --suite PATH --current PATH --update\` writes this page from one run of two suites, both unmodified:
+\`ci/conformance --suite PATH --current PATH --update\` writes this page from one run, here at commit $(cat "$work/commit"), of
+two unmodified suites:
 
 - Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients.
 - The Python tests of Slurm's master branch (August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that

@@ -1,4 +1,4 @@
-//! Who may use a reservation, where the answer depends on `SlurmUser` or the account hierarchy.
+//! Reservation access checks that depend on `SlurmUser` or the account hierarchy.
 
 use std::slice;
 

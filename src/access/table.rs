@@ -138,7 +138,8 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
 
 /// Source: slurmd's `req.c`.
 pub(crate) const NODE: &[Rule] = rules! { names:
-    // From users. A step or file needs a credential that a controller signed for its owner.
+    // From users. A step or file needs a credential that a controller signed for its owner,
+    // except a step that SlurmUser launches with `--no-allocate`.
     REQUEST_LAUNCH_TASKS => Checked(OwnerOrSlurmUser, BAD_CREDENTIAL);
     REQUEST_FILE_BCAST => Checked(Owner, BAD_CREDENTIAL);
     REQUEST_SIGNAL_TASKS => Checked(OwnerOrSlurmUser, INVALID_USER);

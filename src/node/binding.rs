@@ -444,7 +444,7 @@ pub fn mask_of(text: &str) -> Option<BitSet> {
 }
 
 /// A mask without leading zeros and prefix.
-fn short_mask(cpus: &BitSet) -> String {
+pub(crate) fn short_mask(cpus: &BitSet) -> String {
     let size = cpus.iter().last().map_or(1, |last| last + 1);
     let size = u32::try_from(size).unwrap_or(CPUS_MAX);
     let bits = Bits::from_indices(size, cpus.iter().filter_map(|cpu| u32::try_from(cpu).ok()));

@@ -338,6 +338,13 @@ impl Ledger {
         self.evict_oldest_ended();
     }
 
+    /// Removes every trace of an attempt that no controller can order again.
+    pub fn forget(&mut self, job: JobId, attempt: AttemptId) {
+        if self.phase(job, attempt).is_some() {
+            self.jobs.remove(&job);
+        }
+    }
+
     /// The attempts that are launched or ending, for registration.
     pub fn live(&self) -> impl Iterator<Item = (JobId, AttemptId, Phase)> + '_ {
         let live = self.jobs.iter().filter(|(_, entry)| entry.phase != Phase::Ended);

@@ -5,7 +5,9 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use flurm_rt::{Namespaces, PluginTask, Plugins, Proc, Spawn, SpawnError, SpawnStage, StreamsOpen};
+use flurm_rt::{
+    MemoryPolicy, Namespaces, PluginTask, Plugins, Proc, Spawn, SpawnError, SpawnStage, StreamsOpen,
+};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
@@ -173,6 +175,10 @@ impl Proc for Processes {
         let mut plan = self.plan(&spawn)?;
         plan.namespace = Some(joined);
         self.carry_out(spawn, plan).await
+    }
+
+    async fn set_memory_policy(&self, policy: MemoryPolicy) -> io::Result<()> {
+        spawner::run(move || spawner::set_memory_policy(&policy)).await?
     }
 
     fn plugins(&self) -> Option<&dyn Plugins> {

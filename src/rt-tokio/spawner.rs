@@ -9,6 +9,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 
+use flurm_rt::MemoryPolicy;
 use tokio::sync::oneshot;
 
 use crate::child::{Plan, Prepared, VFORK_FLAGS};
@@ -80,6 +81,25 @@ pub(crate) async fn run<T: Send + 'static>(
     }));
     requests()?.send(request).map_err(|_| gone())?;
     answer.await.map_err(|_| gone())
+}
+
+/// Sets the memory policy of the calling thread, which its children inherit.
+pub(crate) fn set_memory_policy(policy: &MemoryPolicy) -> io::Result<()> {
+    const WORD_BITS: usize = libc::c_ulong::BITS as usize;
+    let (mode, nodes): (_, Vec<usize>) = match policy {
+        MemoryPolicy::Default => (libc::MPOL_DEFAULT, Vec::new()),
+        MemoryPolicy::Bind(nodes) => (libc::MPOL_BIND, nodes.iter().collect()),
+        MemoryPolicy::Prefer(nodes) => (libc::MPOL_PREFERRED, nodes.iter().take(1).collect()),
+    };
+    let mut mask: Vec<libc::c_ulong> = vec![0; nodes.last().unwrap_or(&0) / WORD_BITS + 1];
+    nodes.iter().for_each(|node| mask[node / WORD_BITS] |= 1 << (node % WORD_BITS));
+    // The kernel reads one bit less than it is told.
+    let bits = mask.len() * WORD_BITS + 1;
+    // SAFETY: the mask outlives the call, which reads no more than its length.
+    match unsafe { libc::syscall(libc::SYS_set_mempolicy, mode, mask.as_ptr(), bits) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 fn gone() -> io::Error {

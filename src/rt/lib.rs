@@ -29,8 +29,8 @@ pub use plugins::{
 };
 pub use pmix::{PmixEvent, PmixJob, PmixServer};
 pub use process::{
-    Child, Container, ExitStatus, ForkServer, Handed, Ident, Limit, Output, Proc, Spawn,
-    SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
+    Child, Container, ExitStatus, ForkServer, Handed, Ident, Limit, MemoryPolicy, Output, Proc,
+    Spawn, SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
 };
 
 use std::sync::Arc;

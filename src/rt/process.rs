@@ -71,6 +71,17 @@ pub struct Limit {
     pub soft: u64,
 }
 
+/// The NUMA nodes that a process allocates memory from (`set_mempolicy(2)`).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemoryPolicy {
+    /// Any node, the nearest first.
+    Default,
+    /// Only these nodes.
+    Bind(BitSet),
+    /// The first of these nodes, and any other once that is full.
+    Prefer(BitSet),
+}
+
 /// An opaque, runtime-specific connection to pass to a child process. Compares by identity.
 #[derive(Clone)]
 pub struct Handed(pub Arc<dyn Any + Send + Sync>);
@@ -338,6 +349,14 @@ pub trait Proc: Send + Sync + 'static {
         async {
             Err(SpawnError { stage: SpawnStage::Fork, source: io::ErrorKind::Unsupported.into() })
         }
+    }
+    /// Sets the memory policy of the processes that are spawned afterwards. Does nothing in runtimes
+    /// without NUMA.
+    fn set_memory_policy(
+        &self,
+        _policy: MemoryPolicy,
+    ) -> impl Future<Output = io::Result<()>> + Send {
+        async { Ok(()) }
     }
     /// The host of SPANK plugins, if the runtime has one.
     fn plugins(&self) -> Option<&dyn Plugins> {

@@ -233,7 +233,8 @@ pub(crate) const ROWS: &[Row] = rows! {
     "cpu-bind" ["cpu_bind" "cpu_bind_type"] Honoured, "for steps, with `TaskPlugin=task/affinity`",
         "binding::tasks_are_bound_to_cpus_of_their_own",
         "binding::scripts_are_bound_to_what_their_job_has";
-    "mem-bind" ["mem_bind" "mem_bind_type"] Recorded, "as with `TaskPlugin=task/none`";
+    "mem-bind" ["mem_bind" "mem_bind_type"] Honoured, "for steps, with `TaskPlugin=task/affinity`",
+        "binding::tasks_allocate_memory_on_the_numa_nodes_asked_for";
     "mincpus" ["pn_min_cpus"] Honoured, "", "shapes::a_job_gets_the_cpus_and_tasks_it_asks_for";
     "nice" ["nice"] Honoured, "negative values need an operator; refused: Invalid --nice value", "shapes::users_may_only_be_nice";
     "no-kill" ["kill_on_node_fail"] Honoured, "", "model: a_job_may_go_on_without_a_failed_node";

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId};
+use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Proc};
 use flurm_wire::messages::SlurmdStatus;
@@ -166,7 +167,8 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let version = text(daemon, "/proc/sys/kernel/version").await;
     let os = text(daemon, "/proc/sys/kernel/ostype").await;
     let tmp_disk = tmp_disk_mib(daemon).await;
-    let live: Vec<_> = daemon.ledger().live().collect();
+    // The controllers would kill a job that they do not know.
+    let live: Vec<_> = daemon.ledger().live().filter(|(job, ..)| !is_unallocated(*job)).collect();
     let step = |&(job, attempt, _): &(JobId, AttemptId, _)| {
         // After only a prolog launch, the controllers must not consider the script launched.
         let step =

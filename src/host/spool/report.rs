@@ -6,6 +6,7 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 use flurm_conf::Conf;
 use flurm_node::batch::{BatchEnd, BatchOrder};
+use flurm_node::launch::is_unallocated;
 use flurm_node::step::{StepEnd, StepOrder};
 use flurm_node::usage::Tally;
 use flurm_rt::{AsyncRuntime, Env, Fs};
@@ -68,7 +69,10 @@ pub(crate) async fn report_step<E: Env>(
         jobacct: Some(jobacct),
         send_to_stepmgr: false,
     }));
-    let errno = send_until_acknowledged(setup, &message).await;
+    let errno = match is_unallocated(order.job) {
+        true => Errno::SLURM_SUCCESS,
+        false => send_until_acknowledged(setup, &message).await,
+    };
     if errno != Errno::SLURM_SUCCESS {
         tracing::info!(target: COMPLETION_REPORT, job = order.job.0, "the controllers ignored the step completion: {errno}");
     }

@@ -14,6 +14,7 @@ pub(crate) mod gather;
 pub(crate) mod io;
 pub(crate) mod job_user;
 pub(crate) mod login;
+pub(crate) mod memory_binding;
 pub(crate) mod memory_watch;
 pub(crate) mod mpi;
 pub(crate) mod namespace;

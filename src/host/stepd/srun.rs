@@ -14,7 +14,7 @@ use crate::auth::munge::UID_ANY;
 use crate::net::rpc::RpcError;
 use crate::setup::Setup;
 use crate::stepd::io::hub::{Hub, Listener};
-use crate::stepd::io::task_exits::{GATHER_MAX, TaskExits};
+use crate::stepd::io::task_exits::TaskExits;
 
 /// Timeout of a message to srun.
 static SEND_TIMEOUT: Knob<Duration> = Knob::new(
@@ -61,10 +61,9 @@ impl<E: Env> Srun<'_, E> {
     pub(crate) async fn ended(&self, hub: &Hub<E>, ends: &TaskExits, (task, status): (u32, u32)) {
         let lies = flurm_base::planted::is("host_tells_srun_of_success");
         let listeners = hub.task_ended(task);
-        if ends.add(task, if lies { 0 } else { status }) < self.order.tasks.len() {
-            E::Rt::sleep(GATHER_MAX.get()).await;
-        }
-        for (return_code, task_ids) in ends.take() {
+        let status = if lies { 0 } else { status };
+        for (return_code, task_ids) in ends.gather::<E>(task, status, self.order.tasks.len()).await
+        {
             let message = Message::MessageTaskExit(TaskExit {
                 return_code,
                 num_tasks: narrow_count(task_ids.len()),

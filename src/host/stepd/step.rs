@@ -31,6 +31,7 @@ use crate::stepd::io::hub::{Hub, Source};
 use crate::stepd::io::label::Labels;
 use crate::stepd::io::log::StepLog;
 use crate::stepd::io::task_exits::TaskExits;
+use crate::stepd::memory_binding::MemoryBinder;
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::mpi::pmi::{self, Pmi};
 use crate::stepd::mpi::pmix::Pmix;
@@ -187,6 +188,7 @@ struct Launcher<'a, E: Env> {
     oci: Option<Arc<Oci<E>>>,
     log: StepLog<E>,
     ends: TaskExits,
+    memory: Option<MemoryBinder>,
 }
 
 impl<'a, E: Env> Step<'a, E> {
@@ -210,7 +212,7 @@ impl<'a, E: Env> Step<'a, E> {
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         for local_id in 0..order.tasks.len() {
-            let started = step.launcher.start(env, local_id, &user, container).await;
+            let started = step.launcher.start_bound(env, local_id, &user, container).await;
             let mut child = match started {
                 Ok((child, writers)) => {
                     step.pumps.extend(writers);
@@ -388,7 +390,9 @@ impl<'a, E: Env> Launcher<'a, E> {
         let oci = oci.map_err(|text| (Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text))?;
         let (oci, log, ends) =
             (oci.map(Arc::new), StepLog::of(order, &links.hub), TaskExits::default());
-        let launcher = Launcher { srun, links: links.clone(), watch, variables, oci, log, ends };
+        let memory = MemoryBinder::of(setup, order).await;
+        let launcher =
+            Launcher { srun, links: links.clone(), watch, variables, oci, log, ends, memory };
         let outcome = links.spank.user_init(&order.work_dir).await;
         settle(order, links, outcome, Errno::ESLURMD_EXECVE_FAILED).await?;
         Ok((launcher, user))
@@ -422,6 +426,26 @@ impl<'a, E: Env> Launcher<'a, E> {
             let addr = SocketAddr::new(order.srun, port);
             detach::<E>(channel::follow_window(env.clone(), addr, terminal));
         }
+    }
+
+    /// Starts a task and its prologs under the task's memory policy.
+    async fn start_bound(
+        &self,
+        env: &E,
+        local_id: usize,
+        user: &User,
+        container: &str,
+    ) -> Result<(<E::Proc as Proc>::Child, Vec<Join<E, ()>>), StartError> {
+        if let Some(memory) = &self.memory
+            && let Err(text) = memory.bind(env, self.srun.order, local_id).await
+        {
+            return Err(self.failed(local_id, &text, 1).await);
+        }
+        let started = self.start(env, local_id, user, container).await;
+        if self.memory.is_some() {
+            MemoryBinder::unbind(env).await;
+        }
+        started
     }
 
     async fn start(
@@ -598,11 +622,14 @@ impl<'a, E: Env> Launcher<'a, E> {
         self.source(stream, local_id).write_text(&self.links.hub, &format!("{text}{end}")).await;
     }
 
-    /// Writes the verbose `--gpu-bind` and `--cpu-bind` lines, if requested.
+    /// Writes the verbose `--gpu-bind`, `--mem-bind` and `--cpu-bind` lines, if requested.
     async fn report_binding(&self, local_id: usize, pid: u32) {
         let order = self.srun.order;
         if let Some(text) = order.devices.get(local_id).and_then(|devices| devices.said.as_ref()) {
             self.write_text(local_id, text).await;
+        }
+        if let Some(text) = self.memory.as_ref().and_then(|it| it.report(order, local_id, pid)) {
+            self.write_text(local_id, &text).await;
         }
         let (Some(cpus), Some(task)) = (order.cpus.get(local_id), order.tasks.get(local_id)) else {
             return;

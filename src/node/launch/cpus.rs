@@ -15,7 +15,7 @@ const AUTO: [(u64, u32); 3] =
 const BLOCKS: u16 = 1 << 12;
 
 /// Returns whether task/affinity is enabled.
-fn binds(conf: &Conf) -> bool {
+pub(super) fn binds(conf: &Conf) -> bool {
     conf.text("TaskPlugin").split(',').any(|name| name.trim().ends_with("affinity"))
 }
 

@@ -9,10 +9,12 @@ mod cpus;
 mod environment;
 mod extern_step;
 mod gres;
+mod memory;
 mod spank;
 mod step;
 #[cfg(test)]
 mod tests;
+mod unallocated;
 
 use flurm_conf::{Conf, NodeConf};
 use flurm_wire::Errno;
@@ -22,8 +24,10 @@ pub use self::cgroup::CgroupRules;
 pub use self::environment::with_overrides;
 pub use self::extern_step::extern_step_order;
 pub use self::gres::{NodeGres, SharedGresError, add_detected_gpus, job_facts};
+pub use self::memory::MemoryBinding;
 pub use self::spank::SpankOrder;
 pub use self::step::{StepRequest, check_supported, step_order};
+pub use self::unallocated::{is_unallocated, unallocated_credential, without_allocation};
 use crate::access::CredentialError;
 use crate::batch::NodeAddress;
 use crate::binding::Topology;

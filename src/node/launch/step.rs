@@ -8,7 +8,7 @@ use flurm_wire::launch_fields::attempt_of;
 use flurm_wire::records::{Credential, CredentialBody, LaunchTasks};
 use flurm_wire::{NO_VAL, Release};
 
-use super::{LaunchError, LocalNode, cgroup, cpus, environment, gres};
+use super::{LaunchError, LocalNode, cgroup, cpus, environment, gres, memory};
 use crate::access::{Caller, check_step_credential, index_in};
 use crate::batch::OPEN_MODE_APPEND;
 use crate::step::{HetOffsets, Mpi, StepOrder, launch_flags};
@@ -31,8 +31,8 @@ pub struct StepRequest<'a> {
     pub srun: IpAddr,
 }
 
-/// Rejects unsupported options. Call it before verifying the credential: with `--no-allocate` srun
-/// has no valid one.
+/// Rejects `--no-allocate`, for a caller that serves only steps with a signed credential.
+/// [`super::unallocated_credential`] authorizes the others.
 ///
 /// # Errors
 /// [`LaunchError::Unsupported`], naming the option.
@@ -68,6 +68,7 @@ pub fn step_order(
     let ends_together = oom_kills_step(local, launch, release);
     let mut own = gres::of_step(local, body, in_job);
     own.extend(environment::of_step(release, body, ends_together));
+    own.extend(memory::variables(launch));
     // The step daemon reads its sampling interval from here.
     let frequency = launch.acctg_freq.as_deref().filter(|text| !text.is_empty());
     own.extend(frequency.map(|text| format!("SLURM_ACCTG_FREQ={text}")));

@@ -197,3 +197,27 @@ fn nodes_and_partitions_say_how_tasks_are_bound() {
         assert!(!root.run("scontrol", &["show", "partition"]).ok().contains("CpuBind"));
     });
 }
+
+#[test]
+fn tasks_allocate_memory_on_the_numa_nodes_asked_for() {
+    if !std::path::Path::new("/proc/self/numa_maps").exists() {
+        return flurm_tests::skip("the kernel has no NUMA support");
+    }
+    run_test(&bound(), |_, client| {
+        let show = "echo $(head -1 /proc/self/numa_maps | cut -d' ' -f2) $SLURM_MEM_BIND";
+        let run = |bind| client.run("srun", &[&format!("--mem-bind={bind}"), "sh", "-c", show]);
+        for (bind, shown) in [
+            ("none", "default quiet,none\n"),
+            ("rank", "bind:0 quiet,rank\n"),
+            ("local", "bind:0 quiet,local\n"),
+            ("map_mem:0", "bind:0 quiet,map_mem:0\n"),
+            ("prefer,mask_mem:1", "prefer:0 quiet,prefer,mask_mem:1\n"),
+        ] {
+            assert_eq!(run(bind).ok(), shown);
+        }
+        let verbose = run("verbose,map_mem:0");
+        assert!(verbose.err.contains("mem-bind=MAP - n1, task  0  0 ["), "{verbose:?}");
+        let missing = run("map_mem:999");
+        assert!(missing.status != 0 && missing.err.contains("NUMA node 999"), "{missing:?}");
+    });
+}

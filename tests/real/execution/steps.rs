@@ -598,3 +598,35 @@ fn a_stopped_task_does_not_run_again_at_the_time_limit() {
     assert_eq!(crate::ended(&client, id).get("JobState"), "TIMEOUT");
     assert!(!cluster.work().join("ran").exists());
 }
+
+#[test]
+fn tasks_that_are_killed_together_are_reported_together() {
+    each_release(|_, client| {
+        let script = "[ $SLURM_PROCID = 1 ] || exec sleep 300";
+        let ran = client.run("srun", &["-N1", "-n10", "-O", "-W1", "sh", "-c", script]);
+        assert!(ran.err.contains("tasks 0,2-9: Killed"), "{ran:?}");
+    });
+}
+
+#[test]
+fn only_root_and_slurm_user_run_steps_without_an_allocation() {
+    all_releases(&Shape::small(), |cluster, client| {
+        let refused = client.run("srun", &["-Z", "-w", "n1", "touch", "ran"]);
+        assert!(refused.status != 0 && refused.err.contains("denied"), "{refused:?}");
+        assert!(!cluster.work().join("ran").exists());
+    });
+    let cluster = Cluster::start(&Shape::small());
+    for release in releases(&Release::ALL) {
+        let root = cluster.client().release(release);
+        let ran = root.run("srun", &["-Z", "-w", "n[1-2]", "printenv", "SLURMD_NODENAME"]);
+        assert_eq!(sorted(&ran.ok()), ["n1", "n2"]);
+        assert_eq!(root.run("srun", &["-Z", "-w", "n1", "sh", "-c", "exit 3"]).status, 3);
+        assert_eq!(root.run("squeue", &["-h", "-t", "all"]).ok(), "");
+    }
+    eventually("the steps' files are removed", || {
+        let folder = cluster.folder.to_str().unwrap();
+        let left = cluster.client().run("find", &[folder, "-name", "*42949?????.*"]).out;
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+    cluster.assert_healthy();
+}

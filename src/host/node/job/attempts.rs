@@ -9,7 +9,7 @@ use flurm_base::knob::Knob;
 use flurm_base::spank::Plugin;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_node::batch::{BatchEnd, BatchOrder};
-use flurm_node::launch::SpankOrder;
+use flurm_node::launch::{SpankOrder, is_unallocated};
 use flurm_node::ledger::Phase;
 use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
-use crate::node::job::{namespace, prolog, unkillable};
+use crate::node::job::{namespace, prolog, unallocated, unkillable};
 use crate::node::resources::energy;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
@@ -238,7 +238,11 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String
     for (job, attempt, phase) in live {
         flurm_base::sometimes!("a node daemon found an attempt of an earlier run");
         tracing::info!(target: ATTEMPT, job = job.0, "found attempt {attempt} of an earlier run");
-        for part in parts(daemon, job, attempt).await {
+        let parts = parts(daemon, job, attempt).await;
+        if parts.is_empty() && is_unallocated(job) {
+            unallocated::forget(daemon, job, attempt).await;
+        }
+        for part in parts {
             match part.step {
                 None if phase == Phase::Launched
                     && prolog::resume_batch(daemon, job, attempt).await => {}
@@ -715,7 +719,7 @@ fn planted_once() -> bool {
     flurm_base::planted::is("host_kills_once")
 }
 
-async fn remove_dirs<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
+pub(super) async fn remove_dirs<E: Env>(daemon: &NodeDaemon<E>, job: JobId, attempt: AttemptId) {
     let dir = daemon.spool().attempt(job, attempt);
     for part in [dir.path(), dir.durable()] {
         if let Err(error) = daemon.env().fs().remove_tree(part).await

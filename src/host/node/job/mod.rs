@@ -11,4 +11,5 @@ pub(crate) mod prolog;
 pub(crate) mod srun_io;
 pub(crate) mod steps;
 pub(crate) mod suspend;
+mod unallocated;
 pub(crate) mod unkillable;

@@ -8,11 +8,11 @@ use flurm_ctld::Identity;
 use flurm_node::access::{CREDENTIAL_AGE_MAX, Caller, owner_of};
 use flurm_node::attach::AttachOrder;
 use flurm_node::launch::{
-    LaunchError, SpankOrder, StepRequest, check_supported, job_facts, step_order, with_overrides,
+    LaunchError, SpankOrder, StepRequest, is_unallocated, job_facts, step_order, with_overrides,
 };
 use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::programs::JobFacts;
-use flurm_node::step::{StepEnd, StepOrder};
+use flurm_node::step::{StepEnd, StepOrder, launch_flags};
 use flurm_node::termination::{self, signals};
 use flurm_node::x11;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
@@ -22,7 +22,7 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepI
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::Part;
-use crate::node::job::{attempts, bcast, prolog, srun_io};
+use crate::node::job::{attempts, bcast, prolog, srun_io, unallocated};
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::spool::plugins::{PLUGIN_FAILED, fail_tasks, was_in_callback};
@@ -65,7 +65,11 @@ pub(crate) async fn launch<E: Env>(
         }
         _ => tracing::info!(job, "refused a step: {error}"),
     };
-    check_supported(&launch).inspect_err(log)?;
+    if launch.flags & launch_flags::NO_ALLOC != 0 {
+        let launched =
+            Box::pin(unallocated::launch(daemon, message_release, &launch, caller, srun));
+        return launched.await.inspect_err(log);
+    }
     let release = launch.cred.release.unwrap_or(message_release);
     let auth = daemon.setup().auth();
     let body = match auth.open_credential(&launch.cred.credential, release).await {
@@ -278,6 +282,9 @@ pub(crate) async fn watch<E: Env>(
     }
     attempts::destroy_part(&daemon, (job, attempt), &part).await;
     remove(&daemon, &part.dir).await;
+    if is_unallocated(job) {
+        unallocated::forget(&daemon, job, attempt).await;
+    }
 }
 
 async fn report_for_stepd<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {

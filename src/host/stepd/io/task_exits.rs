@@ -5,14 +5,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
+use flurm_rt::{AsyncRuntime, Env, ExitStatus};
 
 /// How long an exit message is delayed while other tasks still run.
-pub(crate) static GATHER_MAX: Knob<Duration> = Knob::new(
+static GATHER_MAX: Knob<Duration> = Knob::new(
     "host.step_ends.gather_max",
     Duration::from_millis(5),
     Duration::ZERO,
     Duration::from_millis(50),
 );
+
+/// The exit of a killed task is delayed until no task has exited for this long. A signal usually
+/// goes to all tasks, and on a loaded machine they die far apart.
+const KILLED_QUIET: Duration = Duration::from_millis(500);
+/// Maximum delay of the exit of a killed task.
+const KILLED_MAX: Duration = Duration::from_secs(2);
+/// Interval between checks whether more tasks have exited.
+const KILLED_PAUSE: Duration = Duration::from_millis(10);
 
 /// Task IDs by wait status.
 pub(crate) type ByStatus = BTreeMap<u32, Vec<u32>>;
@@ -34,19 +43,37 @@ impl TaskExits {
         change(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Records an exit and returns the number of exited tasks.
-    pub(crate) fn add(&self, task: u32, status: u32) -> usize {
-        self.change(|known| {
+    /// Records an exit, waits for others that belong in the same message, and returns the exits
+    /// that the caller must send. The last of the node's `tasks` never waits.
+    pub(crate) async fn gather<E: Env>(&self, task: u32, status: u32, tasks: usize) -> ByStatus {
+        let mut ended = self.change(|known| {
             known.unreported.entry(status).or_default().push(task);
             known.ended += 1;
             known.ended
-        })
-    }
-
-    /// Takes the unreported exits. The caller must send them.
-    pub(crate) fn take(&self) -> ByStatus {
-        let mut unreported = self.change(|known| std::mem::take(&mut known.unreported));
-        unreported.values_mut().for_each(|tasks| tasks.sort_unstable());
-        unreported
+        });
+        let is_killed = ExitStatus(status).signal().is_some();
+        let pause = if is_killed { KILLED_PAUSE } else { GATHER_MAX.get() };
+        let (mut quiet, mut waited) = (Duration::ZERO, Duration::ZERO);
+        while ended < tasks {
+            E::Rt::sleep(pause).await;
+            let (now, first) = self.change(|known| {
+                (known.ended, known.unreported.get(&status).and_then(|all| all.first().copied()))
+            });
+            // The first task of a group waits for all of it.
+            if first != Some(task) {
+                return ByStatus::new();
+            }
+            quiet = if now > ended { Duration::ZERO } else { quiet + pause };
+            (ended, waited) = (now, waited + pause);
+            if !is_killed || quiet >= KILLED_QUIET || waited >= KILLED_MAX {
+                break;
+            }
+        }
+        let mut taken = self.change(|known| match ended < tasks {
+            true => known.unreported.remove_entry(&status).into_iter().collect(),
+            false => std::mem::take(&mut known.unreported),
+        });
+        taken.values_mut().for_each(|tasks| tasks.sort_unstable());
+        taken
     }
 }

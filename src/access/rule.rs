@@ -124,7 +124,7 @@ pub enum Check {
     Top,
     /// SlurmUser and, with `allow_user_triggers` where SlurmUser is root, any user.
     Triggers,
-    /// Operators and, with `Flags=USER_DELETE`, the reservation's users.
+    /// Operators and, with `Flags=USER_DELETE` or `user_resv_delete`, the reservation's users.
     ReservationUser,
     /// Any user if `enable_configless` is set, otherwise nobody.
     Configless,

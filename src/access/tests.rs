@@ -87,7 +87,9 @@ fn check(check: Check) -> String {
         }
         Check::Top => "operators; with `enable_user_top`, the owner",
         Check::Triggers => "SlurmUser; with `allow_user_triggers` and SlurmUser root, any user",
-        Check::ReservationUser => "operators; with `Flags=USER_DELETE`, the reservation's users",
+        Check::ReservationUser => {
+            "operators; with `Flags=USER_DELETE` or `user_resv_delete`, the reservation's users"
+        }
         Check::Configless => "with `enable_configless`, any user",
     })
 }

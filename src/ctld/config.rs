@@ -76,6 +76,8 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         core_spec_by_jobs: conf.number("AllowSpecResourcesUsage") == Some(1),
         oom_kills_step: conf.oom_kills_step(),
         user_triggers: has_word(conf.text("SlurmctldParameters"), "allow_user_triggers"),
+        users_delete_reservations: has_word(conf.text("SlurmctldParameters"), "user_resv_delete"),
+        revised_job_control: true,
         mcs: labels(conf),
         burst: burst(conf),
         reservation_programs: ["ResvProlog", "ResvEpilog"].map(|key| conf.text(key).to_owned()),

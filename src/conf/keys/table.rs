@@ -366,6 +366,7 @@ pub const GLOBAL: &[Key] = &[
         "enable_configless",
         "idle_on_node_suspend",
         "preempt_send_user_signal",
+        "user_resv_delete",
     ]),
     key("SlurmctldPidFile", Text).default("/var/run/slurmctld.pid").honoured(),
     key("SlurmctldPlugstack", Text).until(V22_05).defunct(REMOVED),

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The format version that this release writes.
-pub const FORMAT_VERSION: u8 = 15;
+pub const FORMAT_VERSION: u8 = 16;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
 

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 15] = [
+const GOLDEN: [&str; 16] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -33,6 +33,7 @@ const GOLDEN: [&str; 15] = [
     include_str!("../golden/v13.txt"),
     include_str!("../golden/v14.txt"),
     include_str!("../golden/v15.txt"),
+    include_str!("../golden/v16.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {

@@ -218,6 +218,14 @@ pub struct Settings {
     /// `NodeSet`s with `Nodes`: name and host list.
     #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
     pub node_set_lists: Vec<(String, String)>,
+    /// `SlurmctldParameters=user_resv_delete`: the users of any reservation may delete it.
+    #[serde(deserialize_with = "crate::codec::since::<16, _, _>")]
+    pub users_delete_reservations: bool,
+    /// A running job's licenses can change, a `--no-kill` allocation survives its first node, and
+    /// `scontrol requeue` leaves a job pending briefly. False in older formats, so that their logs
+    /// replay unchanged.
+    #[serde(deserialize_with = "crate::codec::since::<16, _, _>")]
+    pub revised_job_control: bool,
 }
 
 /// A controller of the cluster.
@@ -322,6 +330,8 @@ impl Default for Settings {
             node_sets: Vec::new(),
             node_set_lists: Vec::new(),
             requeue_delay: crate::RequeueDelay::None,
+            users_delete_reservations: false,
+            revised_job_control: false,
             slurmd_port: 0,
             core_spec_by_jobs: false,
             oom_kills_step: false,

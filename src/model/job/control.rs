@@ -177,11 +177,26 @@ impl Cluster {
         Reply::Done
     }
 
+    /// Handles `scontrol requeue`.
     pub(crate) fn requeue_job(
         &mut self,
         at: Time,
         id: JobId,
         flags: RequeueFlags,
+        events: &mut Events,
+    ) -> Outcome {
+        let earliest = self.settings.requeue_delay.after_command(at);
+        let earliest = earliest.filter(|_| self.settings.revised_job_control);
+        self.requeue_job_from(at, id, flags, earliest, events)
+    }
+
+    /// Requeues a job, which starts no sooner than `earliest`.
+    pub(crate) fn requeue_job_from(
+        &mut self,
+        at: Time,
+        id: JobId,
+        flags: RequeueFlags,
+        earliest: Option<Time>,
         events: &mut Events,
     ) -> Outcome {
         let job = self.find_job(id)?;
@@ -191,9 +206,12 @@ impl Cluster {
         }
         self.check_requeue(job)?;
         let held = flags.hold || flags.special_exit;
-        let begin = self.settings.requeue_delay.after_request(job);
+        let back_off = self.settings.requeue_delay.after_request(job);
+        let begin = back_off.max(earliest);
         if begin > Some(at).max(job.spec.begin) && !held && !job.is_cron() {
-            flurm_base::sometimes!("a job that is requeued again and again had to wait");
+            if back_off > Some(at) {
+                flurm_base::sometimes!("a job that is requeued again and again had to wait");
+            }
             self.change_job(at, id, |job, _| std::sync::Arc::make_mut(&mut job.spec).begin = begin);
         }
         if held {

@@ -363,7 +363,7 @@ impl Cluster {
             return;
         }
         let flags = crate::RequeueFlags { special_exit, ..crate::RequeueFlags::default() };
-        _ = self.requeue_job(at, end.job, flags, events);
+        _ = self.requeue_job_from(at, end.job, flags, None, events);
     }
 
     /// Records the script's exit status for an attempt that is already being terminated.
@@ -469,7 +469,8 @@ impl Cluster {
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let gone = !shares.iter().any(|share| share.node == *node);
         let survives = !job.spec.kill_on_node_fail && shares.len() > 1;
-        if gone || (survives && batch_host(job) != Some(node)) {
+        let has_no_script = self.settings.revised_job_control && !job.is_batch();
+        if gone || (survives && (has_no_script || batch_host(job) != Some(node))) {
             return self.shrink_job(at, id, std::slice::from_ref(node), events);
         }
         let again = self.may_requeue(job);

@@ -34,6 +34,12 @@ impl RequeueDelay {
         Some(job.start? + interval)
     }
 
+    /// Returns the earliest next start after `scontrol requeue` at `at`. Scripts go on to hold or
+    /// update the job, and rely on it being pending.
+    pub(crate) fn after_command(self, at: Time) -> Option<Time> {
+        (self == Self::BackOff).then_some(at + BACK_OFF_FIRST)
+    }
+
     /// Returns the earliest next start of a job whose previous attempt is cleaned up at `at`.
     pub(crate) fn after_cleanup(self, at: Time) -> Option<Time> {
         match self {

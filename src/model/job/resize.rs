@@ -1,4 +1,6 @@
-//! Shrinking a running job, on request or after a node failure.
+//! Changing the nodes or licenses of a running job, on request or after a node failure.
+
+use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
@@ -46,8 +48,17 @@ impl Cluster {
             return self.update_fields(at, id, by, changes, events);
         }
         let gone = released_nodes(job, changes)?;
-        let others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
+        let mut others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
+        let may_change = self.settings.revised_job_control && job.base == JobBase::Running;
+        let licenses = others.licenses.take_if(|_| may_change);
+        let licenses = licenses.map(|text| self.running_licenses(job, by, text)).transpose()?;
         let reply = self.update_fields(at, id, by, &others, events)?;
+        if let Some((text, held)) = licenses {
+            self.change_job(at, id, |job, _| {
+                Arc::make_mut(&mut job.spec).requests.licenses = text;
+                job.licenses = held;
+            });
+        }
         if !gone.is_empty() {
             flurm_base::sometimes!("a running job gave nodes back");
             self.shrink_job(at, id, &gone, events);

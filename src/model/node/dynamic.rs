@@ -59,7 +59,7 @@ impl Cluster {
         let node = self.find_node(name)?;
         if !node.flags.has(NodeFlags::DYNAMIC_NORM) {
             let text = format!("{name} is in slurm.conf: remove it there and reconfigure");
-            return Err(Refusal::new(Errno::InvalidNodeName, text));
+            return Err(Refusal::new(Errno::InvalidNodeState, text));
         }
         let reserved = self.reservations.values().any(|all| all.nodes.contains(name));
         let terminates = !node.orphans.is_empty() && node.loss.is_none();

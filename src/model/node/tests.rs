@@ -156,6 +156,26 @@ fn a_job_may_go_on_without_a_failed_node() {
 }
 
 #[test]
+fn a_no_kill_allocation_survives_its_first_node_except_in_older_logs() {
+    for (is_revised, state) in [(true, "Running"), (false, "NodeFail+COMPLETING")] {
+        let mut kit = Kit::new(3);
+        let mut config = crate::test_support::config(3);
+        config.settings.revised_job_control = is_revised;
+        kit.configure(config);
+        let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
+        let spec = Box::new(JobSpec { size, batch: None, kill_on_node_fail: false, ..spec() });
+        let (at, host) = (kit.now, String::from("login"));
+        let client = crate::AllocClient { host, allocation_port: 1, message_port: 2, release: 0 };
+        let client = Box::new(client);
+        let reply = kit.apply(&Command::Allocate { at, key: None, by: ALICE, spec, client }).reply;
+        let Reply::Submitted { job, .. } = reply else { panic!("{reply:?}") };
+        kit.starts(job, &["n1", "n2"]);
+        kit.times_out("n1");
+        assert_eq!(kit.state(job), state);
+    }
+}
+
+#[test]
 fn a_running_job_gives_nodes_back_for_good() {
     let mut kit = Kit::new(3);
     let size = Size { nodes_min: 3, cpus_min: 3, ..spec().size };

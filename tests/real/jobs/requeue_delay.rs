@@ -23,6 +23,21 @@ fn a_job_that_requeues_itself_backs_off() {
 }
 
 #[test]
+fn scontrol_requeue_leaves_time_to_update_the_job() {
+    let cluster = Cluster::start(&Shape::small());
+    let client = alice(&cluster);
+    let id = client.sbatch(&["--requeue"], "sleep 300");
+    let started = unix_time(&crate::reaches(&client, id, "RUNNING"), "StartTime");
+    client.run("scontrol", &["requeue", &id.to_string()]).ok();
+    eventually("the next attempt has its eligible time", || {
+        let record = client.job(id);
+        let is_known = record.get("Restarts") == "1" && record.get("EligibleTime") != "Unknown";
+        let waits = is_known && unix_time(&record, "EligibleTime") >= started + 5;
+        if waits { Ok(()) } else { Err(record) }
+    });
+}
+
+#[test]
 fn requeue_delay_holds_for_the_first_requeue() {
     if against_slurm() {
         return skip("needs 25.11");

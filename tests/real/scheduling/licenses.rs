@@ -82,6 +82,24 @@ fn licenses_that_cannot_be_had_are_refused() {
 }
 
 #[test]
+fn licenses_of_a_running_job_can_be_changed() {
+    let cluster = flurm_tests::Cluster::start(&licensed());
+    let (client, root) = (alice(&cluster), cluster.client());
+    let first = client.sbatch(&["-L", "sim:3"], "sleep 300");
+    reaches(&client, first, "RUNNING");
+    let second = client.sbatch(&["-L", "sim:2"], "exit 0");
+    let job = format!("JobId={first}");
+    let refusal = client.run("scontrol", &["update", &job, "Licenses=sim:1"]).refused();
+    assert!(refusal.contains("denied"), "{refusal}");
+    root.run("scontrol", &["update", &job, "Licenses=sim:1,cad"]).ok();
+    assert_eq!(ended(&client, second).get("JobState"), "COMPLETED");
+    become_shown(&client, &["cad 1/1", "sim 1/3"]);
+    client.run("scontrol", &["update", &job, "Licenses="]).ok();
+    become_shown(&client, &["cad 0/1", "sim 0/3"]);
+    assert_eq!(client.job(first).get("JobState"), "RUNNING");
+}
+
+#[test]
 fn one_of_several_licenses_is_enough() {
     if against_slurm() {
         return skip("Slurm supports alternative licenses from 25.05");

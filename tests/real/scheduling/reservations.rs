@@ -327,6 +327,15 @@ fn reservations_keep_licenses_float_and_end_when_they_are_idle() {
 }
 
 #[test]
+fn user_resv_delete_lets_only_its_users_delete_a_reservation() {
+    let cluster = Cluster::start(&Shape::small().line("SlurmctldParameters=user_resv_delete"));
+    let words = ["ReservationName=r", "StartTime=now", "Duration=60", "Users=daemon", "NodeCnt=1"];
+    create(&cluster.client(), &words).ok();
+    crate::alice(&cluster).run("scontrol", &["delete", "ReservationName=r"]).refused();
+    cluster.client().user(BOB).run("scontrol", &["delete", "ReservationName=r"]).ok();
+}
+
+#[test]
 fn nodes_of_reservations_are_replaced() {
     each_release(&Shape::small().nodes(3), |cluster, client| {
         let (root, _) = others(cluster, client);

@@ -136,10 +136,12 @@ pub(crate) fn delete(
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
-/// Admits operators and, if the reservation has `USER_DELETE`, its users (`validate_resv_uid`).
+/// Admits operators and, with `USER_DELETE` or `user_resv_delete`, the reservation's users
+/// (`validate_resv_uid`).
 fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> Result<(), Refused> {
     let known = name.and_then(|name| cluster.reservation(name));
-    let open = known.filter(|one| one.has(flags::USER_DELETE));
+    let all_are_open = cluster.settings().users_delete_reservations;
+    let open = known.filter(|one| all_are_open || one.has(flags::USER_DELETE));
     let open = open.zip(request.user.as_ref());
     let own = open.is_some_and(|(one, (user, gids))| cluster.is_reservation_user(one, user, gids));
     match own || request.identity.is_operator(cluster.settings()) {

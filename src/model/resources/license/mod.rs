@@ -11,7 +11,10 @@ use flurm_base::license::LicenseList;
 
 use flurm_conf::associations::Resource;
 
-use crate::{Cluster, Errno, Job, JobSpec, Refusal};
+use crate::{Actor, Cluster, Errno, Job, JobSpec, Refusal};
+
+/// The names and counts of the licenses that a job holds.
+type Held = Vec<(String, u32)>;
 
 /// The counts of one license.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,30 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Validates `Licenses=` of a running job, and returns its new request and holding. The owner may
+    /// only give all licenses back; an operator may oversubscribe them (scontrol(1)).
+    pub(crate) fn running_licenses(
+        &self,
+        job: &Job,
+        by: Actor,
+        text: String,
+    ) -> Result<(Option<String>, Held), Refusal> {
+        let mut spec = (*job.spec).clone();
+        let is_same = spec.requests.licenses.as_deref().unwrap_or("") == text;
+        spec.requests.licenses = Some(text).filter(|text| !text.is_empty());
+        if is_same {
+            return Ok((job.spec.requests.licenses.clone(), job.licenses.clone()));
+        }
+        self.check_licenses(&spec)?;
+        if !by.privileged && spec.requests.licenses.is_some() {
+            return Err(Refusal::from(Errno::AccessDenied));
+        }
+        let free = |name: &str| self.licenses().find(|one| one.name == name);
+        let held = choose(&spec, |name| free(name).map(|one| self.free_licenses(one)));
+        let held = held.or_else(|| choose(&spec, |_| Some(u32::MAX))).unwrap_or_default();
+        Ok((spec.requests.licenses.clone(), held))
     }
 
     /// The licenses that a job would get if it started; `None` if they are unavailable.

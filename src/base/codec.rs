@@ -47,6 +47,28 @@ pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, String> {
 thread_local! {
     /// The format version being decoded, read by [`since`].
     static READING: Cell<u8> = const { Cell::new(u8::MAX) };
+    /// The format version being encoded, read by [`before`].
+    static WRITING: Cell<u8> = const { Cell::new(u8::MAX) };
+}
+
+/// Runs `work`, in which values are encoded in state format `version`.
+pub fn in_version<T>(version: u8, work: impl FnOnce() -> T) -> T {
+    struct Restore(u8);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            WRITING.set(self.0);
+        }
+    }
+
+    let _outer = Restore(WRITING.replace(version));
+    work()
+}
+
+/// Whether a field added in state format `SINCE` is to be left out. The counterpart of [`since`]:
+/// `#[serde(skip_serializing_if = "flurm_base::codec::before::<18, _>")]`.
+pub fn before<const SINCE: u8, T>(_field: &T) -> bool {
+    WRITING.get() < SINCE
 }
 
 /// Like [`decode`], for a value that was written in state format `version`.
@@ -130,6 +152,20 @@ mod tests {
         assert_eq!(bytes, encode(&run.0));
         assert_eq!(decode::<Run>(&bytes), Ok(run));
         assert!(decode::<Run>(&[5, 1]).is_err());
+    }
+
+    #[test]
+    fn an_older_format_has_no_later_fields() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Value {
+            old: u8,
+            #[serde(deserialize_with = "since::<2, _, _>", skip_serializing_if = "before::<2, _>")]
+            new: u8,
+        }
+
+        let value = Value { old: 5, new: 6 };
+        assert_eq!((in_version(1, || encode(&value)), encode(&value)), (vec![5], vec![5, 6]));
+        assert_eq!(decode_version(1, &[5]), Ok(Value { old: 5, new: 0 }));
     }
 
     #[test]

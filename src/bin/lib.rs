@@ -14,4 +14,5 @@ pub use cli::wire_tool;
 pub use daemon::debug_flags;
 pub use daemon::logging;
 pub use daemon::own_node;
+pub use daemon::reload;
 pub use daemon::startup;

@@ -439,7 +439,10 @@ fn flurm_conf_overrides_the_defaults() {
 #[test]
 fn invalid_flurm_conf_is_rejected() {
     let rows = [
-        ("Peer=h3", "Peer: h3 is not a SlurmctldHost; expected one of h1, h2"),
+        (
+            "Peer=h3",
+            "Peer: h3 is not a SlurmctldHost; expected one of h1, h2, or Addr= for an additional voter",
+        ),
         ("Peer=h2 Id=1", "Peer: two controllers have the same Id"),
         ("Raftport=x", "RaftPort: `x` is not a whole number from 0 to 65535 or UNLIMITED"),
         ("RaftPorts=1", "RaftPorts: is not a known key; did you mean RaftPort?"),
@@ -450,7 +453,7 @@ fn invalid_flurm_conf_is_rejected() {
     ];
     for (text, expected) in rows {
         let errors = flurm(text).expect_err(text);
-        assert!(errors.ends_with(expected), "{text}: {errors}");
+        assert!(errors.lines().any(|line| line.ends_with(expected)), "{text}: {errors}");
     }
 }
 

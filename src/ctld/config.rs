@@ -277,8 +277,9 @@ fn preemption(conf: &Conf) -> Preemption {
 
 /// Multifactor priority settings; `None` for FIFO order.
 ///
-/// Without `PriorityType`, any non-zero weight enables them. Slurm's default is
-/// `priority/multifactor` since 23.11 and `priority/basic` before; without weights both are FIFO.
+/// Without `PriorityType`, any non-zero weight or the site factor script enables them. Slurm's
+/// default is `priority/multifactor` since 23.11 and `priority/basic` before; without weights both
+/// are FIFO.
 pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let number = |key: &str| conf.number(key).unwrap_or(0);
     let small = |key: &str| u32::try_from(number(key)).unwrap_or(u32::MAX);
@@ -307,7 +308,7 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let has_weight = parts.iter().any(|weight| *weight > 0) || !rules.tres.is_empty();
     let wanted = match conf.is_set("PriorityType") {
         true => conf.priority_type.ends_with("multifactor"),
-        false => has_weight,
+        false => has_weight || conf.has_site_factor_lua(),
     };
     wanted.then_some(rules)
 }

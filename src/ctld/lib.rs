@@ -9,6 +9,7 @@ mod access;
 pub mod accounting;
 mod action;
 mod admin;
+pub mod conf_diff;
 mod config;
 mod dispatch;
 mod job;
@@ -67,6 +68,7 @@ pub use plugins::script_call::{
 pub use plugins::script_fields::{FieldKind, record_write, settable};
 pub use plugins::script_records::{ASSOCIATION_FIELDS, association_fields, script_table};
 pub use plugins::script_value::{Fields, LuaValue};
+pub use plugins::site_factor::{FactorBatch, FactorEvent, FactorQueue, FactorScript};
 pub use plugins::throttle::SubmitThrottle;
 pub use policy::scheduling_policy;
 pub use refused::Refused;

@@ -5,11 +5,13 @@
 //! [`stepd::run`]. Those three modules do not import each other, and the other modules import none
 //! of them.
 
+pub mod admin;
 mod auth;
 mod conf_files;
 pub mod configless;
 pub mod controller;
 pub mod dbd;
+mod drain;
 mod log_control;
 pub mod log_target;
 mod lookup;

@@ -416,14 +416,15 @@ impl<E: Env> Setup<E> {
         self.auth.reload(&self.env, self.auth_settings(conf).await?).await
     }
 
-    /// Returns the `SlurmctldHost` index of controller `name` (default: the hostname).
+    /// Returns the `SlurmctldHost` index of controller `name` (default: the hostname). The voters
+    /// that only flurm.conf names follow that list.
     pub(crate) fn controller_position(&self, name: Option<&str>) -> Result<usize, String> {
         let conf = self.conf();
         let hostname = self.env.hostname();
         let wanted = name.unwrap_or(&hostname);
         let short = |name: &str| name.split('.').next().unwrap_or(name).to_owned();
         let found = conf.controller(wanted).or_else(|| {
-            conf.controllers.iter().position(|host| short(&host.name) == short(wanted))
+            self.flurm().peers.iter().position(|peer| short(&peer.name) == short(wanted))
         });
         found.ok_or_else(|| {
             let names: Vec<&str> = conf.controllers.iter().map(|host| host.name.as_str()).collect();

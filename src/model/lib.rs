@@ -35,14 +35,17 @@ pub use assoc::limits::LimitUsage;
 pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
 pub use cluster::data::DataGrowth;
+pub use cluster::epoch::{JOB_IDS_SKIPPED_PER_DAY, NewEpoch};
 pub use cluster::orders::Order;
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
+pub use cluster::version::{CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, ClusterAct};
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};
 pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
 pub use config::admission::AdmissionLimits;
+pub use config::history::{CONFIG_HISTORY_MAX, ConfigRecord};
 pub use config::job_defaults::JobDefaults;
 pub use config::origin::FilesStamp;
 pub use config::partition::{OverSubscribe, Partition, PartitionConf, PartitionState};
@@ -86,6 +89,7 @@ pub use priority::preempt::{
     PreemptGrace, PreemptMode, PreemptType, Preemption, mode_bits as preempt_bits,
 };
 pub use priority::ranks::{Rank, Ranks};
+pub use priority::site_factor::SiteFactorAct;
 pub use reason::Reason;
 pub use refusal::{Errno, Refusal};
 pub use reservation::availability::{Fences, NodeAvailability, ReservedParts, close_too};

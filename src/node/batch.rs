@@ -22,6 +22,7 @@ const ENTRY_MAX: usize = 128 * 1024;
 
 const LAUNCH_KIND: [u8; 6] = *b"FLMLCH";
 const LAUNCH_FORMAT: u16 = 6;
+const LAUNCH_FORMAT_RELEASED: u16 = 6;
 const EXIT_KIND: [u8; 6] = *b"FLMEXT";
 const EXIT_FORMAT: u16 = 1;
 
@@ -331,7 +332,7 @@ impl BatchOrder {
 
     /// Decodes a launch record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        record::decode(LAUNCH_KIND, LAUNCH_FORMAT, bytes)
+        record::decode_since(LAUNCH_KIND, LAUNCH_FORMAT_RELEASED..=LAUNCH_FORMAT, bytes)
     }
 }
 

@@ -36,6 +36,7 @@ pub mod launch_flags {
 
 const ORDER_KIND: [u8; 6] = *b"FLMSTP";
 const ORDER_FORMAT: u16 = 11;
+const ORDER_FORMAT_RELEASED: u16 = 11;
 const END_KIND: [u8; 6] = *b"FLMSTE";
 const END_FORMAT: u16 = 1;
 
@@ -422,7 +423,7 @@ impl StepOrder {
 
     /// Decodes a launch record; fails if it is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        record::decode(ORDER_KIND, ORDER_FORMAT, bytes)
+        record::decode_since(ORDER_KIND, ORDER_FORMAT_RELEASED..=ORDER_FORMAT, bytes)
     }
 
     /// Whether a launch record is that of a step.

@@ -122,7 +122,8 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
                     self.progress.bytes.fetch_add(bytes, Ordering::AcqRel);
                     // A poisoned lock is a bug already reported; the state behind it is unknown.
                     let mut machine = self.machine.write().map_err(|_| panicked())?;
-                    machine.apply(id.index, id.leader_id.term, command.bytes())
+                    let answer = machine.apply(id.index, id.leader_id.term, command.bytes());
+                    machine.failure().map_or(Ok(answer), |text| Err(damaged(text)))?
                 }
                 Payload::Membership(members) => {
                     self.members = StoredMembership::new(Some(id), members);
@@ -141,7 +142,8 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         self.progress.is_building.store(true, Ordering::Release);
         self.progress.bytes.store(0, Ordering::Release);
         // A panic in `apply` leaves the state unfit for a snapshot.
-        let chunks = self.machine.read().ok().map(|machine| machine.snapshot_chunks());
+        let machine = self.machine.read().ok().filter(|machine| machine.failure().is_none());
+        let chunks = machine.map(|machine| machine.snapshot_chunks());
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.members.clone() };
         Builder {

@@ -16,6 +16,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// member. A panic stops this member (and, being deterministic, the others).
     fn apply(&mut self, index: u64, term: u64, command: &[u8]) -> Vec<u8>;
 
+    /// Why the last command could not be applied, if it could not. That stops this member before it
+    /// counts the command as applied.
+    fn failure(&self) -> Option<String> {
+        None
+    }
+
     /// Serializes the whole state for [`StateMachine::restore`]. Runs under the read lock, so it
     /// blocks `apply`.
     fn snapshot(&self) -> Vec<u8>;

@@ -25,6 +25,7 @@ use crate::membership::removal::RemovalDetector;
 use crate::reader::{self, Reads};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
+use crate::storage::halt::halt_reason;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
 use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
@@ -125,8 +126,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let reads = reader::start::<E, S>(raft.clone(), config.read_wait, stopping.clone());
         let handler = Arc::new(Mutex::new(None));
         let (own, answering) = (Arc::clone(&guard), Arc::clone(&handler));
-        let server =
-            Server::new(env.clone(), Arc::clone(&config), raft.clone(), hook, own, answering);
+        let member = (raft.clone(), store.clone());
+        let server = Server::new(env.clone(), Arc::clone(&config), member, hook, own, answering);
         let server = Rt::<E>::spawn(Arc::new(server).run(listener, stopping.clone()));
         let join = Join {
             env,
@@ -352,21 +353,18 @@ async fn open_data_dir<E: Env>(
             Err(error) => return Err(failed(&error)),
         }
     }
+    if let Some(reason) = halt_reason(fs, folder).await.map_err(|error| failed(&error))? {
+        return Err(failed(&reason));
+    }
     snapshot_file::discard_all(fs, folder).await.map_err(|error| failed(&error))?;
     let joining = join::begin(fs, config).await.map_err(|error| failed(&error))?;
-    let log_config = LogConfig {
-        folder: folder.clone(),
-        cluster: config.cluster.clone(),
-        node: config.id,
-        segment_bytes: config.limits.segment_bytes,
-    };
     let salts = env.clone();
     let random = Box::new(move || {
         let mut bytes = [0; 8];
         salts.random(&mut bytes);
         u64::from_le_bytes(bytes)
     });
-    let opened = Log::open(fs, log_config, random).await;
+    let opened = Log::open(fs, LogConfig::of(config), random).await;
     let (log, Recovered { contents, created, cut }) = opened.map_err(|error| failed(&error))?;
     if let Some(cut) = cut {
         tracing::warn!("Raft log: {cut}");

@@ -172,6 +172,12 @@ impl Fs for Disk {
         Ok(found.f_blocks.saturating_mul(found.f_frsize))
     }
 
+    async fn available(&self, path: &Path) -> io::Result<u64> {
+        let path = path.to_path_buf();
+        let found = blocking(move || Ok(rustix::fs::statvfs(&path)?)).await?;
+        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
     async fn set_mode(&self, path: &Path, unix_mode: u32) -> io::Result<()> {
         let path = os_path(path);
         self.brief(move || std::fs::set_permissions(path, Permissions::from_mode(unix_mode))).await

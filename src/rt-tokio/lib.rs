@@ -29,6 +29,7 @@ mod pmix;
 mod pmix_abi;
 mod process;
 mod procfs;
+pub mod reload;
 mod spank;
 mod spawner;
 mod terminal;

@@ -14,7 +14,7 @@ use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-use crate::{fd_passing, limits};
+use crate::{fd_passing, limits, reload};
 
 /// Listen backlog, sized so that a burst of clients waits instead of failing.
 const BACKLOG: u32 = 4_096;
@@ -83,6 +83,13 @@ impl Net for Network {
     type Listener = SocketListener;
 
     async fn listen(&self, addr: &Addr) -> io::Result<SocketListener> {
+        if let Some(inherited) = reload::take_listener(addr) {
+            return match addr {
+                Addr::Ip(_) => TcpListener::from_std(inherited.into()).map(SocketListener::Tcp),
+                Addr::Local(path) => UnixListener::from_std(inherited.into())
+                    .map(|socket| SocketListener::Local(socket, path.clone())),
+            };
+        }
         match addr {
             Addr::Ip(addr) => listen_tcp(*addr).map(SocketListener::Tcp),
             Addr::Local(path) => {
@@ -172,6 +179,21 @@ impl Listener for SocketListener {
         }
     }
 
+    fn close(self) -> Vec<(Stream, Peer)> {
+        let Self::Tcp(socket) = self else { return Vec::new() };
+        let Ok(socket) = socket.into_std() else { return Vec::new() };
+        // The kernel resets what arrives between the last accept and the close, so nothing else
+        // happens in between.
+        let accepted = std::iter::from_fn(|| socket.accept().ok()).take(BACKLOG as usize);
+        let accepted: Vec<_> = accepted.collect();
+        drop(socket);
+        let register = |(stream, addr): (std::net::TcpStream, SocketAddr)| {
+            stream.set_nonblocking(true)?;
+            tcp_connection(TcpStream::from_std(stream)?, addr)
+        };
+        accepted.into_iter().flat_map(register).collect()
+    }
+
     fn local_addr(&self) -> io::Result<Addr> {
         match self {
             Self::Tcp(socket) => socket.local_addr().map(Addr::Ip),
@@ -185,11 +207,7 @@ impl SocketListener {
         match self {
             Self::Tcp(socket) => {
                 let (stream, addr) = socket.accept().await?;
-                limits::check_socket(&stream)?;
-                stream.set_nodelay(true)?;
-                // An IPv6 socket reports its IPv4 peers as mapped addresses.
-                let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
-                Ok((Stream::Tcp(stream), Peer { addr: Addr::Ip(addr), credential: None }))
+                tcp_connection(stream, addr)
             }
             Self::Local(socket, path) => {
                 let (stream, _) = socket.accept().await?;
@@ -200,6 +218,14 @@ impl SocketListener {
             }
         }
     }
+}
+
+fn tcp_connection(stream: TcpStream, addr: SocketAddr) -> io::Result<(Stream, Peer)> {
+    limits::check_socket(&stream)?;
+    stream.set_nodelay(true)?;
+    // An IPv6 socket reports its IPv4 peers as mapped addresses.
+    let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
+    Ok((Stream::Tcp(stream), Peer { addr: Addr::Ip(addr), credential: None }))
 }
 
 /// Returns whether the error concerns only one connection, so that `accept(2)` should be retried.

@@ -113,6 +113,10 @@ pub trait Fs: Send + Sync + 'static {
     fn capacity(&self, _path: &Path) -> impl Future<Output = io::Result<u64>> + Send {
         async { Err(io::ErrorKind::Unsupported.into()) }
     }
+    /// Like [`Fs::capacity`], for the bytes that an unprivileged user can still write.
+    fn available(&self, _path: &Path) -> impl Future<Output = io::Result<u64>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// Sets the permission bits of a file, directory or Unix socket.
     fn set_mode(&self, path: &Path, unix_mode: u32) -> impl Future<Output = io::Result<()>> + Send;
     /// Sets the owner and group of a file or directory.

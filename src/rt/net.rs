@@ -83,6 +83,13 @@ pub trait Listener: Send + 'static {
     type Stream;
     /// Waits for the next connection.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, Peer)>> + Send;
+    /// Stops listening, and returns the connections that the kernel has already established.
+    fn close(self) -> Vec<(Self::Stream, Peer)>
+    where
+        Self: Sized,
+    {
+        Vec::new()
+    }
     /// The bound address, with the assigned port if port 0 was requested.
     fn local_addr(&self) -> io::Result<Addr>;
 }

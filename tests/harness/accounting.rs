@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::client::{self, Release};
-use crate::cluster::{Cluster, Daemons, binary};
+use crate::cluster::{Cluster, Daemons};
 use crate::conf::{self, Shape};
 use crate::database::{self, Server};
 use crate::munge;
@@ -206,7 +206,7 @@ impl Cluster {
                 }
                 None => Command::new("slurmdbd"),
             },
-            _ => Command::new(binary("flurmdbd")),
+            _ => Command::new(self.installed("flurmdbd")),
         };
         command.arg("-D").current_dir("/");
         command.env("SLURM_CONF", self.slurmdbd_conf(name).with_file_name("slurm.conf"));

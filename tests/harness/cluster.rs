@@ -285,8 +285,8 @@ impl Cluster {
     /// `limit` is an option of prlimit(1).
     fn start_under(&self, name: &str, options: &[&str], limit: Option<String>) {
         let (program, option, own_name) = match (self.daemons, name.starts_with('c')) {
-            (Daemons::Flurm, true) => (binary("flurmctld"), "--host", name),
-            (Daemons::Flurm, false) => (binary("flurmd"), "-N", name),
+            (Daemons::Flurm, true) => (self.installed("flurmctld"), "--host", name),
+            (Daemons::Flurm, false) => (self.installed("flurmd"), "-N", name),
             (Daemons::Slurm(_), true) => (PathBuf::from("slurmctld"), "-v", "-v"),
             (Daemons::Slurm(_), false) => (PathBuf::from("slurmd"), "-N", name),
         };
@@ -311,6 +311,13 @@ impl Cluster {
             fs::File::options().create(true).append(true).open(&log).expect("open a log");
         writeln!(file, "{STARTED} {name}").expect("write to a log");
         self.write_pid_file(name, &Daemon::start(command, &log));
+    }
+
+    /// Path of a daemon's program: the one in the cluster's `bin`, if a test has put one there.
+    pub(crate) fn installed(&self, name: &str) -> PathBuf {
+        Some(self.folder.join("bin").join(name))
+            .filter(|own| own.exists())
+            .unwrap_or_else(|| binary(name))
     }
 
     /// The daemon of that name.

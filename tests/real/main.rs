@@ -11,6 +11,7 @@ mod jobs;
 mod operations;
 mod scheduling;
 mod security;
+mod upgrades;
 
 use std::path::Path;
 use std::process::Command;

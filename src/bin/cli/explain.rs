@@ -55,7 +55,7 @@ fn refusal(errno: Errno) -> String {
     }
 }
 
-fn caller() -> Caller {
+pub(super) fn caller() -> Caller {
     let named = std::env::var_os("SLURM_SACK_SOCKET").map(PathBuf::from);
     Caller {
         own: startup::own(),

@@ -2,6 +2,7 @@
 
 mod conf_check;
 pub mod explain;
+mod operate;
 pub mod whatif;
 pub mod wire_tool;
 
@@ -52,7 +53,52 @@ enum Command {
         #[arg(value_name = "FILE")]
         confs: Vec<PathBuf>,
     },
-    /// Validate configuration files.
+    /// Show the leader, the quorum and each controller
+    ///
+    /// Works without a quorum, and says what to do about each problem.
+    /// Exits with 1 unless the cluster is healthy.
+    #[command(verbatim_doc_comment)]
+    Status {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Upgrade the daemons without downtime.
+    #[command(subcommand)]
+    Upgrade(operate::upgrade::Command),
+    /// Write a backup of the running cluster
+    ///
+    /// It holds the replicated state and embedded accounting, but no configuration
+    /// files or keys. Only its owner can read it.
+    #[command(verbatim_doc_comment)]
+    Backup {
+        /// The file to write.
+        file: PathBuf,
+    },
+    /// Rebuild a stopped cluster from a backup
+    ///
+    /// Run it on one controller's host; the others join with empty data directories.
+    /// Asks for confirmation unless the data directory is empty.
+    #[command(verbatim_doc_comment)]
+    Restore {
+        /// The output of `flurm backup`.
+        file: PathBuf,
+        #[command(flatten)]
+        options: operate::recover::Options,
+    },
+    /// Rebuild a cluster that has lost its quorum from one stopped controller
+    ///
+    /// Run it on that controller's host; the others join with empty data directories.
+    /// Says what may be lost, and changes nothing without confirmation.
+    #[command(verbatim_doc_comment)]
+    Recover {
+        #[command(flatten)]
+        options: operate::recover::Options,
+        /// Set aside a log entry that cannot be applied. Repeatable.
+        #[arg(long, value_name = "INDEX")]
+        skip_entry: Vec<u64>,
+    },
+    /// Validate configuration files, and compare or roll back the one in force.
     #[command(subcommand)]
     Conf(ConfCommand),
     /// Decode, capture and compare Slurm protocol messages.
@@ -72,6 +118,8 @@ enum ConfCommand {
     /// Exits with 1 if there are errors, which would prevent a daemon from starting.
     #[command(verbatim_doc_comment)]
     Check(conf_check::Options),
+    #[command(flatten)]
+    Replicated(operate::conf::Command),
 }
 
 /// Runs `flurm` with `args`, which excludes the program name.
@@ -115,7 +163,15 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
             print!("{}", whatif::run(&record, &confs)?);
             Ok(ExitCode::SUCCESS)
         }
+        Command::Status { json } => operate::status::run(&conf?, json),
+        Command::Upgrade(command) => command.run(&conf?),
+        Command::Backup { file } => operate::backup::run(&conf?, &file),
+        Command::Restore { file, options } => operate::recover::restore(&conf?, &options, &file),
+        Command::Recover { options, skip_entry } => {
+            operate::recover::recover(&conf?, &options, &skip_entry)
+        }
         Command::Conf(ConfCommand::Check(options)) => Ok(conf_check::run(&conf?, options)),
+        Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?),
         Command::Wire(wire) => wire.execute(),
         Command::Version => Ok(print_version()),
     }

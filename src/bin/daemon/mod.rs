@@ -5,6 +5,7 @@ pub mod debug_flags;
 pub mod logging;
 pub mod own_node;
 mod panic_hook;
+pub mod reload;
 pub mod startup;
 
 use std::io;
@@ -26,6 +27,9 @@ use crate::daemon::startup::PidFile;
 const START_WATCH: Duration = Duration::from_millis(300);
 /// Timeout for a graceful shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How long a reloaded daemon may take to use an inherited socket again.
+const INHERITED_MAX: Duration = Duration::from_secs(60);
 
 /// The open-file limit below which a daemon serves fewer connections than it could.
 const OPEN_FILES_WANTED: u64 = 8_192;
@@ -108,7 +112,9 @@ impl Daemon {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
+        let is_reloaded = reload::is_reloaded();
         let readiness = match self.mode {
+            Mode::Background if is_reloaded => None,
             Mode::Background => {
                 Some(detach().map_err(|error| format!("could not daemonize: {error}"))?)
             }
@@ -116,7 +122,11 @@ impl Daemon {
         };
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
         let log = Log::start(self.log.clone()).map_err(|error| error.to_string())?;
-        startup::set_nice(self.nice.as_deref()).unwrap_or_else(|text| tracing::error!("{text}"));
+        let nice = self.nice.as_deref().filter(|_| !is_reloaded);
+        startup::set_nice(nice).unwrap_or_else(|text| tracing::error!("{text}"));
+        if is_reloaded {
+            flurm_rt_tokio::reload::reap_inherited_children();
+        }
         raise_open_files(self.small);
         // Not fatal, as in Slurm: daemons of a test cluster may share one PID file.
         if let Some(Err(text)) = &pid_file {
@@ -135,6 +145,8 @@ impl Daemon {
             ))?;
         }
         let ended = runtime.block_on(self.supervise(component, &log, readiness));
+        // Before the runtime's shutdown, which may wait for a blocked thread while clients queue.
+        let ended = ended.and_then(|()| reload::exec_if_prepared());
         runtime.shutdown_timeout(STOP_TIME_MAX);
         if let (Some(Ok(_)), Some(path)) = (&pid_file, &self.pid_file) {
             // An unprivileged daemon may be unable to remove it; the next start overwrites it.
@@ -183,10 +195,15 @@ impl Daemon {
             () = tokio::time::sleep(START_WATCH) => {}
         }
         self.announce(readiness).map_err(|error| error.to_string())?;
+        tokio::spawn(async {
+            tokio::time::sleep(INHERITED_MAX).await;
+            flurm_rt_tokio::reload::close_unused_listeners();
+        });
         tokio::select! {
             ended = &mut running => return ended.map_err(|error| error.to_string())?,
             () = signals.until_stop(log, self.bell.as_ref(), &self.dial) => {}
         }
+        reload::cancel();
         // Fails harmlessly if the component has just exited.
         let _ = stop.send(());
         match tokio::time::timeout(STOP_TIME_MAX, &mut running).await {
@@ -224,7 +241,10 @@ fn raise_open_files(is_small: bool) {
 
 /// Permanently switches from root to the user `name`. First chowns `files` so that they can be
 /// reopened.
-async fn drop_privileges(name: &str, files: [&Option<PathBuf>; 3]) -> Result<(), String> {
+pub(crate) async fn drop_privileges(
+    name: &str,
+    files: [&Option<PathBuf>; 3],
+) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }

@@ -23,7 +23,7 @@ pub fn conf_path(option: Option<&str>) -> io::Result<PathBuf> {
         Some(path) => path.to_owned(),
         None => std::env::var("SLURM_CONF").unwrap_or_else(|_| CONF_DEFAULT.to_owned()),
     };
-    std::path::absolute(chosen)
+    super::reload::absolute(chosen)
 }
 
 /// Returns this process's credentials and the auth/slurm key files set in its environment.
@@ -70,7 +70,7 @@ impl PidFile {
 
 /// Converts a configured path to an absolute one; `None` if it is empty.
 pub fn file(text: &str) -> Option<PathBuf> {
-    if text.is_empty() { None } else { std::path::absolute(text).ok() }
+    if text.is_empty() { None } else { super::reload::absolute(text).ok() }
 }
 
 /// Returns the effective UID.

@@ -7,13 +7,19 @@ use std::process::ExitCode;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, startup};
+use flurm_bin::{conf_files, reload, startup};
 use flurm_conf::Conf;
-use flurm_host::{LogControl, Notify, controller};
+use flurm_host::admin::Executable;
+use flurm_host::controller::recovery::Stopped;
+use flurm_host::{LogControl, Notify, Role, controller};
+use flurm_raft::Replicated;
 
 const PROGRAM: &str = "flurmctld";
 
 const HELP: &str = "Usage: flurmctld [OPTIONS]
+  -c                Clear the jobs and all other state. Takes effect on the first SlurmctldHost;
+                    any other controller only gives up its own copy.
+      --check       Validate the arguments and the configuration, describe this executable and exit.
   -D                Run in the foreground.
   -f FILE           slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
   -h, --help        Print this help.
@@ -29,6 +35,7 @@ const HELP: &str = "Usage: flurmctld [OPTIONS]
 #[derive(Default)]
 struct Args {
     clear_state: bool,
+    check: bool,
     ignore_state_errors: bool,
     host: Option<String>,
     foreground: bool,
@@ -53,6 +60,7 @@ impl Args {
         while let Some(option) = getopt.next_option()? {
             match option.as_str() {
                 "-c" => args.clear_state = true,
+                "--check" => args.check = true,
                 "-i" => args.ignore_state_errors = true,
                 "--host" => args.host = Some(getopt.value()?),
                 "-D" => args.foreground = true,
@@ -73,6 +81,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
+    let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
         println!("{HELP}");
@@ -83,13 +92,18 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match prepare(&args) {
+        Ok((_, conf, _)) if args.check => process.report(Some((&conf, Role::Controller))),
         Ok((daemon, conf, host)) => {
+            let clears = args.clear_state && !process.is_reloaded();
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.run(move |env, stop| async move {
                 let own = startup::own();
                 let lua = std::env::current_exe().unwrap_or_default().with_file_name("flurmlua");
+                if clears {
+                    Stopped::open(env.clone(), &conf, &own, host.as_deref()).await?.clear().await?;
+                }
                 let options = controller::Options { conf, host, own, bell, dial, lua };
-                controller::run(env, options, stop).await
+                controller::run_as(env, options, Replicated, process, stop).await
             })
         }
         Err(text) => startup::fail(PROGRAM, &text),
@@ -98,15 +112,10 @@ fn main() -> ExitCode {
 
 /// Returns the daemon settings, the path of slurm.conf and the `--host` name.
 fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
-    if args.clear_state {
-        return Err("-c is not supported: the state is replicated. To clear it, stop \
-                    all controllers and remove their data directories"
-            .to_owned());
-    }
     if args.ignore_state_errors {
         return Err(
             "-i is not supported: corrupt state is never ignored. Remove this controller's \
-                    data directory to restore the state from its peers"
+                    data directory to restore the state from its peers, or see `flurm recover --help`"
                 .to_owned(),
         );
     }

@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, own_node, startup};
+use flurm_bin::{conf_files, own_node, reload, startup};
 use flurm_conf::{Conf, NodeConf, Paths};
-use flurm_host::{LogControl, Notify, node};
+use flurm_host::admin::Executable;
+use flurm_host::{LogControl, Notify, Role, node};
 use flurm_rt::Env;
 
 const PROGRAM: &str = "flurmd";
@@ -19,6 +20,7 @@ const HELP: &str = "Usage: flurmd [OPTIONS]
   -b                Report the node as rebooted. For testing.
   -c                Ignored: there are no stale locks to clear.
   -C                Print the detected hardware as a NodeName line and exit.
+      --check       Validate the arguments and the configuration, describe this executable and exit.
       --conf 'KEY=VALUE ...'
                     With -Z: node parameters that extend or override the detected hardware.
       --conf-server HOST[:PORT][,...]
@@ -40,6 +42,7 @@ const HELP: &str = "Usage: flurmd [OPTIONS]
 struct Args {
     authinfo: Option<String>,
     rebooted: bool,
+    check: bool,
     print_hardware: bool,
     node_conf: Option<String>,
     conf_server: Option<String>,
@@ -70,6 +73,7 @@ impl Args {
                 "--authinfo" => args.authinfo = Some(getopt.value()?),
                 "-b" => args.rebooted = true,
                 "-C" => args.print_hardware = true,
+                "--check" => args.check = true,
                 "--conf" => args.node_conf = Some(getopt.value()?),
                 "--conf-server" => args.conf_server = Some(getopt.value()?),
                 "-d" => args.stepd = Some(getopt.value()?),
@@ -93,6 +97,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
+    let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
         println!("{HELP}");
@@ -107,6 +112,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     match prepare(&args) {
+        Ok((_, prepared)) if args.check => process.report(Some((&prepared.conf, Role::Node))),
         Ok((daemon, prepared)) => {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.run(move |env, stop| async move {
@@ -118,10 +124,10 @@ fn main() -> ExitCode {
                     own: startup::own(),
                     bell,
                     dial,
-                    boots: prepared.boots,
+                    boots: prepared.boots && !process.is_reloaded(),
                     dynamic: prepared.dynamic,
                 };
-                node::run(env, options, stop).await
+                node::run_as(env, options, process, stop).await
             })
         }
         Err(text) => startup::fail(PROGRAM, &text),
@@ -165,7 +171,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
         dial: LogControl::default(),
     };
     let stepd = match args.stepd.as_deref() {
-        Some(path) => std::path::absolute(path),
+        Some(path) => reload::absolute(path),
         None => std::env::current_exe().map(|own| own.with_file_name("flurmstepd")),
     };
     let stepd = stepd.map_err(|error| format!("could not find flurmstepd: {error}"))?;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, startup};
+use flurm_bin::{conf_files, reload, startup};
 use flurm_conf::DbdConf;
 use flurm_host::dbd::daemon;
 use flurm_host::{LogControl, Notify};
@@ -14,6 +14,7 @@ use flurm_host::{LogControl, Notify};
 const PROGRAM: &str = "flurmdbd";
 
 const HELP: &str = "Usage: flurmdbd [OPTIONS]
+      --check       Validate the arguments and the configuration, describe this executable and exit.
   -D                Run in the foreground.
   -f FILE           slurmdbd.conf to use (default: beside $SLURM_CONF, else in /etc/slurm).
   -h, --help        Print this help.
@@ -33,6 +34,7 @@ struct Args {
     change_directory: bool,
     systemd: bool,
     validate: bool,
+    check: bool,
     verbose: usize,
     /// Text to print instead of running.
     print: Option<&'static str>,
@@ -48,6 +50,7 @@ impl Args {
                 "-n" => args.nice = Some(getopt.value()?),
                 "-s" => args.change_directory = true,
                 "--systemd" => args.systemd = true,
+                "--check" => args.check = true,
                 "-t" => args.validate = true,
                 "-v" => args.verbose += 1,
                 "-h" | "--help" => args.print = Some(HELP),
@@ -63,6 +66,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
+    let executable = reload::begin(PROGRAM);
     let args = Args::parse(Getopt::new(std::env::args().skip(1)))
         .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
     if let Some(text) = args.print {
@@ -70,6 +74,9 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let (path, conf) = read_conf(&args).unwrap_or_else(|text| startup::fail(PROGRAM, &text));
+    if args.check {
+        return executable.report(None);
+    }
     if args.validate {
         conf.warnings.iter().for_each(|warning| println!("{warning}"));
         return ExitCode::SUCCESS;
@@ -87,7 +94,8 @@ fn main() -> ExitCode {
     }
     let (reload, log) = (process.bell.clone().unwrap_or_default(), process.dial.clone());
     process.run(move |env, stop| {
-        daemon::run(env, daemon::Options { path, conf, own: startup::own(), reload, log }, stop)
+        let options = daemon::Options { path, conf, own: startup::own(), reload, log };
+        daemon::run_as(env, options, executable, stop)
     })
 }
 

@@ -9,9 +9,11 @@ use flurm_bin::logging::escaped;
 const HELP: &str = "Usage: flurmlua FILE FUNCTION [ARGUMENT...] [-- NAME=VALUE...]
        flurmlua --check FILE
        flurmlua --job-submit FILE
+       flurmlua --site-factor
 Calls a function of a Lua file with the arguments and, last, a table of the named values.
 --check compiles the file without running it and prints the Lua version that would run it.
---job-submit serves a controller's job_submit/lua requests on stdin.";
+--job-submit serves a controller's job_submit/lua requests on stdin.
+--site-factor serves its site_factor/lua requests, which include the script.";
 
 fn main() -> ExitCode {
     let words = std::env::args_os().skip(1);
@@ -22,6 +24,7 @@ fn main() -> ExitCode {
             lua::Engine::for_script(file).map(|engine| println!("{engine}"))
         }
         [option, file] if option == "--job-submit" => lua::serve_job_submit(file),
+        [option] if option == "--site-factor" => lua::serve_site_factor(),
         [file, function, arguments @ ..] if !file.starts_with("--") => {
             return lua::call(file, function, arguments);
         }

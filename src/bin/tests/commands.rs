@@ -143,14 +143,11 @@ fn a_missing_configuration_is_named() {
 }
 
 #[test]
-fn options_that_could_lose_state_are_refused_with_advice() {
+fn ignoring_state_errors_is_refused_with_advice() {
     let site = Site::new("refused", 21_490, "");
-    for option in ["-c", "-i"] {
-        let (code, _, err) = outcome(&run(FLURMCTLD, &[option], Some(&site.conf())));
-        assert_eq!(code, Some(1));
-        assert!(err.contains(option), "{err}");
-        assert!(err.contains("data director"), "{err}");
-    }
+    let (code, _, err) = outcome(&run(FLURMCTLD, &["-i"], Some(&site.conf())));
+    assert_eq!(code, Some(1));
+    assert!(err.contains("-i") && err.contains("data director"), "{err}");
 }
 
 #[test]

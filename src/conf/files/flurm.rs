@@ -32,7 +32,7 @@ pub(crate) const ENERGY_COUNTERS: &str = "/sys/class/powercap";
 /// FLURM's own settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FlurmConf {
-    /// One for each `SlurmctldHost`, in their order.
+    /// One for each `SlurmctldHost`, in their order, then the voters that only `Peer=` names.
     pub peers: Vec<Peer>,
     /// `DataDir`, where `%h` expands to the controller's name.
     pub data_dir_pattern: String,
@@ -147,22 +147,22 @@ fn resolve(
         let text = "is not below MessageTimeout: clients time out before they get a reply";
         report.warning(place("HoldTime"), "HoldTime", text);
     }
-    let default_port = conf.slurmctld_ports.first.checked_add(RAFT_PORT_OFFSET);
-    let port = number("RaftPort").and_then(|port| u16::try_from(port).ok()).or(default_port);
+    let port = number("RaftPort").and_then(|port| u16::try_from(port).ok());
+    let port = port.or(conf.slurmctld_ports.first.checked_add(RAFT_PORT_OFFSET));
     if port.is_none() {
         let text = "must be set, because SlurmctldPort + 13 exceeds 65535";
         report.error(&whole_file, Some("RaftPort"), text);
     }
     let peers = peers(source, conf, port.unwrap_or(0), &mut report);
+    warn_of_pair(&peers, &whole_file, &mut report);
     let given = |key| Some(text(key).to_owned()).filter(|text| !text.is_empty());
-    let text_or = |key, default: &str| given(key).unwrap_or_else(|| default.to_owned());
     let flurm = FlurmConf {
         peers,
         data_dir_pattern: given("DataDir").unwrap_or_else(|| default_data_dir(conf)),
         listen_addrs: crate::syntax::fields::list(text("ListenAddr")),
         sack_socket: given("SackSocket"),
-        energy_counters: text_or("EnergyCounters", ENERGY_COUNTERS),
-        run_dir: text_or("RunDir", RUN_DIR),
+        energy_counters: given("EnergyCounters").unwrap_or_else(|| ENERGY_COUNTERS.to_owned()),
+        run_dir: given("RunDir").unwrap_or_else(|| RUN_DIR.to_owned()),
         heartbeat_interval: heartbeat,
         election_timeout_min: least,
         election_timeout_max: most,
@@ -181,6 +181,14 @@ fn resolve(
         warnings: Vec::new(),
     };
     Ok(FlurmConf { warnings: report.into_result()?, ..flurm })
+}
+
+fn warn_of_pair(peers: &[Peer], place: &Place, report: &mut Report) {
+    if peers.len() == 2 {
+        let text = "with exactly two controllers the cluster stops when either fails; add a third \
+                    voter to flurm.conf with `Peer=NAME Addr=ADDRESS`, or run one controller";
+        report.warning(place, "Peer", text);
+    }
 }
 
 fn default_data_dir(conf: &Conf) -> String {
@@ -226,10 +234,15 @@ fn peers(source: &Source, conf: &Conf, port: u16, report: &mut Report) -> Vec<Pe
     let none = BTreeMap::new();
     for record in source.records.iter().filter(|record| record.key == "Peer") {
         let fields = Fields::new(record, &none);
+        let is_known = peers.iter().any(|peer| peer.name == record.name);
+        if let Some(addr) = fields.some_text("Addr").filter(|_| !is_known) {
+            let id = peers.len() as u64 + 1;
+            peers.push(Peer { id, name: record.name.clone(), addr, port });
+        }
         let Some(peer) = peers.iter_mut().find(|peer| peer.name == record.name) else {
             let names: Vec<&str> = conf.controllers.iter().map(|host| host.name.as_str()).collect();
             let text = format!(
-                "{} is not a SlurmctldHost; expected one of {}",
+                "{} is not a SlurmctldHost; expected one of {}, or Addr= for an additional voter",
                 record.name,
                 names.join(", ")
             );

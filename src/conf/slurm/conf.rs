@@ -108,6 +108,11 @@ pub struct Conf {
     pub warnings: Vec<Diagnostic>,
 }
 
+/// Whether a value of `PrioritySiteFactorPlugin` names the Lua plugin.
+pub(super) fn is_site_factor_lua(plugin: &str) -> bool {
+    ["site_factor/lua", "lua"].iter().any(|name| plugin.eq_ignore_ascii_case(name))
+}
+
 impl Conf {
     /// Returns the effective value of `key`, or "" if it has none. `key` is case-sensitive and must
     /// match the key table.
@@ -129,6 +134,12 @@ impl Conf {
     /// Whether jobs run in PAM sessions (`UsePAM`).
     pub fn uses_pam(&self) -> bool {
         self.number("UsePAM") == Some(1)
+    }
+
+    /// Whether `site_factor.lua` contributes to job priorities (`PrioritySiteFactorPlugin`).
+    pub fn has_site_factor_lua(&self) -> bool {
+        is_site_factor_lua(self.text("PrioritySiteFactorPlugin"))
+            && !self.priority_type.ends_with("basic")
     }
 
     /// Whether a file sets the key.

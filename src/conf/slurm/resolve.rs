@@ -9,7 +9,7 @@ use crate::keys::key::{Key, Kind};
 use crate::keys::table;
 use crate::slurm::conf::{
     Conf, ControllerHost, EnforcePartLimits, JobRules, Paths, PortRange, PropagateLimits,
-    ReturnToService, Setting, Times,
+    ReturnToService, Setting, Times, is_site_factor_lua,
 };
 use crate::slurm::node_lines;
 use crate::slurm::options;
@@ -235,6 +235,15 @@ impl Resolver<'_> {
             _ => {}
         }
         self.check_plugin_names();
+        self.check_site_factor();
+    }
+
+    fn check_site_factor(&mut self) {
+        const KEY: &str = "PrioritySiteFactorPlugin";
+        if is_site_factor_lua(self.text(KEY)) && self.text("PriorityType").ends_with("basic") {
+            let text = "is not enforced with PriorityType=priority/basic; use priority/multifactor";
+            self.warning(KEY, text);
+        }
     }
 
     /// Rejects unsupported `JobSubmitPlugins`, because skipping them would bypass site policy.

@@ -1,4 +1,4 @@
-//! Interfaces to site scripts: job submit plugins, burst buffers and `MailProg`.
+//! Interfaces to site scripts: job submit plugins, the site factor, burst buffers and `MailProg`.
 
 pub(crate) mod burst_buffer;
 pub(crate) mod job_submit;
@@ -8,4 +8,5 @@ pub(crate) mod script_call;
 pub(crate) mod script_fields;
 pub(crate) mod script_records;
 pub(crate) mod script_value;
+pub(crate) mod site_factor;
 pub(crate) mod throttle;

@@ -78,8 +78,8 @@ impl RaftIdentity {
                     addrs.push(setup.resolve(host, port).await?);
                 }
             } else if conf.communication_parameters.has("NoCtldInAddrAny") {
-                let named = match self.position {
-                    Some(at) => setup.resolve(&conf.controllers[at].addr, port).await.ok(),
+                let named = match self.position.and_then(|at| conf.controllers.get(at)) {
+                    Some(host) => setup.resolve(&host.addr, port).await.ok(),
                     None => None,
                 };
                 addrs.push(named.unwrap_or(SocketAddr::new(self.member.addr.ip(), port)));

@@ -65,7 +65,10 @@ pub(crate) fn wanted<E: Env>(
 }
 
 /// Merges the configured controllers into the known ones, and marks the unlisted as removed.
-fn merge(known: &[ControllerConf], named: &[Member]) -> Result<Vec<ControllerConf>, String> {
+pub(super) fn merge(
+    known: &[ControllerConf],
+    named: &[Member],
+) -> Result<Vec<ControllerConf>, String> {
     let is_named = |id: u64| named.iter().any(|member| member.id == id);
     for member in named {
         let Some(other) = known.iter().find(|one| one.id == member.id) else { continue };

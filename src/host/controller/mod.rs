@@ -2,14 +2,19 @@
 //! runs the background work (`leader`).
 
 pub(crate) mod accounting;
+pub(crate) mod admin;
+pub(crate) mod digest;
 pub(crate) mod fan_out;
+pub(crate) mod handover;
 pub(crate) mod identity;
 pub(crate) mod leader;
 pub(crate) mod members;
 pub(crate) mod orders;
 pub(crate) mod passwd;
 pub(crate) mod peers;
+pub(crate) mod quorum;
 pub(crate) mod reconfigure;
+pub mod recovery;
 pub(crate) mod replica;
 pub(crate) mod restart;
 pub(crate) mod rpc;
@@ -22,9 +27,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
-use flurm_raft::{Consensus, Replicated};
+use flurm_raft::{Consensus, Replicated, StateMachine};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
 
+use crate::admin::{Executable, Linked};
 use crate::auth::sack;
 use crate::auth::settings::{Own, Role};
 use crate::controller::identity::RaftIdentity;
@@ -71,6 +77,17 @@ pub async fn run_over<E: Env>(
     consensus: impl Consensus<E>,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
+    run_as(env, options, consensus, Arc::new(Linked("flurmctld")), stop).await
+}
+
+/// Like [`run_over`], in an executable that a reload can replace. It then returns too.
+pub async fn run_as<E: Env>(
+    env: E,
+    options: Options,
+    consensus: impl Consensus<E>,
+    executable: Arc<dyn Executable>,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), String> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
     let start_files = restart::StartFiles::read(&setup).await;
     let own_identity = RaftIdentity::find(&setup, options.host.as_deref()).await?;
@@ -78,12 +95,14 @@ pub async fn run_over<E: Env>(
     let folder = config.folder.clone();
     let _lock = lock_data_dir(&env, &folder).await?;
     own_identity.save(&env, &folder).await?;
-    let replica = Arc::new(RwLock::new(Replica::default()));
+    let replica =
+        Arc::new(RwLock::new(Replica::limited_to(executable.running().cluster_version_max)));
+    let sighup = options.bell.clone();
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
     let raft = raft.map_err(|error| error.to_string())?;
     let controller =
-        Controller::new(setup, raft, replica, folder, options.lua, options.dial, start_files);
+        Controller::new(setup, raft, replica, folder, options, executable, start_files);
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
     session::serve_forwarded(&controller);
@@ -92,10 +111,7 @@ pub async fn run_over<E: Env>(
         Ok(Addr::Ip(addr)) => Some(addr.ip()),
         Ok(Addr::Local(_)) | Err(_) => None,
     };
-    let directory = match &controller.setup().flurm().accounting_dir_pattern {
-        Some(pattern) => pattern.replace("%h", &own_identity.member.name).into(),
-        None => controller.data_dir().to_owned(),
-    };
+    let directory = accounting::directory(controller.setup(), &own_identity.member.name);
     controller.accounting().locate(directory, listeners.iter().filter_map(own_ip).collect());
     for listener in listeners {
         detach::<E>(session::accept(controller.clone(), listener));
@@ -116,7 +132,9 @@ pub async fn run_over<E: Env>(
     detach::<E>(members::follow_addresses(controller.clone()));
     detach::<E>(restart::note_start(controller.clone()));
     detach::<E>(leader::run(controller.clone()));
-    detach::<E>(sighup::run(controller.clone(), options.bell));
+    detach::<E>(digest::run(controller.clone()));
+    detach::<E>(quorum::monitor(controller.clone()));
+    detach::<E>(sighup::run(controller.clone(), sighup));
     let outcome = run_until(&controller, stop).await;
     controller.raft().shutdown().await;
     outcome
@@ -146,9 +164,13 @@ async fn run_until<E: Env>(
     controller: &Controller<E>,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
-    let ending = controller.ending().clone();
-    let stop = async move {
-        E::Rt::select2(Box::pin(stop), Box::pin(ending.heard())).await;
+    let retire = async {
+        E::Rt::select2(Box::pin(stop), Box::pin(controller.retirement().heard())).await;
+        handover::retire(controller).await;
+    };
+    // `scontrol shutdown` stops all controllers, so there is nobody to hand over to.
+    let stop = async {
+        E::Rt::select2(Box::pin(retire), Box::pin(controller.ending().heard())).await;
     };
     let stopped = controller.stopped();
     match E::Rt::select2(Box::pin(stop), Box::pin(stopped)).await {
@@ -159,7 +181,10 @@ async fn run_until<E: Env>(
             Ok(())
         }
         Select2::Second(status) => {
-            let reason = status.and_then(|status| status.stopped);
+            let halted =
+                flurm_raft::halt_reason(controller.env().fs(), controller.data_dir()).await;
+            let reason = halted.ok().flatten().or_else(|| controller.replica().failure());
+            let reason = reason.or(status.and_then(|status| status.stopped));
             Err(format!("replication stopped: {}", reason.unwrap_or("the Raft task exited".into())))
         }
     }

@@ -63,6 +63,11 @@ pub(crate) struct Forwarded {
 }
 
 impl Forwarded {
+    /// A request of a controller itself. `release` is no client's, and selects the handler.
+    pub(crate) fn between_peers(uid: u32, release: u16, body: Vec<u8>) -> Self {
+        Self { uid, gid: 0, key: None, user: None, peer: String::new(), release, msg_type: 0, body }
+    }
+
     /// The client's verified identity.
     pub(crate) fn identity(&self) -> Identity {
         Identity { uid: self.uid, gid: self.gid }

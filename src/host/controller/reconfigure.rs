@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_model::{Command, McsLabels, NodeBase, NodeName};
+use flurm_model::{Command, Config, McsLabels, NodeBase, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
@@ -23,6 +23,7 @@ use crate::controller::members::{self, ReloadCause};
 use crate::controller::orders;
 use crate::controller::state::{ConfigLock, Controller, ProposeFailure};
 use crate::net::rpc::Rpc;
+use crate::setup::Files;
 use crate::task::detach;
 
 /// Width of the sliding window.
@@ -118,6 +119,19 @@ pub(crate) async fn configure<E: Env>(
     // Without the lock, a proposal after a restart could undo the membership change of a
     // concurrent `scontrol reconfigure`.
     let _lock = ConfigLock::take(controller).await;
+    let (read, mut config) = prepare(controller, occasion).await?;
+    controller.setup().adopt(read).await?;
+    if let Some(rules) = &mut config.settings.burst {
+        rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
+    }
+    propose(controller, config).await
+}
+
+/// Reads the files and builds their configuration, except its burst buffer pools. Adopts nothing.
+pub(crate) async fn prepare<E: Env>(
+    controller: &Controller<E>,
+    occasion: ReloadCause,
+) -> Result<(Files, Box<Config>), String> {
     let setup = controller.setup();
     setup.expire_lookups();
     let read = setup.read_again().await?;
@@ -137,10 +151,14 @@ pub(crate) async fn configure<E: Env>(
     settings.files.serial = serial + 1;
     settings.controllers = members::wanted(controller, read.members(), occasion)?;
     config.by_order = occasion == ReloadCause::Order;
-    setup.adopt(read).await?;
-    if let Some(rules) = &mut config.settings.burst {
-        rules.pools = crate::controller::leader::burst_buffer::pools(controller).await;
-    }
+    Ok((read, config))
+}
+
+/// Commits a configuration. The caller holds the [`ConfigLock`].
+pub(crate) async fn propose<E: Env>(
+    controller: &Controller<E>,
+    config: Box<Config>,
+) -> Result<(), String> {
     let at = controller.env().clock().wall();
     match controller.propose(&Command::Configure { at, config }).await {
         Ok(flurm_model::Reply::Refused(refusal)) => Err(refusal.text),

@@ -1,11 +1,17 @@
 //! The replicated cluster as Raft's state machine.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use flurm_base::codec;
+use flurm_base::panics::contain;
 use flurm_ctld::Diagnostics;
-use flurm_model::{Cluster, Command, Event, Reply, SnapshotDecoder, SnapshotEncoder};
+use flurm_model::{
+    Applied, Cluster, ClusterAct, CodecError, Command, Event, FORMAT_VERSION, Reply,
+    SnapshotDecoder, SnapshotEncoder,
+};
 use flurm_raft::{Restorer, SnapshotChunks, StateMachine};
+
+use crate::notify::Notify;
 
 /// One replica's copy of the cluster.
 #[derive(Default)]
@@ -20,6 +26,14 @@ pub struct Replica {
     /// Number of changes of the associations that came from the accounting storage.
     associations_changed: u64,
     diagnostics: SharedDiagnostics,
+    /// The highest cluster version that the executable supports, if that is not this release's.
+    version_max: Option<u8>,
+    /// Why an entry could not be applied. Nothing is applied after it.
+    failure: Option<String>,
+    /// Notified of checkpoints. Those that are replayed before there is a subscriber are not frozen.
+    subscriber: OnceLock<Notify>,
+    /// The index and state of the last checkpoint, until it is taken.
+    checkpoint: Mutex<Option<(u64, SnapshotEncoder)>>,
 }
 
 /// Shared handle to the sdiag counters.
@@ -34,6 +48,55 @@ impl SharedDiagnostics {
 }
 
 impl Replica {
+    /// An empty replica of an executable that supports cluster versions up to `version_max`.
+    pub(crate) fn limited_to(version_max: u8) -> Self {
+        Self { version_max: Some(version_max), ..Self::default() }
+    }
+
+    pub(crate) fn into_cluster(self) -> Cluster {
+        self.cluster
+    }
+
+    /// Starts to freeze the state at checkpoints, and returns their notification.
+    pub(crate) fn subscribe_to_checkpoints(&self) -> Notify {
+        self.subscriber.get_or_init(Notify::default).clone()
+    }
+
+    /// Takes the index and the frozen state of the last checkpoint.
+    pub(crate) fn take_checkpoint(&self) -> Option<(u64, SnapshotEncoder)> {
+        self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Fails if this executable is too old for data of format `version`.
+    fn check_version(&self, version: u8) -> Result<(), String> {
+        let max = self.version_max.unwrap_or(FORMAT_VERSION);
+        if max < version { Err(too_old(max, version)) } else { Ok(()) }
+    }
+
+    fn try_apply(&mut self, index: u64, bytes: &[u8]) -> Result<Applied, String> {
+        let failed = |cause: &dyn std::fmt::Display| {
+            format!(
+                "log entry {index} cannot be applied: {cause}; if no controller can apply it, set \
+                 it aside with `flurm recover --skip-entry {index}`"
+            )
+        };
+        let command = Command::decode(bytes).map_err(|error| match error {
+            CodecError::Version { found } if FORMAT_VERSION < found => unreadable(&error),
+            _ => failed(&error),
+        })?;
+        self.check_version(bytes[1])?;
+        let applied = contain(|| self.cluster.apply(&command)).map_err(|panic| failed(&panic))?;
+        self.configured += u64::from(matches!(command, Command::Configure { .. }));
+        self.associations_changed += u64::from(matches!(command, Command::OfAssociations { .. }));
+        if let Command::OfCluster { act: ClusterAct::Checkpoint, .. } = command
+            && let Some(subscriber) = self.subscriber.get()
+        {
+            self.checkpoint = Mutex::new(Some((index, SnapshotEncoder::new(&self.cluster))));
+            subscriber.ring();
+        }
+        Ok(applied)
+    }
+
     /// The cluster's state.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
@@ -70,11 +133,12 @@ impl Replica {
     }
 
     /// Installs a restored state and returns the old one.
-    fn replace(&mut self, cluster: Cluster) -> Cluster {
+    fn replace(&mut self, cluster: Cluster) -> Result<Cluster, String> {
+        self.check_version(cluster.version())?;
         self.plan_version += 1;
         self.queue_version += 1;
         self.configured += 1;
-        std::mem::replace(&mut self.cluster, cluster)
+        Ok(std::mem::replace(&mut self.cluster, cluster))
     }
 
     /// Decodes the result of [`StateMachine::apply`].
@@ -85,17 +149,15 @@ impl Replica {
 
 impl StateMachine for Replica {
     fn apply(&mut self, index: u64, _term: u64, command: &[u8]) -> Vec<u8> {
-        // An undecodable entry comes from a newer release or a corrupt log. Skipping it would make
-        // the replicas diverge, so this replica must stop.
-        let command = match Command::decode(command) {
-            Ok(command) => command,
-            Err(error) => panic!("log entry {index} cannot be applied: {error}"),
+        // Skipping an entry would make the replicas diverge, so this replica must stop.
+        let applied = match self.failure.take().map_or_else(|| self.try_apply(index, command), Err)
+        {
+            Ok(applied) => applied,
+            Err(text) => {
+                self.failure = Some(text);
+                return codec::encode(&Reply::Stale);
+            }
         };
-        let applied = self.cluster.apply(&command);
-        if matches!(command, Command::Configure { .. }) {
-            self.configured += 1;
-        }
-        self.associations_changed += u64::from(matches!(command, Command::OfAssociations { .. }));
         if applied.events.iter().any(affects_scheduling) {
             self.plan_version += 1;
         }
@@ -111,13 +173,16 @@ impl StateMachine for Replica {
         codec::encode(&applied.reply)
     }
 
+    fn failure(&self) -> Option<String> {
+        self.failure.clone()
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         self.cluster.snapshot()
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.replace(Cluster::restore(bytes).map_err(|error| error.to_string())?);
-        Ok(())
+        self.replace(Cluster::restore(bytes).map_err(|error| unreadable(&error))?).map(drop)
     }
 
     fn snapshot_chunks(&self) -> SnapshotChunks {
@@ -129,21 +194,34 @@ impl StateMachine for Replica {
     }
 }
 
+fn too_old(max: u8, version: u8) -> String {
+    format!(
+        "this flurmctld is too old: it supports cluster versions up to {max}, and the cluster has \
+         been finalized at version {version}; install a newer release"
+    )
+}
+
+fn unreadable(error: &CodecError) -> String {
+    match error {
+        CodecError::Version { found } if FORMAT_VERSION < *found => too_old(FORMAT_VERSION, *found),
+        _ => error.to_string(),
+    }
+}
+
 /// A snapshot that is being restored.
 #[derive(Default)]
 struct Decoding(SnapshotDecoder);
 
 impl Restorer<Replica> for Decoding {
     fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.0.push(bytes).map_err(|error| error.to_string())
+        self.0.push(bytes).map_err(|error| unreadable(&error))
     }
 
     fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), String> {
         let cluster = self.0.finish().map_err(|error| error.to_string())?;
         let old = replica.write().unwrap_or_else(PoisonError::into_inner).replace(cluster);
         // Freeing a large state takes long, so it follows the release of the lock.
-        drop(old);
-        Ok(())
+        old.map(drop)
     }
 }
 

@@ -3,7 +3,8 @@
 //! An election never changes the configuration, and neither does the restart of one controller
 //! among several, whose files may be stale or half distributed. Without an order, files are applied
 //! only if every controller that answers has started with those same files since the configuration
-//! last changed, and these controllers form a quorum.
+//! last changed, and these controllers form a quorum. `flurm conf rollback` is such a change, so
+//! it lasts until the controllers have all restarted after it.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -91,7 +92,19 @@ async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
     }
     flurm_base::sometimes!("restarted controllers applied their edited files");
     let cause = ReloadCause::Restart { replaces: in_force.serial, digest };
+    let is_known = {
+        let replica = controller.replica();
+        replica
+            .cluster()
+            .config_history()
+            .iter()
+            .any(|it| it.config.settings.files.digest == digest)
+    };
     match reconfigure::configure(controller, cause).await {
+        Ok(()) if is_known => tracing::warn!(
+            "applied the configuration that the controllers restarted with; it was in force \
+             before, so this may undo a rollback: see `flurm conf history`"
+        ),
         Ok(()) => tracing::info!("applied the configuration that the controllers restarted with"),
         Err(text) => tracing::error!("could not apply the configuration after a restart: {text}"),
     }

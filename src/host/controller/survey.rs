@@ -2,12 +2,16 @@
 //!
 //! They travel like forwarded requests, with a protocol version that no client can have.
 
+use std::time::Duration;
+
 use flurm_base::{Span, codec};
 use flurm_model::FilesStamp;
-use flurm_rt::Env;
+use flurm_rt::{AsyncRuntime, Env};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::controller::digest::Digest;
+use crate::controller::handover;
 use crate::controller::leader::fitness;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::state::Controller;
@@ -17,7 +21,7 @@ pub(crate) const RELEASE: u16 = 0;
 /// How long a peer may take to answer.
 const ANSWER_MAX: Span = Span::secs(5);
 
-/// A question for another controller.
+/// A question for another controller. Append new variants: an older release answers none of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {
     /// For the leader: which files does the replicated configuration come from?
@@ -26,6 +30,16 @@ pub(crate) enum Question {
     StartedWith(u64),
     /// Can you sign a request, and resolve one of these host names if there are any?
     Fitness(Vec<String>),
+    /// What is the highest cluster version of your executable?
+    VersionMax,
+    /// What was the digest of your state at this log index?
+    Digest(u64),
+    /// For the leader: confirm your quorum. Answered with the commit [`Answer::Index`].
+    ReadIndex,
+    /// Can you lead? Answered with the [`Answer::Index`] of the last log entry.
+    Candidacy,
+    /// For the leader: transfer leadership to this member. Not answered.
+    HandOver(u64),
 }
 
 /// The answer to the [`Question`] of the same name.
@@ -35,6 +49,9 @@ pub(crate) enum Answer {
     /// The digest of the files; `None` if the configuration has changed since the start.
     StartedWith(Option<u64>),
     Fitness(bool),
+    VersionMax(u8),
+    Digest(Digest),
+    Index(u64),
 }
 
 /// Asks one controller, which may be this one. Returns `None` if it does not answer.
@@ -46,16 +63,8 @@ pub(crate) async fn ask<E: Env>(
     if id == controller.raft().status().id {
         return answer(controller, question).await;
     }
-    let request = Forwarded {
-        uid: controller.setup().slurm_uid(),
-        gid: 0,
-        key: None,
-        user: None,
-        peer: String::new(),
-        release: RELEASE,
-        msg_type: 0,
-        body: codec::encode(question),
-    };
+    let uid = controller.setup().slurm_uid();
+    let request = Forwarded::between_peers(uid, RELEASE, codec::encode(question));
     let bytes = controller.raft().forward(id, request.encode(), ANSWER_MAX).await.ok()?;
     match ForwardedAnswer::decode(&bytes).ok()? {
         ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),
@@ -73,9 +82,26 @@ pub(crate) async fn ask_each<E: Env>(
     join_all(asked).await
 }
 
+/// Like [`ask_each`], but waits at most `limit`.
+pub(crate) async fn ask_within<E: Env>(
+    controller: &Controller<E>,
+    ids: &[u64],
+    question: &Question,
+    limit: Duration,
+) -> Vec<Option<Answer>> {
+    let ask = |id: &u64| E::Rt::timeout(limit, ask(controller, *id, question));
+    let asked: Vec<_> = ids.iter().map(ask).collect();
+    join_all(asked).await.into_iter().map(|answer| answer.ok().flatten()).collect()
+}
+
 /// Answers the encoded question of a peer.
 pub(crate) async fn serve<E: Env>(controller: &Controller<E>, body: &[u8]) -> ForwardedAnswer {
     let Ok(question) = codec::decode(body) else { return ForwardedAnswer::NotLeader };
+    if let Question::HandOver(to) = question
+        && let Err(text) = handover::step_down(controller, |id| id == to).await
+    {
+        tracing::warn!("could not hand over to the controller with Id {to}: {text}");
+    }
     match answer(controller, &question).await {
         Some(answer) => ForwardedAnswer::Reply { msg_type: 0, body: codec::encode(&answer) },
         None => ForwardedAnswer::NotLeader,
@@ -96,5 +122,13 @@ async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Opti
         Question::Fitness(hosts) => {
             Some(Answer::Fitness(fitness::check(controller, hosts).await.is_ok()))
         }
+        Question::VersionMax => {
+            Some(Answer::VersionMax(controller.executable().running().cluster_version_max))
+        }
+        Question::Digest(index) => controller.digests().at(*index).map(Answer::Digest),
+        Question::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
+        Question::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
+        // Only a peer asks this; see `serve`.
+        Question::HandOver(_) => None,
     }
 }

@@ -9,9 +9,11 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net, Peer};
 use flurm_wire::persist::{self, PersistInit, PersistRc, persist_types};
 use flurm_wire::{DbdMessage, Errno, Frame, Message, Release, frame};
 
+use super::daemon::Process;
 use super::session::Session;
 use super::statistics::Statistics;
 use super::{Backend, GREETING, daemon};
+use crate::drain::{Active, Drain};
 use crate::net::frame_io::write_frame;
 use crate::net::sessions::{Connection, Connections};
 use crate::task::detach;
@@ -68,6 +70,10 @@ impl Drop for Permit {
 /// The state that the connections of a server share.
 #[derive(Clone, Default)]
 pub(crate) struct Server {
+    /// The connections of users. Closing it closes the port.
+    sessions: Drain,
+    /// `None` if the server is part of a controller.
+    process: Option<Process>,
     connections: Quota,
     pub(super) listings: Quota,
     pub(super) queries: Quota,
@@ -75,8 +81,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Serves the connections of one of `listeners` sockets. Never returns; dropping the future
-    /// closes the socket and leaves open connections running.
+    pub(crate) fn new(sessions: Drain, process: Option<Process>) -> Self {
+        Self { sessions, process, ..Self::default() }
+    }
+
+    /// Serves the connections of one of `listeners` sockets until the sessions are closed. Dropping
+    /// the future closes the socket and leaves open connections running.
     pub(crate) async fn accept<E: Env>(
         &self,
         backend: &impl Backend<E>,
@@ -86,21 +96,23 @@ impl Server {
         let pool = backend.env().net().connections_max().div_ceil(listeners.max(1));
         let connections = Connections::new(CONNECTIONS_MAX, pool);
         let user_max = USER_CONNECTIONS_MAX.min(pool.div_ceil(2));
+        let _accepting = self.sessions.enter();
+        let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
+            let counted = (connections.add(), self.sessions.enter());
+            detach::<E>(self.clone().serve(backend.clone(), counted, stream, peer, user_max));
+        };
         loop {
             if connections.is_full() {
                 E::Rt::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
-            match listener.accept().await {
-                Ok((stream, peer)) => {
-                    let (server, backend, connection) =
-                        (self.clone(), backend.clone(), connections.add());
-                    detach::<E>(server.serve(backend, connection, stream, peer, user_max));
-                }
-                Err(error) => {
+            match self.sessions.accept::<E>(&mut listener).await {
+                Some(Ok(accepted)) => serve(accepted),
+                Some(Err(error)) => {
                     tracing::warn!("could not accept an accounting connection: {error}");
                     E::Rt::sleep(ACCEPT_PAUSE).await;
                 }
+                None => return listener.close().into_iter().for_each(serve),
             }
         }
     }
@@ -108,7 +120,7 @@ impl Server {
     async fn serve<E: Env, B: Backend<E>>(
         self,
         backend: B,
-        mut connection: Connection,
+        (mut connection, active): (Connection, Active),
         mut stream: <E::Net as Net>::Stream,
         peer: Peer,
         user_max: usize,
@@ -117,6 +129,10 @@ impl Server {
             return;
         };
         let admitted = match frame::split(&bytes) {
+            Ok(frame) if frame.header.msg_type == crate::admin::MSG_TYPE => {
+                let Some(process) = &self.process else { return };
+                return process.serve(&backend.auth(), &frame, &mut stream).await;
+            }
             Ok(frame) => authenticate(&backend, &frame).await,
             Err(error) => Err(Refusal::new(Errno::SLURM_PROTOCOL_VERSION_ERROR, error.to_string())),
         };
@@ -150,6 +166,8 @@ impl Server {
             Addr::Local(_) => String::new(),
         };
         let is_controller = caller.is_daemon && init.port != 0;
+        // A controller keeps its connection open, and repeats what was not acknowledged.
+        let _active = Some(active).filter(|_| !caller.is_daemon || init.port == 0);
         Session::new(self, backend, caller, host, is_controller).run(stream).await;
     }
 }

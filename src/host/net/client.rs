@@ -63,7 +63,7 @@ pub async fn ask<E: Env>(
             }
         };
         // Sign per attempt: a reused credential would count as a replay.
-        let block = sign(&env, caller, settings.clone(), message.msg_type(), &body).await?;
+        let block = sign(&env, caller, settings.clone(), None, message.msg_type(), &body).await?;
         let bytes = frame::build(Header::new(RELEASE, message.msg_type()), Some(&block), &body);
         match exchange(&env, addr, &bytes, wait).await {
             Ok(reply) if is_standby(&reply) => last = format!("{addr}: no controller leads"),
@@ -74,10 +74,12 @@ pub async fn ask<E: Env>(
     Err(last)
 }
 
-async fn sign<E: Env>(
+/// Makes the caller's credential; for the accounting daemon of `storage` if that is given.
+pub(crate) async fn sign<E: Env>(
     env: &E,
     caller: &Caller,
     settings: AuthSettings,
+    storage: Option<&flurm_conf::Conf>,
     msg_type: u16,
     body: &[u8],
 ) -> Result<AuthBlock, String> {
@@ -89,7 +91,8 @@ async fn sign<E: Env>(
         let token = token_from(env, &caller.sockets, payload).await?;
         return Ok(AuthBlock::Slurm { token: Some(token) });
     }
-    let auth = Auth::load(env.clone(), settings).await?;
+    let auth = std::sync::Arc::new(Auth::load(env.clone(), settings).await?);
+    let auth = storage.map_or_else(|| auth.clone(), |conf| auth.clone().for_storage(conf));
     let signed = auth.sign(RELEASE, msg_type, body, UID_ANY).await;
     signed.map_err(|error| error.to_string())
 }

@@ -145,7 +145,8 @@ pub(crate) async fn exchange_frame<E: Env>(
     open_with_frame(env, addr, bytes, wait).await.map(|(reply, _)| reply)
 }
 
-async fn open_with_frame<E: Env>(
+/// Like [`exchange_frame`], but also returns the open connection.
+pub(crate) async fn open_with_frame<E: Env>(
     env: &E,
     addr: SocketAddr,
     bytes: &[u8],

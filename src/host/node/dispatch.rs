@@ -15,14 +15,16 @@ use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
 use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
-use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Listener, Net, Peer, Proc};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
 use flurm_wire::header::Returned;
 use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
 use flurm_wire::records::{BatchJobLaunch, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
+use crate::admin::Request;
 use crate::auth::{Unverified, Verified};
+use crate::drain::Active;
 use crate::log_target::NODE_RPC;
 use crate::net::frame_io::write_frame;
 use crate::net::rpc::TRY_AGAIN;
@@ -30,7 +32,7 @@ use crate::net::sessions::{Connection, Connections};
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
-use crate::node::{callerid, forward, pmi, power, register, stat};
+use crate::node::{admin, callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
 
@@ -62,12 +64,17 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                let (daemon, connection) = (daemon.clone(), connections.add());
-                detach::<E>(async move { session(&daemon, connection, stream, &peer).await });
+        let active = daemon.sessions().enter();
+        match daemon.sessions().accept::<E>(&mut listener).await {
+            Some(Ok((stream, peer))) => {
+                let (daemon, counted) = (daemon.clone(), (connections.add(), active));
+                detach::<E>(async move { session(&daemon, counted, stream, &peer).await });
             }
-            Err(error) => {
+            None => {
+                drop(active);
+                daemon.sessions().opened().await;
+            }
+            Some(Err(error)) => {
                 tracing::warn!(target: NODE_RPC, "could not accept a connection: {error}");
                 E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
@@ -77,7 +84,7 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
 
 async fn session<E: Env>(
     daemon: &NodeDaemon<E>,
-    mut connection: Connection,
+    (mut connection, active): (Connection, Active),
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
@@ -89,6 +96,16 @@ async fn session<E: Env>(
         }
     };
     let (release, answer) = match frame::split(&bytes) {
+        Ok(frame) if frame.header.msg_type == crate::admin::MSG_TYPE => {
+            let auth = daemon.setup().auth();
+            let verified =
+                auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
+            let request = verified.map_err(|refused| refused.text);
+            let request =
+                request.and_then(|verified| crate::admin::parse(&auth, &frame, &verified));
+            let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
+            return Box::pin(admin::serve(daemon, &mut stream, request)).await;
+        }
         Ok(frame) => (frame.header.release, respond(daemon, &frame, peer).await),
         Err(error) => {
             tracing::info!(target: NODE_RPC, "refused a message: {error}");
@@ -423,7 +440,7 @@ async fn launch_batch<E: Env>(
     };
     // The error reply keeps further jobs off this node. The completion report covers a lost reply.
     tracing::error!(target: NODE_RPC, job = job.0, "{text}");
-    detach::<E>(prolog::fail_launch(daemon.clone(), order, errno));
+    detach::<E>(daemon.counted(prolog::fail_launch(daemon.clone(), order, errno)));
     errno
 }
 

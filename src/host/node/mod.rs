@@ -4,6 +4,7 @@
 //! It persists its state before acting and may die at any time: step daemons keep running, and the
 //! next run recovers them.
 
+mod admin;
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
@@ -20,13 +21,21 @@ mod state;
 
 pub use self::state::{NodeDaemon, Options};
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 
+use crate::admin::{Executable, Linked};
 use crate::auth::sack;
 use crate::lookup::hosts::Families;
 use crate::node::job::{attempts, namespace};
 use crate::node::resources::energy;
 use crate::task::detach;
+
+/// How long a reloaded daemon leaves requests in the backlog while it registers. It would have to
+/// refuse launches.
+const REGISTRATION_MAX: Duration = Duration::from_secs(3);
 
 /// Runs a node daemon until `stop` completes. Step daemons keep running.
 pub async fn run<E: Env>(
@@ -34,15 +43,29 @@ pub async fn run<E: Env>(
     options: Options,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
-    let daemon = NodeDaemon::load(env.clone(), options).await?;
+    run_as(env, options, Arc::new(Linked("flurmd")), stop).await
+}
+
+/// Like [`run`], in an executable that a reload can replace. It then returns too.
+pub async fn run_as<E: Env>(
+    env: E,
+    options: Options,
+    executable: Arc<dyn Executable>,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), String> {
+    let daemon = NodeDaemon::load(env.clone(), options, executable).await?;
     daemon.save_ledger().await?;
     daemon.copy_keys().await?;
     namespace::recover(&daemon).await?;
     spank::start(&daemon).await?;
     attempts::recover(&daemon).await?;
     let listener = listen(&daemon).await?;
+    let registration = E::Rt::spawn(register::register_until_accepted(daemon.clone()));
+    if daemon.executable().is_reloaded() {
+        // Without controllers, running steps are served all the same.
+        let _ = E::Rt::timeout(REGISTRATION_MAX, registration).await;
+    }
     detach::<E>(dispatch::accept(daemon.clone(), listener));
-    detach::<E>(register::register_until_accepted(daemon.clone()));
     detach::<E>(reconfigure::run(daemon.clone()));
     detach::<E>(energy::run(daemon.clone()));
     if daemon.setup().auth().serves_tokens() {

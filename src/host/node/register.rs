@@ -122,6 +122,7 @@ async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     };
     if accepted {
         daemon.registrar().registered.store(true, Ordering::Release);
+        crate::task::detach::<E>(crate::node::job::attempts::repeat_completions(daemon.clone()));
     }
     accepted
 }

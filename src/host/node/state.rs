@@ -18,9 +18,11 @@ use flurm_node::pattern::short;
 use flurm_node::replay::ReplayCache;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
+use crate::admin::Executable;
 use crate::auth::keyring::KeyFiles;
 use crate::auth::settings::{Kind, Own, Role};
 use crate::conf_files::read_topology;
+use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::job::bcast_state::Broadcasts;
 use crate::node::resources::{binding, cgroup, gres};
@@ -143,6 +145,11 @@ struct Inner<E: Env> {
     topology: Topology,
     gauge: Gauge<E>,
     spank: SlurmdContext<E>,
+    executable: Arc<dyn Executable>,
+    /// Open connections. While it is closed, new ones wait in the backlog.
+    sessions: Drain,
+    /// Tasks that a restart would interrupt and repeat, such as prologs and epilogs.
+    background: Drain,
 }
 
 impl<E: Env> Clone for NodeDaemon<E> {
@@ -225,7 +232,11 @@ async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>
 
 impl<E: Env> NodeDaemon<E> {
     /// Reads the configuration, hardware and ledger. Starts no task.
-    pub(super) async fn load(env: E, options: Options) -> Result<Self, String> {
+    pub(super) async fn load(
+        env: E,
+        options: Options,
+        executable: Arc<dyn Executable>,
+    ) -> Result<Self, String> {
         let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
         let topology = binding::load(&env, &node).await;
@@ -268,8 +279,37 @@ impl<E: Env> NodeDaemon<E> {
                 topology,
                 gauge: Gauge::default(),
                 spank: SlurmdContext::default(),
+                executable,
+                sessions: Drain::default(),
+                background: Drain::default(),
             }),
         })
+    }
+
+    pub(crate) fn executable(&self) -> &dyn Executable {
+        &*self.inner.executable
+    }
+
+    /// The open connections.
+    pub(crate) fn sessions(&self) -> &Drain {
+        &self.inner.sessions
+    }
+
+    /// The tasks that a reload waits for.
+    pub(crate) fn background(&self) -> &Drain {
+        &self.inner.background
+    }
+
+    /// Makes a reload wait for `task`, from now until it ends.
+    pub(crate) fn counted<F: Future + Send>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = F::Output> + Send + use<E, F> {
+        let active = self.inner.background.enter();
+        async move {
+            let _active = active;
+            task.await
+        }
     }
 
     /// Configuration and credentials.

@@ -24,6 +24,11 @@ impl Cluster {
     /// Applies a committed command. Never fails: an invalid command gets a refusal and changes
     /// nothing.
     pub fn apply(&mut self, command: &Command) -> Applied {
+        // Sizes and fingerprints of encoded values are part of the state.
+        flurm_base::codec::in_version(self.version(), || self.apply_command(command))
+    }
+
+    fn apply_command(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
         self.touched.0.clear();
         let (command, usage) = command.split_usage();
@@ -45,6 +50,7 @@ impl Cluster {
             }
         }
         self.note_nodes(&events);
+        self.update_awaited(command, &events);
         let mut seen = BTreeSet::new();
         events.retain(|event| seen.insert(event.clone()));
         self.record_changes(command, &events);
@@ -56,7 +62,8 @@ impl Cluster {
             Command::Configure { at, config } => self.configure(*at, config, events),
             Command::UsersFound { at, uids } => Ok(self.users_found(*at, uids, events)),
             Command::OfAssociations { at, act } => self.act_on_associations(*at, act, events),
-            Command::OfOutbox { at, act } => self.act_on_outbox(*at, act),
+            Command::OfOutbox { .. } | Command::OfCluster { .. } => self.maintain(command, events),
+            Command::OfSiteFactor { at, act } => self.act_on_site_factor(*at, act, events),
             Command::WithUsage { .. } => Err(Refusal::from(Errno::NotSupported)),
             Command::Submit { at, key, by, spec } => self.submit(*at, *key, *by, spec, events),
             Command::Update { .. } | Command::Requeue { .. } | Command::Kill { .. } => {
@@ -118,6 +125,15 @@ impl Cluster {
             | Command::OfBurst { .. }
             | Command::ProgramRan { .. }
             | Command::OfTasks { .. } => self.dispatch_groups(command, events),
+        }
+    }
+
+    /// Dispatches the commands that maintain the state itself.
+    fn maintain(&mut self, command: &Command, events: &mut Events) -> Outcome {
+        match command {
+            Command::OfOutbox { at, act } => self.act_on_outbox(*at, act),
+            Command::OfCluster { at, act } => self.act_on_cluster(*at, act, events),
+            _ => unreachable!("not a maintenance command"),
         }
     }
 

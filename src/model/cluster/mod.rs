@@ -3,6 +3,7 @@
 pub(crate) mod apply;
 pub(crate) mod check;
 pub(crate) mod data;
+pub(crate) mod epoch;
 pub(crate) mod index;
 pub(crate) mod jobs;
 pub(crate) mod orders;
@@ -10,6 +11,7 @@ pub(crate) mod pool;
 pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
+pub(crate) mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,6 +83,17 @@ pub struct Cluster {
     pub(crate) deferred: crate::job::dependency::deferred::Deferred,
     #[serde(deserialize_with = "crate::codec::since::<14, _, _>")]
     pub(crate) tracker: crate::outbox::tracker::Tracker,
+    /// The last finalized cluster version; see [`Self::version`].
+    #[serde(deserialize_with = "crate::codec::since::<17, _, _>")]
+    pub(crate) version: u8,
+    #[serde(deserialize_with = "crate::codec::since::<17, _, _>")]
+    pub(crate) epoch: epoch::Epoch,
+    #[serde(deserialize_with = "crate::codec::since::<18, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<18, _>")]
+    pub(crate) config_history: Vec<crate::ConfigRecord>,
+    #[serde(deserialize_with = "crate::codec::since::<18, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<18, _>")]
+    pub(crate) site_factor_script: Option<std::sync::Arc<str>>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -508,7 +521,7 @@ impl Command {
         }
     }
 
-    /// Serializes the command for the Raft log.
+    /// Serializes the command in the newest format. The Raft log needs [`Self::encode_for`].
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(KIND_COMMAND, self)
     }

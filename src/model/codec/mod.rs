@@ -1,19 +1,20 @@
 //! Serialization of commands and snapshots: a kind byte, a format version, then the value in the
 //! encoding of `flurm_base::codec`. A snapshot has a sequence of values; see `cluster::snapshot`.
 //!
-//! Every released format stays readable. Increment `FORMAT_VERSION` whenever a stored type changes.
-//! Append new variants and fields, and mark a new field with [`since`].
+//! Every released format stays readable. Increment `FORMAT_VERSION` whenever a stored type or a rule
+//! of `apply` changes. Append new variants and fields, and mark a new field with [`since`] and
+//! [`before`], so that it is not written until the cluster version has reached it.
 
 #[cfg(test)]
 mod tests;
 
 use flurm_base::codec;
-pub(crate) use flurm_base::codec::since;
+pub(crate) use flurm_base::codec::{before, since};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The format version that this release writes.
-pub const FORMAT_VERSION: u8 = 16;
+/// The newest format, and so the highest cluster version, of this release.
+pub const FORMAT_VERSION: u8 = 18;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
 
@@ -53,8 +54,13 @@ fn describe_kind(found: Option<u8>) -> String {
 
 /// Encodes `value` after the kind byte and format version.
 pub(crate) fn encode<T: Serialize>(kind: u8, value: &T) -> Vec<u8> {
-    let mut bytes = vec![kind, FORMAT_VERSION];
-    bytes.append(&mut codec::encode(value));
+    encode_as(kind, FORMAT_VERSION, value)
+}
+
+/// Like [`encode`], in format `version`.
+pub(crate) fn encode_as<T: Serialize>(kind: u8, version: u8, value: &T) -> Vec<u8> {
+    let mut bytes = vec![kind, version];
+    codec::in_version(version, || codec::encode_into(value, &mut bytes));
     bytes
 }
 

@@ -10,14 +10,14 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time, hex};
 
 use crate::test_support::{ALICE, Kit, ROOT, config, facts, name, spec};
 use crate::{
-    AllocClient, AllocationNotice, ArrayRequest, BatchEnd, Cluster, CodecError, Command, DownCause,
-    FORMAT_VERSION, JobChanges, JobSpec, Limit, NodeChanges, NodeStateChange, PartitionName,
-    Placement, PowerProgram, PowerStep, PriorityChange, Reason, Reply, RequeueFlags, Start,
-    StepSpec, TaskAct, TaskSet,
+    AllocClient, AllocationNotice, ArrayRequest, BatchEnd, CLUSTER_VERSION_OLDEST, Cluster,
+    ClusterAct, CodecError, Command, DownCause, FORMAT_VERSION, JobChanges, JobSpec, Limit,
+    NodeChanges, NodeStateChange, PartitionName, Placement, PowerProgram, PowerStep,
+    PriorityChange, Reason, Reply, RequeueFlags, SiteFactorAct, Start, StepSpec, TaskAct, TaskSet,
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 16] = [
+const GOLDEN: [&str; 18] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -34,6 +34,8 @@ const GOLDEN: [&str; 16] = [
     include_str!("../golden/v14.txt"),
     include_str!("../golden/v15.txt"),
     include_str!("../golden/v16.txt"),
+    include_str!("../golden/v17.txt"),
+    include_str!("../golden/v18.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -51,6 +53,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.extend(nodes(at, job, attempt));
     all.extend(recovery(at, job, attempt));
     all.extend(storage(at, job, attempt));
+    all.extend(whole_cluster(at, job));
     let part = Placement {
         node: node.clone(),
         cpus: 2,
@@ -325,6 +328,26 @@ fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comm
     ]
 }
 
+/// Commands that concern the cluster as a whole.
+fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
+    let controller = crate::ControllerConf { id: 2, name: "c2".into(), ..Default::default() };
+    let epoch = crate::NewEpoch { job_id_next: Some(9), controllers: vec![controller] };
+    let (script, factors) = (Some("return 1".into()), vec![(job, -3)]);
+    vec![
+        ("checkpoint", Command::OfCluster { at, act: ClusterAct::Checkpoint }),
+        ("finalize", Command::OfCluster { at, act: ClusterAct::Finalize(18) }),
+        ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
+        ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
+        ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),
+    ]
+}
+
+/// Raises the version of a cluster.
+fn finalized(mut cluster: Cluster, version: u8) -> Cluster {
+    cluster.apply(&Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(version) });
+    cluster
+}
+
 /// Commands that come from the accounting storage or feed it.
 fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
     let wanted = accounts().settings.accounting;
@@ -417,38 +440,37 @@ fn kit_before_steps() -> Kit {
     kit
 }
 
+/// The golden entries of a version that this release can write.
+fn written(version: u8) -> BTreeMap<&'static str, Vec<u8>> {
+    let (plain, backlog) = (finalized(cluster(), version), cluster_with_backlog());
+    let commands = commands().into_iter();
+    let commands = commands.filter_map(|(name, one)| Some((name, one.encode_for(&plain).ok()?)));
+    let snapshots =
+        [("snapshot", plain.snapshot()), ("backlog", finalized(backlog, version).snapshot())];
+    commands.chain(snapshots).collect()
+}
+
+/// During an upgrade, this release must write exactly what the previous one does.
 #[test]
-fn every_kind_of_command_keeps_its_bytes() {
-    let golden = golden(GOLDEN.len());
+fn every_writable_version_keeps_its_bytes() {
+    assert_eq!(GOLDEN.len(), usize::from(FORMAT_VERSION));
     let mut differing = String::new();
-    for (name, command) in commands() {
-        let bytes = command.encode();
-        assert_eq!(Command::decode(&bytes), Ok(command));
-        if golden.get(name) != Some(&bytes) {
-            differing.push_str(&format!("\n{name} {}", hex::encode(&bytes)));
+    for version in CLUSTER_VERSION_OLDEST..=FORMAT_VERSION {
+        let (golden, written) = (golden(version.into()), written(version));
+        for (name, bytes) in written.iter().filter(|(name, bytes)| golden.get(*name) != Some(bytes))
+        {
+            differing.push_str(&format!("\nv{version} {name} {}", hex::encode(bytes)));
         }
+        assert!(golden.keys().all(|name| written.contains_key(name)), "version {version}");
     }
-    assert!(differing.is_empty(), "the bytes of commands differ:{differing}");
-    assert_eq!(golden.len(), commands().len() + 2, "and two snapshots");
+    assert!(differing.is_empty(), "the bytes differ:{differing}");
 }
 
 #[test]
-fn a_snapshot_keeps_its_bytes() {
-    let bytes = cluster().snapshot();
-    let stored = golden(GOLDEN.len()).remove("snapshot").unwrap_or_default();
-    assert!(bytes == stored, "the bytes of a snapshot differ:\nsnapshot {}", hex::encode(&bytes));
-    let restored = Cluster::restore(&stored).expect("it is readable");
-    assert!(restored == cluster());
+fn a_restored_snapshot_is_consistent() {
+    let restored = Cluster::restore(&golden(GOLDEN.len())["snapshot"]).expect("it is readable");
     assert_eq!(restored.check(), Ok(()));
     assert_eq!(restored.outstanding().count(), 4);
-}
-
-#[test]
-fn a_snapshot_with_a_backlog_keeps_its_bytes() {
-    let bytes = cluster_with_backlog().snapshot();
-    let stored = golden(GOLDEN.len()).remove("backlog").unwrap_or_default();
-    assert!(bytes == stored, "the bytes of a snapshot differ:\nbacklog {}", hex::encode(&bytes));
-    assert!(Cluster::restore(&stored).expect("it is readable") == cluster_with_backlog());
 }
 
 /// Formats before 12 do not record whether memory was requested explicitly.
@@ -472,16 +494,16 @@ fn without_cores(mut cluster: Cluster) -> Cluster {
 }
 
 #[test]
-fn older_formats_decode() {
+fn all_formats_decode() {
     let today: BTreeMap<&str, Command> = commands().into_iter().collect();
-    for version in 1..GOLDEN.len() {
-        for (name, bytes) in golden(version) {
+    for version in 1..=FORMAT_VERSION {
+        for (name, bytes) in golden(version.into()) {
             if name == "snapshot" {
                 let restored = Cluster::restore(&bytes).expect("it is readable");
                 let expected = match version {
                     ..4 => cluster_before_steps(),
                     4..6 => cluster_before_suspensions(),
-                    6.. => cluster(),
+                    6.. => finalized(cluster(), version),
                 };
                 let expected = if version < 12 {
                     without_cores(without_memory_set(expected))
@@ -492,9 +514,8 @@ fn older_formats_decode() {
                 continue;
             }
             if name == "backlog" {
-                assert!(
-                    Cluster::restore(&bytes).expect("it is readable") == cluster_with_backlog()
-                );
+                let expected = finalized(cluster_with_backlog(), version);
+                assert!(Cluster::restore(&bytes).expect("it is readable") == expected);
                 continue;
             }
             let read = Command::decode(&bytes);

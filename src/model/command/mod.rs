@@ -751,6 +751,20 @@ pub enum Command {
         /// The usage of the step on the reporting nodes.
         usage: Box<crate::StepUsage>,
     },
+    /// Raises the cluster version, begins an epoch, or marks a checkpoint.
+    OfCluster {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The change.
+        act: crate::ClusterAct,
+    },
+    /// Replaces the site factor script, or applies its results.
+    OfSiteFactor {
+        /// Timestamp assigned by the leader.
+        at: Time,
+        /// The change.
+        act: crate::SiteFactorAct,
+    },
 }
 
 /// An action on array tasks or hetjob components.

@@ -25,9 +25,10 @@ impl Cluster {
         check_config(config)?;
         if self.cluster_id == 0 {
             self.cluster_id = cluster_id_of(&config.settings.cluster_name);
-            self.job_id_next = config.settings.job_id_first.max(1);
+            self.job_id_next = config.settings.job_id_first.max(self.job_id_next).max(1);
             self.priority_next = PRIORITY_FIRST;
         }
+        self.record_config(at, config);
         let before = (self.settings.clone(), self.nodes.clone(), self.partitions.clone());
         self.settings = config.settings.clone();
         self.settings.keep_stored_associations(&before.0);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time, codec};
+use flurm_base::{AttemptId, JobId, Time, codec};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_records::TrackedReservation;
@@ -29,6 +29,24 @@ pub(crate) struct Tracker {
     pub(super) registered: Option<u64>,
     pub(super) resources: Option<u64>,
     pub(super) import: Option<u64>,
+}
+
+impl Tracker {
+    /// The outboxes, for a state that has lost everything that they describe.
+    pub(crate) fn outboxes_only(&self) -> Self {
+        Self {
+            accounting: self.accounting.clone(),
+            completions: self.completions.clone(),
+            storage: self.storage,
+            reservation_last: self.reservation_last,
+            ..Self::default()
+        }
+    }
+
+    /// Keeps the record of a pending job whose attempt gets another ID.
+    pub(crate) fn rename_attempt(&mut self, job: JobId, attempt: AttemptId) {
+        self.jobs.entry(job).and_modify(|tracked| tracked.attempt = attempt);
+    }
 }
 
 /// A hash that only detects changes; a collision delays a record until the next change.

@@ -5,4 +5,5 @@ pub(crate) mod gang;
 pub(crate) mod multifactor;
 pub(crate) mod preempt;
 pub(crate) mod ranks;
+pub(crate) mod site_factor;
 pub(crate) mod top;

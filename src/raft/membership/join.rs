@@ -34,7 +34,7 @@ use crate::transport::links::Links;
 use crate::transport::message::{Reply, Request, Survey};
 use crate::transport::server::Raft;
 
-const JOINING_FILE: &str = "joining";
+pub(crate) const JOINING_FILE: &str = "joining";
 const JOINING_TEXT: &[u8] =
     b"This member has yet to join its cluster. The file goes away when it has.\n";
 /// Delay between survey rounds.

@@ -2,10 +2,12 @@
 
 pub(crate) mod archive;
 pub(crate) mod disk;
+pub(crate) mod halt;
 pub(crate) mod log;
 #[cfg(test)]
 pub(crate) mod memory_fs;
 pub mod observer;
+pub mod offline;
 pub(crate) mod segment;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_file;

@@ -105,6 +105,11 @@ impl<E: Env> Store<E> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The term of the durable vote; `None` if this member has seen no election.
+    pub(crate) fn term(&self) -> Option<u64> {
+        self.memory().vote.map(|vote| vote.leader_id.term).filter(|term| *term > 0)
+    }
+
     /// Flushes pending writes and stops the disk task.
     pub(crate) async fn close(&self) {
         self.disk.close().await;

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -19,8 +19,11 @@ use crate::codec::{self, Blob, Text};
 use crate::config::Config;
 use crate::machine::StateMachine;
 use crate::membership::rejoin_guard::{Phase, RejoinGuard};
+use crate::storage::halt::halt;
 use crate::storage::observer::{self, Visible};
+use crate::storage::offline::epoch_of;
 use crate::storage::snapshot_file::{self, Draft, FileOf};
+use crate::storage::store::Store;
 use crate::storage::stored::StoredVote;
 use crate::transport::cipher::{Ciphers, Decryptor, Encryptor};
 use crate::transport::frame::{self, FrameError, Kind};
@@ -76,11 +79,13 @@ pub(crate) struct Server<E: Env, S: StateMachine, H> {
     env: E,
     config: Arc<Config>,
     raft: Raft<E, S>,
+    store: Store<E>,
     hook: Arc<H>,
     guard: Arc<RejoinGuard>,
     handler: Arc<Mutex<Option<ForwardHandler>>>,
     counts: Counts,
     last_warning: Mutex<Option<InstantOf<E>>>,
+    is_fenced: AtomicBool,
 }
 
 /// Current connection counts.
@@ -121,13 +126,14 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     pub(crate) fn new(
         env: E,
         config: Arc<Config>,
-        raft: Raft<E, S>,
+        (raft, store): (Raft<E, S>, Store<E>),
         hook: Arc<H>,
         guard: Arc<RejoinGuard>,
         handler: Arc<Mutex<Option<ForwardHandler>>>,
     ) -> Self {
         let (counts, last_warning) = (Counts::default(), Mutex::new(None));
-        Self { env, config, raft, hook, guard, handler, counts, last_warning }
+        let is_fenced = AtomicBool::new(false);
+        Self { env, config, raft, store, hook, guard, handler, counts, last_warning, is_fenced }
     }
 
     /// Accepts connections until the node stops.
@@ -334,11 +340,39 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         if vote.committed != leads {
             return Err("the vote is of the wrong kind".to_owned());
         }
+        self.check_epoch(peer, vote.term)?;
         let allowed = if leads { self.guard.may_follow(vote.term) } else { self.guard.may_vote() };
         if !allowed {
             return Err("this member has not yet recovered from empty Raft state".to_owned());
         }
         Ok(())
+    }
+
+    /// Refuses a member of another epoch without revealing this member's term, which the other could
+    /// use to win an election. If this member's epoch is the older one, it halts for good.
+    fn check_epoch(&self, peer: u64, term: u64) -> Result<(), String> {
+        let Some(own) = self.store.term().map(epoch_of) else { return Ok(()) };
+        if own == epoch_of(term) || flurm_base::planted::is("raft_mixes_epochs") {
+            return Ok(());
+        }
+        if own < epoch_of(term) && !self.is_fenced.swap(true, Ordering::AcqRel) {
+            flurm_base::sometimes!("a member of an earlier epoch was fenced");
+            let (env, config, raft) =
+                (self.env.clone(), Arc::clone(&self.config), self.raft.clone());
+            drop(E::Rt::spawn(async move {
+                let reason = format!(
+                    "this controller is fenced: member {peer} has begun a new epoch with `flurm \
+                     recover`, `flurm restore` or `flurmctld -c`; move {} away and start it again",
+                    config.folder.display()
+                );
+                if let Err(error) = halt(env.fs(), &config.folder, &reason).await {
+                    tracing::error!("{reason}; could not record that: {error}");
+                }
+                // A task that panicked has reported that itself.
+                drop(raft.shutdown().await);
+            }));
+        }
+        Err(format!("member {peer} belongs to another epoch"))
     }
 
     async fn handle(&self, peer: u64, work: Work<E>) -> Result<Reply, String> {

@@ -10,7 +10,7 @@ use flurm_tests::{Client, Cluster, Release, Shape, eventually, skip};
 use crate::{alice, all_releases, each_release, first_text};
 
 /// A command that runs a shell line on a new pseudo-terminal.
-fn terminal(client: &Client, line: &str) -> Command {
+pub(crate) fn terminal(client: &Client, line: &str) -> Command {
     let line = format!("stty rows 30 cols 100; {line}");
     let inner = client.command("sh", &["-c", &line]);
     let words = [inner.get_program()].into_iter().chain(inner.get_args());

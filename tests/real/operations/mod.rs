@@ -3,6 +3,7 @@
 pub(crate) mod administration;
 pub(crate) mod burst;
 mod cloud;
+mod conf_history;
 pub(crate) mod controller_programs;
 pub(crate) mod data_dir;
 pub(crate) mod diagnostics;

@@ -11,6 +11,7 @@ pub(crate) mod priority;
 pub(crate) mod reservation_rules;
 pub(crate) mod reservations;
 pub(crate) mod sharing;
+pub(crate) mod site_factor;
 pub(crate) mod submit_hosts;
 pub(crate) mod topology;
 pub(crate) mod topology_yaml;

@@ -1,4 +1,4 @@
-//! Checks job_submit.lua with `flurmlua --check`, which compiles it without running it.
+//! Checks a Lua script with `flurmlua --check`, which compiles it without running it.
 
 use std::io::{self, Read};
 use std::process::{Command, Stdio};

@@ -153,6 +153,12 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         validate: |_, path| failure(path, script::check(path)),
     },
     SideFile {
+        name: "site_factor.lua",
+        need: |site| Need::required_if(site.conf.has_site_factor_lua(), "PrioritySiteFactorPlugin"),
+        keys: None,
+        validate: |_, path| failure(path, script::check(path)),
+    },
+    SideFile {
         name: "slurmdbd.conf",
         need: |site| match site.has_flurmdbd {
             true => Need::Required("--dbd"),

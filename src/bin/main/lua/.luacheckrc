@@ -4,6 +4,7 @@ max_line_length = 120
 globals = { "slurm" }
 -- Locals of slurm.lua, and the site's functions.
 files["job_submit.lua"].read_globals = { "ask", "format", "formatted", "slurm_job_modify", "slurm_job_submit" }
+files["site_factor.lua"].read_globals = { "ask" }
 files["call.lua"].read_globals = { "ask" }
 -- It adds what one version lacks to the standard library.
 files["versions.lua"].ignore = { "121", "122" }

@@ -39,6 +39,11 @@ const COMPILE: &str = "local _, file = (...)()
 local chunk, problem = loadfile(file)
 if not chunk then error(problem, 0) end";
 
+/// Compiles the site factor script that the native function returns.
+const COMPILE_TEXT: &str = "local _, text = (...)()
+local chunk, problem = (loadstring or load)(text, '@site_factor.lua')
+if not chunk then error(problem, 0) end";
+
 /// A Lua interpreter.
 pub(crate) struct Engine {
     version: &'static str,
@@ -56,6 +61,21 @@ impl Engine {
         let path = flurm_wire::text::to_bytes(file);
         let source = std::fs::read(OsStr::from_bytes(&path));
         let source = source.map_err(|error| format!("could not read {file}: {error}"))?;
+        Self::choose(&source, COMPILE, &path)
+    }
+
+    /// Like [`Self::for_script`], for the text of a file. Also returns the text as `loadstring`
+    /// takes it, which unlike `loadfile` skips neither a byte order mark nor a `#!` line.
+    pub(super) fn for_text(text: &str) -> Result<(Self, String), String> {
+        let text = text.trim_start_matches('\u{feff}');
+        let code = if text.starts_with('#') { format!("--{text}") } else { text.to_owned() };
+        let engine =
+            Self::choose(text.as_bytes(), COMPILE_TEXT, &flurm_wire::text::to_bytes(&code));
+        engine.map(|engine| (engine, code))
+    }
+
+    /// Returns the first version for `source` in which `compile` succeeds on `argument`.
+    fn choose(source: &[u8], compile: &str, argument: &[u8]) -> Result<Self, String> {
         let first_line = source.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let first_line = String::from_utf8_lossy(first_line);
         let mut candidates = CANDIDATES;
@@ -67,7 +87,7 @@ impl Engine {
             let library = name.map(|name| SystemLua::open(name).map(|library| (library, name)));
             let Ok(library) = library.transpose() else { continue };
             let engine = Self { version, library };
-            match engine.execute(COMPILE, &mut |_| Ok(LuaData::Text(path.clone()))) {
+            match engine.execute(compile, &mut |_| Ok(LuaData::Text(argument.to_vec()))) {
                 Ok(()) => return Ok(engine),
                 Err(error) => errors.push(error),
             }

@@ -53,12 +53,20 @@ impl Pipes {
     }
 
     pub(super) fn send(&mut self, event: &ScriptEvent) -> Result<(), String> {
-        let bytes = codec::encode(event);
-        let frame = [&(bytes.len() as u64).to_le_bytes()[..], &bytes].concat();
+        self.send_frame(&codec::encode(event))
+    }
+
+    pub(super) fn send_frame(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let frame = [&(bytes.len() as u64).to_le_bytes()[..], bytes].concat();
         self.events.write_all(&frame).map_err(|error| error.to_string())
     }
 
     fn receive(&mut self) -> Result<Option<ToScript>, String> {
+        self.receive_frame()?.map(|bytes| codec::decode(&bytes)).transpose()
+    }
+
+    /// Waits for a message; `None` once the controller has closed the pipe.
+    pub(super) fn receive_frame(&mut self) -> Result<Option<Vec<u8>>, String> {
         let mut length = [0; 8];
         match self.requests.read_exact(&mut length) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -70,6 +78,6 @@ impl Pipes {
         }
         let mut bytes = vec![0; length];
         self.requests.read_exact(&mut bytes).map_err(|error| error.to_string())?;
-        codec::decode(&bytes).map(Some)
+        Ok(Some(bytes))
     }
 }

@@ -15,12 +15,10 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Location};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::Release;
 
-use super::{Outage, cluster_name, recovery, storage, target_flags, window};
+use super::{Outage, cluster_name, recovery, storage, store_path, target_flags, window};
 use crate::controller::state::Controller;
 use crate::dbd::Store;
 
-/// The store's file.
-const FILE: &str = "accounting.db";
 /// Pause between transactions when nobody waits, so that they are few and large.
 const LINGER: Duration = Duration::from_millis(200);
 /// Pause after a failure.
@@ -195,7 +193,7 @@ impl<E: Env> Applier<'_, E> {
         if let Some(store) = self.controller.accounting().lock().store.clone() {
             return Ok(store);
         }
-        let location = Location::Sqlite(self.controller.accounting().lock().directory.join(FILE));
+        let location = Location::Sqlite(store_path(&self.controller.accounting().lock().directory));
         let store = Store::open(self.controller.env(), &location).await?;
         self.controller.accounting().lock().store = Some(store.clone());
         Ok(store)

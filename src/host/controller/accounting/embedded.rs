@@ -59,11 +59,15 @@ pub(super) fn hand_over<E: Env>(controller: &Controller<E>, outcomes: Outcomes) 
 /// `AccountingStorageBackupHost`. Never returns.
 pub(super) async fn serve<E: Env>(controller: &Controller<E>) {
     const SUBJECT: &str = "the accounting port";
-    let (server, backend, mut outage) =
-        (Server::default(), Embedded(controller.clone()), Outage::default());
+    let (server, backend, mut outage) = (
+        Server::new(controller.sessions().clone(), None),
+        Embedded(controller.clone()),
+        Outage::default(),
+    );
     let port = || flurm_ctld::accounting::storage_port(&controller.setup().conf());
     let mut progress = controller.accounting().progress.clone();
     loop {
+        controller.sessions().opened().await;
         let bound = port();
         let listeners = match listen(controller, bound).await {
             Ok(listeners) => listeners,

@@ -7,6 +7,7 @@
 mod agent;
 mod applier;
 mod completions;
+pub(crate) mod copy;
 mod delivery;
 mod embedded;
 mod peer;
@@ -17,7 +18,7 @@ pub(crate) mod updates;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::Span;
@@ -30,6 +31,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchSender};
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::dbd::Store;
 use crate::notify::Notify;
+use crate::setup::Setup;
 use crate::spool::report::gathers;
 use crate::task::detach;
 
@@ -126,6 +128,19 @@ impl<E: Env> Accounting<E> {
         let mut shared = self.lock();
         (shared.directory, shared.addrs) = (directory, addrs);
     }
+}
+
+/// The directory of the embedded store of the controller `name`.
+pub(crate) fn directory<E: Env>(setup: &Setup<E>, name: &str) -> PathBuf {
+    match &setup.flurm().accounting_dir_pattern {
+        Some(pattern) => pattern.replace("%h", name).into(),
+        None => setup.controller_data_dir(name),
+    }
+}
+
+/// The file of the embedded store in `directory`.
+pub(crate) fn store_path(directory: &Path) -> PathBuf {
+    directory.join("accounting.db")
 }
 
 fn storage<E: Env>(controller: &Controller<E>) -> Storage {

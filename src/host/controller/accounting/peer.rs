@@ -61,16 +61,8 @@ pub(super) async fn ask<E: Env>(
     if id == controller.raft().status().id {
         return answer(controller, id, question).await;
     }
-    let request = Forwarded {
-        uid: controller.setup().slurm_uid(),
-        gid: 0,
-        key: None,
-        user: None,
-        peer: String::new(),
-        release: RELEASE,
-        msg_type: 0,
-        body: codec::encode(&question),
-    };
+    let uid = controller.setup().slurm_uid();
+    let request = Forwarded::between_peers(uid, RELEASE, codec::encode(&question));
     let bytes = controller.raft().forward(id, request.encode(), wait).await.ok()?;
     match ForwardedAnswer::decode(&bytes).ok()? {
         ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),

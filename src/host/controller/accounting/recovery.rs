@@ -10,8 +10,9 @@ use flurm_dbd::journal::{self, Batch, CURSORS};
 use flurm_dbd::replication::{self, Cursor, Recovery, Window};
 use flurm_dbd::{SCHEMA, write};
 use flurm_rt::{Clock, Env, Snapshot};
-use flurm_store::{Row, Scan, StoreError, Table, Tx, Value};
+use flurm_store::{Row, StoreError, Table, Tx};
 
+use super::copy::{PART_BYTES, part};
 use super::peer::{self, Answer, Question};
 use super::{cluster_name, embedded};
 use crate::controller::state::Controller;
@@ -19,9 +20,6 @@ use crate::dbd::Store;
 
 /// How long a peer may take for one part.
 const PART_WAIT: Span = Span::secs(30);
-/// Size at which a part is closed, and the rows read at a time until then.
-const PART_BYTES: usize = 4 << 20;
-const PAGE_ROWS: usize = 16;
 /// How long a snapshot is kept for a peer that has stopped asking.
 const COPY_IDLE_MAX: Span = Span::secs(60);
 /// The key in the cursors that marks tables as a partial copy. No cluster has this name.
@@ -216,28 +214,6 @@ pub(super) async fn serve<E: Env>(
         }
         _ => None,
     }
-}
-
-/// Reads about [`PART_BYTES`] of a table.
-fn part(
-    tx: &mut dyn Tx,
-    table: &'static Table,
-    after: Option<Row>,
-) -> Result<Vec<Row>, StoreError> {
-    let (mut rows, mut bytes): (Vec<Row>, _) = (Vec::new(), 0);
-    while bytes < PART_BYTES {
-        let after = rows.last().or(after.as_ref()).map(Vec::as_slice);
-        let page = tx.scan(table, &Scan { after, limit: PAGE_ROWS, ..Scan::default() })?;
-        if page.is_empty() {
-            break;
-        }
-        let size = |value: &Value| {
-            8 + value.text().map(str::len).or(value.blob().map(<[u8]>::len)).unwrap_or(0)
-        };
-        bytes += page.iter().flatten().map(size).sum::<usize>();
-        rows.extend(page);
-    }
-    Ok(rows)
 }
 
 /// Releases the snapshots of abandoned copies, which keep the write-ahead log from shrinking.

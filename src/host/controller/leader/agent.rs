@@ -255,7 +255,9 @@ async fn launch<E: Env>(
     attempt: AttemptId,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let unsigned = current(controller, term, job, attempt, |view, job| view.launch(job, term))?;
+    let unsigned = current(controller, term, job, attempt, |view, job| {
+        view.launch(job, view.cluster.order_term(term))
+    })?;
     let Some(unsigned) = unsigned.flatten() else { return Ok(()) };
     let message = sign(controller, unsigned).await?;
     let reply = call_node(controller, node, &message).await?;
@@ -300,8 +302,9 @@ async fn prepare<E: Env>(
     attempt: AttemptId,
     node: &NodeName,
 ) -> Result<(), OrderError> {
-    let unsigned =
-        current(controller, term, job, attempt, |view, job| view.prepare(job, node, term))?;
+    let unsigned = current(controller, term, job, attempt, |view, job| {
+        view.prepare(job, node, view.cluster.order_term(term))
+    })?;
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
         return Ok(());
     };
@@ -331,8 +334,9 @@ async fn terminate<E: Env>(
     if is_first && cause != flurm_model::EndCause::Finished {
         allocations::notify_steps(controller, term, job, attempt, node);
     }
-    let kill =
-        current(controller, term, job, attempt, |view, job| Box::new(view.terminate(job, term)))?;
+    let kill = current(controller, term, job, attempt, |view, job| {
+        Box::new(view.terminate(job, view.cluster.order_term(term)))
+    })?;
     let Some(kill) = kill else { return Ok(()) };
     let message = match cause {
         flurm_model::EndCause::TimeLimit => Message::RequestKillTimelimit(kill),
@@ -412,6 +416,7 @@ async fn end_orphan<E: Env>(
         return Err(OrderError::NotLeader);
     }
     let now = controller.env().clock().wall();
+    let term = controller.replica().cluster().order_term(term);
     let kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, now);
     end(controller, job, attempt, node, &Message::RequestTerminateJob(Box::new(kill))).await
 }

@@ -15,6 +15,7 @@ pub(crate) mod node_ping;
 pub(crate) mod peer_liveness;
 pub(crate) mod power;
 pub(crate) mod scheduler;
+pub(crate) mod site_factor;
 pub(crate) mod srun_ping;
 pub(crate) mod trigger;
 pub(crate) mod uids;
@@ -32,7 +33,7 @@ use crate::controller::leader::peer_liveness::PeerLiveness;
 use crate::controller::leader::scheduler::Scheduler;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{accounting, reconfigure, restart};
+use crate::controller::{accounting, admin, digest, handover, reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -117,6 +118,9 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     fencing::begin(controller, term);
     health_check::begin(controller, term);
     srun_ping::begin(controller, term);
+    site_factor::begin(controller, term);
+    digest::begin(controller, term);
+    handover::hand_back(controller, term);
     let mut orders = agent::Orders::new(term);
     let mut scheduler = Scheduler::default();
     let mut membership = MembershipReconciler::default();
@@ -133,6 +137,11 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
             evaluate_triggers(controller, &mut peers).await?;
             power::poll(controller).await?;
             review_limits(controller, &mut review_due).await?;
+            // A pending job may have started in the history that a recovery has lost.
+            let is_waiting = controller.replica().cluster().awaited_nodes().len() > 0;
+            if is_waiting && !flurm_base::planted::is("host_starts_jobs_before_nodes_register") {
+                return Ok(());
+            }
             scheduler.poll(controller).await
         };
         if duties.await.is_err() {
@@ -159,7 +168,11 @@ async fn configure_first<E: Env>(controller: &Controller<E>, term: u64) -> bool 
         if controller.leading() != Some(term) {
             return false;
         }
-        if let Err(text) = reconfigure::configure(controller, ReloadCause::FirstStart).await {
+        let configured = async {
+            admin::begin_new_cluster(controller).await.map_err(|error| error.to_string())?;
+            reconfigure::configure(controller, ReloadCause::FirstStart).await
+        };
+        if let Err(text) = configured.await {
             tracing::error!("could not commit the configuration: {text}");
             E::Rt::sleep(RETRY_DELAY.get()).await;
         }

@@ -119,14 +119,16 @@ impl<E: Env> Pinger<E> {
         }
     }
 
-    /// Returns the nodes of the selected lanes, and whether each is marked as responding.
+    /// Returns the nodes of the selected lanes, and whether each responds and has registered in
+    /// this epoch.
     fn nodes(&self, select: impl Fn(Lane) -> bool) -> Vec<(NodeName, bool)> {
         let liveness = lock(self.controller.health());
         let replica = self.controller.replica();
         let nodes = replica.cluster().nodes();
         let nodes = nodes.filter(|node| node.base != NodeBase::Future && !node.is_away());
         let nodes = nodes.filter(|node| select(Lane::of(node, &liveness)));
-        nodes.map(|node| (node.conf.name.clone(), node.is_responding())).collect()
+        let is_known = |node: &Node| !replica.cluster().awaits_registration(&node.conf.name);
+        nodes.map(|node| (node.conf.name.clone(), node.is_responding() && is_known(node))).collect()
     }
 
     /// Sleeps until the lane's next round. A reconfiguration may change its time meanwhile.
@@ -137,7 +139,8 @@ impl<E: Env> Pinger<E> {
             let round = Span(timeout.0 / 3).clamp(ROUND_MIN.get(), ROUND_MAX.get());
             let interval =
                 if lane == Lane::Suspect { Span(round.0 / SUSPECT_PINGS) } else { round };
-            if interval <= slept {
+            let is_waiting = self.controller.replica().cluster().awaited_nodes().len() > 0;
+            if interval <= slept || is_waiting && SLEEP_MAX <= slept {
                 return;
             }
             let step = (interval - slept).min(SLEEP_MAX);

@@ -26,8 +26,8 @@ use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::node_addresses;
 use crate::controller::rpc::submit_host;
 use crate::controller::rpc::token_request;
-use crate::controller::shutdown;
 use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::{handover, quorum, shutdown};
 use crate::task::contain_future;
 
 /// Handles requests that need no leader, such as pings and configuration queries; `None` for
@@ -42,12 +42,12 @@ pub(crate) async fn locally<E: Env>(
     // Nothing here runs until it is awaited, after authorization.
     let handler: Pin<Box<dyn Future<Output = Message> + Send + '_>> = match message {
         Message::RequestAuthToken(query) => Box::pin(token_request::answer(setup, caller, query)),
-        Message::RequestPing => Box::pin(async { code(Errno::SLURM_SUCCESS) }),
+        Message::RequestPing => Box::pin(ping(controller)),
         Message::RequestConfig(query) => Box::pin(setup.config_files(query.flags)),
         Message::RequestBuildInfo(_) => Box::pin(async move { build_info(controller, release) }),
         Message::RequestControlStatus => Box::pin(async move { control_status(controller) }),
         Message::RequestShutdown(order) => Box::pin(shutdown::handle(controller, caller, *order)),
-        Message::RequestTakeover => Box::pin(async { code(Errno::ESLURM_NOT_SUPPORTED) }),
+        Message::RequestTakeover => Box::pin(take_over(controller)),
         _ => return None,
     };
     let authorized = flurm_ctld::authorize_local(
@@ -65,6 +65,24 @@ pub(crate) async fn locally<E: Env>(
             reply
         }
     })
+}
+
+/// A controller that cannot get a request served is DOWN for `scontrol ping`.
+async fn ping<E: Env>(controller: &Controller<E>) -> Message {
+    match quorum::confirm(controller).await {
+        Some(_) => code(Errno::SLURM_SUCCESS),
+        None => code(Errno::ESLURM_IN_STANDBY_MODE),
+    }
+}
+
+async fn take_over<E: Env>(controller: &Controller<E>) -> Message {
+    match handover::take_over(controller).await {
+        Ok(()) => code(Errno::SLURM_SUCCESS),
+        Err(text) => {
+            tracing::error!("{text}");
+            code(Errno::ESLURM_IN_STANDBY_MODE)
+        }
+    }
 }
 
 /// Builds the `scontrol show config` reply. The next job ID may be stale on a follower.
@@ -93,6 +111,9 @@ pub(crate) async fn as_leader<E: Env>(
     request: &Forwarded,
 ) -> ForwardedAnswer {
     let Some(release) = Release::from_version(request.release) else {
+        return ForwardedAnswer::NotLeader;
+    };
+    let Some(_counted) = controller.leader_requests().try_enter() else {
         return ForwardedAnswer::NotLeader;
     };
     let begun = controller.env().clock().monotonic();

@@ -6,18 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use flurm_base::codec;
-use flurm_ctld::{FromScript, ScriptCall, ScriptEvent, ScriptLevel, ScriptResult, ToScript};
-use flurm_rt::{AsyncRuntime, Child, Container, Env, Mutex as _, Output, Proc, Spawn, Standard};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use flurm_ctld::{FromScript, ScriptCall, ScriptEvent, ScriptResult, ToScript};
+use flurm_rt::{AsyncRuntime, Env, Mutex as _};
 
 use crate::controller::state::Controller;
-use crate::controller::state::script::Running;
-use crate::site_program;
+use crate::controller::state::script::{Running, kill, log, read, spawn, write};
 
 /// Timeout for one call of the script, including its loading.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Size limit of a message from the script, in bytes.
-const ANSWER_MAX: usize = 16 << 20;
 /// The container of the script's process.
 const CONTAINER: &str = "job_submit";
 
@@ -49,7 +45,7 @@ pub(super) async fn call<E: Env>(
             Ok(result)
         }
         Err(error) => {
-            kill(controller).await;
+            kill(controller, &controller.container_name(CONTAINER)).await;
             Err(error)
         }
     }
@@ -119,59 +115,8 @@ async fn exchange<E: Env>(
     served.await.unwrap_or_else(|error| Outcome::Failed(ended(error)))
 }
 
-fn log(level: ScriptLevel, text: &str) {
-    match level {
-        ScriptLevel::Error => tracing::error!("lua: {text}"),
-        ScriptLevel::Info => tracing::info!("lua: {text}"),
-        ScriptLevel::Debug => tracing::debug!("lua: {text}"),
-        ScriptLevel::Trace => tracing::trace!("lua: {text}"),
-    }
-}
-
-async fn write(pipe: &mut (impl AsyncWriteExt + Unpin), bytes: &[u8]) -> std::io::Result<()> {
-    pipe.write_all(&(bytes.len() as u64).to_le_bytes()).await?;
-    pipe.write_all(bytes).await?;
-    pipe.flush().await
-}
-
-async fn read(pipe: &mut (impl AsyncReadExt + Unpin)) -> std::io::Result<Vec<u8>> {
-    let mut length = [0; 8];
-    pipe.read_exact(&mut length).await?;
-    let length = usize::try_from(u64::from_le_bytes(length)).unwrap_or(usize::MAX);
-    if length > ANSWER_MAX {
-        return Err(std::io::Error::other(format!("reply of {length} bytes is too large")));
-    }
-    let mut bytes = vec![0; length];
-    pipe.read_exact(&mut bytes).await?;
-    Ok(bytes)
-}
-
 async fn start<E: Env>(controller: &Controller<E>) -> Result<Running<E>, String> {
     let file = controller.setup().conf_path().with_file_name("job_submit.lua");
-    let proc = controller.env().proc();
-    let container = controller.container_name(CONTAINER);
-    proc.container(&container).await.map_err(|error| error.to_string())?;
-    let argv = vec!["flurmlua".into(), "--job-submit".into(), file.display().to_string()];
-    let spawn = site_program::as_lua(controller.lua().to_path_buf(), argv, container);
-    let spawn = Spawn { stdin: Output::Pipe, ..spawn };
-    let mut child = proc.spawn(spawn).await.map_err(|error| error.to_string())?;
-    let (input, output) = (child.take_pipe(Standard::Input), child.take_pipe(Standard::Output));
-    let (Some(input), Some(output)) = (input, output) else {
-        return Err("could not open pipes to the script".into());
-    };
-    Ok(Running { _child: child, input, output, configured: controller.replica().configured() })
-}
-
-/// Kills the script's process and removes its container.
-async fn kill<E: Env>(controller: &Controller<E>) {
-    let container =
-        match controller.env().proc().container(&controller.container_name(CONTAINER)).await {
-            Ok(container) => container,
-            Err(error) => return tracing::warn!("could not kill job_submit/lua: {error}"),
-        };
-    for done in [container.kill().await.map(drop), container.remove().await] {
-        if let Err(error) = done {
-            tracing::debug!("could not clean up after job_submit/lua: {error}");
-        }
-    }
+    let arguments = ["--job-submit", &file.display().to_string()];
+    spawn(controller, &controller.container_name(CONTAINER), &arguments).await
 }

@@ -23,7 +23,8 @@ use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, survey};
+use crate::controller::{accounting, admin, survey};
+use crate::drain::Active;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, write_frame};
 use crate::net::rpc::TRY_AGAIN;
@@ -79,7 +80,7 @@ pub(crate) async fn listen<E: Env>(
     Ok(listeners)
 }
 
-/// Accepts connections. Never returns.
+/// Accepts connections until the controller stops.
 pub(crate) async fn accept<E: Env>(
     controller: Controller<E>,
     mut listener: <E::Net as Net>::Listener,
@@ -89,20 +90,24 @@ pub(crate) async fn accept<E: Env>(
     let listeners = conf.slurmctld_ports.iter().count() * flurm.listen_addrs.len().max(1);
     let pool = controller.env().net().connections_max();
     let connections = Connections::new(SESSIONS_MAX.get(), pool.div_ceil(listeners.max(1)));
+    let _accepting = controller.sessions().enter();
+    let serve = |(stream, peer): (<E::Net as Net>::Stream, Peer)| {
+        let counted = (connections.add(), controller.sessions().enter());
+        let controller = controller.clone();
+        detach::<E>(async move { session(&controller, counted, stream, &peer).await });
+    };
     loop {
         if connections.is_full() {
             E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             continue;
         }
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                let (controller, connection) = (controller.clone(), connections.add());
-                detach::<E>(async move { session(&controller, connection, stream, &peer).await });
-            }
-            Err(error) => {
+        match controller.sessions().accept::<E>(&mut listener).await {
+            Some(Ok(accepted)) => serve(accepted),
+            Some(Err(error)) => {
                 tracing::warn!(target: CONTROLLER_RPC, "could not accept a connection: {error}");
                 E::Rt::sleep(ACCEPT_PAUSE.get()).await;
             }
+            None => return listener.close().into_iter().for_each(serve),
         }
     }
 }
@@ -128,7 +133,7 @@ fn is_from_storage(header: &Header) -> bool {
 
 async fn session<E: Env>(
     controller: &Controller<E>,
-    mut connection: Connection,
+    (mut connection, active): (Connection, Active),
     mut stream: <E::Net as Net>::Stream,
     peer: &Peer,
 ) {
@@ -153,7 +158,14 @@ async fn session<E: Env>(
         Ok(verified)
             if frame.header.msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed =>
         {
+            // slurmdbd keeps it open, and reconnects.
+            drop(active);
             return persistent(controller, &mut stream, &frame, &verified).await;
+        }
+        Ok(verified) if frame.header.msg_type == crate::admin::MSG_TYPE => {
+            let request = crate::admin::parse(&controller.setup().auth(), &frame, &verified);
+            let uid = verified.identity.uid;
+            return Box::pin(admin::serve(controller, &mut stream, request, uid)).await;
         }
         Ok(verified) => {
             let signer =
@@ -400,6 +412,9 @@ pub(crate) fn serve_forwarded<E: Env>(controller: &Controller<E>) {
                 }
                 (Some(controller), Ok(request)) if request.release == accounting::PEER_RELEASE => {
                     accounting::serve_peer(&controller, peer, &request.body).await
+                }
+                (Some(controller), Ok(request)) if request.release == admin::RELEASE => {
+                    Box::pin(admin::serve_peer(&controller, &request)).await
                 }
                 (Some(controller), Ok(request)) => dispatch::as_leader(&controller, &request).await,
                 (None, _) => ForwardedAnswer::NotLeader,

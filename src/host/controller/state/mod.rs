@@ -15,11 +15,15 @@ use flurm_model::{Command, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
+use crate::admin::Executable;
+use crate::controller::Options;
 use crate::controller::accounting::Accounting;
+use crate::controller::digest::Digests;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
 use crate::controller::state::script::Script;
+use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::notify::Notify;
 use crate::setup::Setup;
@@ -62,6 +66,16 @@ struct Inner<E: Env> {
     shutdown_requested: AtomicBool,
     ending: Notify,
     accounting: Accounting<E>,
+    executable: Arc<dyn Executable>,
+    /// Notified to hand over and stop, for a reload.
+    retirement: Notify,
+    is_stopping: AtomicBool,
+    /// Client connections. Closing it closes the ports.
+    sessions: Drain,
+    /// Requests that this replica answers as the leader. It is closed during a handover.
+    leader_requests: Drain,
+    handover_lock: futures_util::lock::Mutex<()>,
+    digests: Digests,
 }
 
 impl<E: Env> Clone for Controller<E> {
@@ -137,8 +151,8 @@ impl<E: Env> Controller<E> {
         raft: Arc<dyn OrderedLog<E>>,
         replica: Arc<RwLock<Replica>>,
         data_dir: PathBuf,
-        lua: PathBuf,
-        log_control: LogControl,
+        Options { lua, dial: log_control, .. }: Options,
+        executable: Arc<dyn Executable>,
         start_files: StartFiles,
     ) -> Self {
         Self {
@@ -160,8 +174,59 @@ impl<E: Env> Controller<E> {
                 shutdown_requested: AtomicBool::new(false),
                 ending: Notify::default(),
                 accounting: Accounting::default(),
+                executable,
+                retirement: Notify::default(),
+                is_stopping: AtomicBool::new(false),
+                sessions: Drain::default(),
+                leader_requests: Drain::default(),
+                handover_lock: futures_util::lock::Mutex::new(()),
+                digests: Digests::default(),
             }),
         }
+    }
+
+    pub(crate) fn executable(&self) -> &dyn Executable {
+        &*self.inner.executable
+    }
+
+    /// Notified to hand over and stop, for a reload.
+    pub(crate) fn retirement(&self) -> &Notify {
+        &self.inner.retirement
+    }
+
+    /// Whether this controller is about to stop, and so must not be made the leader.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.inner.is_stopping.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn begin_stopping(&self) {
+        self.inner.is_stopping.store(true, Ordering::Release);
+    }
+
+    /// The open client connections.
+    pub(crate) fn sessions(&self) -> &Drain {
+        &self.inner.sessions
+    }
+
+    /// The requests that this replica is answering as the leader.
+    pub(crate) fn leader_requests(&self) -> &Drain {
+        &self.inner.leader_requests
+    }
+
+    /// Held during a transfer of leadership.
+    pub(crate) fn handover_lock(&self) -> &futures_util::lock::Mutex<()> {
+        &self.inner.handover_lock
+    }
+
+    pub(crate) fn digests(&self) -> &Digests {
+        &self.inner.digests
+    }
+
+    /// The name of a Raft member, for messages.
+    pub(crate) fn name_of(&self, id: u64) -> String {
+        let replica = self.replica();
+        let known = replica.cluster().settings().controllers.iter().find(|one| one.id == id);
+        known.map_or_else(|| format!("Id {id}"), |one| one.name.clone())
     }
 
     /// Notified once `scontrol shutdown` has been answered.
@@ -285,9 +350,15 @@ impl<E: Env> Controller<E> {
         self.inner.raft.leading()
     }
 
-    /// Proposes a command and returns the result of applying it.
+    /// Proposes a command and returns the result of applying it. One that needs a later cluster
+    /// version is refused.
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeFailure> {
-        match self.inner.raft.propose(command.encode()).await {
+        let encoded = command.encode_for(self.replica().cluster());
+        let bytes = match encoded {
+            Ok(bytes) => bytes,
+            Err(refusal) => return Ok(Reply::Refused(refusal)),
+        };
+        match self.inner.raft.propose(bytes).await {
             Ok(reply) => {
                 let reply = Replica::reply(&reply.bytes);
                 Ok(reply.expect("this process encoded the reply"))

@@ -4,23 +4,28 @@
 
 mod backend;
 mod config;
+mod process;
 mod startup;
 mod updates;
 
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_conf::DbdConf;
 use flurm_dbd::Refusal;
-use flurm_rt::{AsyncRuntime, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::{Either, join4, select};
 
 use self::backend::Daemon;
 pub use self::config::{config_reply, retention, settings};
 pub(super) use self::config::{connection_flags, effective_config};
+pub(crate) use self::process::Process;
 use super::server::Server;
 use super::{Backend, archive};
+use crate::admin::{Executable, Linked};
+use crate::drain::Drain;
 use crate::{LogControl, Notify, Own};
 
 /// Time between two checks for rollups that are due.
@@ -32,6 +37,8 @@ const ROLLUP_PAUSE: Duration = Duration::from_secs(1);
 const PURGE_EVERY: u64 = 60;
 /// Time for the reply to `sacctmgr shutdown` to be sent.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
+/// How long a stopping daemon waits for the open connections of users.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// The arguments of [`run`].
 pub struct Options {
@@ -53,18 +60,35 @@ pub async fn run<E: Env>(
     options: Options,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
-    match select(pin!(serve(env, options)), pin!(stop)).await {
+    run_as(env, options, Arc::new(Linked("flurmdbd")), stop).await
+}
+
+/// Like [`run`], in an executable that a reload can replace. It then returns too.
+pub async fn run_as<E: Env>(
+    env: E,
+    options: Options,
+    executable: Arc<dyn Executable>,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), String> {
+    let process = Process { executable, started: env.clock().wall(), ending: Notify::default() };
+    let (sessions, ending) = (Drain::default(), process.ending.clone());
+    let server = Server::new(sessions.clone(), Some(process));
+    let stop = async {
+        select(pin!(stop), pin!(ending.heard())).await;
+        sessions.set_closed(true);
+        sessions.idle_within::<E>(DRAIN_MAX).await;
+    };
+    match select(pin!(serve(env, options, server)), pin!(stop)).await {
         Either::Left((ended, _)) => ended,
         Either::Right(_) => Ok(()),
     }
 }
 
-async fn serve<E: Env>(env: E, options: Options) -> Result<(), String> {
+async fn serve<E: Env>(env: E, options: Options, server: Server) -> Result<(), String> {
     let reload = options.reload.clone();
     let daemon = Daemon::start(env, options).await?;
     // Listening only now lets clients fail over while the database is unreachable.
     let listener = startup::listen(daemon.env(), &daemon.conf().file).await?;
-    let server = Server::default();
     let accepting = server.accept(&daemon, listener, 1);
     let reloading = async {
         loop {

@@ -287,6 +287,25 @@ async fn watch<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId, is
     }
 }
 
+/// Repeats the completion reports that no termination order has followed: a recovered cluster may
+/// have lost them, and would consider those jobs running forever.
+pub(crate) async fn repeat_completions<E: Env>(daemon: NodeDaemon<E>) {
+    if flurm_base::planted::is("host_reports_once")
+        || flurm_base::planted::is("host_gives_up_a_refused_report")
+    {
+        return;
+    }
+    let live: Vec<_> = daemon.ledger().live().collect();
+    for (job, attempt, _) in live {
+        let dir = daemon.spool().attempt(job, attempt);
+        if has(&daemon, &dir.reported()).await
+            && daemon.ledger().phase(job, attempt) == Some(Phase::Launched)
+        {
+            report_for_stepd(&daemon, &dir, job, attempt).await;
+        }
+    }
+}
+
 /// Waits until a step daemon, which may still be starting, has exited.
 pub(crate) async fn wait_for_stepd_exit<E: Env>(
     daemon: &NodeDaemon<E>,
@@ -525,7 +544,7 @@ pub(crate) async fn end<E: Env>(
     ended: Option<JobExit>,
     signal: u16,
 ) {
-    if let Some(gone) = clean_up(daemon.clone(), job, ended, signal).await {
+    if let Some(gone) = daemon.counted(clean_up(daemon.clone(), job, ended, signal)).await {
         report_epilog_complete(&daemon, gone).await;
     }
 }
@@ -538,7 +557,8 @@ pub(crate) async fn end_soon<E: Env>(
     ended: Option<JobExit>,
     signal: u16,
 ) -> bool {
-    let mut ending = Box::pin(E::Rt::spawn(clean_up(daemon.clone(), job, ended, signal)));
+    let mut ending =
+        Box::pin(E::Rt::spawn(daemon.counted(clean_up(daemon.clone(), job, ended, signal))));
     let daemon = daemon.clone();
     match E::Rt::timeout(CLEANUP_WAIT.get(), ending.as_mut()).await {
         Ok(Ok(Some(gone))) if gone.return_code == 0 => {

@@ -80,7 +80,7 @@ impl<E: Env> Broadcasts<E> {
     }
 
     /// Whether any file is being written.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.transfers.values().any(|transfer| !transfer.writer.has_ended())
     }
 

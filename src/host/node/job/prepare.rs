@@ -60,7 +60,7 @@ pub(crate) async fn launch_prolog<E: Env>(
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
     if daemon.begin_prepare(job, attempt) {
-        detach::<E>(prepare_and_report(daemon.clone(), launch, body));
+        detach::<E>(daemon.counted(prepare_and_report(daemon.clone(), launch, body)));
     }
     Errno::SLURM_SUCCESS
 }

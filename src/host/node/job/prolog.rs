@@ -200,7 +200,9 @@ pub(crate) async fn start_batch<E: Env>(
         return attempts::start(daemon, order).await;
     }
     let (daemon, order) = (daemon.clone(), order.clone());
+    let active = daemon.background().enter();
     detach::<E>(async move {
+        let _active = active;
         let started =
             after_prolog(&daemon, job, attempt, async || attempts::start(&daemon, &order).await)
                 .await;

@@ -452,7 +452,7 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
     if signal > SIGNAL_MAX {
         let found = container.pids().await.is_ok_and(|pids| !pids.is_empty());
         if found {
-            detach::<E>(terminate_gracefully(daemon.clone(), container));
+            detach::<E>(daemon.counted(terminate_gracefully(daemon.clone(), container)));
         }
         return if found { Errno::SLURM_SUCCESS } else { TRY_AGAIN };
     }

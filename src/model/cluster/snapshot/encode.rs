@@ -9,13 +9,15 @@ use flurm_base::{JobId, codec};
 use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
 use crate::cluster::pool::{BLANK, Key, Part, without_parts};
 use crate::codec::KIND_SNAPSHOT;
-use crate::{Batch, Cluster, Crontab, FORMAT_VERSION, Job, JobSteps};
+use crate::{Batch, Cluster, Crontab, Job, JobSteps};
 
 /// Size at which a chunk is closed. The last job in it may add the size of one request.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The chunks of a snapshot. Later changes of the [`Cluster`] do not affect them.
 pub struct SnapshotEncoder {
+    /// The format, which is the cluster version.
+    version: u8,
     head: Option<Box<Cluster>>,
     /// Held to the end, so that the addresses in `parts` and `specs` stay valid.
     jobs: Vec<Arc<Job>>,
@@ -77,10 +79,15 @@ impl SnapshotEncoder {
             tuning: Clone::clone(&cluster.tuning),
             deferred: cluster.deferred.clone(),
             tracker: cluster.tracker.clone(),
+            version: cluster.version,
+            epoch: cluster.epoch.clone(),
+            config_history: cluster.config_history.clone(),
+            site_factor_script: cluster.site_factor_script.clone(),
             index: Default::default(),
             touched: Default::default(),
         };
         Self {
+            version: cluster.version(),
             head: Some(Box::new(head)),
             jobs: cluster.jobs.frozen(),
             jobs_done: 0,
@@ -96,7 +103,7 @@ impl SnapshotEncoder {
     /// Appends the next record, after any parts that it needs.
     fn put_next(&mut self, chunk: &mut Vec<u8>) {
         let record = if let Some(head) = self.head.take() {
-            chunk.extend([KIND_SNAPSHOT, FORMAT_VERSION]);
+            chunk.extend([KIND_SNAPSHOT, self.version]);
             Record::Head(head)
         } else if let Some(job) = self.jobs.get(self.jobs_done).cloned() {
             self.jobs_done += 1;
@@ -171,7 +178,7 @@ impl Iterator for SnapshotEncoder {
     fn next(&mut self) -> Option<Vec<u8>> {
         let mut chunk = Vec::new();
         while !self.has_ended && chunk.len() < CHUNK_BYTES {
-            self.put_next(&mut chunk);
+            codec::in_version(self.version, || self.put_next(&mut chunk));
         }
         (!chunk.is_empty()).then_some(chunk)
     }

@@ -37,6 +37,17 @@ pub(crate) struct LogConfig {
     pub(crate) segment_bytes: u64,
 }
 
+impl LogConfig {
+    pub(crate) fn of(config: &crate::Config) -> Self {
+        Self {
+            folder: config.folder.clone(),
+            cluster: config.cluster.clone(),
+            node: config.id,
+            segment_bytes: config.limits.segment_bytes,
+        }
+    }
+}
+
 /// Why a log could not be opened or used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogError {

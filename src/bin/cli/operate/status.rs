@@ -1,0 +1,53 @@
+//! `flurm status`.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use flurm_host::admin::health::{self, Health, Member};
+
+use super::{size_text, table, with_client};
+
+/// Prints the controllers' health, and fails if there is a problem.
+pub(in crate::cli) fn run(conf: &Path, json: bool) -> Result<ExitCode, String> {
+    let health = with_client(conf, async |client| Ok(health::survey(client).await))?;
+    match json {
+        true => println!("{:#}", serde_json::to_value(&health).map_err(|it| it.to_string())?),
+        false => print!("{}", render(&health)),
+    }
+    Ok(if health.healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn render(health: &Health) -> String {
+    let mut text = format!(
+        "Leader: {}\nTerm: {}\nQuorum: {}\nCluster version: {}\nEpoch: {}\n\n",
+        health.leader.as_deref().unwrap_or("none"),
+        health.term,
+        if health.quorum { "yes" } else { "no" },
+        health.cluster_version,
+        health.epoch
+    );
+    let rows: Vec<_> = health.controllers.iter().map(row).collect();
+    text += &table(["CONTROLLER", "ROLE", "LAG", "VERSION", "DATA", "DISK FREE"], &rows);
+    text.push('\n');
+    text.extend(health.warnings.iter().map(|warning| format!("Warning: {warning}\n")));
+    text.extend(health.problems.iter().map(|problem| format!("Problem: {problem}\n")));
+    text + if health.healthy { "The cluster is healthy.\n" } else { "" }
+}
+
+fn row(member: &Member) -> [String; 6] {
+    let (name, unknown) = (member.endpoint.name.clone(), || "-".to_owned());
+    let Some(status) = &member.status else {
+        return [name, "down".to_owned(), unknown(), unknown(), unknown(), unknown()];
+    };
+    let disk = status.disk_free_bytes.zip(status.disk_bytes);
+    [
+        name,
+        status.role.clone(),
+        member.lag.map_or_else(unknown, |lag| lag.to_string()),
+        status.daemon.build.version.clone(),
+        size_text(status.data_bytes),
+        disk.map_or_else(unknown, |(free, all)| {
+            format!("{} of {}", size_text(free), size_text(all))
+        }),
+    ]
+}

@@ -1,0 +1,165 @@
+//! Sends [`Request`]s as the invoking user.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flurm_conf::{Conf, FlurmConf};
+use flurm_rt::{Env, Net};
+use flurm_wire::{Errno, Header, Release, frame};
+use serde::de::DeserializeOwned;
+
+use super::{Endpoint, MSG_TYPE, Request};
+use crate::auth::settings::{AuthSettings, Role};
+use crate::conf_files::{read_conf, read_flurm_conf};
+use crate::lookup::Resolver;
+use crate::lookup::hosts::Families;
+use crate::net::client::{Caller, sign};
+use crate::net::rpc::{RpcError, open_with_frame, return_code};
+use crate::setup::uid_of;
+
+/// Failure of a [`Request`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CallError {
+    /// It was not sent.
+    #[error("{0}")]
+    Unreachable(String),
+    /// It was sent, and no reply came.
+    #[error("no reply: {0}")]
+    NoReply(String),
+    /// The daemon has no such requests.
+    #[error("it is a daemon of Slurm or of FLURM 0.1.0")]
+    Foreign,
+    /// The daemon refused it, for this reason.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// A connection factory for the daemons of one cluster.
+pub struct Client<E: Env> {
+    env: E,
+    conf: Arc<Conf>,
+    caller: Caller,
+    settings: AuthSettings,
+    resolver: Resolver<E>,
+    controllers: Vec<Endpoint>,
+}
+
+/// The client ports of all controllers, including the voters that only flurm.conf names.
+pub(crate) fn controllers(conf: &Conf, flurm: Option<&FlurmConf>) -> Vec<Endpoint> {
+    let listed = conf.controllers.iter().map(|host| (&host.name, &host.addr));
+    let others =
+        flurm.into_iter().flat_map(|flurm| flurm.peers.iter().skip(conf.controllers.len()));
+    let endpoint = |(name, host): (&String, &String)| Endpoint {
+        name: name.clone(),
+        host: host.clone(),
+        port: conf.slurmctld_ports.first,
+    };
+    listed.chain(others.map(|peer| (&peer.name, &peer.addr))).map(endpoint).collect()
+}
+
+impl<E: Env> Client<E> {
+    /// Reads the configuration.
+    ///
+    /// # Errors
+    /// slurm.conf is invalid.
+    pub async fn new(env: E, conf_path: &Path, caller: Caller) -> Result<Self, String> {
+        let conf = read_conf(&env, conf_path).await?;
+        // A login node need not have flurm.conf; the controllers name each other too.
+        let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok();
+        let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
+        let settings =
+            AuthSettings::of(&env, &conf, conf_path, slurm_uid, &caller.own, Role::Node).await?;
+        let resolver = Resolver::new(env.clone());
+        resolver.enable(Families::of(&conf));
+        let controllers = controllers(&conf, flurm.as_deref());
+        Ok(Self { env, conf, caller, settings, resolver, controllers })
+    }
+
+    /// The runtime environment.
+    pub fn env(&self) -> &E {
+        &self.env
+    }
+
+    /// The controllers in this host's configuration.
+    pub fn controllers(&self) -> &[Endpoint] {
+        &self.controllers
+    }
+
+    /// Sends a request to one daemon.
+    ///
+    /// # Errors
+    /// It does not reply within `wait`, or refuses.
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        to: &Endpoint,
+        request: &Request,
+        wait: Duration,
+    ) -> Result<T, CallError> {
+        self.open(to, request, wait).await.map(|(reply, _)| reply)
+    }
+
+    /// Sends a request to the first controller that can be reached, which passes it to the leader
+    /// if necessary.
+    ///
+    /// # Errors
+    /// None can be reached, or the request fails.
+    pub async fn ask<T: DeserializeOwned>(
+        &self,
+        request: &Request,
+        wait: Duration,
+    ) -> Result<T, String> {
+        let mut failures = Vec::new();
+        for controller in &self.controllers {
+            match self.call(controller, request, wait).await {
+                Err(CallError::Unreachable(text)) => failures.push(text),
+                Err(CallError::Refused(text)) => return Err(text),
+                result => return result.map_err(|error| format!("{}: {error}", controller.name)),
+            }
+        }
+        Err(format!("no controller can be reached: {}", failures.join("; ")))
+    }
+
+    /// Like [`Self::call`], but also returns the open connection.
+    pub(super) async fn open<T: DeserializeOwned>(
+        &self,
+        to: &Endpoint,
+        request: &Request,
+        wait: Duration,
+    ) -> Result<(T, <E::Net as Net>::Stream), CallError> {
+        let addr = self.resolver.resolve(&to.host, to.port).await;
+        let addr = addr.map_err(|error| CallError::Unreachable(error.to_string()))?;
+        let body = serde_json::to_vec(request).expect("a request can be written as JSON");
+        let is_storage = to.port == flurm_ctld::accounting::storage_port(&self.conf);
+        let storage = is_storage.then_some(&*self.conf);
+        let signed = sign(&self.env, &self.caller, self.settings.clone(), storage, MSG_TYPE, &body);
+        let block = signed.await.map_err(CallError::Unreachable)?;
+        let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), Some(&block), &body);
+        match open_with_frame(&self.env, addr, &bytes, wait).await {
+            Ok((reply, stream)) => Ok((decode(&reply)?, stream)),
+            Err(RpcError::NoReply(text)) => Err(CallError::NoReply(text)),
+            Err(
+                RpcError::NotSent(text) | RpcError::NobodyListens(text) | RpcError::Local(text),
+            ) => Err(CallError::Unreachable(text)),
+        }
+    }
+}
+
+fn decode<T: DeserializeOwned>(reply: &[u8]) -> Result<T, CallError> {
+    let frame = frame::split(reply).map_err(|_| CallError::Foreign)?;
+    if frame.header.msg_type != MSG_TYPE {
+        let errno = frame.message().ok().and_then(|message| return_code(&message).ok());
+        return Err(match errno {
+            None
+            | Some(
+                Errno::ESLURM_NOT_SUPPORTED
+                | Errno::SLURM_UNEXPECTED_MSG_ERROR
+                | Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET,
+            ) => CallError::Foreign,
+            Some(errno) => CallError::Refused(errno.to_string()),
+        });
+    }
+    let result: Result<T, String> = serde_json::from_slice(frame.body)
+        .map_err(|error| CallError::NoReply(format!("unreadable reply: {error}")))?;
+    result.map_err(CallError::Refused)
+}

@@ -1,0 +1,93 @@
+//! A daemon's executable, and its replacement by the one that is installed.
+
+use flurm_base::Time;
+use flurm_model::{CLUSTER_VERSION_OLDEST, FORMAT_VERSION};
+use flurm_raft::Pending;
+use serde::{Deserialize, Serialize};
+
+use super::DaemonInfo;
+
+/// The identity of an executable.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Build {
+    /// The name of the daemon.
+    pub program: String,
+    /// The release.
+    pub version: String,
+    /// The lowest cluster version that it supports.
+    pub cluster_version_min: u8,
+    /// The highest.
+    pub cluster_version_max: u8,
+}
+
+impl Build {
+    /// This release of `program`.
+    pub fn of(program: &str) -> Self {
+        Self {
+            program: program.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_version_min: CLUSTER_VERSION_OLDEST,
+            cluster_version_max: FORMAT_VERSION,
+        }
+    }
+}
+
+/// The process that a daemon runs in.
+pub trait Executable: Send + Sync + 'static {
+    /// The executable that is running.
+    fn running(&self) -> Build;
+
+    /// Whether a reload started it, so that clients are waiting on its sockets.
+    fn is_reloaded(&self) -> bool {
+        false
+    }
+
+    /// Has the installed executable validate this daemon's arguments and configuration.
+    fn check_installed(&self) -> Pending<'_, Result<Build, String>>;
+
+    /// Keeps the listening sockets open, and arranges for the installed executable to run as soon
+    /// as the daemon has ended.
+    fn prepare_exec(&self) -> Result<(), String>;
+}
+
+/// A daemon of this name that is part of another program, and cannot be replaced.
+#[derive(Clone, Copy, Debug)]
+pub struct Linked(pub &'static str);
+
+impl Executable for Linked {
+    fn running(&self) -> Build {
+        Build::of(self.0)
+    }
+
+    fn check_installed(&self) -> Pending<'_, Result<Build, String>> {
+        Box::pin(async { self.prepare_exec().map(|()| self.running()) })
+    }
+
+    fn prepare_exec(&self) -> Result<(), String> {
+        Err(format!("this {} is part of another program; restart that", self.0))
+    }
+}
+
+pub(crate) fn describe(executable: &dyn Executable, started: Time, is_ready: bool) -> DaemonInfo {
+    DaemonInfo { build: executable.running(), started: started.0, is_ready }
+}
+
+/// Checks that the installed executable can take over in a cluster of version `cluster_version`.
+pub(crate) async fn check_installed(
+    executable: &dyn Executable,
+    cluster_version: u8,
+) -> Result<Build, String> {
+    let (running, build) = (executable.running(), executable.check_installed().await?);
+    let Build { program, version, cluster_version_min: min, cluster_version_max: max } = &build;
+    if *program != running.program {
+        return Err(format!("the installed executable is {program}, not {}", running.program));
+    }
+    if !(*min..=*max).contains(&cluster_version) {
+        return Err(format!(
+            "the installed {program} {version} supports cluster versions {min} to {max}, and the \
+             cluster has version {cluster_version}"
+        ));
+    }
+    Ok(build)
+}

@@ -1,0 +1,20 @@
+//! FLURM's own requests to its daemons: status, upgrades, backups and configuration history.
+//!
+//! They use a daemon's Slurm port and authentication, with a message type that Slurm does not have.
+//! Bodies are JSON, so that tools and daemons of different releases understand each other.
+
+pub mod backup;
+mod client;
+mod executable;
+pub mod health;
+mod protocol;
+pub mod upgrade;
+
+pub(crate) use client::controllers;
+pub use client::{CallError, Client};
+pub use executable::{Build, Executable, Linked};
+pub(crate) use executable::{check_installed, describe};
+pub use protocol::{
+    ControllerStatus, DaemonInfo, Daemons, DigestCheck, Endpoint, Request, Verification,
+};
+pub(crate) use protocol::{Json, MSG_TYPE, json, parse, send_reply};

@@ -1,0 +1,185 @@
+//! Requests and replies. Add only variants, and fields that have a default.
+
+use std::time::Duration;
+
+use flurm_rt::{Env, Net};
+use flurm_wire::{Frame, Header, Release, frame};
+use serde::{Deserialize, Serialize};
+
+use super::Build;
+use crate::auth::{Auth, Verified};
+use crate::net::frame_io::write_frame;
+
+/// Message type of requests and replies; far above Slurm's own.
+pub(crate) const MSG_TYPE: u16 = 0xF100;
+/// Timeout for writing a reply.
+const REPLY_MAX: Duration = Duration::from_secs(30);
+
+/// A request, with the type of its reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Any daemon: [`DaemonInfo`].
+    Daemon,
+    /// Any daemon: check the installed executable, and execute it. Replies with its [`Build`].
+    Reload {
+        /// The executable must support this version.
+        cluster_version: u8,
+    },
+    /// A controller: [`ControllerStatus`].
+    Status,
+    /// A controller: [`Daemons`].
+    Daemons,
+    /// A controller: `()`, followed by a backup until the connection ends.
+    Backup,
+    /// The leader: compare the replicas' states now. [`Verification`].
+    Verify,
+    /// The leader: raise the cluster version to that of its executable, and reply with it.
+    Finalize,
+    /// The leader: what a reconfigure would change.
+    ConfDiff,
+    /// The leader: the last configurations.
+    ConfHistory,
+    /// The leader: apply the configuration with this number, or the previous one.
+    ConfRollback(Option<u64>),
+    /// The leader: like [`Self::ConfRollback`], even if it terminates jobs.
+    ConfRollbackConfirmed {
+        /// The configuration to apply.
+        number: u64,
+        /// The serial number that must still be in force.
+        replaces: u64,
+    },
+}
+
+impl Request {
+    /// Whether every user may send it. The others are for SlurmUser and root.
+    fn is_public(&self) -> bool {
+        matches!(self, Self::Daemon | Self::Status | Self::Daemons)
+    }
+}
+
+/// A running daemon.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DaemonInfo {
+    /// Its executable.
+    pub build: Build,
+    /// When that began to run, in microseconds of Unix time. A reload changes it.
+    pub started: i64,
+    /// Whether it serves requests: a controller has a quorum, a node has registered.
+    pub is_ready: bool,
+}
+
+/// A daemon's name and address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Endpoint {
+    /// Controller, node or host name.
+    pub name: String,
+    /// Host name or address.
+    pub host: String,
+    /// TCP port.
+    pub port: u16,
+}
+
+/// The daemons besides the controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Daemons {
+    /// The nodes that respond.
+    pub nodes: Vec<Endpoint>,
+    /// The names of the nodes that do not respond or are powered down.
+    pub absent_nodes: Vec<String>,
+    /// The accounting daemons, which may be Slurm's.
+    pub storage: Vec<Endpoint>,
+}
+
+/// The last comparison of state digests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DigestCheck {
+    /// The log index.
+    pub index: u64,
+    /// The IDs of the controllers that reported another digest.
+    pub differing: Vec<u64>,
+}
+
+/// The result of [`Request::Verify`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Verification {
+    /// The voters whose state differs from the leader's.
+    pub differing: Vec<String>,
+    /// The voters that reported no digest.
+    pub silent: Vec<String>,
+}
+
+/// One controller's view of itself and the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ControllerStatus {
+    /// The daemon.
+    pub daemon: DaemonInfo,
+    /// Its Raft ID.
+    pub id: u64,
+    /// `leader`, `follower`, `candidate`, `learner`, or `empty` before it has joined.
+    pub role: String,
+    /// The Raft term.
+    pub term: u64,
+    /// The epoch of its state.
+    pub epoch: u32,
+    /// The cluster version of its state.
+    pub cluster_version: u8,
+    /// The IDs of the voters.
+    pub voters: Vec<u64>,
+    /// The controllers in its configuration files.
+    pub controllers: Vec<Endpoint>,
+    /// The index of its last log entry.
+    pub last_log: u64,
+    /// The index of the last entry that it has applied.
+    pub applied: u64,
+    /// The bytes of the files in its data directory.
+    pub data_bytes: u64,
+    /// The size of that file system, if known.
+    pub disk_bytes: Option<u64>,
+    /// The bytes that are available there, if known.
+    pub disk_free_bytes: Option<u64>,
+    /// The last comparison with its peers.
+    pub digest: Option<DigestCheck>,
+    /// The number of nodes that scheduling waits for after a recovery.
+    pub awaited_nodes: usize,
+    /// The first of those, if the caller may see nodes.
+    pub awaited_names: Vec<String>,
+}
+
+/// A reply before it is framed.
+pub(crate) type Json = Result<serde_json::Value, String>;
+
+pub(crate) fn json(value: impl Serialize) -> Json {
+    serde_json::to_value(value).map_err(|error| error.to_string())
+}
+
+/// Decodes an authenticated request, and checks that its sender may make it.
+pub(crate) fn parse<E: Env>(
+    auth: &Auth<E>,
+    frame: &Frame<'_>,
+    verified: &Verified,
+) -> Result<Request, String> {
+    if verified.replayed {
+        return Err("replayed credential".to_owned());
+    }
+    let request: Request = serde_json::from_slice(frame.body)
+        .map_err(|_| "this daemon does not know the request; it is older than this tool")?;
+    let uid = verified.identity.uid;
+    if !request.is_public() && !auth.is_slurm_user(uid) {
+        tracing::warn!(uid, "refused {request:?}: not SlurmUser or root");
+        return Err("permission denied: only SlurmUser and root may do this".to_owned());
+    }
+    Ok(request)
+}
+
+/// Sends a reply, and returns whether it was written.
+pub(crate) async fn send_reply<E: Env>(stream: &mut <E::Net as Net>::Stream, reply: &Json) -> bool {
+    let body = serde_json::to_vec(reply).expect("a JSON value can be written");
+    let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), None, &body);
+    write_frame::<E, _>(stream, &bytes, REPLY_MAX).await.is_ok()
+}

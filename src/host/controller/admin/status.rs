@@ -1,0 +1,92 @@
+//! A controller's report on itself and on the other daemons.
+
+use flurm_model::{Node, NodeBase, Storage};
+use flurm_raft::Role;
+use flurm_rt::{Env, Fs};
+
+use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
+use crate::controller::quorum;
+use crate::controller::state::Controller;
+
+/// `PRIVATE_DATA_NODES` in slurm.h.
+const PRIVATE_NODES: u16 = 1 << 1;
+/// Number of awaited nodes that a report names.
+const NAMES_MAX: usize = 20;
+
+fn may_see_nodes<E: Env>(controller: &Controller<E>, uid: u32) -> bool {
+    let setup = controller.setup();
+    setup.conf().private_data & PRIVATE_NODES == 0 || setup.auth().is_slurm_user(uid)
+}
+
+pub(super) async fn daemon<E: Env>(controller: &Controller<E>) -> DaemonInfo {
+    let has_quorum = quorum::confirm(controller).await.is_some();
+    admin::describe(controller.executable(), controller.setup().started(), has_quorum)
+}
+
+pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatus {
+    let daemon = daemon(controller).await;
+    let (setup, fs, folder) = (controller.setup(), controller.env().fs(), controller.data_dir());
+    let data_bytes = fs.list(folder).await.unwrap_or_default().iter().map(|file| file.len).sum();
+    let disk = (fs.capacity(folder).await.ok(), fs.available(folder).await.ok());
+    let raft = controller.raft().status();
+    let role = match raft.role {
+        _ if raft.voters.is_empty() => "empty",
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Candidate => "candidate",
+        Role::Learner => "learner",
+    };
+    let names_max = if may_see_nodes(controller, uid) { NAMES_MAX } else { 0 };
+    let replica = controller.replica();
+    let cluster = replica.cluster();
+    ControllerStatus {
+        daemon,
+        id: raft.id,
+        role: role.to_owned(),
+        term: raft.term,
+        epoch: cluster.epoch(),
+        cluster_version: cluster.version(),
+        voters: raft.voters,
+        controllers: admin::controllers(&setup.conf(), Some(&setup.flurm())),
+        last_log: raft.last_log.unwrap_or(0),
+        applied: raft.applied.unwrap_or(0),
+        data_bytes,
+        disk_bytes: disk.0,
+        disk_free_bytes: disk.1,
+        digest: controller.digests().last_check(),
+        awaited_nodes: cluster.awaited_nodes().len(),
+        awaited_names: cluster.awaited_nodes().take(names_max).map(ToString::to_string).collect(),
+    }
+}
+
+pub(super) fn daemons<E: Env>(controller: &Controller<E>, uid: u32) -> Result<Daemons, String> {
+    if !may_see_nodes(controller, uid) {
+        return Err("permission denied: PrivateData hides the nodes".to_owned());
+    }
+    let (conf, replica) = (controller.setup().conf(), controller.replica());
+    let cluster = replica.cluster();
+    let nodes = cluster.nodes().filter(|node| node.base != NodeBase::Future);
+    let is_present = |node: &&Node| node.facts.is_some() && node.is_responding() && !node.is_away();
+    let (present, absent): (Vec<&Node>, Vec<&Node>) = nodes.partition(is_present);
+    let of_node = |node: &Node| Endpoint {
+        name: node.conf.name.to_string(),
+        host: node.conf.address.clone(),
+        port: node.conf.port,
+    };
+    let is_external = cluster.settings().recording.storage == Storage::External;
+    let hosts = ["AccountingStorageBackupHost", "AccountingStorageHost"].map(|key| conf.text(key));
+    let of_storage = |host: &str| Endpoint {
+        name: host.to_owned(),
+        host: host.to_owned(),
+        port: flurm_ctld::accounting::storage_port(&conf),
+    };
+    Ok(Daemons {
+        nodes: present.into_iter().map(of_node).collect(),
+        absent_nodes: absent.iter().map(|node| node.conf.name.to_string()).collect(),
+        storage: hosts
+            .into_iter()
+            .filter(|it| is_external && !it.is_empty())
+            .map(of_storage)
+            .collect(),
+    })
+}

@@ -1,0 +1,62 @@
+//! Raises the cluster version: for a new cluster, and on `flurm upgrade finalize`.
+
+use std::collections::BTreeSet;
+
+use flurm_model::{ClusterAct, Command, NewEpoch};
+use flurm_rt::{Clock, Env};
+
+use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::survey::{self, Answer, Question};
+
+async fn propose<E: Env>(
+    controller: &Controller<E>,
+    act: ClusterAct,
+) -> Result<(), ProposeFailure> {
+    let at = controller.env().clock().wall();
+    controller.propose(&Command::OfCluster { at, act }).await.map(drop)
+}
+
+/// Gives a cluster that has no configuration yet an epoch, and the version of this executable.
+pub(crate) async fn begin_new_cluster<E: Env>(
+    controller: &Controller<E>,
+) -> Result<(), ProposeFailure> {
+    if controller.replica().cluster().is_configured() {
+        return Ok(());
+    }
+    if controller.replica().cluster().epoch() == 0 {
+        propose(controller, ClusterAct::BeginEpoch(NewEpoch::default())).await?;
+    }
+    let own = controller.executable().running().cluster_version_max;
+    if controller.replica().cluster().version() < own {
+        propose(controller, ClusterAct::Finalize(own)).await?;
+    }
+    Ok(())
+}
+
+/// Raises the version to that of this executable if every controller supports it, and returns it.
+pub(super) async fn finalize<E: Env>(controller: &Controller<E>, uid: u32) -> Result<u8, String> {
+    let target = controller.executable().running().cluster_version_max;
+    let mut members: BTreeSet<u64> = controller.raft().status().voters.into_iter().collect();
+    {
+        let replica = controller.replica();
+        let cluster = replica.cluster();
+        if target <= cluster.version() {
+            return Ok(cluster.version());
+        }
+        members.extend(cluster.settings().controllers.iter().filter(|it| !it.left).map(|it| it.id));
+    }
+    let members: Vec<u64> = members.into_iter().collect();
+    let answers = survey::ask_each(controller, &members, &Question::VersionMax).await;
+    for (id, answer) in members.iter().zip(answers) {
+        let name = controller.name_of(*id);
+        match answer {
+            _ if flurm_base::planted::is("host_finalizes_unasked") => {}
+            Some(Answer::VersionMax(max)) if target <= max => {}
+            Some(_) => return Err(format!("{name} does not support cluster version {target}")),
+            None => return Err(format!("{name} does not respond; start it or remove it first")),
+        }
+    }
+    propose(controller, ClusterAct::Finalize(target)).await.map_err(|error| error.to_string())?;
+    tracing::info!(uid, "the cluster version is now {target}");
+    Ok(target)
+}

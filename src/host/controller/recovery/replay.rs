@@ -1,0 +1,108 @@
+//! Rebuilds the state from a stopped controller's snapshot and log.
+
+use flurm_model::Cluster;
+use flurm_raft::{Archive, Archived, StateMachine, offline};
+use flurm_rt::Env;
+
+use super::Stopped;
+use crate::Replica;
+
+/// The state after a controller's whole log.
+pub struct Replayed {
+    /// The state.
+    pub cluster: Cluster,
+    /// The index of the last entry.
+    pub last_index: u64,
+    /// Commands that the controller did not know to be committed. They are included, because they
+    /// may have been acknowledged.
+    pub uncommitted: usize,
+    /// Why the controller had halted, if it had.
+    pub halted: Option<String>,
+}
+
+impl<E: Env> Stopped<E> {
+    /// Applies every entry except those at the indexes `skipped`. Changes no file.
+    ///
+    /// # Errors
+    /// There is no state, it is damaged or of another cluster, or an entry cannot be applied.
+    pub async fn replay(&self, skipped: &[u64]) -> Result<Replayed, String> {
+        let (fs, folder) = (self.setup.env().fs(), self.folder());
+        let empty = || format!("{} holds no state", folder.display());
+        let archive = offline::read(fs, folder).await?.ok_or_else(empty)?;
+        if archive.cluster != self.config.cluster {
+            return Err(format!("{} belongs to cluster {}", folder.display(), archive.cluster));
+        }
+        let halted = flurm_raft::halt_reason(fs, folder).await.ok().flatten();
+        let replayed = replay(&archive, skipped)?;
+        replayed
+            .cluster
+            .is_configured()
+            .then_some(Replayed { halted, ..replayed })
+            .ok_or_else(empty)
+    }
+}
+
+fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, String> {
+    let mut replica = Replica::default();
+    let covered = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
+    if let Some(snapshot) = &archive.snapshot {
+        replica.restore(&snapshot.data)?;
+    }
+    let entries = || archive.entries.iter().filter(|entry| covered < Some(entry.index));
+    if entries().next().is_some_and(|first| first.index != covered.map_or(0, |last| last + 1)) {
+        return Err("the snapshot is missing, or older than the log".to_owned());
+    }
+    let commands = || {
+        entries().filter_map(|entry| match &entry.what {
+            Archived::Command(bytes) => Some((entry, bytes)),
+            Archived::Blank | Archived::Members(_) => None,
+        })
+    };
+    if let Some(index) = skipped.iter().find(|it| commands().all(|(one, _)| one.index != **it)) {
+        return Err(format!("the log holds no command at index {index} after its snapshot"));
+    }
+    for (entry, bytes) in commands().filter(|(entry, _)| !skipped.contains(&entry.index)) {
+        replica.apply(entry.index, entry.term, bytes);
+        replica.failure().map_or(Ok(()), Err)?;
+    }
+    Ok(Replayed {
+        cluster: replica.into_cluster(),
+        last_index: entries().next_back().map(|entry| entry.index).or(covered).unwrap_or(0),
+        uncommitted: commands().filter(|(entry, _)| archive.committed < Some(entry.index)).count(),
+        halted: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use flurm_base::Time;
+    use flurm_model::{ClusterAct, Command};
+    use flurm_raft::ArchivedEntry;
+
+    use super::*;
+
+    #[test]
+    fn an_entry_that_cannot_be_applied_is_named_and_can_be_set_aside() {
+        let finalize = Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(18) }.encode();
+        let entry = |(index, bytes): (u64, Vec<u8>)| ArchivedEntry {
+            index,
+            term: 1,
+            what: Archived::Command(bytes.into()),
+        };
+        let archive = Archive {
+            cluster: String::new(),
+            member: 1,
+            entries: (0..).zip([vec![0xC1, 17, 200], finalize]).map(entry).collect(),
+            committed: Some(0),
+            snapshot: None,
+            cut: None,
+        };
+        assert!(replay(&archive, &[]).err().unwrap().contains("--skip-entry 0"));
+        assert!(replay(&archive, &[0, 2]).err().unwrap().contains("no command at index 2"));
+        let replayed = replay(&archive, &[0]).unwrap();
+        assert_eq!(
+            (replayed.cluster.version(), replayed.last_index, replayed.uncommitted),
+            (18, 1, 1)
+        );
+    }
+}

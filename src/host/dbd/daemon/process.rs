@@ -1,0 +1,46 @@
+//! Serves the requests of `flurm upgrade` (see [`crate::admin`]).
+
+use std::sync::Arc;
+
+use flurm_base::Time;
+use flurm_rt::{Env, Net};
+use flurm_wire::Frame;
+
+use crate::Notify;
+use crate::admin::{self, Executable, Json, Request, json};
+use crate::auth::Auth;
+
+/// The process of a `flurmdbd`.
+#[derive(Clone)]
+pub(crate) struct Process {
+    pub(super) executable: Arc<dyn Executable>,
+    pub(super) started: Time,
+    /// Notified to stop, for a reload.
+    pub(super) ending: Notify,
+}
+
+impl Process {
+    pub(crate) async fn serve<E: Env>(
+        &self,
+        auth: &Auth<E>,
+        frame: &Frame<'_>,
+        stream: &mut <E::Net as Net>::Stream,
+    ) {
+        admin::send_reply::<E>(stream, &self.answer(auth, frame).await).await;
+    }
+
+    async fn answer<E: Env>(&self, auth: &Auth<E>, frame: &Frame<'_>) -> Json {
+        let verified = auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
+        match admin::parse(auth, frame, &verified.map_err(|refused| refused.text)?)? {
+            // It listens only once its database is open.
+            Request::Daemon => json(admin::describe(&*self.executable, self.started, true)),
+            Request::Reload { cluster_version } => {
+                let build = admin::check_installed(&*self.executable, cluster_version).await?;
+                self.executable.prepare_exec()?;
+                self.ending.ring();
+                json(build)
+            }
+            _ => Err("this is an accounting daemon".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Serves the requests of `flurm upgrade` (see [`crate::admin`]).
+
+use std::time::Duration;
+
+use flurm_base::Span;
+use flurm_rt::{AsyncRuntime, Clock, Env, Net};
+
+use crate::admin::{self, Build, Request, json};
+use crate::node::job::attempts;
+use crate::node::state::NodeDaemon;
+
+/// How long a reload waits for prologs, epilogs, launches and broadcasts to finish.
+const BUSY_MAX: Span = Span::secs(90);
+/// How long new connections wait in the backlog for one try; well below `MessageTimeout`.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Time to serve them before the next try.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Answers an authorized request. The caller's connection must not count as a session.
+pub(crate) async fn serve<E: Env>(
+    daemon: &NodeDaemon<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    request: Result<Request, String>,
+) {
+    let reloads = matches!(request, Ok(Request::Reload { .. }));
+    let reply = match request {
+        Ok(Request::Daemon) => {
+            let is_ready = daemon.registrar().is_registered();
+            json(admin::describe(daemon.executable(), daemon.setup().started(), is_ready))
+        }
+        Ok(Request::Reload { cluster_version }) => {
+            prepare_reload(daemon, cluster_version).await.and_then(json)
+        }
+        Ok(_) => Err("this is a node daemon".to_owned()),
+        Err(text) => Err(text),
+    };
+    admin::send_reply::<E>(stream, &reply).await;
+    if reloads && reply.is_ok() {
+        daemon.end();
+    }
+}
+
+/// Stops accepting at a moment when the next executable has nothing to redo.
+async fn prepare_reload<E: Env>(daemon: &NodeDaemon<E>, version: u8) -> Result<Build, String> {
+    let build = admin::check_installed(daemon.executable(), version).await?;
+    let (clock, sessions) = (daemon.env().clock(), daemon.sessions());
+    let deadline = clock.monotonic() + BUSY_MAX;
+    tracing::info!("finishing the work in progress before reloading");
+    while clock.monotonic() < deadline {
+        if daemon.background().idle_within::<E>(PAUSE_MAX).await && !sessions.is_closed() {
+            sessions.set_closed(true);
+            let is_quiet = E::Rt::timeout(PAUSE_MAX, quiesce(daemon)).await.unwrap_or(false);
+            let prepared = is_quiet.then(|| daemon.executable().prepare_exec());
+            if prepared == Some(Ok(())) {
+                return Ok(build);
+            }
+            sessions.set_closed(false);
+            prepared.transpose()?;
+        }
+        flurm_base::sometimes!("a node was too busy to reload at once");
+        E::Rt::sleep(RETRY_PAUSE).await;
+    }
+    Err("a prolog, epilog, launch or broadcast is still running; try again later".to_owned())
+}
+
+async fn quiesce<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    let is_idle = daemon.sessions().idle_within::<E>(PAUSE_MAX).await
+        && daemon.background().idle_within::<E>(PAUSE_MAX).await;
+    if !is_idle || daemon.broadcasts().is_busy() {
+        return false;
+    }
+    // The next executable would take a step daemon that does not listen yet for dead.
+    let live: Vec<_> = daemon.ledger().live().collect();
+    for (job, attempt, _) in live {
+        for part in attempts::parts(daemon, job, attempt).await {
+            attempts::wait_for_stepd_start(daemon, &part.dir).await;
+        }
+    }
+    true
+}

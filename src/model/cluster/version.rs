@@ -1,0 +1,144 @@
+//! The cluster version: the format that all replicas write, and the rules that they apply.
+//!
+//! A binary behaves as any version from [`CLUSTER_VERSION_OLDEST`] to [`FORMAT_VERSION`], so
+//! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. To change a
+//! stored type or a rule of `apply`, see docs/development/versions.md.
+
+use flurm_base::Time;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::apply::{Events, Outcome};
+use crate::codec::{self, KIND_COMMAND};
+use crate::{Cluster, Command, Errno, FORMAT_VERSION, NewEpoch, Refusal, Reply};
+
+/// The oldest version that this release can write. State of an earlier format has this version.
+pub const CLUSTER_VERSION_OLDEST: u8 = 17;
+/// The version that adds the configuration history and the site factor script.
+pub const CLUSTER_VERSION_POLICY: u8 = 18;
+
+/// A change of the cluster as a whole. Stored: append new variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterAct {
+    /// Changes nothing. Replicas compare digests of their state at this entry.
+    Checkpoint,
+    /// Raises the cluster version. It is encoded in that version, so a binary that is too old stops
+    /// at this entry.
+    Finalize(u8),
+    /// Begins an epoch.
+    BeginEpoch(NewEpoch),
+}
+
+impl Cluster {
+    /// The cluster version.
+    pub fn version(&self) -> u8 {
+        self.version.max(CLUSTER_VERSION_OLDEST)
+    }
+
+    pub(crate) fn act_on_cluster(
+        &mut self,
+        at: Time,
+        act: &ClusterAct,
+        events: &mut Events,
+    ) -> Outcome {
+        match act {
+            ClusterAct::Checkpoint => {}
+            ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),
+            ClusterAct::Finalize(version) if FORMAT_VERSION < *version => {
+                return Err(Refusal::from(Errno::NotSupported));
+            }
+            ClusterAct::Finalize(version) => {
+                flurm_base::sometimes!(self.is_configured(), "an upgrade was finalized");
+                self.version = *version;
+                self.begin_config_history(at);
+            }
+            ClusterAct::BeginEpoch(epoch) => self.begin_cluster_epoch(at, epoch, events),
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Refuses something that was added in a later cluster version.
+    ///
+    /// # Errors
+    /// If the cluster version is below `version`.
+    pub fn require_version(&self, version: u8, subject: &str) -> Result<(), Refusal> {
+        if version <= self.version() {
+            return Ok(());
+        }
+        let text = format!(
+            "{subject} needs cluster version {version}, and the cluster has {}; \
+             see `flurm upgrade finalize`",
+            self.version()
+        );
+        Err(Refusal::new(Errno::NotSupported, text))
+    }
+}
+
+impl Command {
+    /// The least cluster version at which this command may be proposed.
+    pub fn version_needed(&self) -> u8 {
+        match self {
+            Self::OfSiteFactor { .. } => CLUSTER_VERSION_POLICY,
+            _ => CLUSTER_VERSION_OLDEST,
+        }
+    }
+
+    /// Serializes the command for the log of `cluster`, without the fields of later versions.
+    ///
+    /// # Errors
+    /// If the command needs a later cluster version.
+    pub fn encode_for(&self, cluster: &Cluster) -> Result<Vec<u8>, Refusal> {
+        if flurm_base::planted::is("model_writes_the_newest_format") {
+            return Ok(self.encode());
+        }
+        cluster.require_version(self.version_needed(), "this request")?;
+        let version = match self {
+            Self::OfCluster { act: ClusterAct::Finalize(version), .. } => *version,
+            _ => cluster.version(),
+        };
+        Ok(codec::encode_as(KIND_COMMAND, version, self))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_support::{Kit, config};
+    use crate::{SiteFactorAct, codec::HEADER_BYTES};
+
+    fn finalize(kit: &mut Kit, version: u8) -> Reply {
+        kit.apply(&Command::OfCluster { at: kit.now, act: ClusterAct::Finalize(version) }).reply
+    }
+
+    #[test]
+    fn new_formats_and_commands_wait_for_finalize() {
+        let mut kit = Kit::new(1);
+        let at = kit.now;
+        let (old, new) =
+            (Command::Purge { at }, Command::OfSiteFactor { at, act: SiteFactorAct::Script(None) });
+        let formats = |cluster: &Cluster| {
+            let of = |command: &Command| command.encode_for(cluster).ok().map(|bytes| bytes[1]);
+            (cluster.snapshot()[HEADER_BYTES - 1], of(&old), of(&new))
+        };
+        assert_eq!(formats(&kit.cluster), (17, Some(17), None));
+        assert!(matches!(kit.apply(&new).reply, Reply::Refused(_)));
+        assert_eq!(finalize(&mut kit, 18), Reply::Done);
+        assert_eq!(formats(&kit.cluster), (18, Some(18), Some(18)));
+    }
+
+    #[test]
+    fn the_version_never_falls_and_never_exceeds_the_binary() {
+        let mut kit = Kit::new(1);
+        assert!(matches!(finalize(&mut kit, FORMAT_VERSION + 1), Reply::Refused(_)));
+        assert_eq!(finalize(&mut kit, FORMAT_VERSION), Reply::Done);
+        assert_eq!(finalize(&mut kit, CLUSTER_VERSION_OLDEST), Reply::Stale);
+        assert_eq!(kit.cluster.version(), FORMAT_VERSION);
+    }
+
+    #[test]
+    fn state_before_finalize_survives_its_own_format() {
+        let mut kit = Kit::new(1);
+        kit.configure(config(2));
+        kit.runs("n1");
+        assert!(Cluster::restore(&kit.cluster.snapshot()).unwrap() == kit.cluster);
+    }
+}

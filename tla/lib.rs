@@ -24,6 +24,7 @@ mod steps;
 mod text;
 #[cfg(test)]
 mod ties;
+mod upgrade;
 mod verdicts;
 mod walk;
 mod worlds;

@@ -12,6 +12,7 @@ use crate::fence::Fence;
 use crate::job_life::JobLife;
 use crate::manifest::Check;
 use crate::text;
+use crate::upgrade::Upgrade;
 #[cfg(flurm_planted)]
 use crate::walk::departs;
 use crate::walk::graph_of;
@@ -27,6 +28,8 @@ pub(crate) enum AnyWorld {
     JobLife(Box<JobLife>),
     /// Of `Fence.tla`.
     Fence(Box<Fence>),
+    /// Of `Upgrade.tla`.
+    Upgrade(Box<Upgrade>),
 }
 
 impl AnyWorld {
@@ -55,6 +58,10 @@ impl AnyWorld {
                 let world = constants(&config).and_then(Fence::new).map_err(context)?;
                 Ok(Self::Fence(Box::new(world)))
             }
+            "Upgrade" => {
+                let world = constants(&config).and_then(Upgrade::new).map_err(context)?;
+                Ok(Self::Upgrade(Box::new(world)))
+            }
             other => Err(format!("the code has no world for {other}")),
         }
     }
@@ -69,6 +76,7 @@ impl AnyWorld {
             Self::Allocation(world) => graph_of(*world),
             Self::JobLife(world) => graph_of(*world),
             Self::Fence(world) => graph_of(*world),
+            Self::Upgrade(world) => graph_of(*world),
         }
     }
 
@@ -80,6 +88,7 @@ impl AnyWorld {
             Self::Allocation(world) => departs(*world, spec),
             Self::JobLife(world) => departs(*world, spec),
             Self::Fence(world) => departs(*world, spec),
+            Self::Upgrade(world) => departs(*world, spec),
         }
     }
 }

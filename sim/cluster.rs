@@ -10,13 +10,15 @@ use crate::world::history::Effect;
 use crate::world::net::{self, LinkFault};
 use crate::world::process::{self, ProcKey};
 use crate::world::trace::Kind;
-use crate::world::{self, Event, MachineId, Nanos, SECOND, TaskFuture};
+use crate::world::{self, Event, MILLI, MachineId, Nanos, SECOND, TaskFuture};
 
 /// Creates the main task of a service.
 pub type Make = Rc<dyn Fn(ProcessRef) -> TaskFuture>;
 
 /// Delay before an exited daemon is restarted, as an init system would.
 const RESTART_AFTER: Nanos = 2 * SECOND;
+/// Delay before a daemon that reloads runs again.
+const RELOAD_AFTER: Nanos = 20 * MILLI;
 
 struct Service {
     user: (u32, u32),
@@ -51,6 +53,10 @@ struct State {
     next_fault: u64,
     members: Vec<u64>,
     stores: Vec<MachineId>,
+    /// The highest cluster version of the installed executables, where it is not this release's.
+    installed: BTreeMap<MachineId, u8>,
+    /// Machines whose daemon executes the installed binary when it ends.
+    reloading: BTreeSet<MachineId>,
 }
 
 /// The machines and services of a simulated cluster.
@@ -127,6 +133,21 @@ impl Cluster {
     /// The machine of flurmdbd, if the scenario has one.
     pub(crate) fn dbd_host(&self) -> MachineId {
         *self.logins.last().expect("there is a login host")
+    }
+
+    /// The highest cluster version that a machine's installed executables support.
+    pub(crate) fn installed(&self, machine: MachineId) -> u8 {
+        self.state.borrow().installed.get(&machine).copied().unwrap_or(flurm_model::FORMAT_VERSION)
+    }
+
+    /// Installs executables that support cluster versions up to `version`. Running daemons stay.
+    pub(crate) fn install(&self, machines: &[MachineId], version: u8) {
+        self.state.borrow_mut().installed.extend(machines.iter().map(|id| (*id, version)));
+    }
+
+    /// Makes the next exit of a machine's daemon a reload.
+    pub(crate) fn prepare_reload(&self, machine: MachineId) {
+        self.state.borrow_mut().reloading.insert(machine);
     }
 
     /// Adds a service and starts it.
@@ -365,8 +386,9 @@ impl Cluster {
 
 fn ended_by_itself(machine: MachineId, name: String, process: ProcKey) {
     note(machine, 11, || format!("{name} exited; restarting it"));
+    let reloads = current().is_some_and(|it| it.state.borrow_mut().reloading.remove(&machine));
     world::with(|w| {
-        let at = w.now() + RESTART_AFTER;
+        let at = w.now() + if reloads { RELOAD_AFTER } else { RESTART_AFTER };
         let again = move || {
             if let Some(cluster) = current() {
                 cluster.exited(machine, &name, process);

@@ -12,6 +12,7 @@ mod leaders;
 pub mod light;
 pub mod marks;
 pub mod oracle;
+mod replicas;
 pub mod run;
 pub mod runner;
 pub mod scenario;

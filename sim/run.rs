@@ -22,7 +22,7 @@ use crate::world::process::ProcKey;
 use crate::world::scene::Scene;
 use crate::world::trace::{Break, Kind, Line, Stamp, clock_text};
 use crate::world::{self, MICRO, MachineId, Nanos, SECOND, World};
-use crate::{steps, system};
+use crate::{replicas, steps, system};
 
 /// Controller port for clients.
 const CLIENT_PORT: u16 = 6817;
@@ -244,6 +244,7 @@ pub fn run_seed_until(
     }
     mark::start_recording();
     steps::begin(keep.histories);
+    replicas::begin();
     let owned = scenario.clone();
     let (world, result) = engine.run(world, move || Box::pin(drive(owned, built, rng)));
     cluster::set_current(None);
@@ -254,11 +255,12 @@ pub fn run_seed_until(
     let knobs = knob::stop_drawing();
     let marks = mark::stop_recording();
     let failure = match result {
-        Err(text) => Some(Failure::Panic(text)),
+        Err(text) => Some(panicked(&world, text)),
         Ok(reasons) => check(scenario, &world, reasons),
     };
     // Prefer externally visible failures, which are easier to understand.
     let failure = failure.or_else(|| refused.clone().map(Failure::Oracle));
+    let failure = failure.or(replicas::end(&world.history).map(Failure::Oracle));
     let count = |wanted: fn(&Effect) -> bool| {
         world.history.effects().iter().filter(|(_, effect)| wanted(effect)).count() as u64
     };
@@ -287,6 +289,15 @@ pub fn run_seed_until(
         histories: kept.map(|kept| histories(&world.history, kept)).unwrap_or_default(),
         scene: world.scene,
     }
+}
+
+/// Raft's assertions do not hold once epochs mix, so a missed fence is reported as the cause.
+fn panicked(world: &World, panic: String) -> Failure {
+    let Some(missed) = replicas::missed_stop(&world.history, replicas::Stop::Fenced) else {
+        return Failure::Panic(panic);
+    };
+    let text = format!("{missed}; panic: {panic}");
+    Failure::Oracle(Violation { oracle: "workload_check", at: world.now(), text })
 }
 
 fn disks_of(world: &World) -> Vec<(String, Files)> {

@@ -3,16 +3,16 @@
 //! It sits between the log and each controller's state machine, and checks a command once, when the
 //! first member applies it. The prior state is that after the previous command, on whichever member
 //! applied it, so state lost in a snapshot or restart is detected too. It also checks that all
-//! members apply the same entry at each index.
+//! members apply the same entry at each index of an epoch.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-use flurm_base::JobId;
+use flurm_base::{JobId, Time};
 use flurm_host::Replica;
-use flurm_model::Command;
+use flurm_model::{ClusterAct, Command};
 use flurm_raft::witness::{self, Carried, Visible};
 use flurm_raft::{Config, Consensus, Handshake, OrderedLog, StartError, StateMachine};
 use flurm_rt::Env;
@@ -22,6 +22,7 @@ use flurm_tla::{
 
 use crate::leaders::WatchedLog;
 use crate::oracle::Violation;
+use crate::replicas::{self, Stop};
 use crate::world;
 use crate::world::history::Content;
 
@@ -30,6 +31,9 @@ pub const NAME: &str = "step_is_allowed";
 
 /// File name prefix of `flurm_raft` log segments.
 const LOG_FILES: &str = "log-";
+
+/// A Raft term holds the epoch above this many bits.
+const ELECTION_BITS: u32 = 32;
 
 static SPEC: OnceLock<StepSpec> = OnceLock::new();
 
@@ -44,8 +48,10 @@ struct Watch {
     steps: Steps,
     /// The member that first applied the last command, unless its state has been reset since.
     first: Option<u64>,
-    /// Term and length of every entry that was applied.
-    applied: BTreeMap<u64, (u64, usize)>,
+    /// The latest epoch in which a command was applied; 0 until a recovery.
+    epoch: u64,
+    /// Term and length of every entry that was applied, by epoch and index.
+    applied: BTreeMap<(u64, u64), (u64, usize)>,
     refused: Option<Violation>,
     /// All steps, if they are recorded.
     kept: Option<Kept>,
@@ -212,6 +218,10 @@ impl<S: StateMachine> StateMachine for Noted<S> {
         self.machine.write().unwrap_or_else(PoisonError::into_inner).apply(index, term, command)
     }
 
+    fn failure(&self) -> Option<String> {
+        self.machine.read().unwrap_or_else(PoisonError::into_inner).failure()
+    }
+
     fn snapshot(&self) -> Vec<u8> {
         let bytes = self.machine.read().unwrap_or_else(PoisonError::into_inner).snapshot();
         noted_state(self.member, &bytes, false);
@@ -233,14 +243,32 @@ struct Tapped {
 impl StateMachine for Tapped {
     fn apply(&mut self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
         let mut replica = self.replica.write().unwrap_or_else(PoisonError::into_inner);
+        let epoch = term >> ELECTION_BITS;
+        WATCH.with_borrow_mut(|watch| {
+            if let Some(watch) = watch.as_mut().filter(|watch| watch.epoch < epoch) {
+                watch.begin_epoch(epoch, &replica);
+            }
+        });
+        if let Some(extra) = replicas::take_corruption(self.member, &replica) {
+            replica.apply(index, term, &extra);
+        }
         let answer = replica.apply(index, term, command);
+        if let Some(text) = replica.failure() {
+            assert!(Stop::of(&text) == Some(Stop::TooOld), "member {}: {text}", self.member);
+            return answer;
+        }
         seen(LogEvent::Applied { member: self.member, index, term });
         WATCH.with_borrow_mut(|watch| {
             if let Some(watch) = watch {
                 watch.applied(self.member, (index, term), command, &replica);
             }
         });
+        replicas::compare(self.member, (epoch, index), &replica);
         answer
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.replica.read().unwrap_or_else(PoisonError::into_inner).failure()
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -257,23 +285,32 @@ impl StateMachine for Tapped {
 }
 
 impl Watch {
+    /// Continues from a recovered state. The specifications of histories have no action that loses
+    /// committed entries, so the run records none.
+    fn begin_epoch(&mut self, epoch: u64, replica: &Replica) {
+        let nothing = Command::OfCluster { at: Time(0), act: ClusterAct::Checkpoint };
+        self.steps.after(&nothing, replica.cluster(), ScanScope::All);
+        (self.epoch, self.first, self.kept) = (epoch, None, None);
+    }
+
     fn applied(&mut self, member: u64, at: (u64, u64), bytes: &[u8], replica: &Replica) {
         let (index, term) = at;
-        let entry = (term, bytes.len());
-        if let Some(earlier) = self.applied.get(&index) {
+        let (position, entry) = ((term >> ELECTION_BITS, index), (term, bytes.len()));
+        if let Some(earlier) = self.applied.get(&position) {
             if *earlier != entry {
                 let text = "StateMachineSafety: conflicting entries applied at one index";
                 self.refuse(format!("{text}: {index}, of term {}, then {term}", earlier.0));
             }
             return;
         }
-        let newest = self.applied.last_key_value().is_none_or(|(last, _)| *last < index);
-        self.applied.insert(index, entry);
+        let newest = self.applied.last_key_value().is_none_or(|(last, _)| *last < position);
+        self.applied.insert(position, entry);
         if !newest {
             return;
         }
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
+        replicas::note(position, &command);
         let look = match self.first.replace(member) == Some(member) {
             true => ScanScope::Touched,
             false => ScanScope::All,

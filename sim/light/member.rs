@@ -52,7 +52,12 @@ impl<S: StateMachine> Bound<S> {
 
 impl<S: StateMachine> Hooks for Bound<S> {
     fn apply(&self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
-        self.here(|machine| machine.apply(index, term, command))
+        self.here(|machine| {
+            let answer = machine.apply(index, term, command);
+            // Light worlds have one release, so every member must be able to apply every entry.
+            assert_eq!(machine.failure(), None, "entry {index} stopped a member");
+            answer
+        })
     }
 
     fn snapshot(&self) -> Vec<u8> {

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, last_listing};
+use crate::workload::RECOVERED;
 use crate::world::Nanos;
 use crate::world::history::{Answer, Effect, History};
 
 /// Submissions and job IDs map one to one despite retries. An acknowledged job still exists after
 /// healing, and a refused submission creates no job. Source: the semantics of `sbatch`.
+///
+/// A recovery loses the jobs that are newer than its state. Their IDs must still not be reused.
 pub(super) struct JobExistsOnce;
 
 #[derive(Default)]
@@ -55,6 +58,11 @@ impl Oracle for JobExistsOnce {
                     }
                     known.learn(&job.name, job.job)
                 }),
+                Effect::Observed { what, value, .. } if what == RECOVERED => {
+                    acknowledged.retain(|id, _| u64::from(*id) < *value);
+                    known.id_of.retain(|_, id| u64::from(*id) < *value);
+                    Ok(())
+                }
                 Effect::Gone(process, _) => {
                     ran.extend(process.job);
                     Ok(())
@@ -115,6 +123,19 @@ mod tests {
         let history = HistoryBuilder::new().submitted("k1", Answer::Refused(2015)).listed(0, &[seen(1, 0)]);
         let text = "submission k1 was refused (2015) and is job 1";
         assert_eq!(history.verdict::<JobExistsOnce>(), text);
+    }
+
+    #[test]
+    fn a_recovery_may_lose_only_newer_jobs_and_reuses_no_id() {
+        let verdict = |job_id_next, jobs: &[_]| {
+            let (who, what) = (String::new(), RECOVERED.to_owned());
+            let history = HistoryBuilder::new().submitted("k9", Answer::Accepted(1));
+            let history = history.then(Effect::Observed { who, what, value: job_id_next });
+            history.then(Effect::Healed).listed(0, jobs).verdict::<JobExistsOnce>()
+        };
+        assert_eq!(verdict(1, &[]), "fine");
+        assert_eq!(verdict(2, &[]), "submission k9 was acknowledged as job 1, which is gone");
+        assert_eq!(verdict(1, &[seen(1, 0)]), "job 1 is submission k9 and submission k1");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, state};
+use crate::workload::UNFINISHED;
 use crate::world::Nanos;
 use crate::world::history::{Effect, History, JobProcess, Order};
 
@@ -61,6 +62,10 @@ impl Oracle for NoDoubleLaunch {
                     let ended = jobs.iter().filter(|job| state::is_over(job.state));
                     let ended = ended.map(|job| job.job).filter(|job| !requeued.contains(job));
                     over.extend(ended);
+                }
+                // A recovery has lost the end of this job, so it may run again, but not concurrently.
+                Effect::Observed { what, value, .. } if what == UNFINISHED => {
+                    over.retain(|job| u64::from(*job) != *value);
                 }
                 Effect::Ordering(Order::Requeue(job)) => {
                     over.remove(job);

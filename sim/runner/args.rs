@@ -215,9 +215,11 @@ impl Args {
             if let Some(world) = self.world {
                 scenario.cluster.consensus = world;
             }
-            if scenario.cluster.consensus == ConsensusMode::Light && scenario.changes_members() {
-                let text =
-                    format!("{}: light worlds do not support membership changes", path.display());
+            if scenario.cluster.consensus == ConsensusMode::Light && scenario.needs_full_world() {
+                let text = format!(
+                    "{}: light worlds do not support membership changes, upgrades or recovery",
+                    path.display()
+                );
                 if self.paths.contains(&path) {
                     return Err(text);
                 }

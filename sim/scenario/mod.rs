@@ -254,6 +254,11 @@ impl Scenario {
         self.cluster.spare_controllers > 0
     }
 
+    /// Whether it needs Raft's files or membership changes, which light worlds lack.
+    pub(crate) fn needs_full_world(&self) -> bool {
+        self.changes_members() || self.workload.iter().any(|one| one.workload().needs_full_world())
+    }
+
     /// Reads a scenario from text.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (text, _) = regression::extract(text)?;
@@ -326,6 +331,7 @@ impl Scenario {
             "workload_check",
             crate::run::ENGINES_DIFFER,
             crate::steps::NAME,
+            crate::replicas::NAME,
         ];
         let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::NAMES.contains(&kind);
         if let Some(kind) = self.expect.caught_by.as_deref().filter(|kind| !is_kind(kind)) {

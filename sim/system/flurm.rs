@@ -11,8 +11,10 @@ use flurm_ctld::Identity;
 use flurm_host::{LogControl, Notify, controller, node, stepd};
 use flurm_raft::Replicated;
 
+use super::executable::SimExecutable;
 use crate::cluster::{CONTROLLER, Cluster, NODE};
 use crate::light::Light;
+use crate::replicas;
 use crate::scenario::{Accounting, ConsensusMode, Scenario};
 use crate::steps::Tap;
 use crate::world::env::{ProcessRef, SimEnv};
@@ -32,7 +34,7 @@ const SLURM_KEY: &[u8] = b"the key that all simulated machines share";
 /// Path of flurm.conf.
 const FLURM_CONF: &str = "/etc/slurm/flurm.conf";
 /// uid and gid of SlurmUser in [`world::ident::Users`].
-pub(super) const SLURM: (u32, u32) = (64030, 64030);
+pub(crate) const SLURM: (u32, u32) = (64030, 64030);
 
 fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     let mut text = format!("ClusterName={CLUSTER}\nJobFileAppend=1\n");
@@ -207,15 +209,19 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                 let (conf, lua, bell) = (CONF.into(), "flurmlua".into(), Notify::default());
                 let dial = LogControl::default();
                 let options = controller::Options { conf, host: None, own, bell, dial, lua };
+                let executable = SimExecutable::start(place.machine, CONTROLLER);
                 let never = std::future::pending();
                 let ended = match agreement {
                     ConsensusMode::Full => {
-                        controller::run_over(env, options, Tap(Replicated), never).await
+                        controller::run_as(env, options, Tap(Replicated), executable, never).await
                     }
                     ConsensusMode::Light => {
-                        controller::run_over(env, options, Tap(Light), never).await
+                        controller::run_as(env, options, Tap(Light), executable, never).await
                     }
                 };
+                if let Err(reason) = &ended {
+                    replicas::note_exit(place.machine, reason);
+                }
                 log_exit("flurmctld", ended);
             })
         };
@@ -235,7 +241,9 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                     bell: Notify::default(),
                     dial: LogControl::default(),
                 };
-                log_exit("flurmd", node::run(env, options, std::future::pending()).await);
+                let executable = SimExecutable::start(place.machine, NODE);
+                let never = std::future::pending();
+                log_exit("flurmd", node::run_as(env, options, executable, never).await);
             })
         };
         cluster.add(*machine, NODE, (0, 0), Rc::new(make));

@@ -1,5 +1,6 @@
 //! Systems under test: the daemons of a world and their clients.
 
+mod executable;
 mod fence;
 mod flurm;
 mod flurmdbd;
@@ -16,7 +17,7 @@ use std::rc::Rc;
 use flurm_base::Rng;
 
 pub(crate) use self::fence::NODE_FENCE;
-pub(crate) use self::flurm::{CLUSTER, CONF, KEY};
+pub(crate) use self::flurm::{CLUSTER, CONF, KEY, SLURM};
 pub(crate) use self::power::NODE_POWER;
 pub(crate) use self::site_program::SITE_PROGRAM;
 use self::slurm_client::SlurmClient;
@@ -72,6 +73,9 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
         Accounting::Embedded => cluster.controllers.clone(),
         Accounting::Flurmdbd => vec![cluster.dbd_host()],
     });
+    if let Some(version) = scenario.workload.iter().find_map(|one| one.workload().first_version()) {
+        cluster.install(&cluster.machines(), version);
+    }
     match scenario.cluster.system {
         System::Log => log::start(scenario, cluster),
         System::Flurm => flurm::start(scenario, cluster, &mut rng.child("flurm.conf")),

@@ -8,6 +8,7 @@ mod broadcast_files;
 mod change_controllers;
 mod client;
 mod hang_up;
+mod lifecycle;
 mod manage_accounts;
 mod operate;
 mod partitions;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use flurm_base::Rng;
 use serde::{Deserialize, Deserializer};
 
+pub(crate) use lifecycle::{RECOVERED, UNFINISHED};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
@@ -68,6 +70,16 @@ pub trait Workload: Debug + Send + Sync {
     /// Whether its clients are operators (root) rather than ordinary users.
     fn operates(&self) -> bool {
         false
+    }
+
+    /// Whether light worlds cannot run it.
+    fn needs_full_world(&self) -> bool {
+        false
+    }
+
+    /// The highest cluster version of the first executables, if they are of an earlier release.
+    fn first_version(&self) -> Option<u8> {
+        None
     }
 
     /// Returns the main task of one client.
@@ -149,6 +161,9 @@ kinds! {
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,
     "change_controllers" => change_controllers::ChangeControllers,
+    "upgrade_cluster" => lifecycle::UpgradeCluster,
+    "corrupt_replica" => lifecycle::CorruptReplica,
+    "recover_cluster" => lifecycle::RecoverCluster,
     "partitions_come_and_go" => partitions::PartitionsComeAndGo,
 }
 

@@ -1,0 +1,194 @@
+//! The replica oracle, which is always on: all replicas have the same state at each checkpoint, and
+//! no controller stops as diverged, fenced or too old unless a workload has given it cause.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use flurm_host::Replica;
+use flurm_model::{ClusterAct, Command};
+use flurm_raft::StateMachine;
+
+use crate::oracle::Violation;
+use crate::world::history::{Content, Effect, History};
+use crate::world::{self, MachineId};
+
+/// Failure kind of a violation.
+pub(crate) const NAME: &str = "replicas_agree";
+
+/// Observation that a controller has exited; its value is a [`Stop`].
+const STOPPED: &str = "stopped";
+/// Observation that a controller has been given cause for a [`Stop`].
+const MUST_STOP: &str = "must stop";
+
+/// A reason for which a controller refuses to run until an administrator acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    TooOld,
+    Diverged,
+    Fenced,
+}
+
+impl Stop {
+    pub(crate) const ALL: [Self; 3] = [Self::TooOld, Self::Diverged, Self::Fenced];
+
+    /// Classifies a controller's error message.
+    pub(crate) fn of(reason: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|stop| reason.contains(stop.message()))
+    }
+
+    fn message(self) -> &'static str {
+        match self {
+            Self::TooOld => "this flurmctld is too old",
+            Self::Diverged => "this controller has diverged",
+            Self::Fenced => "this controller is fenced",
+        }
+    }
+
+    fn effect(self, host: &str, what: &str) -> Effect {
+        Effect::Observed { who: host.to_owned(), what: what.to_owned(), value: self as u64 }
+    }
+
+    fn record(self, machine: MachineId, what: &str) {
+        world::with(|w| w.history.push(w.now(), self.effect(&w.machine(machine).name, what)));
+    }
+
+    /// Declares that the controller on `machine` has cause to stop for this reason.
+    pub(crate) fn expect_on(self, machine: MachineId) {
+        self.record(machine, MUST_STOP);
+    }
+
+    /// How often the controller on `machine` has stopped, or refused to start, for this reason.
+    pub(crate) fn count_on(self, machine: MachineId) -> usize {
+        world::with(|w| {
+            let stopped = self.effect(&w.machine(machine).name, STOPPED);
+            w.history.effects().iter().filter(|(_, effect)| *effect == stopped).count()
+        })
+    }
+}
+
+/// The epoch and index of a log entry.
+type Position = (u64, u64);
+
+#[derive(Default)]
+struct State {
+    /// The state at each checkpoint, once an intact replica has reached it.
+    checkpoints: BTreeMap<Position, Option<Content>>,
+    /// The last `Configure` command.
+    configure: Option<Command>,
+    /// The member whose state is to be corrupted at its next entry.
+    to_corrupt: Option<u64>,
+    /// The member whose state has been corrupted.
+    corrupt: Option<u64>,
+    violation: Option<Violation>,
+}
+
+thread_local! {
+    static STATE: RefCell<State> = RefCell::default();
+}
+
+/// Starts checking this thread's run.
+pub(crate) fn begin() {
+    STATE.take();
+}
+
+/// Stops checking and returns the first violation.
+pub(crate) fn end(history: &History) -> Option<Violation> {
+    STATE.take().violation.or_else(|| stop_without_cause(history))
+}
+
+/// Notes a command when the first member applies it.
+pub(crate) fn note(position: Position, command: &Command) {
+    STATE.with_borrow_mut(|state| match command {
+        Command::OfCluster { act: ClusterAct::Checkpoint, .. } => {
+            state.checkpoints.insert(position, None);
+        }
+        Command::Configure { .. } => state.configure = Some(command.clone()),
+        _ => {}
+    });
+}
+
+/// Compares a member's state with the others' if it has just applied a checkpoint.
+pub(crate) fn compare(member: u64, position: Position, replica: &Replica) {
+    STATE.with_borrow_mut(|state| {
+        let is_intact = state.corrupt != Some(member);
+        let Some(known) = state.checkpoints.get_mut(&position).filter(|_| is_intact) else {
+            return;
+        };
+        let own = Content::of(&replica.snapshot());
+        if *known.get_or_insert(own) != own && state.violation.is_none() {
+            let text = format!("the state of member {member} differs at entry {}", position.1);
+            state.violation = Some(Violation { oracle: NAME, at: world::with(|w| w.now()), text });
+        }
+    });
+}
+
+/// Corrupts a member's state in memory before it applies its next entry; `None` ends that.
+pub(crate) fn corrupt(member: Option<u64>) {
+    STATE.with_borrow_mut(|state| (state.to_corrupt, state.corrupt) = (member, member));
+}
+
+/// Returns the command that only this member is to apply. It changes `MaxJobId`, which no client
+/// notices, so every other oracle stays in force while that member leads.
+pub(crate) fn take_corruption(member: u64, replica: &Replica) -> Option<Vec<u8>> {
+    let mut command = STATE.with_borrow_mut(|state| {
+        state.to_corrupt.take_if(|victim| *victim == member)?;
+        state.configure.clone()
+    })?;
+    if let Command::Configure { config, .. } = &mut command {
+        config.settings.job_id_max -= 1;
+    }
+    command.encode_for(replica.cluster()).ok()
+}
+
+/// Records the error with which a controller exited, if it is a [`Stop`].
+pub(crate) fn note_exit(machine: MachineId, reason: &str) {
+    if let Some(stop) = Stop::of(reason) {
+        stop.record(machine, STOPPED);
+    }
+}
+
+/// Returns the first [`Stop`] for which no cause was declared.
+pub(crate) fn stop_without_cause(history: &History) -> Option<Violation> {
+    let mut causes = BTreeSet::new();
+    for (at, effect) in history.effects() {
+        let Effect::Observed { who, what, value } = effect else { continue };
+        if what == MUST_STOP {
+            causes.insert((who, value));
+        } else if what == STOPPED && !causes.contains(&(who, value)) {
+            let stop = Stop::ALL.into_iter().find(|stop| *stop as u64 == *value)?;
+            let text = format!("{who} stopped without cause: {}", stop.message());
+            return Some(Violation { oracle: NAME, at: *at, text });
+        }
+    }
+    None
+}
+
+/// Describes the first controller that had cause for `stop` and has not stopped.
+pub(crate) fn missed_stop(history: &History, stop: Stop) -> Option<String> {
+    let effects = || history.effects().iter().map(|(_, effect)| effect);
+    effects().find_map(|effect| {
+        let Effect::Observed { who, .. } = effect else { return None };
+        let is_missed = *effect == stop.effect(who, MUST_STOP)
+            && effects().all(|other| *other != stop.effect(who, STOPPED));
+        is_missed.then(|| format!("{who} did not stop with `{}`", stop.message()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_needs_its_own_cause_on_its_own_host() {
+        let verdict = |cause: Stop, host| {
+            let mut history = History::default();
+            history.push(1, cause.effect(host, MUST_STOP));
+            history.push(2, Stop::Diverged.effect("ctl1", STOPPED));
+            stop_without_cause(&history).map(|violation| violation.text)
+        };
+        let text = Some("ctl1 stopped without cause: this controller has diverged".to_owned());
+        assert_eq!(verdict(Stop::Diverged, "ctl1"), None);
+        assert_eq!(verdict(Stop::Diverged, "ctl2"), text);
+        assert_eq!(verdict(Stop::Fenced, "ctl1"), text);
+    }
+}

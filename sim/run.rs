@@ -252,8 +252,7 @@ pub fn run_seed_until(
     let steps::Watched { refused, kept } = steps::end();
     unplant();
     flurm_base::panics::reset(false);
-    let knobs = knob::stop_drawing();
-    let marks = mark::stop_recording();
+    let (knobs, marks) = (knob::stop_drawing(), mark::stop_recording());
     let failure = match result {
         Err(text) => Some(panicked(&world, text)),
         Ok(reasons) => check(scenario, &world, reasons),

@@ -172,7 +172,7 @@ impl<'a, F: File> Reader<'a, F> {
 /// No controller has a quorum, the transfer is interrupted, or the file cannot be written.
 pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<Header, String> {
     let mut failures = Vec::new();
-    for controller in client.controllers() {
+    for controller in client.responsive_first().await {
         match client.open(controller, &Request::Backup, SILENCE_MAX).await {
             Ok((header, stream)) => return receive::<E>(stream, file).await.map(|()| header),
             Err(CallError::Refused(text)) if failures.contains(&text) => {}

@@ -9,7 +9,7 @@ use flurm_rt::{Env, Net};
 use flurm_wire::{Errno, Header, Release, frame};
 use serde::de::DeserializeOwned;
 
-use super::{Endpoint, MSG_TYPE, Request};
+use super::{DaemonInfo, Endpoint, MSG_TYPE, Request};
 use crate::auth::settings::{AuthSettings, Role};
 use crate::conf_files::{read_conf, read_flurm_conf};
 use crate::lookup::Resolver;
@@ -17,6 +17,9 @@ use crate::lookup::hosts::Families;
 use crate::net::client::{Caller, sign};
 use crate::net::rpc::{RpcError, open_with_frame, return_code};
 use crate::setup::uid_of;
+
+/// How long a controller may take to show that it is not frozen.
+const PROBE_WAIT: Duration = Duration::from_secs(3);
 
 /// Failure of a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,6 +89,19 @@ impl<E: Env> Client<E> {
         &self.controllers
     }
 
+    /// The controllers, beginning with the first that responds. A frozen one accepts connections,
+    /// and a request that was sent to it cannot safely be sent to another.
+    pub(super) async fn responsive_first(&self) -> Vec<&Endpoint> {
+        let mut ordered: Vec<&Endpoint> = self.controllers.iter().collect();
+        for (at, controller) in self.controllers.iter().enumerate() {
+            if self.call::<DaemonInfo>(controller, &Request::Daemon, PROBE_WAIT).await.is_ok() {
+                ordered.rotate_left(at);
+                break;
+            }
+        }
+        ordered
+    }
+
     /// Sends a request to one daemon.
     ///
     /// # Errors
@@ -99,7 +115,7 @@ impl<E: Env> Client<E> {
         self.open(to, request, wait).await.map(|(reply, _)| reply)
     }
 
-    /// Sends a request to the first controller that can be reached, which passes it to the leader
+    /// Sends a request to the first controller that responds, which passes it to the leader
     /// if necessary.
     ///
     /// # Errors
@@ -110,7 +126,7 @@ impl<E: Env> Client<E> {
         wait: Duration,
     ) -> Result<T, String> {
         let mut failures = Vec::new();
-        for controller in &self.controllers {
+        for controller in self.responsive_first().await {
             match self.call(controller, request, wait).await {
                 Err(CallError::Unreachable(text)) => failures.push(text),
                 Err(CallError::Refused(text)) => return Err(text),

@@ -60,3 +60,22 @@ fn a_third_voter_in_flurm_conf_keeps_a_pair_available() {
         healthy(&cluster);
     }
 }
+
+#[test]
+fn a_frozen_first_controller_is_reported_and_bypassed() {
+    if against_slurm() {
+        return skip("needs replicated controllers");
+    }
+    let cluster = Cluster::start(&Shape::replicated().nodes(1));
+    let (root, first) = (cluster.client(), cluster.daemon("c1").unwrap());
+    healthy(&cluster);
+    assert!(first.signal("STOP"));
+    eventually("the others lead", || {
+        let ran = flurm(&root, &["status"]);
+        let says = ran.out.contains("Quorum: yes") && ran.out.contains("c1 does not respond");
+        if says && ran.status == 1 { Ok(()) } else { Err(ran.out) }
+    });
+    let history = flurm(&root, &["conf", "history"]);
+    assert!(first.signal("CONT"));
+    assert!(history.ok().contains("IN FORCE"));
+}

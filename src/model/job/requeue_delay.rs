@@ -37,6 +37,9 @@ impl RequeueDelay {
     /// Returns the earliest next start after `scontrol requeue` at `at`. Scripts go on to hold or
     /// update the job, and rely on it being pending.
     pub(crate) fn after_command(self, at: Time) -> Option<Time> {
+        if flurm_base::planted::is("model_requeues_without_back_off") {
+            return None;
+        }
         (self == Self::BackOff).then_some(at + BACK_OFF_FIRST)
     }
 

@@ -60,7 +60,7 @@ struct Survived {
     unfinished: Vec<u32>,
 }
 
-/// What the runs of the tool have reported.
+/// The results of `flurm recover` and `flurm restore`.
 #[derive(Default)]
 struct Report {
     /// The state that the first run read; a later one may read a recovered state.

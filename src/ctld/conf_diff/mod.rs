@@ -19,7 +19,7 @@ pub use keys::file_changes;
 pub use preview::{AffectedJob, JobEffect, Preview};
 pub use rollback::{HistoryEntry, Rollback, check_files, history, rollback_config};
 
-/// What a [`Change`] applies to.
+/// The kind of configuration entity in a [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Subject {
@@ -37,7 +37,7 @@ pub enum Subject {
     Qos,
 }
 
-/// What happens to a [`Subject`].
+/// The kind of change to a [`Subject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verb {
@@ -67,7 +67,7 @@ pub struct Change {
     pub subject: Subject,
     /// Its name; a host list for nodes, and empty for settings.
     pub name: String,
-    /// What happens to it.
+    /// The kind of change.
     pub verb: Verb,
     /// The values that differ, for [`Verb::Changed`].
     pub fields: Vec<Field>,

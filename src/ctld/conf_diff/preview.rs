@@ -11,7 +11,7 @@ use super::{Change, Field, Subject, Verb, keys};
 /// Maximum length of each list of a [`Preview`], which must fit in one reply.
 const LISTED_MAX: usize = 2_000;
 
-/// What a configuration does to a job. The most severe comes first.
+/// The effect of a reconfiguration on a job, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobEffect {
@@ -32,13 +32,13 @@ pub struct AffectedJob {
     pub id: u32,
     /// Its owner's name or uid.
     pub user: String,
-    /// What happens to it.
+    /// The effect on the job.
     pub effect: JobEffect,
-    /// Why.
+    /// The reason.
     pub reason: String,
 }
 
-/// What applying a configuration does.
+/// The result of a dry run of a reconfiguration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Preview {

@@ -23,7 +23,7 @@ pub struct HistoryEntry {
     pub in_force: bool,
     /// The latest earlier entry with the same content.
     pub same_as: Option<u64>,
-    /// What changed from its predecessor; empty for the oldest.
+    /// The differences from the previous configuration; empty for the oldest.
     pub summary: String,
 }
 

@@ -30,9 +30,9 @@ pub(crate) enum Question {
     StartedWith(u64),
     /// Can you sign a request, and resolve one of these host names if there are any?
     Fitness(Vec<String>),
-    /// What is the highest cluster version of your executable?
+    /// Requests the highest cluster version that the executable supports.
     VersionMax,
-    /// What was the digest of your state at this log index?
+    /// Requests the state digest at this log index.
     Digest(u64),
     /// For the leader: confirm your quorum. Answered with the commit [`Answer::Index`].
     ReadIndex,

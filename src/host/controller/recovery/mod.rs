@@ -84,7 +84,7 @@ impl<E: Env> Stopped<E> {
             return self.begin().await?.finish().await.map_err(|error| self.unwritable(&error));
         }
         let former = self.replay(&[]).await.map(|replayed| replayed.cluster.cleared());
-        let former = former.inspect_err(|text| tracing::warn!("-c: job IDs start anew: {text}"));
+        let former = former.inspect_err(|text| tracing::warn!("-c: job IDs are reset: {text}"));
         let begun = self.finish(self.begin().await?, former.unwrap_or_default(), None).await?;
         tracing::warn!("-c: cleared the state; the former is in {}", begun.former_files.display());
         Ok(())

@@ -16,7 +16,7 @@ use crate::database::Server;
 use crate::process::{self, Daemon};
 use crate::selection::stable_hash;
 use crate::wait::{PATIENCE, eventually, eventually_within};
-use crate::{munge, ports};
+use crate::{mixed, munge, ports};
 
 /// The implementation whose daemons run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,10 +99,7 @@ impl Cluster {
         open(&folder.join("work"), 0o1777);
         let text = conf::slurm_conf(shape, folder, controller_port.first, node_port.first);
         fs::write(folder.join("slurm.conf"), text).expect("write slurm.conf");
-        let newer = shape.daemons.release().is_some_and(|release| release != Release::V22_05);
-        let cgroups = if newer { "disabled" } else { "cgroup/v1" };
-        fs::write(folder.join("cgroup.conf"), format!("CgroupPlugin={cgroups}\n"))
-            .expect("write cgroup.conf");
+        mixed::write_cgroup_conf(folder, shape.daemons);
         for node in 1..=shape.nodes {
             fs::create_dir_all(folder.join(format!("spool/n{node}"))).expect("make a spool");
         }
@@ -171,11 +168,11 @@ impl Cluster {
         self.folder.join("work")
     }
 
-    /// A root client: 24.11 with auth/slurm, the release of slurmctld or slurmdbd if one runs, and
+    /// A root client: 24.11 with auth/slurm, the release of Slurm's daemons if any runs, and
     /// otherwise 22.05.
     pub fn client(&self) -> Client {
         let client = Client::new(&self.slurm_conf(), &self.work());
-        match (self.auth_slurm, self.daemons) {
+        match (self.auth_slurm, self.oldest_selected().map_or(self.daemons, Daemons::Slurm)) {
             (true, _) => client.release(Release::V24_11).sack_at_default(&self.sack_folder()),
             (false, Daemons::Slurm(release)) => client.release(release),
             (false, Daemons::Flurm) => match self.accounting {
@@ -242,6 +239,11 @@ impl Cluster {
         [self.storage_names(), self.controller_names(), self.node_names()].concat()
     }
 
+    /// The implementation that a controller or node runs; see [`Cluster::set_kind`].
+    pub fn kind(&self, name: &str) -> Daemons {
+        self.selected(name).unwrap_or(self.daemons)
+    }
+
     /// Starts every daemon.
     pub fn start_all(&self) {
         for name in self.daemon_names() {
@@ -284,13 +286,14 @@ impl Cluster {
 
     /// `limit` is an option of prlimit(1).
     fn start_under(&self, name: &str, options: &[&str], limit: Option<String>) {
-        let (program, option, own_name) = match (self.daemons, name.starts_with('c')) {
-            (Daemons::Flurm, true) => (self.installed("flurmctld"), "--host", name),
+        let (kind, host) = (self.kind(name), self.controller_host(name));
+        let (program, option, own_name) = match (kind, name.starts_with('c')) {
+            (Daemons::Flurm, true) => (self.installed("flurmctld"), "--host", host.as_str()),
             (Daemons::Flurm, false) => (self.installed("flurmd"), "-N", name),
             (Daemons::Slurm(_), true) => (PathBuf::from("slurmctld"), "-v", "-v"),
             (Daemons::Slurm(_), false) => (PathBuf::from("slurmd"), "-N", name),
         };
-        let root = self.daemons.release().and_then(|release| release.root());
+        let root = kind.release().and_then(|release| release.root());
         let mut command = match (root, limit) {
             (Some(root), _) => {
                 let mut command = client::in_side_root(&root);

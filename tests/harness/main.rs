@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_tests::{Accounting, Cluster, Shape, eventually_within};
+use flurm_tests::{Accounting, Cluster, Daemons, Release, Shape, eventually_within};
 
 /// Time to wait for idle nodes or for a leader.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -15,6 +15,7 @@ const USAGE: &str =
                             [--accounting KIND]
        flurm-cluster leader|stop FOLDER
        flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…|dbd|dbd2|db
+       flurm-cluster switch FOLDER c1|n1|n2|… flurm|22.05|24.11|26.05
 KIND is embedded (slurmdbd with --real), none, flurmdbd on sqlite, postgresql or postgresql-pair, or
 slurmdbd-22.05, slurmdbd-24.11 or slurmdbd-26.05 on MariaDB. The default is embedded, unless a LINE
 sets AccountingStorageType.";
@@ -52,6 +53,12 @@ fn run(arguments: &[String]) -> Result<(), String> {
         }
         ["restart", folder, name] => {
             Cluster::adopt(&absolute(folder)?)?.start_daemon(name);
+            Ok(())
+        }
+        ["switch", folder, name, kind] => {
+            let release = Release::ALL.into_iter().find(|release| release.number() == *kind);
+            let kind = release.map(Daemons::Slurm).or((*kind == "flurm").then_some(Daemons::Flurm));
+            Cluster::adopt(&absolute(folder)?)?.switch(name, kind.ok_or(USAGE)?);
             Ok(())
         }
         _ => Err(USAGE.to_owned()),

@@ -218,6 +218,7 @@ stored! {
     Header {
         /// Whether associations.conf is in force.
         mirrors_file: bool,
+        copy: super::CopyState,
     }
 }
 

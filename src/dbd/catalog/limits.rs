@@ -167,6 +167,22 @@ impl Limits {
         Ok(())
     }
 
+    /// Returns the limits of a reply; the inverse of [`Self::write`].
+    pub(super) fn of_reply<R: Limited>(record: &R) -> Self {
+        let count = |field: &Field<R, Count, u32>| (field.limit, *(field.get)(record));
+        let item = |item: &str| {
+            let (id, count) = item.split_once('=')?;
+            Some((id.parse().ok()?, count.parse().ok().filter(|count| *count < NO_VAL64)?))
+        };
+        let tres = R::TRES.iter().filter_map(|field| {
+            let counts: TresCounts =
+                (field.get)(record).as_ref()?.split(',').filter_map(item).collect();
+            (!counts.is_empty()).then_some((field.limit, counts))
+        });
+        let counts = R::COUNTS.iter().map(count).filter(|(_, count)| *count < NO_VAL);
+        Self { counts: counts.collect(), tres: tres.collect() }
+    }
+
     /// Fills the limits of a reply.
     pub(super) fn write<R: Limited>(&self, record: &mut R) {
         for field in R::COUNTS {

@@ -1,6 +1,7 @@
 //! The entities that sacctmgr manages.
 
 mod change;
+mod copy;
 mod entities;
 mod filter;
 mod import;
@@ -20,6 +21,7 @@ use std::collections::BTreeSet;
 use flurm_wire::dbd::{self as wire, RegisterController, Transaction};
 use flurm_wire::{DbdMessage, Errno};
 
+pub use self::copy::{CopyState, Entities, Listed};
 use self::entities::{
     Account, Association, Cluster, Header, Level, Qos, ROOT, Resource, Tres, User,
 };

@@ -6,6 +6,7 @@
 pub mod archive;
 mod change;
 mod codes;
+pub mod copy;
 mod ingest;
 mod listing;
 mod period;

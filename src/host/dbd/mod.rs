@@ -6,6 +6,7 @@ mod backend;
 pub(crate) mod client;
 pub mod daemon;
 mod listing;
+pub mod migration;
 pub(crate) mod server;
 mod session;
 mod statistics;

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use flurm_dbd::catalog::CopyState;
 use flurm_dbd::{Caller, Catalog, Context, SCHEMA, Settings, history};
 use flurm_rt::{Clock, Database, Env, Location, Snapshot};
 use flurm_store::{StoreError, Tx};
@@ -81,8 +82,21 @@ impl Store {
         Ok(View { snapshot: self.database.snapshot().await?, cache: self.cache.clone() })
     }
 
-    /// Runs `work` in a write transaction, and saves its changes to the catalog.
+    /// Runs `work` in a write transaction, and saves its changes to the catalog. Fails while the
+    /// store is an unfinished copy of a slurmdbd.
     pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<Written<T>, StoreError> {
+        let admitted = |catalog: &mut Catalog, tx: &mut dyn Tx| {
+            catalog.admit_write()?;
+            work(catalog, tx)
+        };
+        self.write_unchecked(admitted).await
+    }
+
+    /// Like [`Self::write`], whatever the state of a copy.
+    pub(super) async fn write_unchecked<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<Written<T>, StoreError> {
@@ -110,8 +124,8 @@ impl Store {
         let (settings, now) = (settings.clone(), env.clock().wall());
         let piece = move |catalog: &mut Catalog, tx: &mut dyn Tx| {
             let cx = Context { caller: &Caller::daemon(""), settings: &settings, now };
-            history::roll_up(&cx, catalog, tx)
+            Ok(catalog.copy_state() != CopyState::Unfinished && history::roll_up(&cx, catalog, tx)?)
         };
-        Ok(self.write(piece).await?.result)
+        Ok(self.write_unchecked(piece).await?.result)
     }
 }

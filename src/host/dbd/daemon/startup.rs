@@ -40,14 +40,19 @@ pub(super) async fn check_files<E: Env>(env: &E, conf: &DbdConf) -> Result<u32, 
     Ok(uid)
 }
 
-/// Opens the database, and waits for a server that is down.
-pub(super) async fn open_store<E: Env>(env: &E, conf: &DbdConf) -> Result<Store, String> {
-    let location = match conf.storage().map_err(|error| error.to_string())? {
+/// Returns the database that the `Storage*` keys name.
+pub(in crate::dbd) fn location(conf: &DbdConf) -> Result<Location, String> {
+    Ok(match conf.storage().map_err(|error| error.to_string())? {
         DbdStorage::Sqlite(path) => Location::Sqlite(path.into()),
         DbdStorage::Postgresql { hosts, port, user, password, name } => {
             Location::Postgres { host: hosts.join(","), port, user, password, name }
         }
-    };
+    })
+}
+
+/// Opens the database, and waits for a server that is down.
+pub(super) async fn open_store<E: Env>(env: &E, conf: &DbdConf) -> Result<Store, String> {
+    let location = location(conf)?;
     let (is_server, mut logged) = (matches!(location, Location::Postgres { .. }), None);
     loop {
         match Store::open(env, &location).await {

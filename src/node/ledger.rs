@@ -345,6 +345,30 @@ impl Ledger {
         }
     }
 
+    /// Forgets the job's attempt if it ended before a credential was `issued`. slurmctld's attempts
+    /// are not ordered: it uses job IDs again after a loss of state.
+    pub fn forget_ended_before(&mut self, job: JobId, issued: Time) {
+        let is_over = |entry: &Entry| entry.phase == Phase::Ended && entry.ended_at < issued;
+        if self.jobs.get(&job).is_some_and(is_over) {
+            self.jobs.remove(&job);
+        }
+    }
+
+    /// Forgets the job's latest suspend or resume order, so that any order supersedes it.
+    pub fn forget_pause(&mut self, job: JobId) {
+        self.pauses.remove(&job);
+    }
+
+    /// Forgets the highest Raft term, once slurmctld has replaced the controllers that used it.
+    pub const fn reset_term(&mut self) {
+        self.term_max = 0;
+    }
+
+    /// Returns the job's newest known attempt.
+    pub fn newest(&self, job: JobId) -> Option<(AttemptId, Phase)> {
+        self.jobs.get(&job).map(|entry| (entry.attempt, entry.phase))
+    }
+
     /// The attempts that are launched or ending, for registration.
     pub fn live(&self) -> impl Iterator<Item = (JobId, AttemptId, Phase)> + '_ {
         let live = self.jobs.iter().filter(|(_, entry)| entry.phase != Phase::Ended);

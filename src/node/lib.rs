@@ -26,6 +26,7 @@ mod rlimits;
 pub mod slot;
 pub mod step;
 pub mod termination;
+pub mod trial;
 pub mod usage;
 pub mod x11;
 

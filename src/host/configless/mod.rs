@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_conf::Conf;
-use flurm_rt::Env;
+use flurm_node::trial::SERVED;
+use flurm_rt::{Clock, Env};
 use flurm_wire::Message;
 use flurm_wire::messages::{ConfigFile, ConfigRequest};
 
@@ -19,7 +20,8 @@ use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, Own};
-use crate::net::rpc::{Rpc, return_code};
+use crate::net::controllers::is_refused;
+use crate::net::rpc::{Rpc, RpcError, return_code};
 
 /// Files served to clients and nodes, in addition to slurm.conf and its includes.
 pub const CLIENT_FILES: [&str; 5] =
@@ -63,7 +65,19 @@ pub async fn fetch<E: Env>(
     let auth = Auth::load(env.clone(), settings).await?;
     let message = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
     // SlurmUser is unknown until the configuration arrives.
-    let reply = Rpc::new(env, AuthCell::new(auth)).call(addr, &message, UID_ANY, ANSWER_MAX).await;
+    let rpc = Rpc::new(env.clone(), AuthCell::new(auth));
+    let mut reply = Err(RpcError::NotSent("no release".to_owned()));
+    // slurmctld drops or refuses a request in a newer release than its own.
+    for release in SERVED.into_iter().rev() {
+        let began = env.clock().monotonic();
+        reply = rpc.call_in(release, addr, &message, UID_ANY, ANSWER_MAX).await;
+        let is_prompt = (env.clock().monotonic() - began).duration() < ANSWER_MAX;
+        match &reply {
+            Ok(reply) if is_refused(reply) => {}
+            Err(RpcError::NoReply(_)) if is_prompt => {}
+            Ok(_) | Err(_) => break,
+        }
+    }
     files_of(reply.map_err(|error| error.to_string())?).map_err(|text| format!("{addr}: {text}"))
 }
 

@@ -1,7 +1,6 @@
 //! RPC client used between controllers, node daemons and step daemons.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
@@ -11,7 +10,7 @@ use flurm_wire::{Errno, Header, Message, Release, frame};
 
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
-use crate::lookup::Resolver;
+pub(crate) use crate::net::controllers::Controllers;
 use crate::net::frame_io::{read_frame, write_frame};
 
 /// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
@@ -59,6 +58,10 @@ impl<E: Env> Rpc<E> {
     /// Signs with `auth`.
     pub(crate) fn new(env: E, auth: AuthCell<E>) -> Self {
         Self { env, auth }
+    }
+
+    pub(super) fn env(&self) -> &E {
+        &self.env
     }
 
     /// Sends one request in the node protocol's release and waits for its reply.
@@ -177,68 +180,6 @@ pub(crate) fn return_code(reply: &Message) -> Result<Errno, RpcError> {
         Message::ResponseSlurmRc(ReturnCode { return_code }) => Ok(Errno(*return_code)),
         Message::ResponseSlurmRcMsg(answer) => Ok(Errno(answer.return_code)),
         other => Err(RpcError::NoReply(format!("unexpected reply {}", other.name()))),
-    }
-}
-
-/// A node's client for the controllers. Clones share the address list.
-#[derive(Clone)]
-pub struct Controllers<E: Env> {
-    rpc: Rpc<E>,
-    resolver: Resolver<E>,
-    /// Host and port of each controller.
-    addrs: Arc<RwLock<Vec<(String, u16)>>>,
-    /// uid allowed to decode the request credentials.
-    reader: u32,
-    wait: Duration,
-}
-
-impl<E: Env> Controllers<E> {
-    /// Controllers in the configuration's order.
-    pub(crate) fn new(
-        rpc: Rpc<E>,
-        resolver: Resolver<E>,
-        addrs: Vec<(String, u16)>,
-        reader: u32,
-        wait: Duration,
-    ) -> Self {
-        assert!(!addrs.is_empty(), "a cluster has at least one controller");
-        Self { rpc, resolver, addrs: Arc::new(RwLock::new(addrs)), reader, wait }
-    }
-
-    /// Replaces the controller addresses.
-    pub(crate) fn move_to(&self, addrs: Vec<(String, u16)>) {
-        assert!(!addrs.is_empty(), "a cluster has at least one controller");
-        *self.addrs.write().unwrap_or_else(PoisonError::into_inner) = addrs;
-    }
-
-    /// Tries the controllers from index `first` until one that is not in standby replies, and
-    /// stores its index in `first`.
-    pub async fn ask(&self, message: &Message, first: &mut usize) -> Result<Message, RpcError> {
-        let mut last = None;
-        let addrs = self.addrs.read().unwrap_or_else(PoisonError::into_inner).clone();
-        for step in 0..addrs.len() {
-            let at = (*first + step) % addrs.len();
-            let (host, port) = &addrs[at];
-            let reply = match self.resolver.resolve(host, *port).await {
-                Ok(addr) => self.rpc.call(addr, message, self.reader, self.wait).await,
-                Err(error) => Err(RpcError::Local(error.to_string())),
-            };
-            match reply {
-                Ok(reply) if is_standby(&reply) => {
-                    last = Some(RpcError::NotSent("controller in standby".into()));
-                }
-                Ok(reply) => {
-                    *first = at;
-                    return Ok(reply);
-                }
-                Err(error @ RpcError::Local(_)) => last = Some(error),
-                Err(error) => {
-                    self.resolver.expire(host);
-                    last = Some(error);
-                }
-            }
-        }
-        Err(last.unwrap_or_else(|| RpcError::NotSent("no controller".into())))
     }
 }
 

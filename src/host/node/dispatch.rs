@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_base::{AttemptId, JobId};
+use flurm_base::{AttemptId, JobId, Time};
 use flurm_ctld::{Identity, SuspendOrder};
 use flurm_model::JobBase;
 use flurm_node::access::{self, Caller, is_user_rpc};
@@ -15,11 +15,12 @@ use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
 use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
+use flurm_node::trial::adapt_signal;
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
 use flurm_wire::header::Returned;
 use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
-use flurm_wire::records::{BatchJobLaunch, KillJob};
+use flurm_wire::records::{BatchJobLaunch, Energy, KillJob};
 use flurm_wire::{Errno, Frame, Header, Message, Release, WireAddr, frame};
 
 use crate::admin::Request;
@@ -32,6 +33,7 @@ use crate::net::sessions::{Connection, Connections};
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
+use crate::node::trial::{orders, slurmctld, tree};
 use crate::node::{admin, callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
@@ -46,6 +48,9 @@ static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(60),
 );
 const SIGKILL: u16 = 9;
+/// Maximum tries to signal a step whose tasks are about to start.
+const SIGNAL_TRIES_MAX: u32 = 30;
+const SIGNAL_PAUSE: Duration = Duration::from_millis(100);
 /// Mask of the base job state (slurm.h).
 const JOB_STATE_BASE: u32 = 0xff;
 /// Delay before accepting again after an error or at the connection limit.
@@ -171,9 +176,12 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     };
     let uid = verified.identity.uid;
     let from_user = is_user_rpc(msg_type);
-    let again = from_user && verified.key.is_some_and(|key| !daemon.is_new(key));
+    let is_trial = slurmctld(daemon).is_some();
+    let again = (from_user || is_trial) && verified.key.is_some_and(|key| !daemon.is_new(key));
     let caller = Caller { uid, is_slurm_user: auth.is_slurm_user(uid) };
-    if let Err(denied) = access::check_rpc(caller, msg_type, verified.replayed, again) {
+    // slurmctld forwards its requests too, so daemons that share a munged get the same credential.
+    let replayed = verified.replayed && (again || !is_trial);
+    if let Err(denied) = access::check_rpc(caller, msg_type, replayed, again) {
         tracing::warn!(target: NODE_RPC, msg_type, uid, "{denied}");
         return Reply::of(code(denied.errno()), uid);
     }
@@ -192,7 +200,8 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
             }
         },
     };
-    let reader = from_user.then_some(uid);
+    // 22.05 has no unsigned replies.
+    let reader = (from_user || frame.header.release < Release::V23_02).then_some(uid);
     Reply { message, reader, returned: branches.answers().await }
 }
 
@@ -252,11 +261,11 @@ async fn handle_user_rpc<E: Env>(
             callerid::answer(daemon, &asked, caller).await
         }
         Ok(Message::RequestSignalTasks(signal)) => {
-            code(signal_tasks(daemon, &signal, caller).await)
+            code(signal_for_any_sender(daemon, signal, caller).await)
         }
         Ok(Message::RequestTerminateTasks(signal)) => {
             let kill = SignalTasks { signal: SIGKILL, ..signal };
-            code(signal_tasks(daemon, &kill, caller).await)
+            code(signal_for_any_sender(daemon, kill, caller).await)
         }
         Ok(other) => {
             tracing::info!(target: NODE_RPC, "{} is not supported by this node daemon", other.name());
@@ -277,6 +286,27 @@ fn origin(frame: &Frame<'_>, peer: &Peer) -> Option<IpAddr> {
         (_, Addr::Ip(addr)) => Some(addr.ip()),
         (_, Addr::Local(_)) => None,
     }
+}
+
+/// Calls [`signal_tasks`]. slurmctld repeats no signal, and marks a node as not responding for an
+/// error that it does not expect.
+async fn signal_for_any_sender<E: Env>(
+    daemon: &NodeDaemon<E>,
+    mut request: SignalTasks,
+    caller: Identity,
+) -> Errno {
+    if slurmctld(daemon).is_none() {
+        return signal_tasks(daemon, &request, caller).await;
+    }
+    adapt_signal(&daemon.ledger(), &mut request);
+    for _ in 0..SIGNAL_TRIES_MAX {
+        match signal_tasks(daemon, &request, caller).await {
+            TRY_AGAIN => E::Rt::sleep(SIGNAL_PAUSE).await,
+            Errno::ESLURM_ALREADY_DONE => break,
+            errno => return errno,
+        }
+    }
+    Errno::ESLURMD_STEP_NOTRUNNING
 }
 
 /// Signals a job's batch script, its steps, or both, for a controller, srun or scancel.
@@ -316,19 +346,28 @@ async fn handle_controller_rpc<E: Env>(
             code(prepare::launch_prolog(daemon, release, *launch).await)
         }
         Message::RequestKillTimelimit(kill) => {
-            code(terminate(daemon, &kill, signals::TIME_LIMIT).await)
+            code(terminate(daemon, release, *kill, signals::TIME_LIMIT).await)
         }
         Message::RequestKillPreempted(kill) => {
-            code(terminate(daemon, &kill, signals::PREEMPTED).await)
+            code(terminate(daemon, release, *kill, signals::PREEMPTED).await)
         }
         Message::RequestTerminateJob(kill) | Message::RequestAbortJob(kill) => {
-            code(terminate(daemon, &kill, reason_of(&kill)).await)
+            let reason = reason_of(&kill);
+            code(terminate(daemon, release, *kill, reason).await)
         }
         Message::RequestSuspendInt(suspend) => match SuspendOrder::of(&suspend) {
+            // Only slurmctld, or the layout of an old release, leaves out the sequence number.
+            Some(order) if order.sequence == flurm_wire::NO_VAL => {
+                match orders::complete_suspend(daemon, order) {
+                    Some(order) => code(suspend::handle_once(daemon, order).await),
+                    None => code(Errno::SLURM_SUCCESS),
+                }
+            }
             Some(order) => code(suspend::handle(daemon, order).await),
             None => code(Errno::ESLURM_NOT_SUPPORTED),
         },
-        Message::RequestReconfigure => {
+        Message::RequestStepComplete(end) => code(Box::pin(tree::relay(daemon, *end)).await),
+        Message::RequestReconfigure | Message::RequestReconfigureWithConfig(_) => {
             // Reload in the background, so that the reply uses the same keys as the request.
             daemon.bell().ring();
             code(Errno::SLURM_SUCCESS)
@@ -341,11 +380,11 @@ async fn handle_controller_rpc<E: Env>(
             );
             code(Errno::SLURM_SUCCESS)
         }
-        Message::RequestAcctGatherUpdate => Message::ResponseAcctGatherUpdate(energy(daemon).await),
+        Message::RequestAcctGatherUpdate => energy_update(daemon).await,
         Message::RequestAcctGatherEnergy(_) => {
             Message::ResponseAcctGatherEnergy(energy(daemon).await)
         }
-        Message::RequestHealthCheck => {
+        Message::RequestHealthCheck | Message::RequestNodeHealthCheck(_) => {
             detach::<E>(power::check(daemon.clone()));
             code(Errno::SLURM_SUCCESS)
         }
@@ -364,6 +403,18 @@ async fn energy<E: Env>(daemon: &NodeDaemon<E>) -> NodeEnergy {
     }
 }
 
+/// Never replies without a reading: slurmctld copies the first one without a check.
+async fn energy_update<E: Env>(daemon: &NodeDaemon<E>) -> Message {
+    let mut update = energy(daemon).await;
+    if update.energy.is_empty() {
+        if slurmctld(daemon).is_none() {
+            return code(Errno::ESLURM_NOT_SUPPORTED);
+        }
+        update.energy.push(Energy::default());
+    }
+    Message::ResponseAcctGatherUpdate(update)
+}
+
 async fn ping<E: Env>(daemon: &NodeDaemon<E>) -> Message {
     let (meminfo, loadavg) = register::texts(daemon).await;
     Message::ResponsePingSlurmd(PingSlurmd {
@@ -376,20 +427,22 @@ async fn ping<E: Env>(daemon: &NodeDaemon<E>) -> Message {
 async fn launch_batch<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
-    launch: BatchJobLaunch,
+    mut launch: BatchJobLaunch,
 ) -> Errno {
-    if !daemon.registrar().is_registered() {
+    let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
+    if !is_slurmctld && !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
     let release = launch.cred.release.unwrap_or(release);
     let opened = daemon.setup().auth().enclosed_credential(&launch.cred.credential, release);
-    let credential = match opened {
+    let mut credential = match opened {
         Ok(credential) => credential,
         Err(text) => {
             tracing::warn!(target: NODE_RPC, "refused a launch: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
+    orders::complete_credential(daemon, &mut credential).await;
     let order = match daemon.with_local(|local| batch_order(local, &launch, &credential)) {
         Ok(order) => order,
         Err(error) => {
@@ -418,6 +471,15 @@ async fn launch_batch<E: Env>(
     }
     let run = run_of(&launch.spank_job_env);
     let verdict = daemon.ledger().on_launch(term, run, job, attempt);
+    act_on_launch(daemon, order, verdict).await
+}
+
+async fn act_on_launch<E: Env>(
+    daemon: &NodeDaemon<E>,
+    order: BatchOrder,
+    verdict: LaunchVerdict,
+) -> Errno {
+    let (job, attempt, is_slurmctld) = (order.job, order.attempt, slurmctld(daemon).is_some());
     match verdict {
         LaunchVerdict::Start => {}
         LaunchVerdict::AlreadyLaunched => {
@@ -433,6 +495,8 @@ async fn launch_batch<E: Env>(
             flurm_base::sometimes!("a launch for an earlier run of a node was not obeyed");
             return TRY_AGAIN;
         }
+        // slurmctld requeues the job for this error, and fails it for any other.
+        LaunchVerdict::OlderAttemptEnding if is_slurmctld => return Errno::ESLURM_DUPLICATE_JOB_ID,
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
     let Err((errno, text)) = record_and_start(daemon, &order).await else {
@@ -441,7 +505,7 @@ async fn launch_batch<E: Env>(
     // The error reply keeps further jobs off this node. The completion report covers a lost reply.
     tracing::error!(target: NODE_RPC, job = job.0, "{text}");
     detach::<E>(daemon.counted(prolog::fail_launch(daemon.clone(), order, errno)));
-    errno
+    if is_slurmctld { Errno::SLURM_SUCCESS } else { errno }
 }
 
 /// Persists the ledger, then starts the script. Nothing starts unless it is durable.
@@ -471,10 +535,37 @@ fn reason_of(kill: &KillJob) -> u16 {
     }
 }
 
-async fn terminate<E: Env>(daemon: &NodeDaemon<E>, kill: &KillJob, signal: u16) -> Errno {
+async fn terminate<E: Env>(
+    daemon: &NodeDaemon<E>,
+    release: Release,
+    mut kill: KillJob,
+    signal: u16,
+) -> Errno {
+    if !Box::pin(orders::adapt(daemon, &mut kill.spank_job_env)).await {
+        if kill.step_id.sluid == 0 {
+            orders::complete_kill(daemon, release, &mut kill);
+        }
+        return terminate_attempt(daemon, &kill, signal, daemon.env().clock().wall()).await;
+    }
+    let is_limit = matches!(signal, signals::TIME_LIMIT | signals::PREEMPTED);
+    if is_limit && kill.step_id.step_id != flurm_wire::NO_VAL {
+        let request = SignalTasks { step_id: kill.step_id, flags: 0, signal };
+        let slurm_user = Identity { uid: daemon.setup().slurm_uid(), gid: 0 };
+        return signal_for_any_sender(daemon, request, slurm_user).await;
+    }
+    orders::complete_kill(daemon, release, &mut kill);
+    // A tombstone is compared with the times in credentials, so it uses slurmctld's clock.
+    terminate_attempt(daemon, &kill, signal, Time::from_secs(kill.time.0)).await
+}
+
+async fn terminate_attempt<E: Env>(
+    daemon: &NodeDaemon<E>,
+    kill: &KillJob,
+    signal: u16,
+    now: Time,
+) -> Errno {
     let (job, attempt) = (JobId(kill.step_id.job_id), AttemptId(kill.step_id.sluid));
     let term = term_of(&kill.spank_job_env);
-    let now = daemon.env().clock().wall();
     let verdict = daemon.ledger().on_terminate(now, term, job, attempt);
     if verdict == TerminateVerdict::Stale {
         return Errno::ESLURMD_CREDENTIAL_REVOKED;

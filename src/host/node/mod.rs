@@ -18,6 +18,7 @@ pub(crate) mod resources;
 pub(crate) mod spank;
 pub(crate) mod stat;
 mod state;
+mod trial;
 
 pub use self::state::{NodeDaemon, Options};
 
@@ -54,6 +55,8 @@ pub async fn run_as<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
     let daemon = NodeDaemon::load(env.clone(), options, executable).await?;
+    trial::slurmd_spool::check(&env, daemon.spool(), &daemon.conf().name).await?;
+    trial::discovery::load(&daemon).await;
     daemon.save_ledger().await?;
     daemon.copy_keys().await?;
     namespace::recover(&daemon).await?;
@@ -75,7 +78,7 @@ pub async fn run_as<E: Env>(
     let ending = daemon.shutdown_signal().clone();
     E::Rt::select2(Box::pin(stop), Box::pin(ending.heard())).await;
     daemon.spank().stop().await;
-    Ok(())
+    daemon.failure().map_or(Ok(()), Err)
 }
 
 async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, String> {

@@ -8,14 +8,17 @@ use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId};
 use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
-use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Proc};
+use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _, Proc};
 use flurm_wire::messages::SlurmdStatus;
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
 
-use crate::net::rpc::return_code;
+use crate::net::controllers::is_refused;
+use crate::net::rpc::{RpcError, return_code};
 use crate::node::resources::detect;
 use crate::node::state::NodeDaemon;
+use crate::node::trial::discovery::{self, discover};
+use crate::node::trial::slurmctld;
 
 /// Asks for the list of trackable resources (slurm_protocol_defs.h, `SLURMD_REG_FLAG_RESP`).
 const FLAG_WANTS_ANSWER: u16 = 2;
@@ -99,11 +102,49 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     daemon.registrar().busy.store(false, Ordering::Release);
 }
 
-async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
-    let message = Message::MessageNodeRegistrationStatus(Box::new(registration(daemon).await));
-    let mut first = 0;
-    let accepted = match daemon.setup().controllers().ask(&message, &mut first).await {
-        Ok(Message::ResponseNodeRegistration(_)) => true,
+/// Sends a registration. Unless flurmctld is expected and answers, identifies the controller too.
+async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
+    let send = async || {
+        let message = Message::MessageNodeRegistrationStatus(Box::new(registration(daemon).await));
+        daemon.setup().controllers().ask(&message, &mut 0).await
+    };
+    let unidentified = || RpcError::NotSent("no controller was identified".to_owned());
+    // slurmctld's answer to a dynamic node is the same as flurmctld's.
+    if slurmctld(daemon).is_some() || daemon.dynamic().is_some() {
+        return if discover(daemon).await { send().await } else { Err(unidentified()) };
+    }
+    let began = daemon.env().clock().monotonic();
+    let reply = send().await;
+    let may_be_slurmctld = match &reply {
+        Ok(Message::ResponseNodeRegistration(answer)) => answer.node_name.is_none(),
+        Ok(reply) => {
+            is_refused(reply) || return_code(reply).is_ok_and(|it| it == Errno::SLURM_SUCCESS)
+        }
+        Err(RpcError::NoReply(_)) => {
+            daemon.env().clock().monotonic() - began < daemon.setup().message_timeout()
+        }
+        Err(_) => false,
+    };
+    if !may_be_slurmctld {
+        return reply;
+    }
+    match (discover(daemon).await, slurmctld(daemon)) {
+        (true, Some(_)) => send().await,
+        (true, None) => reply,
+        (false, _) => reply.and_then(|it| is_refused(&it).then_some(it).ok_or_else(unidentified)),
+    }
+}
+
+/// Registers once. Returns whether the controllers have accepted it.
+pub(crate) async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    let _guard = daemon.registration_lock().lock().await;
+    let accepted = match Box::pin(exchange(daemon)).await {
+        Ok(Message::ResponseNodeRegistration(answer)) => {
+            let ids = answer.tres_list.iter().flatten().map(|tres| tres.id).collect();
+            let controllers = daemon.setup().controllers();
+            controllers.set_controller(controllers.controller().with_tres(ids));
+            discovery::save(daemon).await
+        }
         Ok(reply) => match return_code(&reply) {
             Ok(Errno::SLURM_SUCCESS) => true,
             Ok(errno) => {
@@ -176,6 +217,13 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
             if daemon.ledger().awaits_script(job, attempt) { EXTERN_STEP } else { BATCH_STEP };
         StepId::step(job.0, step).with_sluid(attempt.0)
     };
+    let mut step_id: Vec<StepId> = live.iter().map(step).collect();
+    // slurmctld tells srun that a step is missing unless it is listed.
+    for (job, attempt, _) in if slurmctld(daemon).is_some() { live } else { Vec::new() } {
+        let parts = crate::node::job::attempts::parts(daemon, job, attempt).await;
+        let steps = parts.iter().filter_map(|part| part.step);
+        step_id.extend(steps.map(|step| StepId::numbered(job.0, step).with_sluid(attempt.0)));
+    }
     NodeRegistration {
         timestamp: UnixTime(now.secs()),
         slurmd_start_time: UnixTime(daemon.started().secs()),
@@ -194,7 +242,7 @@ async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
         hash_val: daemon.setup().conf().hash,
         cpu_load: machine::load_hundredths(&loadavg).unwrap_or(0),
         free_mem: memory.free_mib,
-        step_id: live.iter().map(step).collect(),
+        step_id,
         flags: FLAG_WANTS_ANSWER,
         dynamic_type: daemon.dynamic().map_or(0, |_| DYNAMIC_NORM),
         dynamic_conf: daemon.dynamic().map(str::to_owned),

@@ -2,6 +2,7 @@
 
 use flurm_ctld::Identity;
 use flurm_node::attach::RunningTask;
+use flurm_node::trial::{Controller, fit_usage};
 use flurm_node::usage::account;
 use flurm_rt::{Container, Env, Proc};
 use flurm_wire::messages::{JobIdResponse, ReturnCode, StepPids, StepStat};
@@ -27,10 +28,17 @@ pub(crate) async fn stat<E: Env>(
     let (uses, _) = procfs::sample(daemon.env(), &tasks, &pids).await;
     let node_id = steps::node_id(daemon, &part.dir).await;
     let joules = energy::since(daemon, &part.dir).await;
+    let usage = account(&tasks, node_id, &uses, cpu_ms, joules);
+    let controller = daemon.setup().controllers().controller();
+    // sstat indexes the arrays by the cluster's TRES.
+    let jobacct = match controller == Controller::default() {
+        true => Some(usage),
+        false => fit_usage(&controller, usage),
+    };
     Message::ResponseJobStepStat(Box::new(StepStat {
         return_code: 0,
         num_tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
-        jobacct: Some(account(&tasks, node_id, &uses, cpu_ms, joules)),
+        jobacct,
         step_pids: StepPids { node_name: Some(daemon.conf().name.clone()), pids },
     }))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 use flurm_conf::{Conf, NodeConf};
@@ -16,6 +16,7 @@ use flurm_node::launch::{CgroupRules, LocalNode, NodeGres};
 use flurm_node::ledger::Ledger;
 use flurm_node::pattern::short;
 use flurm_node::replay::ReplayCache;
+use flurm_node::trial::Controller;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
 use crate::admin::Executable;
@@ -73,9 +74,15 @@ pub(crate) struct Registrar {
     pub(super) busy: AtomicBool,
     /// Unix time of the last controller request.
     pub(super) last_contact: AtomicI64,
+    recorded: Mutex<Controller>,
 }
 
 impl Registrar {
+    /// The contents of the controller record in the spool.
+    pub(super) fn recorded(&self) -> MutexGuard<'_, Controller> {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns whether the controllers have accepted this run's first registration. Launches are
     /// refused until then, so that its list of attempts is complete.
     pub(crate) fn is_registered(&self) -> bool {
@@ -126,6 +133,10 @@ struct Inner<E: Env> {
     tuning: Mutex<Tuning>,
     /// Notified to shut the daemon down.
     ending: Notify,
+    /// The error that the daemon exits with.
+    failure: OnceLock<String>,
+    /// Serializes registrations.
+    registering: Lock<E>,
     boots: bool,
     dynamic: Option<String>,
     /// Prolog lock of each attempt.
@@ -266,6 +277,8 @@ impl<E: Env> NodeDaemon<E> {
                 dial: options.dial,
                 tuning: Mutex::default(),
                 ending: Notify::default(),
+                failure: OnceLock::new(),
+                registering: AsyncMutex::new(()),
                 boots: options.boots,
                 dynamic: options.dynamic,
                 prologs: Mutex::new(BTreeMap::new()),
@@ -430,6 +443,22 @@ impl<E: Env> NodeDaemon<E> {
     /// Shuts this daemon down. Steps keep running.
     pub(crate) fn end(&self) {
         self.inner.ending.ring();
+    }
+
+    /// Like [`Self::end`], with an error.
+    pub(crate) fn fail(&self, text: String) {
+        self.inner.failure.get_or_init(|| text);
+        self.end();
+    }
+
+    /// The error given to [`Self::fail`].
+    pub(super) fn failure(&self) -> Option<String> {
+        self.inner.failure.get().cloned()
+    }
+
+    /// Held during a registration.
+    pub(super) fn registration_lock(&self) -> &Lock<E> {
+        &self.inner.registering
     }
 
     /// This node's CPU topology.

@@ -12,6 +12,7 @@ pub(crate) mod procfs;
 pub(crate) mod report;
 pub(crate) mod slots;
 pub(crate) mod stepd_client;
+pub(crate) mod tree;
 
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,8 @@ pub(crate) const RECORD_MAX: usize = 128 * 1024 * 1024;
 const STEP_PREFIX: &str = "step";
 /// Name of the energy meter's file in `SlurmdSpoolDir`.
 const METER: &str = "energy";
+/// Name of the controller record in `SlurmdSpoolDir`.
+const CONTROLLER: &str = "controller";
 
 /// The spool of one node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +75,11 @@ impl Spool {
     /// State of the energy meter.
     pub(crate) fn energy(&self) -> PathBuf {
         self.root.join(METER)
+    }
+
+    /// The controller record; absent for flurmctld with only the static TRES.
+    pub(crate) fn controller(&self) -> PathBuf {
+        self.root.join(CONTROLLER)
     }
 
     /// The directories of an attempt.
@@ -167,6 +175,16 @@ impl AttemptDir {
     /// State of the node's energy meter.
     pub(crate) fn meter(&self) -> PathBuf {
         self.durable.with_file_name(METER)
+    }
+
+    /// The node's [controller record](Spool::controller).
+    pub(crate) fn controller(&self) -> PathBuf {
+        self.durable.with_file_name(CONTROLLER)
+    }
+
+    /// This node's parent in the completion tree of a step, if it has one.
+    pub(crate) fn parent(&self, step: u32) -> PathBuf {
+        self.path.join(format!("parent{step}"))
     }
 
     /// The energy meter's reading at launch.

@@ -10,12 +10,14 @@ use flurm_node::launch::is_unallocated;
 use flurm_node::step::{StepEnd, StepOrder};
 use flurm_node::usage::Tally;
 use flurm_rt::{AsyncRuntime, Env, Fs};
-use flurm_wire::messages::{CompleteBatchScript, JobAcct, StepComplete};
+use flurm_wire::messages::{CompleteBatchScript, JobAcct, ReturnCode, StepComplete};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
 use crate::log_target::COMPLETION_REPORT;
+use crate::net::controllers::is_refused;
 use crate::net::rpc::return_code;
 use crate::setup::Setup;
+use crate::spool::tree::send_to_parent;
 use crate::spool::{AttemptDir, RECORD_MAX};
 
 /// Initial retry delay; doubles up to [`PAUSE_MAX`].
@@ -61,15 +63,18 @@ pub(crate) async fn report_step<E: Env>(
 ) {
     let step_id = StepId::numbered(order.job.0, order.step).with_sluid(order.attempt.0);
     let jobacct = usage(setup, &[dir.usage()], order.node_id, (end.user_us, end.system_us)).await;
-    let message = Message::RequestStepComplete(Box::new(StepComplete {
+    let report = StepComplete {
         step_id,
         range_first: order.node_id,
         range_last: order.node_id,
         step_rc: end.status,
         jobacct: Some(jobacct),
         send_to_stepmgr: false,
-    }));
-    let errno = match is_unallocated(order.job) {
+    };
+    let is_done = is_unallocated(order.job)
+        || order.node_id != 0 && send_to_parent(setup, &dir.attempt_of_step(), &report).await;
+    let message = Message::RequestStepComplete(Box::new(report));
+    let errno = match is_done {
         true => Errno::SLURM_SUCCESS,
         false => send_until_acknowledged(setup, &message).await,
     };
@@ -115,27 +120,44 @@ const FINAL_REPLIES: [Errno; 3] =
 
 /// Sends a report to the controllers until one gives a final reply.
 pub(crate) async fn send_until_acknowledged<E: Env>(setup: &Setup<E>, message: &Message) -> Errno {
+    let reply = ask_until(setup, message, |reply| return_code(reply).is_ok()).await;
+    return_code(&reply).unwrap_or(Errno::SLURM_SUCCESS)
+}
+
+/// Like [`send_until_acknowledged`], for a request whose reply carries data.
+pub(crate) async fn ask_until_answered<E: Env>(setup: &Setup<E>, message: &Message) -> Message {
+    ask_until(setup, message, |_| true).await
+}
+
+async fn ask_until<E: Env>(
+    setup: &Setup<E>,
+    message: &Message,
+    is_expected: fn(&Message) -> bool,
+) -> Message {
     let controllers = setup.controllers();
     let mut first = 0;
     let mut pause = PAUSE_MIN.get();
     loop {
         match controllers.ask(message, &mut first).await {
-            Ok(reply) => match return_code(&reply) {
-                Ok(errno) if is_final(errno) => return errno,
-                Ok(errno) => {
-                    flurm_base::sometimes!("a controller could not judge a report");
-                    tracing::warn!(target: COMPLETION_REPORT, "{}: refused: {errno}", message.name());
-                    first += 1;
-                    reread_keys(setup, errno).await;
+            Ok(reply) if !is_expected(&reply) => {
+                tracing::warn!(target: COMPLETION_REPORT, "{}: unexpected reply {}", message.name(), reply.name());
+            }
+            Ok(reply) => {
+                let errno = return_code(&reply).unwrap_or(Errno::SLURM_SUCCESS);
+                // slurmctld has many codes for a report that it has processed and rejects.
+                let is_slurmctld = controllers.controller().slurmctld().is_some();
+                if is_final(errno) || is_slurmctld && !is_refused(&reply) {
+                    return reply;
                 }
-                Err(error) => {
-                    tracing::warn!(target: COMPLETION_REPORT, "{}: {error}", message.name())
-                }
-            },
+                flurm_base::sometimes!("a controller could not judge a report");
+                tracing::warn!(target: COMPLETION_REPORT, "{}: refused: {errno}", message.name());
+                first += 1;
+                reread_keys(setup, errno).await;
+            }
             Err(error) => {
                 tracing::debug!(target: COMPLETION_REPORT, "{}: {error}", message.name());
                 if flurm_base::planted::is("host_reports_once") {
-                    return Errno::SLURM_SUCCESS;
+                    return Message::ResponseSlurmRc(ReturnCode { return_code: 0 });
                 }
             }
         }

@@ -62,6 +62,7 @@ pub async fn load<E: Env>(env: E, conf: &Path, own: &Own) -> Result<Setup<E>, St
 pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<(), String> {
     let env = setup.env().clone();
     let dir = AttemptDir::at(dir, spool);
+    setup.controllers().follow(dir.controller());
     let record = env.fs().read(&dir.launch(), RECORD_MAX).await;
     let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
     let bell = Notify::default();

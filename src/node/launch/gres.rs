@@ -57,6 +57,9 @@ pub struct SharedGresError {
     name: String,
 }
 
+/// The GRES has a type (`gres.h`).
+const GRES_CONF_HAS_TYPE: u32 = 1 << 2;
+
 /// Completes a node's gres.conf `lines` with the GPUs that `AutoDetect` found.
 pub fn add_detected_gpus(
     lines: &mut Vec<GresLine>,
@@ -154,13 +157,14 @@ impl NodeGres {
         self
     }
 
-    /// Encodes the GRES for the node's registration.
+    /// Encodes the GRES for the node's registration. Never empty: slurmctld dereferences the buffer
+    /// without a check.
     pub fn registration(&self) -> Mem {
-        if self.records.is_empty() {
-            return Mem::default();
+        let mut records = self.records.clone();
+        for record in records.iter_mut().filter(|record| record.type_name.is_some()) {
+            record.config_flags |= GRES_CONF_HAS_TYPE;
         }
-        let version = Release::NEWEST.version();
-        let config = GresNodeConfig { version, records: self.records.clone() };
+        let config = GresNodeConfig { version: Release::NEWEST.version(), records };
         let mut writer = flurm_wire::Writer::new(Release::NEWEST);
         config.encode(&mut writer);
         Mem(writer.into_bytes())

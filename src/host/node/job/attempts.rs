@@ -26,6 +26,7 @@ use crate::node::job::{namespace, prolog, unallocated, unkillable};
 use crate::node::resources::energy;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::node::trial::{failure, slurmctld};
 use crate::spool::plugins::{PLUGIN_FAILED, died_in_callback, was_in_callback};
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::spool::{
@@ -292,6 +293,7 @@ async fn watch<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId, is
 pub(crate) async fn repeat_completions<E: Env>(daemon: NodeDaemon<E>) {
     if flurm_base::planted::is("host_reports_once")
         || flurm_base::planted::is("host_gives_up_a_refused_report")
+        || slurmctld(&daemon).is_some()
     {
         return;
     }
@@ -471,6 +473,10 @@ async fn report_for_stepd<E: Env>(
             BatchEnd { ended_at: daemon.env().clock().wall(), ..end }
         }
     };
+    let is_lost = end.slurm_rc == Errno::ESLURMD_STEP_NOTRUNNING.0;
+    if is_lost && Box::pin(failure::give_up(daemon, job, attempt, Errno(end.slurm_rc))).await {
+        return;
+    }
     let order = decoded(daemon, &dir.launch(), BatchOrder::decode).await;
     let order = order.unwrap_or_else(|| unknown_order(daemon, job, attempt));
     report_end(daemon.setup(), dir, &order, &end).await;

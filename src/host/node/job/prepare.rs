@@ -10,12 +10,13 @@ use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_rt::Env;
 use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch};
-use flurm_wire::{Errno, JobRef, Message, Release, StepId};
+use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::{attempts, programs, prolog, steps};
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::node::trial::{failure, orders, tree};
 use crate::spool::plugins::died_in_callback;
 use crate::spool::report::send_until_acknowledged;
 use crate::task::detach;
@@ -24,18 +25,20 @@ use crate::task::detach;
 pub(crate) async fn launch_prolog<E: Env>(
     daemon: &NodeDaemon<E>,
     release: Release,
-    launch: PrologLaunch,
+    mut launch: PrologLaunch,
 ) -> Errno {
-    if !daemon.registrar().is_registered() {
+    let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
+    if !is_slurmctld && !daemon.registrar().is_registered() {
         return TRY_AGAIN;
     }
-    let body = match daemon.setup().auth().enclosed_credential(&launch.cred, release) {
+    let mut body = match daemon.setup().auth().enclosed_credential(&launch.cred, release) {
         Ok(body) => body,
         Err(text) => {
             tracing::warn!("refused a prolog launch: {text}");
             return Errno::ESLURMD_INVALID_JOB_CREDENTIAL;
         }
     };
+    orders::complete_credential(daemon, &mut body).await;
     let (job, attempt) = (JobId(body.step_id.job_id), AttemptId(body.step_id.sluid));
     let work_dir = launch.work_dir.as_deref().unwrap_or("/");
     let facts = daemon.with_local(|local| job_facts(local, &body, attempt, work_dir));
@@ -59,6 +62,8 @@ pub(crate) async fn launch_prolog<E: Env>(
         tracing::error!(job = job.0, "{text}");
         return Errno::ESLURMD_CREATE_BATCH_DIR_ERROR;
     }
+    let parent = tree::parent(daemon, &body, release);
+    tree::record(daemon, (job, attempt), EXTERN_STEP, parent.as_ref()).await;
     if daemon.begin_prepare(job, attempt) {
         detach::<E>(daemon.counted(prepare_and_report(daemon.clone(), launch, body)));
     }
@@ -77,6 +82,10 @@ async fn prepare_and_report<E: Env>(
     };
     let lives = daemon.ledger().phase(job, attempt) == Some(Phase::Launched);
     if lives && errno != Errno::ESLURMD_CREDENTIAL_REVOKED {
+        // First, because slurmctld starts the job after the report, whatever its result.
+        if errno != Errno::SLURM_SUCCESS {
+            Box::pin(failure::give_up(&daemon, job, attempt, errno)).await;
+        }
         let step = StepId::job(job.0).with_sluid(attempt.0);
         let report = Message::RequestCompleteProlog(PrologComplete {
             job: JobRef(step),

@@ -17,6 +17,7 @@ use flurm_wire::{Errno, Message, NO_VAL};
 
 use crate::node::job::{attempts, namespace, programs};
 use crate::node::state::NodeDaemon;
+use crate::node::trial::failure;
 use crate::spool::report::{report_end, send_until_acknowledged};
 use crate::task::detach;
 
@@ -28,7 +29,7 @@ const LATE: &[u8] = b"late\n";
 /// Node state flag (slurm.h).
 const NODE_STATE_DRAIN: u32 = 1 << 9;
 /// Slurm's drain reason.
-const REASON: &str = "Prolog error";
+pub(crate) const REASON: &str = "Prolog error";
 
 /// State of an attempt's prolog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,7 +235,9 @@ pub(crate) async fn fail_launch<E: Env>(daemon: NodeDaemon<E>, order: BatchOrder
     };
     let dir = daemon.spool().attempt(order.job, order.attempt);
     attempts::withdraw(&daemon, &dir).await;
-    report_end(daemon.setup(), &dir, &order, &end).await;
+    if !Box::pin(failure::give_up(&daemon, order.job, order.attempt, errno)).await {
+        report_end(daemon.setup(), &dir, &order, &end).await;
+    }
 }
 
 /// After a restart, resumes a batch launch whose prolog was pending or had failed. Returns `false`

@@ -14,6 +14,7 @@ use flurm_node::ledger::{LaunchVerdict, Phase};
 use flurm_node::programs::JobFacts;
 use flurm_node::step::{StepEnd, StepOrder, launch_flags};
 use flurm_node::termination::{self, signals};
+use flurm_node::trial::Parent;
 use flurm_node::x11;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
 use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
@@ -25,6 +26,7 @@ use crate::node::job::attempts::Part;
 use crate::node::job::{attempts, bcast, prolog, srun_io, unallocated};
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::node::trial::{orders, slurmctld, tree};
 use crate::spool::plugins::{PLUGIN_FAILED, fail_tasks, was_in_callback};
 use crate::spool::report::report_step;
 use crate::spool::{AttemptDir, RECORD_MAX, stepd_client};
@@ -55,10 +57,17 @@ pub(crate) async fn launch<E: Env>(
     caller: Identity,
     srun: IpAddr,
 ) -> Result<Errno, LaunchError> {
+    if !daemon.registrar().is_registered() && slurmctld(daemon).is_some() {
+        Box::pin(orders::register_soon(daemon)).await;
+    }
     if !daemon.registrar().is_registered() {
         return Ok(TRY_AGAIN);
     }
     let job = launch.step_id.job_id;
+    if slurmctld(daemon).is_some() && launch.stepmgr.is_some() {
+        tracing::error!(job, "refused a step: flurmd does not support jobs with --stepmgr");
+        return Ok(Errno::ESLURM_NOT_SUPPORTED);
+    }
     let log = |error: &LaunchError| match error {
         LaunchError::Credential(_) | LaunchError::NoTasks => {
             tracing::warn!(job, "refused a step: {error}");
@@ -72,13 +81,14 @@ pub(crate) async fn launch<E: Env>(
     }
     let release = launch.cred.release.unwrap_or(message_release);
     let auth = daemon.setup().auth();
-    let body = match auth.open_credential(&launch.cred.credential, release).await {
+    let mut body = match auth.open_credential(&launch.cred.credential, release).await {
         Ok(body) => body,
         Err(error) => {
             tracing::warn!(job, "refused a step: {error}");
             return Ok(Errno::ESLURMD_INVALID_JOB_CREDENTIAL);
         }
     };
+    orders::complete_credential(daemon, &mut body).await;
     let caller = Caller { uid: caller.uid, is_slurm_user: auth.is_slurm_user(caller.uid) };
     let request =
         StepRequest { launch: &launch, credential: &body, release: message_release, caller, srun };
@@ -97,7 +107,10 @@ pub(crate) async fn launch<E: Env>(
     let facts = facts.with_job_control(&launch.spank_job_env);
     let plugins = |plugins| SpankOrder::of_step(plugins, &order, &launch, &body);
     match spank::order(daemon, plugins).await {
-        Ok(plugins) => Ok(accept(daemon, (&order, plugins.as_ref()), &facts, &body.id).await),
+        Ok(plugins) => {
+            let parent = tree::parent(daemon, &body, message_release);
+            Ok(accept(daemon, (&order, plugins.as_ref()), &facts, &body.id, parent).await)
+        }
         Err(text) => {
             tracing::error!(job, "refused a step: {text}");
             Ok(Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR)
@@ -127,7 +140,8 @@ async fn confirm_after_boot<E: Env>(
     };
     let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
     let is_here = hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name));
-    (is_here && granted.step_id.sluid == attempt.0)
+    // slurmctld before 25.11 names no attempt.
+    (is_here && [0, attempt.0].contains(&granted.step_id.sluid))
         .then_some(())
         .ok_or(Errno::ESLURMD_CREDENTIAL_REVOKED)
 }
@@ -138,6 +152,7 @@ async fn accept<E: Env>(
     orders: Orders<'_>,
     facts: &JobFacts,
     user: &flurm_wire::records::Identity,
+    parent: Option<Parent>,
 ) -> Errno {
     let (order, _) = orders;
     let (job, attempt) = (order.job, order.attempt);
@@ -164,6 +179,7 @@ async fn accept<E: Env>(
     if let Err(errno) = prolog::await_for_step(daemon, job, attempt).await {
         return errno;
     }
+    tree::record(daemon, (job, attempt), order.step, parent.as_ref()).await;
     let dir = daemon.spool().attempt(job, attempt).step(order.step);
     begin(daemon, &dir, orders, user).await
 }

@@ -16,6 +16,7 @@ use flurm_wire::Errno;
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts;
 use crate::node::state::NodeDaemon;
+use crate::task::detach;
 
 /// Delay between SIGTSTP, which a job can catch, and SIGSTOP; the same as in slurmstepd.
 static GRACE: Knob<Duration> = Knob::new(
@@ -61,6 +62,18 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
     match apply_latest(daemon, job, attempt, verdict == PauseVerdict::Obey).await {
         true => Errno::SLURM_SUCCESS,
         false => TRY_AGAIN,
+    }
+}
+
+/// Like [`handle`], for a sender that does not repeat the order: a part that is still starting is
+/// suspended later.
+pub(crate) async fn handle_once<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
+    match handle(daemon, order).await {
+        TRY_AGAIN => {
+            detach::<E>(suspend_new_step(daemon.clone(), order.job, order.attempt));
+            Errno::SLURM_SUCCESS
+        }
+        errno => errno,
     }
 }
 

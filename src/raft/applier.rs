@@ -31,6 +31,18 @@ pub(crate) struct Progress {
     pub(crate) bytes: AtomicU64,
     /// Whether a snapshot is being built.
     pub(crate) is_building: AtomicBool,
+    /// Whether a snapshot is being restored.
+    pub(crate) is_restoring: AtomicBool,
+}
+
+/// How far a member's state machine has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ApplyProgress {
+    /// Index of the last entry applied. Unlike [`crate::Status::applied`], it advances within a
+    /// batch.
+    pub applied: u64,
+    /// Whether a snapshot is being restored, during which no entry is applied.
+    pub is_restoring: bool,
 }
 
 /// Index of the snapshot on disk. Locked while it is replaced, so that a locally built snapshot
@@ -162,6 +174,8 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         data: SnapshotData<E>,
     ) -> io::Result<()> {
         let snapshot = data.ok_or_else(|| io::Error::other("the snapshot has no file"))?;
+        // A failure stops the member, so only success clears this.
+        self.progress.is_restoring.store(true, Ordering::Release);
         let failed = |text| damaged(format!("could not restore the snapshot: {text}"));
         // Restore first, so that an undecodable snapshot never replaces a valid one.
         let (mut reader, mut restorer) = (snapshot.reader(), S::restorer());
@@ -176,6 +190,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
         self.set_applied(meta.last_log_id);
         self.members = meta.last_membership.clone();
+        self.progress.is_restoring.store(false, Ordering::Release);
         Ok(())
     }
 

@@ -23,6 +23,7 @@ mod storage;
 mod transport;
 mod types;
 
+pub use applier::ApplyProgress;
 pub use config::{Config, ConfigError, Limits, Member};
 pub use error::{ForwardError, ProposeError, ReadError, StartError};
 pub use machine::{Restorer, SnapshotChunks, StateMachine};

@@ -12,7 +12,7 @@ use flurm_rt::{
 };
 use openraft::errors::{ClientWriteError, RaftError};
 
-use crate::applier::{Applier, Progress};
+use crate::applier::{Applier, ApplyProgress, Progress};
 use crate::codec::Blob;
 use crate::config::{Config, Member};
 use crate::error::{ForwardError, ProposeError, ReadError, StartError};
@@ -236,6 +236,21 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     /// cluster's first membership, so 0 also means that no command was applied.
     pub fn applied_index(&self) -> u64 {
         self.inner.progress.applied.load(Ordering::Acquire).saturating_sub(1)
+    }
+
+    /// Returns the progress of the state machine, without taking a lock.
+    pub fn apply_progress(&self) -> ApplyProgress {
+        let is_restoring = self.inner.progress.is_restoring.load(Ordering::Acquire);
+        ApplyProgress { applied: self.applied_index(), is_restoring }
+    }
+
+    /// Completes once the Raft task has answered and the entries known to be committed are applied,
+    /// or the member has stopped. It needs no quorum, so only a local fault keeps it pending.
+    pub async fn check_liveness(&self) {
+        if self.inner.raft.with_raft_state(|_| ()).await.is_ok() {
+            let committed = self.status().committed;
+            self.watch().until(|now| now.applied >= committed || now.stopped.is_some()).await;
+        }
     }
 
     /// Sets the handler for requests forwarded by peers. They are refused until one is set.

@@ -11,6 +11,7 @@ use std::sync::{Arc, RwLock};
 use flurm_base::Span;
 use flurm_rt::Env;
 
+use crate::applier::ApplyProgress;
 use crate::config::{Config, Member};
 use crate::error::{ForwardError, ProposeError, ReadError, StartError};
 use crate::machine::StateMachine;
@@ -76,6 +77,16 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
 
     /// Signals that the configuration omits this member, which stops once its removal is confirmed.
     fn doubt_membership(&self);
+
+    /// Returns the progress of the state machine.
+    fn apply_progress(&self) -> ApplyProgress {
+        ApplyProgress { applied: self.status().applied.unwrap_or(0), is_restoring: false }
+    }
+
+    /// Completes unless this member is stuck; see [`Node::check_liveness`].
+    fn check_liveness(&self) -> Pending<'_, ()> {
+        Box::pin(async {})
+    }
 
     /// Stops the member. Idempotent.
     fn shutdown(&self) -> Pending<'_, ()>;
@@ -170,6 +181,14 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
 
     fn doubt_membership(&self) {
         Node::doubt_membership(self);
+    }
+
+    fn apply_progress(&self) -> ApplyProgress {
+        Node::apply_progress(self)
+    }
+
+    fn check_liveness(&self) -> Pending<'_, ()> {
+        Box::pin(Node::check_liveness(self))
     }
 
     fn shutdown(&self) -> Pending<'_, ()> {

@@ -1,8 +1,10 @@
 //! A daemon's executable, and its replacement by the one that is installed.
 
+use std::sync::Arc;
+
 use flurm_base::Time;
 use flurm_model::{CLUSTER_VERSION_OLDEST, FORMAT_VERSION};
-use flurm_raft::Pending;
+use flurm_raft::{ApplyProgress, Pending};
 use serde::{Deserialize, Serialize};
 
 use super::DaemonInfo;
@@ -33,6 +35,15 @@ impl Build {
     }
 }
 
+/// What a watchdog asks of a daemon with a replicated state. Neither answer depends on a quorum.
+pub trait Liveness: Send + Sync + 'static {
+    /// Completes unless the daemon is stuck or has a backlog of entries to apply.
+    fn check(&self) -> Pending<'_, ()>;
+
+    /// Tells a backlog from a hang. Never blocks.
+    fn progress(&self) -> ApplyProgress;
+}
+
 /// The process that a daemon runs in.
 pub trait Executable: Send + Sync + 'static {
     /// The executable that is running.
@@ -42,6 +53,10 @@ pub trait Executable: Send + Sync + 'static {
     fn is_reloaded(&self) -> bool {
         false
     }
+
+    /// Reports that the daemon has loaded its state and listens. Without `liveness`, it counts as
+    /// alive while its runtime runs tasks.
+    fn serving(&self, _liveness: Option<Arc<dyn Liveness>>) {}
 
     /// Has the installed executable validate this daemon's arguments and configuration.
     fn check_installed(&self) -> Pending<'_, Result<Build, String>>;

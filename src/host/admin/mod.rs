@@ -12,7 +12,7 @@ pub mod upgrade;
 
 pub(crate) use client::controllers;
 pub use client::{CallError, Client};
-pub use executable::{Build, Executable, Linked};
+pub use executable::{Build, Executable, Linked, Liveness};
 pub(crate) use executable::{check_installed, describe};
 pub use protocol::{
     ControllerStatus, DaemonInfo, Daemons, DigestCheck, Endpoint, Request, Verification,

@@ -75,6 +75,7 @@ pub async fn run_as<E: Env>(
         let path = daemon.setup().sack_socket().unwrap_or_else(|| sack::NODE_SOCKET.into());
         detach::<E>(sack::run(env.clone(), daemon.setup().auth_cell().clone(), path));
     }
+    daemon.executable().serving(None);
     let ending = daemon.shutdown_signal().clone();
     E::Rt::select2(Box::pin(stop), Box::pin(ending.heard())).await;
     daemon.spank().stop().await;

@@ -1,0 +1,153 @@
+#!/bin/bash
+# Runs as root inside the guest of ci/guest, which passes CGROUP_MODE and puts the packages in /mnt.
+# shellcheck disable=SC2317 # the checks are called through `check`
+set -u
+
+limited="user=alice cpus=1 gpu0=yes gpu1=no 10M=yes 200M=no"
+resources=(-n1 --mem=60 --gres=gpu:1)
+scope=/system.slice/flurmstepd.scope
+failures=0 job=""
+
+# Runs a check in this shell, and stops the others only if it is `required`.
+check() {
+    local name="$1" started=$SECONDS
+    shift
+    if "$@"; then echo "check: ok      $name ($((SECONDS - started)) s)" && return; fi
+    echo "check: FAILED  $name"
+    failures=$((failures + 1))
+    return 1
+}
+required() { check "$@" || finish; }
+
+finish() {
+    if [ "$failures" = 0 ]; then echo "check: all passed" && exit; fi
+    journalctl --no-pager -n 80 -u flurmd -u flurmctld -u flurmstepd.scope
+    tail -n 60 /var/log/flurm/*.log /work/*.out
+    systemd-cgls --no-pager -a /system.slice
+    exit 1
+}
+
+same() { [ "$1" = "$2" ] || { echo "expected '$2', found '$1'" && false; }; }
+eventually() {
+    local deadline=$((SECONDS + 120))
+    until "$@" > /dev/null 2>&1; do
+        [ "$SECONDS" -lt "$deadline" ] || { echo "timed out: $*" && "$@"; return; }
+        sleep 1
+    done
+}
+alice() { setpriv --reuid alice --regid alice --init-groups "$@"; }
+property() { systemctl show --value --property "$2" "$1"; }
+has_state() { scontrol show job "$job" | grep -E "JobState=($1) "; }
+is_idle() { same "$(sinfo -h -o %T)" idle; }
+no_stray() { ! pgrep -a -u alice; }
+no_job_cgroups() { same "$(find /sys/fs/cgroup -name 'flurm_*')" ""; }
+
+has_hierarchies() {
+    local found=v1
+    [ ! -e /sys/fs/cgroup/unified/cgroup.procs ] || found=hybrid
+    [ ! -e /sys/fs/cgroup/cgroup.procs ] || found=v2
+    systemctl --version | head -n 1
+    same "$found" "$CGROUP_MODE"
+}
+
+configure() {
+    useradd alice && install -d -o alice /work && cd /work && alice mkfifo ask || return
+    mknod -m 666 /dev/gpu0 c 1 7 && mknod -m 666 /dev/gpu1 c 1 8 && mkdir -p /etc/slurm || return
+    cat > /etc/slurm/slurm.conf << CONF
+ClusterName=guest
+SlurmctldHost=guest
+SlurmUser=slurm
+StateSaveLocation=/var/lib/flurm
+SlurmdSpoolDir=/var/spool/flurmd
+SlurmctldLogFile=/var/log/flurm/flurmctld.log
+SlurmdLogFile=/var/log/flurm/flurmd.log
+MessageTimeout=60
+TaskPlugin=task/cgroup
+SelectType=select/cons_tres
+SelectTypeParameters=CR_Core_Memory
+GresTypes=gpu
+NodeName=guest CPUs=2 Sockets=1 CoresPerSocket=2 RealMemory=1000 Gres=gpu:2
+PartitionName=main Nodes=guest Default=YES
+CONF
+    echo 'Name=gpu File=/dev/gpu[0-1]' > /etc/slurm/gres.conf
+    printf 'Constrain%s=yes\n' Cores Devices RAMSpace SwapSpace > /etc/slurm/cgroup.conf
+}
+
+start_cluster() { configure && systemctl start flurmctld flurmd && eventually is_idle; }
+
+start_job() {
+    rm -f pid
+    job="$(alice sbatch --parsable --no-requeue "${resources[@]}" /mnt/job.sh serve)" && eventually test -s pid
+}
+
+tell_job() { echo "$1" | alice timeout 60 tee ask > /dev/null; }
+
+job_is_limited() {
+    rm -f report
+    tell_job report && eventually test -e report && same "$(cat report)" "$limited" && has_state RUNNING
+}
+
+survives() { "$@" && job_is_limited; }
+
+# systemd tracks processes in the v2 hierarchy, or else in its named v1 hierarchy.
+is_in_scope() { grep -E "^(0:|[0-9]+:name=systemd):$scope" "/proc/$1/cgroup" && ! grep flurmd.service "/proc/$1/cgroup"; }
+
+keeps_delegation_rules() {
+    local root hierarchy
+    same "$(property flurmstepd.scope Delegate)" yes || return
+    is_in_scope "$(cat pid)" && is_in_scope "$(pgrep -n -x flurmstepd)" || return
+    # The hierarchies that systemd manages hold only its own units at the top.
+    for hierarchy in . unified systemd memory devices cpuacct; do
+        root="/sys/fs/cgroup/$hierarchy/"
+        [ -e "$root/cgroup.procs" ] || continue
+        same "$(find "$root" -mindepth 1 -maxdepth 1 -type d -regextype egrep ! -regex '.*\.(slice|scope|mount)')" "" \
+            || return
+    done
+}
+
+upgrade() {
+    local before
+    before="$(property flurmd MainPID)"
+    dpkg -i /mnt/flurm-2.deb && systemctl restart flurmctld flurmd && [ "$(property flurmd MainPID)" != "$before" ]
+}
+
+job_is_gone() { eventually has_state "$1" && eventually is_idle && no_stray && eventually no_job_cgroups; }
+job_ends() { tell_job end && job_is_gone OUT_OF_MEMORY; }
+
+step_is_limited() { same "$(alice timeout 120 srun "${resources[@]}" bash /mnt/job.sh)" "$limited"; }
+
+scope_is_recreated() { eventually is_idle && systemctl stop flurmstepd.scope && step_is_limited; }
+
+# IgnoreSystemd gives the layout of earlier versions.
+job_below_root_is_adopted() {
+    eventually is_idle && echo IgnoreSystemd=yes >> /etc/slurm/cgroup.conf && systemctl restart flurmd || return
+    start_job && grep ':/flurm/' "/proc/$(cat pid)/cgroup" || return
+    sed -i /IgnoreSystemd/d /etc/slurm/cgroup.conf
+    survives systemctl restart flurmd && alice scancel "$job" && job_is_gone 'CANCELLED|OUT_OF_MEMORY'
+}
+
+was_restarted() { [ "$(property flurmctld MainPID)" != "$1" ] && systemctl is-active flurmctld; }
+
+watchdog_restarts_frozen_controller() {
+    local frozen
+    frozen="$(property flurmctld MainPID)"
+    same "$(property flurmctld NRestarts)" 0 && kill -STOP "$frozen" && eventually was_restarted "$frozen" || return
+    journalctl --no-pager -u flurmctld | grep 'Watchdog timeout' && ! kill -0 "$frozen" 2> /dev/null
+}
+
+required "the guest has the requested hierarchies" has_hierarchies
+required "the package installs beside slurm-client" dpkg -i /mnt/flurm-1.deb
+required "the units start" start_cluster
+required "a job starts" start_job
+check "memory, core and device limits hold" job_is_limited
+check "delegation rules are kept" keeps_delegation_rules
+check "the job survives daemon-reload" survives systemctl daemon-reload
+check "the job survives daemon-reexec" survives systemctl daemon-reexec
+check "the job survives a restart of flurmd" survives systemctl restart flurmd
+check "the job survives a package upgrade" survives upgrade
+check "the watchdog restarts a frozen controller" survives watchdog_restarts_frozen_controller
+check "the job ends and leaves nothing behind" job_ends
+check "limits hold for srun" step_is_limited
+check "a stopped scope is started again" scope_is_recreated
+[ "$CGROUP_MODE" = v1 ] || check "a job in /flurm is still found and ended" job_below_root_is_adopted
+finish

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flurm_base::Bounds;
 use flurm_rt::{Container, Usage};
 
-use crate::controllers::{self, Controllers};
+use crate::cgroup::{Layout, Placement, TargetCgroup};
 use crate::disk::blocking;
 use crate::{cgroup, procfs, tree, wait};
 
@@ -18,33 +19,10 @@ const NAME_BYTES_MAX: usize = 200;
 /// Which kind of container to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Containment {
-    /// cgroup v2 if writable, otherwise the process tree.
+    /// Cgroups if writable, otherwise the process tree.
     Best,
     /// Always the process tree, scanned through `/proc`.
     ProcessTree,
-}
-
-/// The backend in use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Backing {
-    /// The parent cgroup and the available controllers.
-    Cgroup(PathBuf, Arc<Controllers>),
-    /// Through `/proc`.
-    Tree,
-}
-
-impl Backing {
-    /// Probes the system for a backend.
-    pub(crate) fn choose(containment: Containment) -> Self {
-        let found = match containment {
-            Containment::Best => cgroup::find(),
-            Containment::ProcessTree => None,
-        };
-        found.map_or(Self::Tree, |parent| {
-            let controllers = Arc::new(Controllers::find(&parent));
-            Self::Cgroup(parent, controllers)
-        })
-    }
 }
 
 /// Resource usage of exited processes, by container. The kernel accumulates CPU time for cgroups;
@@ -90,27 +68,46 @@ enum Kind {
     Tree,
 }
 
-/// A container's v2 cgroup and its controllers.
+/// A container's cgroups.
 #[derive(Debug)]
 struct Group {
-    parent: PathBuf,
+    /// The cgroup that tracks its processes.
     path: PathBuf,
-    controllers: Arc<Controllers>,
+    layout: Arc<Layout>,
 }
 
 impl SystemContainer {
-    /// Creates or opens a container. May block.
-    pub(crate) fn open(backing: &Backing, name: &str, usages: &UsageTable) -> io::Result<Self> {
+    /// Creates or opens a container for a new process. May block.
+    pub(crate) fn open(placement: &Placement, name: &str, usages: &UsageTable) -> io::Result<Self> {
         check_name(name)?;
-        let kind = match backing {
-            Backing::Cgroup(parent, controllers) => Kind::Cgroup(Arc::new(Group {
-                parent: parent.clone(),
-                path: cgroup::open(parent, name)?,
-                controllers: controllers.clone(),
-            })),
-            Backing::Tree => Kind::Tree,
+        let kind = match placement.layout_of(name) {
+            Some(layout) => {
+                layout
+                    .open(name)
+                    .or_else(|_| placement.revive().and_then(|()| layout.open(name)))?;
+                let path = layout.tracker.join(name);
+                Kind::Cgroup(Arc::new(Group { path, layout: layout.clone() }))
+            }
+            None => Kind::Tree,
         };
         Ok(Self { name: name.into(), kind, usages: usages.clone() })
+    }
+
+    /// Like [`SystemContainer::open`], but also finds the process tree of an earlier version.
+    pub(crate) fn find(placement: &Placement, name: &str, usages: &UsageTable) -> io::Result<Self> {
+        check_name(name)?;
+        if placement.may_be_tree(name) && !tree::members(name).is_empty() {
+            return Ok(Self { name: name.into(), kind: Kind::Tree, usages: usages.clone() });
+        }
+        Self::open(placement, name, usages)
+    }
+
+    /// Opens the cgroups that a new process must join.
+    pub(crate) fn enter(&self) -> io::Result<(Vec<OwnedFd>, Option<TargetCgroup>)> {
+        match &self.kind {
+            Kind::Cgroup(group) => group.layout.enter(&self.name),
+            Kind::Tree => Ok(Default::default()),
+        }
     }
 
     fn inside(&self) -> io::Result<Vec<u32>> {
@@ -191,9 +188,9 @@ impl Container for SystemContainer {
 
     async fn adopt(&self, pid: u32) -> io::Result<()> {
         self.with(move |this| match &this.kind {
-            Kind::Cgroup(group) => {
-                let mut lists = group.controllers.enter(&this.name)?;
-                lists.push(cgroup::procs_for_writing(&group.path)?);
+            Kind::Cgroup(_) => {
+                let (mut lists, home) = this.enter()?;
+                lists.extend(home.map(|home| home.list));
                 let text = pid.to_string();
                 lists.iter().try_for_each(|list| Ok(_ = rustix::io::write(list, text.as_bytes())?))
             }
@@ -209,9 +206,9 @@ impl Container for SystemContainer {
     async fn hold(&self, bounds: &Bounds) -> io::Result<()> {
         let bounds = bounds.clone();
         self.with(move |this| match &this.kind {
-            Kind::Cgroup(group) => group.controllers.constrain(&group.path, &this.name, &bounds),
+            Kind::Cgroup(group) => group.layout.constrain(&this.name, &bounds),
             Kind::Tree => {
-                let text = "resource limits require cgroup v2, which is unavailable";
+                let text = "resource limits require cgroups, which are disabled or not writable";
                 Err(io::Error::new(io::ErrorKind::Unsupported, text))
             }
         })
@@ -220,7 +217,7 @@ impl Container for SystemContainer {
 
     async fn killed_for_memory(&self) -> io::Result<u64> {
         self.with(|this| match &this.kind {
-            Kind::Cgroup(group) => group.controllers.killed_for_memory(&this.name),
+            Kind::Cgroup(group) => group.layout.killed_for_memory(&this.name),
             Kind::Tree => Ok(0),
         })
         .await
@@ -229,9 +226,14 @@ impl Container for SystemContainer {
     async fn usage(&self) -> io::Result<Usage> {
         self.with(|this| match &this.kind {
             Kind::Cgroup(group) => {
-                let counted = cgroup::usage(&group.path)?;
+                let counted = cgroup::usage(&group.layout, &this.name)?;
                 let seen = this.usages.seen(&this.name, counted.max_rss_kib);
-                Ok(Usage { max_rss_kib: seen.max_rss_kib, ..counted })
+                let is_counted = group.layout.v2().or(group.layout.v1("cpuacct")).is_some();
+                Ok(if is_counted {
+                    Usage { max_rss_kib: seen.max_rss_kib, ..counted }
+                } else {
+                    seen
+                })
             }
             Kind::Tree => {
                 let living = tree::usage(&this.name);
@@ -249,11 +251,7 @@ impl Container for SystemContainer {
     async fn remove(&self) -> io::Result<()> {
         self.with(|this| {
             match &this.kind {
-                Kind::Cgroup(group) => {
-                    cgroup::remove(&group.path)?;
-                    controllers::remove_group(&group.parent, &this.name);
-                    group.controllers.remove(&this.name);
-                }
+                Kind::Cgroup(group) => group.layout.remove(&this.name)?,
                 Kind::Tree => tree::remove(&this.name)?,
             }
             this.usages.close(&this.name);

@@ -8,10 +8,8 @@ mod cgroup;
 mod child;
 mod clock;
 mod container;
-mod controllers;
 mod daemon;
 mod database;
-mod devices;
 mod disk;
 mod fd_passing;
 mod fork_server;
@@ -36,6 +34,7 @@ mod terminal;
 mod tree;
 mod wait;
 
+pub use cgroup::{CgroupSettings, Constraints};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};
 pub use daemon::{Readiness, become_user, detach, silence};

@@ -11,14 +11,17 @@ use flurm_rt::{
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
+use crate::cgroup::{CgroupSettings, Constraints, Placement};
 use crate::child::{Plan, REPORT_BYTES, Report};
-use crate::container::{Backing, Containment, SystemContainer, UsageTable};
-use crate::fork_server::ForkServerClient;
+use crate::container::{Containment, SystemContainer, UsageTable};
+use crate::fork_server::{self, ForkServerClient};
 use crate::namespace::{Joined, MountNamespaces};
 use crate::procfs::Stat;
 use crate::spank::{Spank, Task};
 use crate::wait::SystemChild;
-use crate::{cgroup, spawner, tree};
+use crate::{spawner, tree};
+
+const NO_CGROUPS: &str = "cgroups are disabled or not writable";
 
 /// The processes of this machine.
 ///
@@ -27,7 +30,7 @@ use crate::{cgroup, spawner, tree};
 #[derive(Debug)]
 pub struct Processes {
     containment: Containment,
-    chosen: OnceLock<Backing>,
+    chosen: OnceLock<Placement>,
     usages: UsageTable,
     fork_server: ForkServerClient,
 }
@@ -38,16 +41,30 @@ impl Processes {
         Self { containment, chosen: OnceLock::new(), usages, fork_server }
     }
 
+    /// Sets up the cgroups of a node daemon, which its step daemons then share. May block.
+    ///
+    /// # Errors
+    /// The settings cannot be followed, or a process or container already exists.
+    pub fn set_up_cgroups(&self, settings: &CgroupSettings) -> Result<(), String> {
+        let placement = Placement::configure(settings)?;
+        self.chosen.set(placement).map_err(|_| "cgroups are already in use".to_owned())
+    }
+
+    /// Returns the reasons why some of `constraints` cannot be enforced.
+    pub fn unenforceable(&self, constraints: Constraints) -> Vec<String> {
+        match &self.placement().current {
+            Some(layout) => layout.unenforceable(constraints),
+            None if constraints == Constraints::default() => Vec::new(),
+            None => vec![format!("{NO_CGROUPS}: mount them, run as root, and check CgroupPlugin")],
+        }
+    }
+
     /// Logs the containment backend. Called at daemon startup.
     pub fn log_containment(&self) {
-        match self.backing() {
-            Backing::Cgroup(parent, controllers) => {
-                let place = parent.display();
-                let limits = controllers.describe();
-                tracing::info!("jobs are contained by cgroup v2 in {place}; {limits}");
-            }
-            Backing::Tree => tracing::warn!(
-                "jobs are contained by process tree, because cgroup v2 is not writable: \
+        match &self.placement().current {
+            Some(layout) => tracing::info!("jobs are contained by {}", layout.describe()),
+            None => tracing::warn!(
+                "jobs are contained by process tree, because {NO_CGROUPS}: \
                  a daemonized process can escape tracking"
             ),
         }
@@ -55,12 +72,20 @@ impl Processes {
 
     /// Detects the containment backend now, so that forked children inherit the result.
     pub fn look(&self) {
-        self.backing();
+        self.placement();
     }
 
-    /// The kind of container in use. May block the first time.
-    fn backing(&self) -> &Backing {
-        self.chosen.get_or_init(|| Backing::choose(self.containment))
+    /// Where containers are. May block the first time.
+    fn placement(&self) -> &Placement {
+        self.chosen.get_or_init(|| match self.containment {
+            Containment::Best => Placement::detect(),
+            Containment::ProcessTree => Placement::default(),
+        })
+    }
+
+    /// Returns the container of `spawn` if it is tracked by process tree.
+    fn tree_of<'a>(&self, spawn: &'a Spawn) -> Option<&'a str> {
+        spawn.container.as_deref().filter(|name| self.placement().layout_of(name).is_none())
     }
 
     /// Builds the [`Plan`] for a spawn and prepares its container.
@@ -70,26 +95,25 @@ impl Processes {
             let text = "a detached process cannot start in a container";
             return Err(in_fork(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
-        match (self.backing(), &spawn.container) {
-            (Backing::Cgroup(parent, controllers), Some(name)) => {
-                let opened = SystemContainer::open(self.backing(), name, &self.usages);
-                let groups = opened.and_then(|_| {
-                    let home = cgroup::TargetCgroup::open(&parent.join(name))?;
-                    Ok((controllers.enter(name)?, Some(home)))
-                });
-                Plan::new(spawn, groups.map_err(in_fork)?, None)
+        let placement = self.placement();
+        let Some(name) = &spawn.container else {
+            let mark = placement.current.is_none().then_some((tree::MARK, tree::MARK_OUTSIDE));
+            let is_fork_server = spawn.channel_variable.as_deref() == Some(fork_server::CHANNEL);
+            if !spawn.detached && !is_fork_server {
+                return Plan::new(spawn, Default::default(), mark);
             }
-            (Backing::Cgroup(..), None) => Plan::new(spawn, Default::default(), None),
-            (Backing::Tree, Some(name)) => {
-                SystemContainer::open(self.backing(), name, &self.usages)
-                    .and_then(|_| tree::become_reaper(name, &self.usages))
-                    .map_err(in_fork)?;
-                Plan::new(spawn, Default::default(), Some((tree::MARK, name)))
-            }
-            (Backing::Tree, None) => {
-                Plan::new(spawn, Default::default(), Some((tree::MARK, tree::MARK_OUTSIDE)))
-            }
+            // A step daemon outlives the node daemon, so it leaves that daemon's cgroup.
+            let mut spawn = spawn.clone();
+            spawn.environment.extend(placement.variable());
+            let lists = placement.enter_as_step_daemon().map_err(in_fork)?;
+            return Plan::new(&spawn, (lists, None), mark);
+        };
+        let container = SystemContainer::open(placement, name, &self.usages).map_err(in_fork)?;
+        let mark = self.tree_of(spawn).map(|name| (tree::MARK, name));
+        if mark.is_some() {
+            tree::become_reaper(name, &self.usages).map_err(in_fork)?;
         }
+        Plan::new(spawn, container.enter().map_err(in_fork)?, mark)
     }
 }
 
@@ -114,9 +138,7 @@ impl Processes {
         let mut forked = spawner::fork(plan).await.map_err(in_fork)?;
         let report = forked.report.take().expect("a fork comes with a report");
         // Before the exec, which a hung file may keep the child from reaching.
-        if let (Some(pid), Backing::Tree, Some(name)) =
-            (forked.pid, self.backing(), &spawn.container)
-        {
+        if let (Some(pid), Some(name)) = (forked.pid, self.tree_of(&spawn)) {
             tree::add_root(name, pid).map_err(in_fork)?;
         }
         let reported = read_reports(report).await.map_err(in_fork)?;
@@ -190,7 +212,7 @@ impl Proc for Processes {
     }
 
     async fn container(&self, name: &str) -> io::Result<SystemContainer> {
-        SystemContainer::open(self.backing(), name, &self.usages)
+        SystemContainer::find(self.placement(), name, &self.usages)
     }
 
     fn alive(&self, pid: u32, started: u64) -> bool {

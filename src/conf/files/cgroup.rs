@@ -47,6 +47,12 @@ pub struct CgroupConf {
     pub max_swap: u64,
     /// `MinRAMSpace`, MB.
     pub min_ram_mb: u64,
+    /// `IgnoreSystemd`.
+    pub ignore_systemd: bool,
+    /// `IgnoreSystemdOnFailure`.
+    pub ignore_systemd_on_failure: bool,
+    /// `EnableControllers`.
+    pub enable_controllers: bool,
     /// The file's values in display form; `None` if there is no file.
     settings: Option<BTreeMap<&'static str, String>>,
     /// Warnings from parsing.
@@ -84,9 +90,17 @@ impl CgroupConf {
             max_ram: number("MaxRAMPercent"),
             max_swap: number("MaxSwapPercent"),
             min_ram_mb: number("MinRAMSpace"),
+            ignore_systemd: number("IgnoreSystemd") == 1,
+            ignore_systemd_on_failure: number("IgnoreSystemdOnFailure") == 1,
+            enable_controllers: number("EnableControllers") == 1,
             settings: Some(source.settings.iter().filter_map(text).collect()),
             warnings: Vec::new(),
         }
+    }
+
+    /// Returns the value of a key, if the file sets one.
+    pub fn text(&self, key: &str) -> Option<&str> {
+        self.settings.as_ref()?.get(key).map(String::as_str).filter(|text| !text.is_empty())
     }
 
     /// Returns the sorted entries for `scontrol show config` of `release` (`cgroup_get_conf_list`).

@@ -12,7 +12,6 @@ const fn key(name: &'static str, kind: Kind) -> Key {
 }
 
 const REMOVED: &str = "removed from Slurm";
-const NO_SYSTEMD: &str = "cgroups are created without systemd";
 
 /// Supported values of `JobAcctGatherType`.
 const GATHERERS: &[&str] =
@@ -599,8 +598,8 @@ pub const SWITCH: &[Key] = &[
 
 /// The keys of cgroup.conf.
 pub const CGROUP: &[Key] = &[
-    key("CgroupMountpoint", Text).default("/sys/fs/cgroup"),
-    key("CgroupSlice", Text).since(V25_11),
+    key("CgroupMountpoint", Text).default("/sys/fs/cgroup").honoured(),
+    key("CgroupSlice", Text).since(V25_11).honoured(),
     key("CgroupJobIdPaths", Flag).default("no").since(V26_05),
     key("ConstrainCores", Flag).default("no").honoured(),
     key("ConstrainRAMSpace", Flag).default("no").honoured(),
@@ -615,14 +614,18 @@ pub const CGROUP: &[Key] = &[
         "autodetect",
         "cgroup/v1",
         "cgroup/v2",
+        "disabled",
     ]),
-    key("IgnoreSystemd", Flag).default("no").given(NO_SYSTEMD),
-    key("IgnoreSystemdOnFailure", Flag).default("no").given(NO_SYSTEMD),
-    key("EnableControllers", Flag).default("no").since(V23_11),
+    key("IgnoreSystemd", Flag).default("no").honoured(),
+    key("IgnoreSystemdOnFailure", Flag).default("no").honoured(),
+    key("EnableControllers", Flag).default("no").since(V23_11).honoured(),
     key("EnableExtraControllers", Text).since(V25_05),
     key("MemorySwappiness", U64),
     key("SignalChildrenProcesses", Flag).default("no").since(V23_11),
-    key("SystemdTimeout", U64).default("1000").since(V24_05).given(NO_SYSTEMD),
+    key("SystemdTimeout", U64)
+        .default("1000")
+        .since(V24_05)
+        .given("the node daemon waits until systemd has started the scope"),
     key("AllowedDevicesFile", Text).defunct(REMOVED),
     key("AllowedKmemSpace", Text).until(V23_02).defunct(REMOVED),
     key("CgroupAutomount", Flag).default("no").until(V23_02).defunct(REMOVED),

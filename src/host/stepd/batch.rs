@@ -93,11 +93,17 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    limits::apply(env, &scope, &name, &order.holds).await;
+    let limited = limits::apply(setup, &scope, &name, &order.holds).await;
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
-    match start(setup, dir, order, &name, &spank).await {
+    let started = match limited {
+        Ok(()) => start(setup, dir, order, &name, &spank).await,
+        Err(text) => {
+            Err(Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text })
+        }
+    };
+    match started {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             if let Some(gather) = &mut gather {

@@ -50,9 +50,12 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    limits::apply(env, &scope, &name, &order.holds).await;
     let spank = Spank::new(setup, dir);
-    if let Err(text) = start_plugins(env, order, &spank).await {
+    let prepared = match limits::apply(setup, &scope, &name, &order.holds).await {
+        Ok(()) => start_plugins(env, order, &spank).await,
+        failed => failed,
+    };
+    if let Err(text) = prepared {
         tracing::error!(job = order.job.0, "could not start the extern step: {text}");
         let end = StepEnd { status: ExitStatus::exited(1).0, user_us: 0, system_us: 0 };
         return Ok(record(env, dir, order, end).await);

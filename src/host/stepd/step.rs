@@ -109,7 +109,7 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    limits::apply(env, &scope, &name, &order.holds).await;
+    let limited = limits::apply(setup, &scope, &name, &order.holds).await;
     // Connect first: srun treats a lost connection as a node failure.
     let joined = links.hub.join_srun(env, order).await;
     let mut downlink = None;
@@ -117,7 +117,10 @@ async fn run_and_record<E: Env>(
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
-            Step::begin((env, setup), order, links, &name, dir, &mut downlink).await
+            match limited {
+                Ok(()) => Step::begin((env, setup), order, links, &name, dir, &mut downlink).await,
+                Err(text) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text)),
+            }
         }
         Err(text) => Err((Errno::ESLURMD_IO_ERROR, text)),
     };

@@ -113,7 +113,13 @@ async fn run<E: Env>(
     if matches!(context, ScriptContext::Prolog) {
         attempts::wait_for_extern_step(daemon, job, attempt).await;
     }
-    let container = extern_container(daemon, job, attempt).await;
+    let container = match extern_container(daemon, job, attempt).await {
+        Ok(container) => container,
+        Err(text) => {
+            tracing::error!(target: NODE_PROGRAM, job = job.0, "{text}");
+            return STATUS_FAILED;
+        }
+    };
     let status = run_at(daemon, argv, (job, &container), environment, limit).await;
     if matches!(context, ScriptContext::Epilog(_)) {
         // No later cleanup would kill processes that the epilog leaves behind.
@@ -127,19 +133,19 @@ async fn extern_container<E: Env>(
     daemon: &NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
-) -> String {
+) -> Result<String, String> {
     let step = attempts::Part::of_step(daemon, job, attempt, EXTERN_STEP);
     let order = daemon.env().fs().read(&step.dir.launch(), RECORD_MAX).await.ok();
     match order.and_then(|bytes| StepOrder::decode(&bytes).ok()) {
         Some(order) => {
             let scope = attempts::own_container(daemon, job, attempt);
-            limits::apply(daemon.env(), &scope, &step.container, &order.holds).await;
+            limits::apply(daemon.setup(), &scope, &step.container, &order.holds).await?;
         }
         None => {
             tracing::debug!(target: NODE_PROGRAM, job = job.0, "the job has no extern step on this node")
         }
     }
-    step.container
+    Ok(step.container)
 }
 
 /// Runs a site program in its own container, named after `kind`. Returns its wait status.

@@ -1,7 +1,8 @@
 //! Device access control for containers.
 //!
 //! cgroup v2 runs an eBPF program on every device access (`BPF_PROG_TYPE_CGROUP_DEVICE`, bpf(2)).
-//! The program built here denies a list of devices and allows all others.
+//! The program built here denies a list of devices and allows all others. In v1 the devices
+//! controller does the same.
 #![expect(unsafe_code, reason = "bpf(2) has no wrapper")]
 
 use std::fs;
@@ -89,18 +90,62 @@ fn program(devices: &[Device]) -> Vec<Instruction> {
     all
 }
 
-/// Denies access to the devices at `paths` for the lifetime of the cgroup.
-pub(crate) fn deny(group: &Path, paths: &[String]) -> io::Result<()> {
-    let mut devices = Vec::new();
-    for path in paths.iter().take(DEVICES_MAX) {
-        let device = Device::at(path);
-        devices.extend(device.map_err(|error| io::Error::other(format!("{path}: {error}")))?);
+/// Returns the devices at `paths`. One that has vanished must not keep other jobs from starting.
+fn devices_at(paths: &[String]) -> io::Result<Vec<Device>> {
+    if paths.len() > DEVICES_MAX {
+        return Err(io::Error::other(format!("cannot deny more than {DEVICES_MAX} devices")));
     }
+    let mut devices = Vec::new();
+    for path in paths {
+        match Device::at(path) {
+            Ok(device) => devices.extend(device),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                tracing::warn!("cannot deny access to {path}, which does not exist");
+            }
+            Err(error) => return Err(io::Error::other(format!("{path}: {error}"))),
+        }
+    }
+    Ok(devices)
+}
+
+/// Denies access to the devices at `paths` for the lifetime of a v2 cgroup.
+pub(crate) fn deny(group: &Path, paths: &[String]) -> io::Result<()> {
+    let devices = devices_at(paths)?;
     if devices.is_empty() {
         return Ok(());
     }
     let group = fs::File::open(group)?;
-    attach(&load(&program(&devices))?, &group)
+    load(&program(&devices)).and_then(|program| attach(&program, &group)).map_err(refused)
+}
+
+/// Checks that [`deny`] can load its program.
+pub(crate) fn probe() -> io::Result<()> {
+    load(&program(&[])).map(drop).map_err(refused)
+}
+
+fn refused(error: io::Error) -> io::Error {
+    let text = format!("the eBPF device filter needs root and CONFIG_CGROUP_BPF: {error}");
+    io::Error::new(error.kind(), text)
+}
+
+/// Denies access to the devices at `paths` in a cgroup of the v1 devices controller.
+pub(crate) fn deny_v1(group: &Path, paths: &[String]) -> io::Result<()> {
+    // Below a cgroup that denies by default, a denial only removes an identical entry.
+    let allowed = fs::read_to_string(group.join("devices.list"))?;
+    for Device { kind, major, minor } in devices_at(paths)? {
+        let kind = if kind == BLOCK { 'b' } else { 'c' };
+        let patterns = [format!("{kind} *:* "), format!("{kind} {major}:* ")];
+        let covers = |entry: &&str| {
+            let mut accesses = patterns.iter().filter_map(|pattern| entry.strip_prefix(pattern));
+            accesses.any(|access| access != "m")
+        };
+        if let Some(entry) = allowed.lines().find(covers) {
+            let text = format!("cannot deny {major}:{minor} below a cgroup that allows `{entry}`");
+            return Err(io::Error::other(text));
+        }
+        super::write(group, "devices.deny", &format!("{kind} {major}:{minor} rwm"))?;
+    }
+    Ok(())
 }
 
 fn load(program: &[Instruction]) -> io::Result<OwnedFd> {

@@ -1,7 +1,14 @@
-//! Containers backed by cgroup v2.
+//! Containers backed by cgroups.
 //!
-//! Process tracking needs no controller, so the v2 hierarchy of a hybrid system works too. Resource
-//! limits are in [`crate::controllers`].
+//! Processes are tracked in the v2 hierarchy, which needs no controller for that, or else by the v1
+//! freezer. This module operates on single cgroups; [`Placement`] decides where they are.
+
+mod controllers;
+mod devices;
+mod layout;
+mod mounts;
+mod placement;
+mod scope;
 
 use std::fs;
 use std::io;
@@ -11,61 +18,23 @@ use std::time::{Duration, Instant};
 
 use flurm_rt::Usage;
 
+pub(crate) use self::layout::Layout;
+pub(crate) use self::placement::Placement;
+pub use self::placement::{CgroupSettings, Constraints};
 use crate::{procfs, wait};
 
 /// Name of the parent cgroup of all containers.
-pub(crate) const PARENT: &str = "flurm";
+const PARENT: &str = "flurm";
+/// Name of its sibling, which holds the processes that belong to no container.
+const LEAF: &str = "system";
 /// Maximum wait for a killed cgroup to become empty.
 const KILL_SETTLE: Duration = Duration::from_millis(500);
 /// Polling interval during that wait.
 const KILL_PAUSE: Duration = Duration::from_millis(2);
-/// Retries when creating a cgroup races with the removal of its parent.
-const OPEN_TRIES: u32 = 100;
+/// Maximum passes over a cgroup whose processes fork while they are moved.
+const EVACUATE_PASSES: u32 = 100;
 /// Maximum depth of descendant cgroups that is scanned.
 const DEPTH_MAX: usize = 32;
-
-/// Finds a parent under which this process can create cgroups and move processes.
-pub(crate) fn find() -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let own = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let places = mount_points(&mounts).into_iter().flat_map(|mount| {
-        let below_own = own_group(&own).map(|group| mount.join(group.trim_start_matches('/')));
-        [Some(mount), below_own].into_iter().flatten()
-    });
-    places.map(|place| place.join(PARENT)).find(|parent| usable(parent))
-}
-
-/// Parses the cgroup2 mount points from `/proc/self/mountinfo`.
-fn mount_points(mounts: &str) -> Vec<PathBuf> {
-    let point = |line: &str| {
-        let (before, after) = line.split_once(" - ")?;
-        let kind = after.split(' ').next()?;
-        let path = before.split(' ').nth(4)?;
-        // Skip paths with octal escapes (whitespace), which cgroup mounts do not have in practice.
-        (kind == "cgroup2" && !path.contains('\\')).then(|| PathBuf::from(path))
-    };
-    mounts.lines().filter_map(point).collect()
-}
-
-/// Parses this process's v2 cgroup from `/proc/self/cgroup`.
-fn own_group(groups: &str) -> Option<&str> {
-    groups.lines().find_map(|line| line.strip_prefix("0::"))
-}
-
-/// Probes `parent` by creating a cgroup and opening its `cgroup.procs` for writing.
-fn usable(parent: &Path) -> bool {
-    if make(parent).is_err() {
-        return false;
-    }
-    // Migration also requires write access to `cgroup.procs` of the common ancestor.
-    let above = parent.parent().unwrap_or(parent).join("cgroup.procs");
-    let movable = fs::OpenOptions::new().write(true).open(above).is_ok();
-    let probe = parent.join(format!(".probe-{}", std::process::id()));
-    let tried = movable && make(&probe).is_ok() && procs_for_writing(&probe).is_ok();
-    // Fails harmlessly if the probe was not created.
-    let _ = fs::remove_dir(&probe);
-    tried
-}
 
 fn make(group: &Path) -> io::Result<()> {
     match fs::create_dir(group) {
@@ -74,42 +43,38 @@ fn make(group: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates a container's cgroup and its parent, unless they exist.
-pub(crate) fn open(parent: &Path, name: &str) -> io::Result<PathBuf> {
-    let group = parent.join(name);
-    if group.is_dir() {
-        return Ok(group);
-    }
-    let mut tries = 0;
-    loop {
-        make(parent)?;
-        if let Some((outer, _)) = name.split_once('/') {
-            make(&parent.join(outer))?;
-        }
-        // Best effort: `memory.peak` exists only with the memory controller enabled.
-        enable_controller(parent, name, "memory");
-        match make(&group) {
-            // The parent was removed along with its last child.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && tries < OPEN_TRIES => {
-                tries += 1
-            }
-            made => return made.map(|()| group),
-        }
-    }
+/// Writes to an interface file. The error names the file.
+fn write(group: &Path, file: &str, value: &str) -> io::Result<()> {
+    let path = group.join(file);
+    let opened = fs::OpenOptions::new().write(true).open(&path);
+    let written = opened.and_then(|mut file| io::Write::write_all(&mut file, value.as_bytes()));
+    written.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
-/// Enables `controller` in the `cgroup.subtree_control` of a container's ancestors. On failure the
-/// container lacks the controller's interface files.
-pub(crate) fn enable_controller(parent: &Path, name: &str, controller: &str) {
-    let outer = name.split_once('/').map(|(outer, _)| parent.join(outer));
-    let above = [Some(parent.parent().unwrap_or(parent).to_path_buf()), Some(parent.into()), outer];
-    for group in above.into_iter().flatten() {
-        if lists_controller(&group, "cgroup.controllers", controller)
-            && !lists_controller(&group, "cgroup.subtree_control", controller)
-        {
-            let _ = fs::write(group.join("cgroup.subtree_control"), format!("+{controller}"));
+/// Enables a v2 controller for the children of `group`.
+fn enable(group: &Path, controller: &str) -> io::Result<()> {
+    if lists_controller(group, "cgroup.subtree_control", controller) {
+        return Ok(());
+    }
+    write(group, "cgroup.subtree_control", &format!("+{controller}"))
+}
+
+/// Moves the processes of a v2 cgroup to its [`LEAF`], because controllers can be enabled only in a
+/// cgroup without processes.
+fn evacuate(group: &Path) -> io::Result<()> {
+    let leaf = group.join(LEAF);
+    make(&leaf)?;
+    for _ in 0..EVACUATE_PASSES {
+        let pids = fs::read_to_string(group.join("cgroup.procs"))?;
+        if pids.is_empty() {
+            return Ok(());
+        }
+        for pid in pids.lines().filter(|pid| *pid != "0") {
+            // The process may have exited; the next pass tells.
+            let _ = write(&leaf, "cgroup.procs", pid);
         }
     }
+    Err(io::Error::other(format!("could not move all processes out of {}", group.display())))
 }
 
 /// Returns whether `file` lists `controller`. Reading is cheap, whereas even a no-op write briefly
@@ -120,7 +85,7 @@ fn lists_controller(group: &Path, file: &str, controller: &str) -> bool {
 }
 
 /// Opens `cgroup.procs`, to which a process writes to join the cgroup.
-pub(crate) fn procs_for_writing(group: &Path) -> io::Result<OwnedFd> {
+fn procs_for_writing(group: &Path) -> io::Result<OwnedFd> {
     let file = fs::OpenOptions::new().write(true).open(group.join("cgroup.procs"))?;
     Ok(file.into())
 }
@@ -135,7 +100,7 @@ pub(crate) struct TargetCgroup {
 }
 
 impl TargetCgroup {
-    pub(crate) fn open(group: &Path) -> io::Result<Self> {
+    fn open(group: &Path) -> io::Result<Self> {
         Ok(Self { dir: fs::File::open(group)?.into(), list: procs_for_writing(group)? })
     }
 }
@@ -200,10 +165,15 @@ pub(crate) fn kill(group: &Path) -> io::Result<bool> {
     if pids(group)?.is_empty() {
         return Ok(false);
     }
-    match fs::write(group.join("cgroup.kill"), "1") {
+    if group.join("freezer.state").exists() {
+        return wait_until_empty(group, kill_frozen).map(|()| true);
+    }
+    match write(group, "cgroup.kill", "1") {
         Ok(()) => wait_until_empty(group, |_| Ok(()))?,
         // Kernels before 5.14 lack `cgroup.kill`: send SIGKILL until the cgroup is empty.
-        Err(error) if removed(&error) => wait_until_empty(group, kill_each)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound || !group.exists() => {
+            wait_until_empty(group, kill_each)?;
+        }
         Err(error) => return Err(error),
     }
     Ok(true)
@@ -211,6 +181,18 @@ pub(crate) fn kill(group: &Path) -> io::Result<bool> {
 
 fn kill_each(group: &Path) -> io::Result<()> {
     signal(group, libc::SIGKILL).map(|_| ())
+}
+
+/// Kills the processes of a v1 freezer cgroup, which cannot fork while it is frozen and die once it
+/// is thawed.
+fn kill_frozen(group: &Path) -> io::Result<()> {
+    // Without freezing, repeated signals still converge.
+    let _ = write(group, "freezer.state", "FROZEN");
+    let killed = kill_each(group);
+    match write(group, "freezer.state", "THAWED") {
+        Err(error) if group.exists() => Err(error),
+        _ => killed,
+    }
 }
 
 /// Calls `each` until the cgroup is empty. Gives up after [`KILL_SETTLE`], because a process may be
@@ -224,10 +206,13 @@ fn wait_until_empty(group: &Path, each: impl Fn(&Path) -> io::Result<()>) -> io:
     Ok(())
 }
 
-/// Returns the resource usage, including that of exited processes.
-pub(crate) fn usage(group: &Path) -> io::Result<Usage> {
-    let text = match fs::read_to_string(group.join("cpu.stat")) {
-        Err(error) if removed(&error) => return Ok(Usage::default()),
+/// Returns a container's resource usage, including that of exited processes. The CPU time is zero on
+/// a v1 host without cpuacct.
+pub(crate) fn usage(layout: &Layout, name: &str) -> io::Result<Usage> {
+    let group = layout.tracker.join(name);
+    let cpuacct = layout.v1("cpuacct").map(|parent| parent.join(name).join("cpuacct.stat"));
+    let text = match fs::read_to_string(cpuacct.unwrap_or_else(|| group.join("cpu.stat"))) {
+        Err(error) if removed(&error) => String::new(),
         text => text?,
     };
     let (user_us, system_us) = cpu_time(&text);
@@ -235,22 +220,23 @@ pub(crate) fn usage(group: &Path) -> io::Result<Usage> {
     let counted = peak.and_then(|text| text.trim().parse::<u64>().ok()).map(|bytes| bytes / 1_024);
     let max_rss_kib = match counted {
         Some(kib) => kib,
-        None => pids(group)?.into_iter().filter_map(procfs::peak_rss_kib).max().unwrap_or(0),
+        None => pids(&group)?.into_iter().filter_map(procfs::peak_rss_kib).max().unwrap_or(0),
     };
     Ok(Usage { user_us, system_us, max_rss_kib })
 }
 
-/// User and system time, microseconds.
+/// Parses user and system time from `cpu.stat` or `cpuacct.stat`, in microseconds.
 fn cpu_time(text: &str) -> (u64, u64) {
     let value = |key: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
-        line.and_then(|value| value.trim().parse().ok()).unwrap_or(0)
+        line.and_then(|value| value.trim().parse().ok())
     };
-    (value("user_usec"), value("system_usec"))
+    let time = |v2, v1| value(v2).or_else(|| value(v1).map(procfs::ticks_us)).unwrap_or(0);
+    (time("user_usec", "user"), time("system_usec", "system"))
 }
 
 /// Removes the cgroup and its descendants, which must be empty.
-pub(crate) fn remove(group: &Path) -> io::Result<()> {
+fn remove(group: &Path) -> io::Result<()> {
     for below in groups(group)?.iter().rev() {
         match fs::remove_dir(below) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -265,37 +251,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_v2_mounts_on_unified_and_hybrid_systems() {
-        let pure = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
-        assert_eq!(mount_points(pure), [PathBuf::from("/sys/fs/cgroup")]);
-        let mixed = "25 20 0:22 / /sys/fs/cgroup rw - tmpfs tmpfs rw,mode=755\n\
-             26 25 0:23 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n\
-             27 25 0:24 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw";
-        assert_eq!(mount_points(mixed), [PathBuf::from("/sys/fs/cgroup/unified")]);
-        assert!(mount_points("garbage\n\n - \n1 2 - cgroup2").is_empty());
-    }
-
-    #[test]
-    fn the_own_group_is_the_one_without_controllers_listed() {
-        assert_eq!(own_group("4:memory:/a\n0::/system.slice/x\n"), Some("/system.slice/x"));
-        assert_eq!(own_group("4:memory:/a\n"), None);
-    }
-
-    #[test]
     fn cpu_time_is_read_by_name() {
         let text = "usage_usec 30\nuser_usec 10\nsystem_usec 20\nnice_usec 0\n";
         assert_eq!(cpu_time(text), (10, 20));
+        assert_eq!(cpu_time("user 3\nsystem 1\n"), (procfs::ticks_us(3), procfs::ticks_us(1)));
         assert_eq!(cpu_time(""), (0, 0));
     }
 
     /// Skipped without a writable cgroup.
     #[test]
     fn repeated_sigkill_substitutes_for_cgroup_kill() {
-        let Some(parent) = find() else {
+        let Some(layout) = Placement::detect().current else {
             println!("skipped: no writable cgroup");
             return;
         };
-        let group = open(&parent, &format!("rounds-{}", std::process::id())).unwrap();
+        let name = format!("rounds-{}", std::process::id());
+        let group = layout::create_group(&layout.tracker, &name).unwrap();
         let enter = format!("echo $$ > {}/cgroup.procs; sleep 1000 & sleep 1000", group.display());
         let mut child = std::process::Command::new("sh").args(["-c", &enter]).spawn().unwrap();
         while pids(&group).unwrap().len() < 3 {

@@ -1,0 +1,255 @@
+//! The parent cgroup of all containers, in each hierarchy that is used.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::Access;
+
+use super::mounts::{self, Mount, Mounts};
+use super::{PARENT, TargetCgroup, enable, lists_controller, make, procs_for_writing};
+
+/// Key of the v2 hierarchy. The other keys are the names of v1 controllers.
+const UNIFIED: &str = "unified";
+/// The controllers that limit resources, in whichever hierarchy has them.
+const LIMITING: [&str; 2] = ["memory", "cpuset"];
+/// The v1 controllers whose work is built into v2.
+const V1_ONLY: [&str; 3] = ["freezer", "cpuacct", "devices"];
+/// Retries when creating a cgroup races with the removal of its parent.
+const CREATE_TRIES: u32 = 100;
+
+/// The containers' parent cgroup for one controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hierarchy<'a> {
+    V1(&'a Path),
+    V2(&'a Path),
+}
+
+impl<'a> Hierarchy<'a> {
+    pub(crate) fn parent(self) -> &'a Path {
+        match self {
+            Self::V1(parent) | Self::V2(parent) => parent,
+        }
+    }
+}
+
+/// The parent cgroups by hierarchy. A container has the same name below each of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Layout {
+    /// Where processes are tracked: the v2 parent, or else the freezer's.
+    pub(crate) tracker: PathBuf,
+    parents: BTreeMap<String, PathBuf>,
+}
+
+impl Layout {
+    fn new(parents: BTreeMap<String, PathBuf>) -> Option<Self> {
+        let tracker = parents.get(UNIFIED).or_else(|| parents.get("freezer"))?.clone();
+        Some(Self { tracker, parents })
+    }
+
+    /// Creates the v1 parents below `base`, to go with the v2 `parent`. Returns `None` if no
+    /// hierarchy can track processes.
+    pub(crate) fn create(
+        parent: Option<PathBuf>,
+        mounts: &Mounts,
+        base: impl Fn(&Mount) -> PathBuf,
+    ) -> Option<Self> {
+        let v1 = |controller: &str| {
+            let parent = base(mounts.v1(controller)?).join(PARENT);
+            make(&parent).ok()?;
+            rustix::fs::access(&parent, Access::WRITE_OK).ok()?;
+            Some((controller.to_owned(), parent))
+        };
+        let others = V1_ONLY.into_iter().filter(|_| parent.is_none());
+        let mut parents: BTreeMap<_, _> = others.chain(LIMITING).filter_map(v1).collect();
+        parents.extend(parent.map(|parent| (UNIFIED.to_owned(), parent)));
+        Self::new(parents)
+    }
+
+    /// Creates the parents without a service manager: below the root if that is writable, otherwise
+    /// below this process's own cgroup. With `evacuate`, the root of a cgroup namespace is emptied so
+    /// that controllers can be enabled in it.
+    pub(crate) fn unmanaged(mounts: &Mounts, evacuate: bool) -> Option<Self> {
+        let own = mounts::own_cgroup();
+        let bases = mounts.v2().flat_map(|mount| {
+            [Some(mount.point.clone()), own.as_ref().map(|own| mount.dir(own))]
+                .into_iter()
+                .flatten()
+        });
+        let base = bases.into_iter().find(|base| is_usable(base));
+        if let Some(base) = &base {
+            let is_mounted = mounts.v2().any(|mount| mount.point == *base);
+            if evacuate
+                && is_mounted
+                && !accepts_controllers(base)
+                && let Err(error) = super::evacuate(base)
+            {
+                tracing::warn!("{error}");
+            }
+            enable_below(base);
+        }
+        Self::create(base.map(|base| base.join(PARENT)), mounts, |mount| mount.point.clone())
+    }
+
+    /// Finds the parents that an earlier daemon has left below the roots. Creates nothing.
+    pub(crate) fn left_at_root(mounts: &Mounts) -> Option<Self> {
+        let v1 = LIMITING.map(|controller| (controller, mounts.v1(controller)));
+        let existing = |(key, mount): (&str, Option<&Mount>)| {
+            let parent = mount?.point.join(PARENT);
+            rustix::fs::access(&parent, Access::WRITE_OK).ok().map(|()| (key.to_owned(), parent))
+        };
+        let all = v1.into_iter().chain([(UNIFIED, mounts.v2().next())]);
+        Self::new(all.filter_map(existing).collect())
+    }
+
+    /// Returns one `PREFIXkey=path` line for each parent.
+    pub(crate) fn encode(&self, prefix: &str) -> String {
+        let line =
+            |(key, parent): (&String, &PathBuf)| format!("{prefix}{key}={}\n", parent.display());
+        self.parents.iter().map(line).collect()
+    }
+
+    /// Reads the lines of [`Layout::encode`], and skips those with another prefix.
+    pub(crate) fn decode(text: &str, prefix: &str) -> Option<Self> {
+        let pairs = text.lines().filter_map(|line| line.strip_prefix(prefix)?.split_once('='));
+        Self::new(pairs.map(|(key, parent)| (key.to_owned(), parent.into())).collect())
+    }
+
+    pub(crate) fn v2(&self) -> Option<&Path> {
+        self.parents.get(UNIFIED).map(PathBuf::as_path)
+    }
+
+    pub(crate) fn v1(&self, controller: &str) -> Option<&Path> {
+        self.parents.get(controller).map(PathBuf::as_path)
+    }
+
+    /// Returns the hierarchy that has `controller`.
+    pub(crate) fn hierarchy(&self, controller: &str) -> Option<Hierarchy<'_>> {
+        let has = |parent: &&Path| lists_controller(parent, "cgroup.controllers", controller);
+        let v2 = || self.v2().filter(has).map(Hierarchy::V2);
+        self.v1(controller).map(Hierarchy::V1).or_else(v2)
+    }
+
+    /// Creates the cgroups that track a container's processes, unless they exist.
+    pub(crate) fn open(&self, name: &str) -> io::Result<()> {
+        if self.tracker.join(name).is_dir() {
+            return Ok(());
+        }
+        if let Some(parent) = self.v1("cpuacct") {
+            create_group(parent, name)?;
+        }
+        create_group(&self.tracker, name)?;
+        if let Some(parent) = self.v2() {
+            // Best effort: `memory.peak` exists only with the memory controller enabled.
+            let _ = enable_for(parent, name, "memory");
+        }
+        Ok(())
+    }
+
+    /// Opens the v1 cgroups and the v2 cgroup that a new process of the container must join.
+    pub(crate) fn enter(&self, name: &str) -> io::Result<(Vec<OwnedFd>, Option<TargetCgroup>)> {
+        let v1 = self.parents.iter().filter(|(key, _)| *key != UNIFIED);
+        // A container has a memory, cpuset or devices cgroup only if that resource is limited.
+        let v1 = v1.filter(|(_, parent)| **parent == self.tracker || parent.join(name).exists());
+        let lists = v1.map(|(_, parent)| procs_for_writing(&parent.join(name)));
+        let home = self.v2().map(|parent| TargetCgroup::open(&parent.join(name)));
+        Ok((lists.collect::<io::Result<_>>()?, home.transpose()?))
+    }
+
+    /// Removes an empty container, and its job's cgroups along with their last child.
+    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+        super::remove(&self.tracker.join(name))?;
+        for parent in self.parents.values() {
+            for name in [Some(name), outer(name)].into_iter().flatten() {
+                let _ = fs::remove_dir(parent.join(name));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the name of the container that `name` is nested in.
+pub(crate) fn outer(name: &str) -> Option<&str> {
+    name.split_once('/').map(|(outer, _)| outer)
+}
+
+/// Creates a container's cgroup and its ancestors up to `parent`.
+pub(crate) fn create_group(parent: &Path, name: &str) -> io::Result<PathBuf> {
+    let group = parent.join(name);
+    let mut tries = 0;
+    loop {
+        make(parent)?;
+        if let Some(outer) = outer(name) {
+            make(&parent.join(outer))?;
+        }
+        match make(&group) {
+            // The outer cgroup was removed along with its last child.
+            Err(error) if super::removed(&error) && tries < CREATE_TRIES => tries += 1,
+            made => return made.map(|()| group),
+        }
+    }
+}
+
+/// Enables a v2 controller for an existing container.
+pub(crate) fn enable_for(parent: &Path, name: &str, controller: &str) -> io::Result<()> {
+    enable(parent, controller)?;
+    outer(name).map_or(Ok(()), |outer| enable(&parent.join(outer), controller))
+}
+
+/// Enables the controllers in `base` and in the parent below it. The kernel then refuses to disable
+/// them further up. A failure shows later, as an unavailable controller.
+pub(crate) fn enable_below(base: &Path) {
+    if !accepts_controllers(base) {
+        return;
+    }
+    for controller in LIMITING {
+        let _ = enable(base, controller).and_then(|()| enable(&base.join(PARENT), controller));
+    }
+}
+
+/// Enables the controllers in all ancestors of `base`, from `root` down (`EnableControllers`).
+pub(crate) fn enable_above(root: &Path, base: &Path) {
+    let above: Vec<_> = base.ancestors().skip(1).filter(|dir| dir.starts_with(root)).collect();
+    for controller in LIMITING {
+        let _ = above.iter().rev().try_for_each(|group| enable(group, controller));
+    }
+}
+
+/// Returns whether the no-internal-processes rule allows controllers in `group`. Only the true root,
+/// which has no `cgroup.events`, is exempt. Elsewhere the kernel would accept cpuset, but turn the
+/// subtree into a threaded one that no process can join.
+fn accepts_controllers(group: &Path) -> bool {
+    !group.join("cgroup.events").exists()
+        || fs::read(group.join("cgroup.procs")).is_ok_and(|pids| pids.is_empty())
+}
+
+/// Probes `base` by creating a cgroup below its parent and opening `cgroup.procs` for writing.
+fn is_usable(base: &Path) -> bool {
+    // Migration also requires write access to `cgroup.procs` of the common ancestor.
+    if procs_for_writing(base).is_err() || make(&base.join(PARENT)).is_err() {
+        return false;
+    }
+    let probe = base.join(PARENT).join(format!(".probe-{}", std::process::id()));
+    let is_writable = make(&probe).is_ok() && procs_for_writing(&probe).is_ok();
+    // Fails harmlessly if the probe was not created.
+    let _ = fs::remove_dir(&probe);
+    is_writable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn layouts_share_one_text() {
+        let text = "a.freezer=/f/flurm\na.memory=/m/x=y/flurm\nb.unified=/u/flurm\nc.memory=/m\n";
+        let [v1, v2] = ["a.", "b."].map(|prefix| Layout::decode(text, prefix).unwrap());
+        assert_eq!(v1.tracker, Path::new("/f/flurm"));
+        assert_eq!(v1.v1("memory"), Some(Path::new("/m/x=y/flurm")));
+        assert_eq!(v2.v2(), Some(Path::new("/u/flurm")));
+        assert!(text.starts_with(&(v1.encode("a.") + &v2.encode("b."))));
+        assert_eq!(Layout::decode(text, "c."), None, "nothing tracks processes");
+    }
+}

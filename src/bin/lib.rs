@@ -7,6 +7,7 @@ pub mod arguments;
 pub mod cli;
 pub mod conf_files;
 pub mod daemon;
+pub mod usage;
 
 pub use cli::explain;
 pub use cli::whatif;

@@ -5,7 +5,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -193,6 +193,17 @@ fn open(path: &Path) -> io::Result<File> {
     })
 }
 
+/// Reopens `path` if `file` has been renamed or removed. Step daemons get no SIGUSR2, and neither
+/// does a daemon whose log is rotated by the logrotate file of Slurm's package.
+fn follow_rotation(file: &mut File, path: &Path) {
+    let inode = |found: std::fs::Metadata| (found.dev(), found.ino());
+    if std::fs::metadata(path).map(inode).ok() != file.metadata().map(inode).ok()
+        && let Ok(fresh) = open(path)
+    {
+        *file = fresh;
+    }
+}
+
 fn system_log() -> Option<UnixDatagram> {
     let socket = UnixDatagram::unbound().ok()?;
     socket.connect(SYSLOG).ok()?;
@@ -228,6 +239,9 @@ impl Drop for Line<'_> {
         }
         let mut file = self.sinks.file.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(file) = file.as_mut() {
+            if let Some(path) = &self.sinks.path {
+                follow_rotation(file, path);
+            }
             let _ = file.write_all(line.as_bytes());
         }
         if let Some(system) = &self.sinks.system {

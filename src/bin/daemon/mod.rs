@@ -7,6 +7,7 @@ pub mod own_node;
 mod panic_hook;
 pub mod reload;
 pub mod startup;
+mod systemd;
 
 use std::io;
 use std::path::PathBuf;
@@ -67,6 +68,15 @@ impl Mode {
     }
 }
 
+/// When a daemon tells systemd that it is ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ready {
+    /// After [`START_WATCH`].
+    Started,
+    /// When its component calls [`flurm_host::admin::Executable::serving`].
+    Serving,
+}
+
 /// Process-level settings of a daemon.
 #[derive(Clone, Debug)]
 pub struct Daemon {
@@ -101,14 +111,27 @@ impl Daemon {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let program = self.program;
-        match self.start(component) {
-            Ok(code) => code,
-            Err(text) => startup::fail(program, &format!("fatal: {text}")),
-        }
+        self.start(Ready::Started, component).unwrap_or_else(|text| self.fail(&text))
     }
 
-    fn start<F>(self, component: impl FnOnce(Tokio, Stop) -> F) -> Result<ExitCode, String>
+    /// Like [`Daemon::run`], for a component that reports when it serves, through
+    /// [`reload::Process`]. systemd waits for that.
+    pub fn serve<F>(self, component: impl FnOnce(Tokio, Stop) -> F) -> ExitCode
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.start(Ready::Serving, component).unwrap_or_else(|text| self.fail(&text))
+    }
+
+    fn fail(&self, text: &str) -> ! {
+        startup::fail(self.program, &format!("fatal: {text}"))
+    }
+
+    fn start<F>(
+        &self,
+        ready: Ready,
+        component: impl FnOnce(Tokio, Stop) -> F,
+    ) -> Result<ExitCode, String>
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
@@ -132,6 +155,9 @@ impl Daemon {
         if let Some(Err(text)) = &pid_file {
             tracing::error!("{text}");
         }
+        if self.mode != Mode::Background && !self.small {
+            systemd::start().map_err(|error| format!("could not start a thread: {error}"))?;
+        }
         let mut builder = match self.small {
             true => tokio::runtime::Builder::new_current_thread(),
             false => tokio::runtime::Builder::new_multi_thread(),
@@ -139,12 +165,9 @@ impl Daemon {
         let runtime = builder.enable_all().build();
         let runtime = runtime.map_err(|error| format!("could not start the runtime: {error}"))?;
         if let Some(name) = &self.user {
-            runtime.block_on(drop_privileges(
-                name,
-                [&self.pid_file, &self.log.file, &self.log.scheduler_file],
-            ))?;
+            runtime.block_on(switch_user(name, &self.own_files()))?;
         }
-        let ended = runtime.block_on(self.supervise(component, &log, readiness));
+        let ended = runtime.block_on(self.supervise(component, &log, ready, readiness));
         // Before the runtime's shutdown, which may wait for a blocked thread while clients queue.
         let ended = ended.and_then(|()| reload::exec_if_prepared());
         runtime.shutdown_timeout(STOP_TIME_MAX);
@@ -171,6 +194,7 @@ impl Daemon {
         &self,
         component: impl FnOnce(Tokio, Stop) -> F,
         log: &Log,
+        ready: Ready,
         readiness: Option<Readiness>,
     ) -> Result<(), String>
     where
@@ -194,7 +218,12 @@ impl Daemon {
             }
             () = tokio::time::sleep(START_WATCH) => {}
         }
-        self.announce(readiness).map_err(|error| error.to_string())?;
+        if ready == Ready::Started {
+            systemd::ready(None);
+        }
+        if let Some(readiness) = readiness {
+            readiness.announce().and_then(|()| silence()).map_err(|error| error.to_string())?;
+        }
         tokio::spawn(async {
             tokio::time::sleep(INHERITED_MAX).await;
             flurm_rt_tokio::reload::close_unused_listeners();
@@ -204,6 +233,7 @@ impl Daemon {
             () = signals.until_stop(log, self.bell.as_ref(), &self.dial) => {}
         }
         reload::cancel();
+        systemd::stopping();
         // Fails harmlessly if the component has just exited.
         let _ = stop.send(());
         match tokio::time::timeout(STOP_TIME_MAX, &mut running).await {
@@ -216,14 +246,13 @@ impl Daemon {
         }
     }
 
-    /// Reports readiness to systemd or the parent process.
-    fn announce(&self, readiness: Option<Readiness>) -> io::Result<()> {
-        if self.mode == Mode::Systemd {
-            startup::tell_systemd("READY=1")?;
-        }
-        let Some(readiness) = readiness else { return Ok(()) };
-        readiness.announce()?;
-        silence()
+    /// What the daemon writes after it has dropped its privileges. The unit's `RuntimeDirectory`
+    /// holds the auth/slurm socket.
+    fn own_files(&self) -> Vec<PathBuf> {
+        let files = [&self.pid_file, &self.log.file, &self.log.scheduler_file];
+        let dirs = std::env::var_os("RUNTIME_DIRECTORY").filter(|_| self.mode == Mode::Systemd);
+        let dirs = dirs.iter().flat_map(std::env::split_paths);
+        files.into_iter().flatten().cloned().chain(dirs).collect()
     }
 }
 
@@ -245,6 +274,10 @@ pub(crate) async fn drop_privileges(
     name: &str,
     files: [&Option<PathBuf>; 3],
 ) -> Result<(), String> {
+    switch_user(name, &files.into_iter().flatten().cloned().collect::<Vec<_>>()).await
+}
+
+async fn switch_user(name: &str, files: &[PathBuf]) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
@@ -254,7 +287,7 @@ pub(crate) async fn drop_privileges(
     if user.uid == 0 {
         return Ok(());
     }
-    for file in files.into_iter().flatten() {
+    for file in files {
         if let Err(error) = std::os::unix::fs::lchown(file, Some(user.uid), Some(user.gid)) {
             tracing::error!("could not chown {} to {name}: {error}", file.display());
         }

@@ -12,13 +12,13 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use flurm_host::admin::{Build, Executable};
+use flurm_host::admin::{Build, Executable, Liveness};
 use flurm_host::{Role, Setup};
 use flurm_raft::Pending;
 use flurm_rt_tokio::Tokio;
 use flurm_rt_tokio::reload::{self, Listeners};
 
-use crate::daemon::startup;
+use crate::daemon::{startup, systemd};
 
 /// The working directory of the first executable, against which relative paths stay resolved.
 const START_DIR: &str = "FLURM_START_DIR";
@@ -147,6 +147,10 @@ impl Executable for Process {
 
     fn is_reloaded(&self) -> bool {
         self.is_reloaded
+    }
+
+    fn serving(&self, liveness: Option<Arc<dyn Liveness>>) {
+        systemd::ready(liveness);
     }
 
     fn check_installed(&self) -> Pending<'_, Result<Build, String>> {

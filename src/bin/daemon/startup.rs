@@ -6,15 +6,18 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use flurm_ctld::Identity;
 use flurm_host::{KeyFiles, Own};
-use rustix::fs::FlockOperation;
+use rustix::fs::{Access, FlockOperation};
 
 /// Default path of slurm.conf.
 pub const CONF_DEFAULT: &str = "/etc/slurm/slurm.conf";
 /// The output of `-V`.
 pub const VERSION: &str = concat!("flurm ", env!("CARGO_PKG_VERSION"));
+/// How long a notification waits for room in the queue of `NOTIFY_SOCKET`.
+const NOTIFY_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the path of slurm.conf from `option`, `SLURM_CONF` or the default. It is made absolute
 /// because a daemon changes its working directory.
@@ -73,6 +76,20 @@ pub fn file(text: &str) -> Option<PathBuf> {
     if text.is_empty() { None } else { super::reload::absolute(text).ok() }
 }
 
+/// Handles `-s`: changes to the directory of the log file, else to `fallback`, else to `/var/tmp`,
+/// whichever is the first that is writable.
+pub fn change_directory(log_file: Option<&Path>, fallback: Option<&str>) -> Result<(), String> {
+    let fallback = fallback.and_then(file);
+    let choices = [log_file.and_then(Path::parent), fallback.as_deref(), Some("/var/tmp".as_ref())];
+    let enter = |dir: &Path| {
+        rustix::fs::access(dir, Access::WRITE_OK).is_ok() && std::env::set_current_dir(dir).is_ok()
+    };
+    match choices.into_iter().flatten().any(enter) {
+        true => Ok(()),
+        false => Err("could not change to the log file's directory or to /var/tmp".to_owned()),
+    }
+}
+
 /// Returns the effective UID.
 pub fn own_uid() -> u32 {
     rustix::process::geteuid().as_raw()
@@ -91,7 +108,9 @@ pub fn tell_systemd(word: &str) -> io::Result<()> {
         Some(unnamed) => SocketAddr::from_abstract_name(unnamed)?,
         None => SocketAddr::from_pathname(&name)?,
     };
-    UnixDatagram::unbound()?.send_to_addr(word.as_bytes(), &addr)?;
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(NOTIFY_MAX))?;
+    socket.send_to_addr(word.as_bytes(), &addr)?;
     Ok(())
 }
 

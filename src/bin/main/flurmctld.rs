@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, reload, startup};
+use flurm_bin::{conf_files, reload, startup, usage};
 use flurm_conf::Conf;
 use flurm_host::admin::Executable;
 use flurm_host::controller::recovery::Stopped;
@@ -16,22 +16,7 @@ use flurm_raft::Replicated;
 
 const PROGRAM: &str = "flurmctld";
 
-const HELP: &str = "Usage: flurmctld [OPTIONS]
-  -c                Clear the jobs and all other state. Takes effect on the first SlurmctldHost;
-                    any other controller only gives up its own copy.
-      --check       Validate the arguments and the configuration, describe this executable and exit.
-  -D                Run in the foreground.
-  -f FILE           slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
-  -h, --help        Print this help.
-      --host NAME   SlurmctldHost to run as (default: the hostname).
-  -L FILE           Log to this file instead of SlurmctldLogFile.
-  -n VALUE          Run at this nice value.
-  -r, -R            Ignored: all state is always recovered.
-      --systemd     Run as a systemd service of Type=notify.
-  -v                Increase verbosity. Repeatable.
-  -V, --version     Print the version.";
-
-/// The parsed command line; see [`HELP`].
+/// The parsed command line; see [`usage::flurmctld`].
 #[derive(Default)]
 struct Args {
     clear_state: bool,
@@ -41,6 +26,7 @@ struct Args {
     foreground: bool,
     log_file: Option<String>,
     nice: Option<String>,
+    change_directory: bool,
     systemd: bool,
     conf: Option<String>,
     help: bool,
@@ -63,9 +49,11 @@ impl Args {
                 "--check" => args.check = true,
                 "-i" => args.ignore_state_errors = true,
                 "--host" => args.host = Some(getopt.value()?),
+                "-d" => args.foreground = false,
                 "-D" => args.foreground = true,
                 "-L" => args.log_file = Some(getopt.value()?),
                 "-n" => args.nice = Some(getopt.value()?),
+                "-s" => args.change_directory = true,
                 "--systemd" => args.systemd = true,
                 "-f" => args.conf = Some(getopt.value()?),
                 "-h" | "--help" => args.help = true,
@@ -84,7 +72,7 @@ fn main() -> ExitCode {
     let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
-        println!("{HELP}");
+        println!("{}", usage::help(usage::flurmctld()));
         return ExitCode::SUCCESS;
     }
     if args.version {
@@ -134,6 +122,10 @@ fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
         bell: Some(Notify::default()),
         dial: LogControl::default(),
     };
+    if args.change_directory || args.systemd {
+        let fallback = Some(conf.paths.state_save_location.as_str());
+        startup::change_directory(daemon.log.file.as_deref(), fallback)?;
+    }
     Ok((daemon, path, args.host.clone()))
 }
 

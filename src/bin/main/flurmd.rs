@@ -6,38 +6,16 @@ use std::process::ExitCode;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, own_node, reload, startup};
+use flurm_bin::{conf_files, own_node, reload, startup, usage};
 use flurm_conf::{Conf, NodeConf, Paths};
 use flurm_host::admin::Executable;
 use flurm_host::{LogControl, Notify, Role, node};
 use flurm_rt::Env;
+use rustix::mm::{MlockAllFlags, mlockall};
 
 const PROGRAM: &str = "flurmd";
 
-const HELP: &str = "Usage: flurmd [OPTIONS]
-      --authinfo INFO
-                    AuthInfo for --conf-server, such as socket=/path for MUNGE.
-  -b                Report the node as rebooted. For testing.
-  -c                Ignored: there are no stale locks to clear.
-  -C                Print the detected hardware as a NodeName line and exit.
-      --check       Validate the arguments and the configuration, describe this executable and exit.
-      --conf 'KEY=VALUE ...'
-                    With -Z: node parameters that extend or override the detected hardware.
-      --conf-server HOST[:PORT][,...]
-                    Fetch the configuration from a controller (configless mode).
-  -d FILE           Step daemon to run (default: flurmstepd in this program's directory).
-  -D                Run in the foreground.
-  -f FILE           slurm.conf to use (default: $SLURM_CONF, else /etc/slurm/slurm.conf).
-  -h, --help        Print this help.
-  -L FILE           Log to this file instead of SlurmdLogFile.
-  -n VALUE          Run at this nice value.
-  -N NODE           NodeName to run as (default: looked up by hostname).
-      --systemd     Run as a systemd service of Type=notify.
-  -v                Increase verbosity. Repeatable.
-  -V, --version     Print the version.
-  -Z                Register as a dynamic node, which slurm.conf need not list.";
-
-/// The parsed command line; see [`HELP`].
+/// The parsed command line; see [`usage::flurmd`].
 #[derive(Default)]
 struct Args {
     authinfo: Option<String>,
@@ -52,6 +30,8 @@ struct Args {
     foreground: bool,
     log_file: Option<String>,
     nice: Option<String>,
+    lock_memory: bool,
+    change_directory: bool,
     systemd: bool,
     conf: Option<String>,
     help: bool,
@@ -82,12 +62,17 @@ impl Args {
                 "-D" => args.foreground = true,
                 "-L" => args.log_file = Some(getopt.value()?),
                 "-n" => args.nice = Some(getopt.value()?),
+                "-M" => args.lock_memory = true,
+                "-s" => args.change_directory = true,
                 "--systemd" => args.systemd = true,
                 "-f" => args.conf = Some(getopt.value()?),
                 "-h" | "--help" => args.help = true,
                 "-v" => args.verbose += 1,
                 "-V" | "--version" => args.version = true,
                 "-c" => {}
+                "-F" => refuse(&option, "register a dynamic node with -Z"),
+                "--extra" | "--instance-id" | "--instance-type" | "--parameters"
+                | "--ca-cert-file" | "-G" => refuse(&option, "remove it from SLURMD_OPTIONS"),
                 _ => return Err(getopt.unknown()),
             }
         }
@@ -96,11 +81,24 @@ impl Args {
     }
 }
 
+/// Exits for an option of slurmd that this daemon does not implement.
+fn refuse(option: &str, remedy: &str) -> ! {
+    startup::fail(PROGRAM, &format!("slurmd's option {option} is not supported; {remedy}"))
+}
+
+/// Handles `-M`. A lock does not survive `fork`, so the daemon must have detached. As in slurmd, a
+/// failure is not fatal.
+fn lock_memory() {
+    if let Err(errno) = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE) {
+        tracing::error!("could not lock the daemon into memory: {errno}; raise LimitMEMLOCK");
+    }
+}
+
 fn main() -> ExitCode {
     let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
-        println!("{HELP}");
+        println!("{}", usage::help(usage::flurmd()));
         return ExitCode::SUCCESS;
     }
     if args.version {
@@ -115,8 +113,11 @@ fn main() -> ExitCode {
         Ok((_, prepared)) if args.check => process.report(Some((&prepared.conf, Role::Node))),
         Ok((daemon, prepared)) => {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
-            daemon.run(move |env, stop| async move {
+            daemon.serve(move |env, stop| async move {
                 env.proc().log_containment();
+                if args.lock_memory {
+                    lock_memory();
+                }
                 let options = node::Options {
                     conf: prepared.conf,
                     node_name: Some(prepared.node),
@@ -177,6 +178,10 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
     let stepd = stepd.map_err(|error| format!("could not find flurmstepd: {error}"))?;
     if !stepd.exists() {
         return Err(format!("step daemon not found at {}", stepd.display()));
+    }
+    if args.change_directory || args.systemd {
+        let spool = conf.paths.slurmd_spool_dir(node);
+        startup::change_directory(daemon.log.file.as_deref(), Some(&spool))?;
     }
     Ok((
         daemon,

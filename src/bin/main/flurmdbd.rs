@@ -1,31 +1,19 @@
 //! `flurmdbd`: the accounting daemon, a replacement for slurmdbd on PostgreSQL or SQLite.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, reload, startup};
+use flurm_bin::{conf_files, reload, startup, usage};
 use flurm_conf::DbdConf;
 use flurm_host::dbd::daemon;
 use flurm_host::{LogControl, Notify};
 
 const PROGRAM: &str = "flurmdbd";
 
-const HELP: &str = "Usage: flurmdbd [OPTIONS]
-      --check       Validate the arguments and the configuration, describe this executable and exit.
-  -D                Run in the foreground.
-  -f FILE           slurmdbd.conf to use (default: beside $SLURM_CONF, else in /etc/slurm).
-  -h, --help        Print this help.
-  -n VALUE          Run at this nice value.
-  -s                With -D, change to the directory of LogFile, or to /var/tmp.
-      --systemd     Run as a systemd service of Type=notify.
-  -t                Validate slurmdbd.conf, print its warnings and exit.
-  -v                Increase verbosity. Repeatable.
-  -V, --version     Print the version.";
-
-/// The parsed command line; see [`HELP`].
+/// The parsed command line; see [`usage::flurmdbd`].
 #[derive(Default)]
 struct Args {
     foreground: bool,
@@ -37,7 +25,7 @@ struct Args {
     check: bool,
     verbose: usize,
     /// Text to print instead of running.
-    print: Option<&'static str>,
+    print: Option<String>,
 }
 
 impl Args {
@@ -53,8 +41,8 @@ impl Args {
                 "--check" => args.check = true,
                 "-t" => args.validate = true,
                 "-v" => args.verbose += 1,
-                "-h" | "--help" => args.print = Some(HELP),
-                "-V" | "--version" => args.print = Some(startup::VERSION),
+                "-h" | "--help" => args.print = Some(usage::help(usage::flurmdbd())),
+                "-V" | "--version" => args.print = Some(startup::VERSION.to_owned()),
                 "-R" => startup::fail(PROGRAM, "-R is not needed: lft and rgt are never stored"),
                 "-u" => startup::fail(PROGRAM, "-u is not supported: startup upgrades the schema"),
                 _ => return Err(getopt.unknown()),
@@ -69,7 +57,7 @@ fn main() -> ExitCode {
     let executable = reload::begin(PROGRAM);
     let args = Args::parse(Getopt::new(std::env::args().skip(1)))
         .unwrap_or_else(|error| startup::fail_usage(PROGRAM, &error.to_string()));
-    if let Some(text) = args.print {
+    if let Some(text) = &args.print {
         println!("{text}");
         return ExitCode::SUCCESS;
     }
@@ -82,17 +70,12 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let process = process(&args, &conf);
-    if args.change_directory {
-        let directory = process.log.file.as_deref().and_then(Path::parent);
-        let directory = directory.unwrap_or(Path::new("/var/tmp"));
-        if let Err(error) = std::env::set_current_dir(directory) {
-            startup::fail(
-                PROGRAM,
-                &format!("could not change to {}: {error}", directory.display()),
-            );
-        }
+    if args.change_directory || args.systemd {
+        startup::change_directory(process.log.file.as_deref(), None)
+            .unwrap_or_else(|text| startup::fail(PROGRAM, &text));
     }
     let (reload, log) = (process.bell.clone().unwrap_or_default(), process.dial.clone());
+    // Not `serve`: units that are ordered after this one must not wait for a database that is down.
     process.run(move |env, stop| {
         let options = daemon::Options { path, conf, own: startup::own(), reload, log };
         daemon::run_as(env, options, executable, stop)

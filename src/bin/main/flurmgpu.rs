@@ -4,6 +4,7 @@
 
 use std::process::ExitCode;
 
+use flurm_bin::{startup, usage};
 use nvml_wrapper::error::NvmlError;
 use nvml_wrapper::{Device, Nvml};
 
@@ -11,6 +12,17 @@ use nvml_wrapper::{Device, Nvml};
 const CPU_WORDS: usize = 16;
 
 fn main() -> ExitCode {
+    let text = match std::env::args().nth(1).as_deref() {
+        None => return list(),
+        Some("-h" | "--help") => usage::help(usage::flurmgpu()),
+        Some("-V" | "--version") => startup::VERSION.to_owned(),
+        Some(other) => startup::fail_usage("flurmgpu", &format!("unexpected argument '{other}'")),
+    };
+    println!("{text}");
+    ExitCode::SUCCESS
+}
+
+fn list() -> ExitCode {
     match Nvml::init().and_then(|nvml| lines(&nvml)) {
         Ok(lines) => {
             print!("{lines}");

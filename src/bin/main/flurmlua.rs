@@ -5,15 +5,7 @@ mod lua;
 use std::process::ExitCode;
 
 use flurm_bin::logging::escaped;
-
-const HELP: &str = "Usage: flurmlua FILE FUNCTION [ARGUMENT...] [-- NAME=VALUE...]
-       flurmlua --check FILE
-       flurmlua --job-submit FILE
-       flurmlua --site-factor
-Calls a function of a Lua file with the arguments and, last, a table of the named values.
---check compiles the file without running it and prints the Lua version that would run it.
---job-submit serves a controller's job_submit/lua requests on stdin.
---site-factor serves its site_factor/lua requests, which include the script.";
+use flurm_bin::{startup, usage};
 
 fn main() -> ExitCode {
     let words = std::env::args_os().skip(1);
@@ -25,11 +17,19 @@ fn main() -> ExitCode {
         }
         [option, file] if option == "--job-submit" => lua::serve_job_submit(file),
         [option] if option == "--site-factor" => lua::serve_site_factor(),
+        [option] if option == "-h" || option == "--help" => {
+            println!("{}", usage::help(usage::flurmlua()));
+            Ok(())
+        }
+        [option] if option == "-V" || option == "--version" => {
+            println!("{}", startup::VERSION);
+            Ok(())
+        }
         [file, function, arguments @ ..] if !file.starts_with("--") => {
             return lua::call(file, function, arguments);
         }
         _ => {
-            eprintln!("{HELP}");
+            eprintln!("{}", usage::help(usage::flurmlua()));
             return ExitCode::from(2);
         }
     };

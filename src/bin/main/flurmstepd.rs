@@ -9,7 +9,7 @@ use std::time::Duration;
 use flurm_bin::arguments::{Getopt, UsageError};
 use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
-use flurm_bin::{conf_files, own_node, startup};
+use flurm_bin::{conf_files, own_node, startup, usage};
 use flurm_conf::{Conf, Paths};
 use flurm_host::stepd::spank_helper;
 use flurm_host::{LogControl, Setup, pmix_server, stepd};
@@ -21,24 +21,7 @@ const PROGRAM: &str = "flurmstepd";
 /// Time after which a running step daemon drops the code pages that it used for startup.
 const START_MAX: Duration = Duration::from_secs(2);
 
-const HELP: &str = "Usage: flurmstepd -f FILE [-N NODE] --folder DIR --spool DIR [-v]
-       flurmstepd -f FILE [-N NODE] --fork-server PADDING
-       flurmstepd -f FILE [-N NODE] --spank slurmd|prolog|epilog
-  -f FILE           slurm.conf to use.
-      --folder DIR  Run directory of the attempt or step.
-      --fork-server PADDING, --nursery PADDING
-                    Fork a step daemon for each step. PADDING reserves space for its arguments.
-  -h, --help        Print this help.
-      --pmix        Run the PMIx server of a step daemon over stdin and stdout.
-      --spank CONTEXT
-                    Run the SPANK plugins for the node daemon, or for a job's prolog or epilog.
-      --spool DIR   Spool directory of the attempt.
-  -N NODE           NodeName (default: looked up by hostname).
-  -v                Increase verbosity. Repeatable.
-  -V, --version     Print the version.
-Started by flurmd; not meant to be run directly.";
-
-/// The parsed command line; see [`HELP`].
+/// The parsed command line; see [`usage::flurmstepd`].
 #[derive(Default)]
 struct Args {
     dir: Option<String>,
@@ -85,7 +68,7 @@ impl Args {
 fn main() -> ExitCode {
     let args = Args::parse(std::env::args());
     if args.help {
-        println!("{HELP}");
+        println!("{}", usage::help(usage::flurmstepd()));
         return ExitCode::SUCCESS;
     }
     if args.version {

@@ -120,8 +120,8 @@ fn every_subcommand_prints_its_own_help() {
 #[test]
 fn daemons_accept_all_their_options() {
     for (program, line) in [
-        (FLURMCTLD, "-ciDrRvv -fa -L b -n -5 --host=c --systemd"),
-        (FLURMD, "-bcCDZv -da -fb -Lc -n1 -Nd --authinfo e --conf f --conf-server g --systemd"),
+        (FLURMCTLD, "-cidDrRsvv -fa -L b -n -5 --host=c --systemd"),
+        (FLURMD, "-bcCDMsZv -da -fb -Lc -n1 -Nd --authinfo e --conf f --conf-server g --systemd"),
         (FLURMSTEPD, "-vfa -Nb --folder c --spool d --pmix --nursery e --fork-server f"),
     ] {
         let mut args: Vec<&str> = line.split(' ').chain(["--version"]).collect();

@@ -19,4 +19,5 @@ pub(crate) mod members;
 mod node_lists;
 pub(crate) mod nodes;
 pub(crate) mod power;
+mod systemd;
 pub(crate) mod triggers;

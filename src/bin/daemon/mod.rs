@@ -1,6 +1,7 @@
 //! Daemon lifecycle: detach, write the PID file, open the log, drop privileges, run the component,
 //! handle signals and shut down.
 
+pub mod cgroups;
 pub mod debug_flags;
 pub mod logging;
 pub mod own_node;

@@ -4,13 +4,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
-use flurm_bin::daemon::{Daemon, Mode};
+use flurm_bin::daemon::{Daemon, Mode, cgroups};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, reload, startup, usage};
 use flurm_conf::{Conf, NodeConf, Paths};
 use flurm_host::admin::Executable;
 use flurm_host::{LogControl, Notify, Role, node};
-use flurm_rt::Env;
 use rustix::mm::{MlockAllFlags, mlockall};
 
 const PROGRAM: &str = "flurmd";
@@ -114,7 +113,7 @@ fn main() -> ExitCode {
         Ok((daemon, prepared)) => {
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.serve(move |env, stop| async move {
-                env.proc().log_containment();
+                cgroups::set_up(&env, &prepared.conf, process.is_reloaded())?;
                 if args.lock_memory {
                     lock_memory();
                 }

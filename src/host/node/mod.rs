@@ -85,7 +85,9 @@ pub async fn run_as<E: Env>(
 async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, String> {
     let conf = daemon.setup().conf();
     let node = daemon.conf();
-    let addr = match conf.communication_parameters.has("NoInAddrAny") {
+    // No other host can use a loopback `NodeAddr`. `NoInAddrAny` would also affect srun's ports.
+    let is_loopback = node.addr.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+    let addr = match is_loopback || conf.communication_parameters.has("NoInAddrAny") {
         true => daemon.setup().resolve(&node.addr, node.port).await?,
         false => Families::of(&conf).wildcard(node.port),
     };

@@ -48,12 +48,14 @@ pub enum Request {
         /// The serial number that must still be in force.
         replaces: u64,
     },
+    /// A controller or node daemon: its clock, in microseconds of Unix time.
+    Clock,
 }
 
 impl Request {
     /// Whether every user may send it. The others are for SlurmUser and root.
     fn is_public(&self) -> bool {
-        matches!(self, Self::Daemon | Self::Status | Self::Daemons)
+        matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
     }
 }
 

@@ -28,6 +28,7 @@ pub(crate) async fn serve<E: Env>(
             let is_ready = daemon.registrar().is_registered();
             json(admin::describe(daemon.executable(), daemon.setup().started(), is_ready))
         }
+        Ok(Request::Clock) => json(daemon.env().clock().wall().0),
         Ok(Request::Reload { cluster_version }) => {
             prepare_reload(daemon, cluster_version).await.and_then(json)
         }

@@ -35,6 +35,7 @@ pub(crate) async fn serve<E: Env>(
     let reply = match request {
         Err(text) => Err(text),
         Ok(Request::Daemon) => json(status::daemon(controller).await),
+        Ok(Request::Clock) => json(controller.env().clock().wall().0),
         Ok(Request::Status) => json(status::own(controller, uid).await),
         Ok(Request::Daemons) => status::daemons(controller, uid).and_then(json),
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,

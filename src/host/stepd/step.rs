@@ -117,7 +117,7 @@ async fn run_and_record<E: Env>(
     let begun = match joined {
         Ok(joined) => {
             downlink = Some(joined);
-            match limited {
+            match limited.clone() {
                 Ok(()) => Step::begin((env, setup), order, links, &name, dir, &mut downlink).await,
                 Err(text) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, text)),
             }
@@ -136,7 +136,7 @@ async fn run_and_record<E: Env>(
             let srun = Srun { setup, order };
             // srun waits for every task that the response does not list.
             let none: Vec<(u32, u32)> = order.tasks.iter().map(|task| (0, *task)).collect();
-            match links.spank.has_failed() {
+            match links.spank.has_failed() || limited.is_err() {
                 true => Box::pin(fail_tasks(setup, order, errno)).await,
                 false => srun.launched(errno, &none).await,
             }

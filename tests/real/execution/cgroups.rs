@@ -1,9 +1,10 @@
 //! cgroup constraints on memory, cores and devices (cgroup.conf).
 
 use std::fs;
+use std::path::Path;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Client, Cluster, Release, Shape, releases, skip};
+use flurm_tests::{Client, Cluster, Release, Shape, eventually, releases, skip};
 
 use crate::execution::programs::program;
 use crate::{UNTIL_FINISHED, alice, each_release_on, ended, finish, first_text, with_releases};
@@ -24,7 +25,7 @@ fn constrained_with(
     test: impl Fn(&Cluster, &Client),
 ) {
     let conf = format!("CgroupPlugin=cgroup/v1\n{conf}\n");
-    let prepare = |dir: &std::path::Path| {
+    let prepare = |dir: &Path| {
         fs::write(dir.join("cgroup.conf"), &conf).expect("cgroup.conf");
     };
     with_releases(&releases(applicable), Cluster::prepared(shape, prepare), |cluster, client| {
@@ -143,7 +144,7 @@ fn cores_of_others_cannot_be_used() {
 fn unallocated_devices_are_denied() {
     let shape = node().line("GresTypes=gpu").node_words("Gres=gpu:2");
     let conf = "CgroupPlugin=cgroup/v1\nConstrainDevices=yes\n";
-    let prepare = |dir: &std::path::Path| {
+    let prepare = |dir: &Path| {
         fs::write(dir.join("cgroup.conf"), conf).expect("cgroup.conf");
         // Two devices that exist everywhere and that jobs do not need.
         fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/full\nName=gpu File=/dev/zero\n")
@@ -165,6 +166,91 @@ fn unallocated_devices_are_denied() {
         client.run("scancel", &[&first.to_string()]).ok();
         ended(client, first);
         cluster.wait_idle();
+    });
+}
+
+/// Writes a cgroup.conf under which only the given v1 hierarchies of this host are visible.
+fn show_only_v1(dir: &Path, controllers: &[&str], conf: &str) {
+    let mountpoint = dir.join("cgroup");
+    fs::create_dir(&mountpoint).expect("a directory for the links");
+    for controller in controllers {
+        let hierarchy = Path::new("/sys/fs/cgroup").join(controller);
+        std::os::unix::fs::symlink(hierarchy, mountpoint.join(controller)).expect("a link");
+    }
+    let conf = format!("CgroupMountpoint={}\n{conf}", mountpoint.display());
+    fs::write(dir.join("cgroup.conf"), conf).expect("cgroup.conf");
+}
+
+fn has_v1() -> bool {
+    Path::new("/sys/fs/cgroup/freezer/cgroup.procs").exists()
+}
+
+#[test]
+fn v1_alone_tracks_and_limits_a_job_across_a_restart() {
+    if against_slurm() || !has_v1() {
+        return skip("needs flurmd and the v1 hierarchies; see ci/guest");
+    }
+    let shape = node().cpus(2).node_words("Sockets=1 CoresPerSocket=2 Gres=gpu:1");
+    let shape = shape.line("SelectTypeParameters=CR_Core_Memory").line("GresTypes=gpu");
+    let cluster = Cluster::prepared(&shape, |dir| {
+        let conf = "ConstrainCores=yes\nConstrainDevices=yes\nConstrainRAMSpace=yes\n";
+        show_only_v1(dir, &["freezer", "memory", "cpuset", "devices", "cpuacct"], conf);
+        fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/full\n").expect("gres.conf");
+    });
+    let client = alice(&cluster);
+    let script = format!(
+        "env -i setsid --fork sh -c 'echo $$ > stray; exec sleep 600'; {UNTIL_FINISHED}\n\
+         taskset -pc 0-1 $$ > /dev/null 2>&1\n\
+         {{ nproc; head -c0 /dev/full || echo denied; {ALLOCATE} || echo killed; }} > report"
+    );
+    let id = client.sbatch(&["-n1", "--mem=60"], &script);
+    let stray = Path::new("/proc").join(first_text(&cluster.work().join("stray")).trim());
+    let cgroups = fs::read_to_string(stray.join("cgroup")).expect("the daemonized process");
+    let in_job =
+        |key: &str| cgroups.lines().any(|line| line.contains(key) && line.contains("_job"));
+    assert!(in_job(":freezer:") && !in_job("0::"), "{cgroups}");
+
+    cluster.stop("n1");
+    cluster.start_daemon("n1");
+    finish(&cluster, id);
+    assert_eq!(ended(&client, id).get("JobState"), "OUT_OF_MEMORY");
+    assert_eq!(first_text(&cluster.work().join("report")), "1\ndenied\nkilled\n");
+    cluster.wait_idle();
+    let command_line = fs::read(stray.join("cmdline")).unwrap_or_default();
+    assert_eq!(command_line, b"", "the daemonized process was killed");
+}
+
+#[test]
+fn a_limit_that_cannot_be_enforced_fails_jobs_and_the_next_start() {
+    if against_slurm() {
+        return skip("Slurm 22.05 has no CgroupPlugin=disabled");
+    }
+    let write = |dir: &Path, conf: &str| {
+        let conf = format!("CgroupPlugin=disabled\n{conf}");
+        fs::write(dir.join("cgroup.conf"), conf).expect("cgroup.conf");
+    };
+    let cluster = Cluster::prepared(&node(), |dir| write(dir, ""));
+    let client = alice(&cluster);
+    let cgroups = client.run("srun", &["cat", "/proc/self/cgroup"]).ok();
+    assert!(!cgroups.contains("/flurm_"), "{cgroups}");
+
+    write(&cluster.folder, "ConstrainRAMSpace=yes\n");
+    cluster.client().run("scontrol", &["reconfigure"]).ok();
+    eventually("steps are refused", || match client.run("srun", &["--mem=60", "true"]).status {
+        0 => Err("the step ran"),
+        _ => Ok(()),
+    });
+    let id = client.sbatch(&["--mem=60", "--no-requeue"], "touch ran");
+    assert_eq!(ended(&client, id).get("JobState"), "FAILED");
+    assert!(!cluster.work().join("ran").exists());
+    assert!(client.node("n1").get("State").contains("DRAIN"));
+
+    cluster.stop("n1");
+    cluster.start_daemon("n1");
+    eventually("flurmd refuses to start", || {
+        let log = cluster.tail("n1");
+        let is_refused = log.contains("fatal: cannot enforce the limits of cgroup.conf");
+        if is_refused { Ok(()) } else { Err(log) }
     });
 }
 

@@ -16,9 +16,22 @@ pub const RUN_ENTRY: &str = "FLURM_RUN=";
 pub const CLIENT_ENTRY: &str = "FLURM_CLIENT=";
 
 /// Prefix of the hexadecimal attempt ID in the last entry of a credential's alias list.
-/// Credentials before 24.11 have
-/// no SLUID, and stock daemons only search that list for node names.
+/// Credentials before 24.11 have no SLUID.
 pub const ATTEMPT_MARK: &str = "flurm-attempt:";
+
+/// Entry of a credential's alias list if some of its nodes run slurmd.
+pub const MIXED_MARK: &str = "flurm-mixed";
+
+/// Returns the end of the alias list of a credential that slurmd reads too. slurmd 22.05 refuses a
+/// list that does not split into `name:address:host`, hence the third field.
+pub fn mixed_aliases(attempt: u64) -> String {
+    format!("{MIXED_MARK},{ATTEMPT_MARK}{attempt:x}:slurmd")
+}
+
+/// Whether some nodes of a credential run slurmd.
+pub fn has_slurmd(body: &CredentialBody) -> bool {
+    body.job_alias_list.iter().flat_map(|list| list.split(',')).any(|entry| entry == MIXED_MARK)
+}
 
 /// The GRES has device files (`gres.h`).
 pub const GRES_CONF_HAS_FILE: u32 = 1 << 1;
@@ -47,7 +60,7 @@ pub fn attempt_of(body: &CredentialBody) -> u64 {
         return body.step_id.sluid;
     }
     let last = body.job_alias_list.as_deref().and_then(|list| list.rsplit(',').next());
-    let marked = last.and_then(|entry| entry.strip_prefix(ATTEMPT_MARK));
+    let marked = last.and_then(|entry| entry.strip_prefix(ATTEMPT_MARK)?.split(':').next());
     marked.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }
 

@@ -1,0 +1,131 @@
+//! The layout of a job and its steps in 22.05, which predates the step manager's records.
+
+use flurm_wire::codec::{Count16, Flag8};
+use flurm_wire::records::{SELECT_CONS_TRES, SWITCH_NONE, SelectJobInfo};
+use flurm_wire::{Codec, DecodeError, NO_VAL, Reader, Wire};
+
+use super::fields::{is_marked, read_fields, unless_no_val};
+use super::{JobStateDetails, JobStateRecord, StepStateRecord};
+
+const JOB_COMPLETING: u32 = 1 << 15;
+const WAIT_PROLOG: u32 = 36;
+const DETAILS_MARKER: u16 = 0xdddd;
+const STEP_MARKER: u16 = 0xbbbb;
+const SELECT_CONS_RES: u32 = 101;
+const SELECT_LINEAR: u32 = 102;
+
+pub(super) fn fill(job: &mut JobStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
+    read_fields!(r => job: array_job_id, array_task_id);
+    job.array_recs = unless_no_val(r)?;
+    read_fields!(r => job:
+        assoc_id, batch_features, container, delay_boot, job_id, user_id, group_id, time_limit,
+        time_min, priority, alloc_sid, total_cpus, total_nodes, cpu_cnt, exit_code, derived_ec,
+        db_index, resv_id, next_step_id, het_job_id, het_job_id_set, het_job_offset, qos_id,
+        req_switch, wait4switch, profile, db_flags, last_sched_eval, preempt_time, start_time,
+        end_time, end_time_exp, suspend_time, pre_sus_time, resize_time, tot_sus_time, deadline,
+        site_factor, direct_set_prio, job_state, kill_on_node_fail, batch_flag, mail_type,
+        state_reason, state_reason_prev_db, reboot, restart_cnt, wait_all_nodes, warn_flags,
+        warn_signal, warn_time, limit_set, state_desc, resp_host, alloc_resp_port, other_port,
+    );
+    let _power_flags = r.u8()?;
+    read_fields!(r => job: start_protocol_ver, billable_tres);
+    if job.job_state & JOB_COMPLETING != 0 {
+        read_fields!(r => job: nodes_completing);
+    }
+    if job.state_reason == WAIT_PROLOG {
+        read_fields!(r => job: nodes_pr);
+    }
+    read_fields!(r => job:
+        nodes, partition, name, user_name, wckey, alloc_node, account, admin_comment, comment,
+        gres_used, network, licenses, mail_user, mcs_label, resv_name, batch_host, burst_buffer,
+        burst_buffer_state, system_comment,
+    );
+    job.select_jobinfo = select_info(r)?;
+    job.job_resrcs = unless_no_val(r)?;
+    read_fields!(r => job: spank_job_env);
+    job.gres_list_req = Count16::decode(r)?;
+    job.gres_list_alloc = Count16::decode(r)?;
+    if is_marked(r, DETAILS_MARKER)? {
+        job.details = Some(Box::new(details(r)?));
+    }
+    let steps = job.steps.insert(Vec::new());
+    while is_marked(r, STEP_MARKER)? {
+        steps.push(step(r)?);
+    }
+    read_fields!(r => job:
+        bit_flags, tres_alloc_str, tres_fmt_alloc_str, tres_req_str, tres_fmt_req_str, clusters,
+    );
+    if is_marked(r, 1)? {
+        job.fed_details = Some(Wire::decode(r)?);
+    }
+    read_fields!(r => job:
+        origin_cluster, cpus_per_tres, mem_per_tres, tres_bind, tres_freq, tres_per_job,
+        tres_per_node, tres_per_socket, tres_per_task, selinux_context,
+    );
+    Ok(())
+}
+
+fn details(r: &mut Reader<'_>) -> Result<JobStateDetails, DecodeError> {
+    let mut details = JobStateDetails::default();
+    read_fields!(r => details:
+        orig_min_cpus, orig_max_cpus, min_nodes, max_nodes, num_tasks, acctg_freq, contiguous,
+        core_spec, orig_cpus_per_task, nice, ntasks_per_node, requeue, task_dist, share_res,
+        whole_node, cpu_bind, cpu_bind_type, mem_bind, mem_bind_type,
+    );
+    // Repeated in `mc`.
+    let _plane_size = r.u16()?;
+    read_fields!(r => details:
+        open_mode, overcommit, prolog_running, orig_pn_min_cpus, orig_pn_min_memory,
+        pn_min_tmp_disk, cpu_freq_min, cpu_freq_max, cpu_freq_gov, begin_time, accrue_time,
+        submit_time, req_nodes, exc_nodes, features, cluster_features, prefer, features_use,
+        depend_list, dependency, orig_dependency, std_err, std_in, std_out, submit_line, work_dir,
+    );
+    details.mc = Flag8::decode(r)?;
+    read_fields!(r => details: argv, env_sup);
+    details.crontab_entry = Flag8::decode(r)?;
+    read_fields!(r => details: env_hash, script_hash);
+    Ok(details)
+}
+
+fn step(r: &mut Reader<'_>) -> Result<StepStateRecord, DecodeError> {
+    let mut step = StepStateRecord::default();
+    read_fields!(r => step:
+        step_id, step_het_comp, cyclic_alloc, srun_pid, port, cpus_per_task, container,
+        resv_port_cnt, state, start_protocol_ver, flags, cpu_count, pn_min_memory, exit_code,
+    );
+    if step.exit_code != NO_VAL {
+        read_fields!(r => step: exit_node_bitmap);
+    }
+    read_fields!(r => step:
+        core_bitmap_job, time_limit, cpu_freq_min, cpu_freq_max, cpu_freq_gov, start_time,
+        pre_sus_time, tot_sus_time, host, resv_ports, name, network,
+    );
+    step.gres_list_req = Count16::decode(r)?;
+    step.gres_list_alloc = Count16::decode(r)?;
+    if is_marked(r, 1)? {
+        step.step_layout = Some(Wire::decode(r)?);
+    }
+    // Plugin data has no length in this release, so unknown data cannot be skipped.
+    if r.u8()? != 0 && r.u32()? != SWITCH_NONE {
+        return Err(r.invalid(
+            "step has data of a switch plugin other than switch/none; let running steps finish",
+        ));
+    }
+    step.select_jobinfo = select_info(r)?;
+    read_fields!(r => step:
+        tres_alloc_str, tres_fmt_alloc_str, cpus_per_tres, mem_per_tres, submit_line, tres_bind,
+        tres_freq, tres_per_step, tres_per_node, tres_per_socket, tres_per_task,
+    );
+    step.jobacct = Flag8::decode(r)?;
+    read_fields!(r => step: memory_allocated);
+    Ok(step)
+}
+
+/// Reads the select plugin's ID. Only select/cray_aries has data after it.
+fn select_info(r: &mut Reader<'_>) -> Result<SelectJobInfo, DecodeError> {
+    let info = SelectJobInfo::decode(r)?;
+    match info.plugin_id {
+        SELECT_CONS_RES | SELECT_LINEAR | SELECT_CONS_TRES => Ok(info),
+        _ => Err(r.invalid("data of a select plugin other than cons_tres, cons_res and linear")),
+    }
+}

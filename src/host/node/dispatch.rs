@@ -15,8 +15,9 @@ use flurm_node::ledger::{LaunchVerdict, TerminateVerdict};
 use flurm_node::machine;
 use flurm_node::programs::JobExit;
 use flurm_node::termination::{self, signals};
-use flurm_node::trial::adapt_signal;
+use flurm_node::trial::{adapt_returned, adapt_signal};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Net, Peer, Proc};
+use flurm_wire::frame::FrameError;
 use flurm_wire::header::Returned;
 use flurm_wire::launch_fields::{run_of, term_of};
 use flurm_wire::messages::{NodeEnergy, PingSlurmd, RcMsg, ReturnCode, SignalTasks, kill_flags};
@@ -48,6 +49,7 @@ static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(60),
 );
 const SIGKILL: u16 = 9;
+const REGISTRATION_REQUEST: u16 = flurm_wire::names::REQUEST_NODE_REGISTRATION_STATUS;
 /// Maximum tries to signal a step whose tasks are about to start.
 const SIGNAL_TRIES_MAX: u32 = 30;
 const SIGNAL_PAUSE: Duration = Duration::from_millis(100);
@@ -114,6 +116,9 @@ async fn session<E: Env>(
         Ok(frame) => (frame.header.release, respond(daemon, &frame, peer).await),
         Err(error) => {
             tracing::info!(target: NODE_RPC, "refused a message: {error}");
+            if matches!(error, FrameError::Version { msg_type: REGISTRATION_REQUEST, .. }) {
+                register::register_for_old_request(daemon);
+            }
             let message = code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET);
             (Release::NEWEST, Reply::of(message, crate::auth::munge::UID_ANY))
         }
@@ -202,7 +207,8 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     };
     // 22.05 has no unsigned replies.
     let reader = (from_user || frame.header.release < Release::V23_02).then_some(uid);
-    Reply { message, reader, returned: branches.answers().await }
+    let returned = branches.answers().await.into_iter().map(adapt_returned).collect();
+    Reply { message, reader, returned }
 }
 
 /// Authenticates a request. If a controller's request verifies only with the keys on disk, this

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_base::{AttemptId, JobId};
+use flurm_base::{AttemptId, JobId, Span};
 use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _, Proc};
@@ -38,6 +38,8 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
+/// Minimum interval between registrations for unauthenticated requests.
+const OLD_REQUEST_INTERVAL: Span = Span::secs(5);
 /// Maximum size of a `/proc` file, bytes.
 const TEXT_MAX: usize = 1 << 20;
 
@@ -102,6 +104,19 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     daemon.registrar().busy.store(false, Ordering::Release);
 }
 
+/// Registers for a request in a protocol older than any that FLURM reads. slurmctld uses its oldest
+/// for a node that it has no record of.
+///
+/// The request cannot be authenticated, so at most one in [`OLD_REQUEST_INTERVAL`] is obeyed.
+pub(crate) fn register_for_old_request<E: Env>(daemon: &NodeDaemon<E>) {
+    let now = daemon.env().clock().monotonic();
+    let due = |next: u64| (next <= now.0).then(|| (now + OLD_REQUEST_INTERVAL).0);
+    let next = &daemon.registrar().next_old_request;
+    if next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok() {
+        crate::task::detach::<E>(register_now(daemon.clone()));
+    }
+}
+
 /// Sends a registration. Unless flurmctld is expected and answers, identifies the controller too.
 async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
     let send = async || {
@@ -109,8 +124,9 @@ async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
         daemon.setup().controllers().ask(&message, &mut 0).await
     };
     let unidentified = || RpcError::NotSent("no controller was identified".to_owned());
-    // slurmctld's answer to a dynamic node is the same as flurmctld's.
-    if slurmctld(daemon).is_some() || daemon.dynamic().is_some() {
+    // slurmctld answers a dynamic node as flurmctld does, and keeps the first report of a node's
+    // cores for its GRES.
+    if slurmctld(daemon).is_some() || daemon.dynamic().is_some() || daemon.conf().gres.is_some() {
         return if discover(daemon).await { send().await } else { Err(unidentified()) };
     }
     let began = daemon.env().clock().monotonic();
@@ -192,19 +208,33 @@ async fn tmp_disk_mib<E: Env>(daemon: &NodeDaemon<E>) -> u32 {
     }
 }
 
+/// Returns the processors to report: those found, or the configured ones if they are unknown.
+///
+/// slurmctld sizes its core bitmaps by the report, so it gets the configured ones unless the
+/// hardware is short of them, as from slurmd.
+async fn processors<E: Env>(daemon: &NodeDaemon<E>) -> machine::Processors {
+    let node = daemon.conf();
+    let configured = machine::Processors {
+        cpus: node.cpus,
+        sockets: node.sockets,
+        cores_per_socket: node.cores_per_socket,
+        threads_per_core: node.threads_per_core,
+    };
+    let found = machine::processors(&detect::cpuinfo(daemon.env()).await);
+    let overrides = daemon.setup().conf().slurmd_parameters.has("config_overrides");
+    let is_slurmctld = slurmctld(daemon).is_some();
+    let is_reported =
+        |found: &machine::Processors| !is_slurmctld || !overrides && found.cpus < configured.cpus;
+    found.filter(is_reported).unwrap_or(configured)
+}
+
 async fn registration<E: Env>(daemon: &NodeDaemon<E>) -> NodeRegistration {
     let conf = daemon.conf();
     let clock = daemon.env().clock();
     let now = clock.wall();
     let (meminfo, loadavg) = texts(daemon).await;
     let memory = machine::memory(&meminfo);
-    let found = machine::processors(&detect::cpuinfo(daemon.env()).await);
-    let found = found.unwrap_or(machine::Processors {
-        cpus: conf.cpus,
-        sockets: conf.sockets,
-        cores_per_socket: conf.cores_per_socket,
-        threads_per_core: conf.threads_per_core,
-    });
+    let found = processors(daemon).await;
     let release = text(daemon, "/proc/sys/kernel/osrelease").await;
     let version = text(daemon, "/proc/sys/kernel/version").await;
     let os = text(daemon, "/proc/sys/kernel/ostype").await;

@@ -1,7 +1,8 @@
 //! Rewrites a node's messages for Slurm's daemons, which do not validate what a node sends.
 
 use flurm_base::{AttemptId, JobId};
-use flurm_wire::messages::{JobAcct, StepComplete};
+use flurm_wire::header::Returned;
+use flurm_wire::messages::{JobAcct, ReturnCode, StepComplete};
 use flurm_wire::{Message, Release, StepId};
 
 use super::Controller;
@@ -46,6 +47,15 @@ pub fn adapt_step_complete(controller: &Controller, end: &mut StepComplete) {
         hide_counted_attempt(&mut end.step_id);
     }
     end.jobacct = end.jobacct.take().and_then(|usage| fit_usage(controller, usage));
+}
+
+/// Prepares another node's reply for the list in a forwarded request's reply, by dropping the text
+/// of an error. Slurm unpacks such an entry without the text, and crashes when it packs it again.
+pub fn adapt_returned(mut entry: Returned) -> Returned {
+    if let Message::ResponseSlurmRcMsg(reply) = &entry.message {
+        entry.message = Message::ResponseSlurmRc(ReturnCode { return_code: reply.return_code });
+    }
+    entry
 }
 
 /// slurmctld looks a job up by its SLUID if there is one.

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, Shape};
+use flurm_tests::{Client, Cluster, Shape};
 
 use crate::{alice, ended};
 
@@ -122,18 +122,21 @@ fn srun_starts_programs_of_mpich_and_an_abort_ends_them() {
 #[test]
 fn pmi2_tasks_exchange_data() {
     let cluster = Cluster::start(&Shape::small());
-    build(&cluster, "cc", EXCHANGE, "exchange", &["-lpmi2"]);
-    crate::each_release_on(cluster, |cluster, client| {
-        let ran = client.run("srun", &["--mpi=pmi2", FOUR[0], FOUR[1], "./exchange"]);
-        let expected = [
-            "0 of 4: 1 card-1 port-9",
-            "1 of 4: 4 - port-9",
-            "2 of 4: 9 card-3 port-9",
-            "3 of 4: 0 - port-9",
-        ];
-        assert_eq!(sorted(&ran.ok()), expected);
-        cluster.wait_idle();
-    });
+    crate::each_release_on(cluster, exchange_data);
+}
+
+/// Runs four PMI2 tasks on two nodes and checks what they have exchanged.
+pub(crate) fn exchange_data(cluster: &Cluster, client: &Client) {
+    build(cluster, "cc", EXCHANGE, "exchange", &["-l:libpmi2.a"]);
+    let ran = client.run("srun", &["--mpi=pmi2", FOUR[0], FOUR[1], "./exchange"]);
+    let expected = [
+        "0 of 4: 1 card-1 port-9",
+        "1 of 4: 4 - port-9",
+        "2 of 4: 9 card-3 port-9",
+        "3 of 4: 0 - port-9",
+    ];
+    assert_eq!(sorted(&ran.ok()), expected);
+    cluster.wait_idle();
 }
 
 #[test]

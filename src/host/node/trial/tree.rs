@@ -5,6 +5,7 @@ use flurm_base::{AttemptId, JobId};
 use flurm_node::ledger::Phase;
 use flurm_node::trial::Parent;
 use flurm_rt::{Env, Fs};
+use flurm_wire::launch_fields::has_slurmd;
 use flurm_wire::messages::StepComplete;
 use flurm_wire::records::CredentialBody;
 use flurm_wire::{Errno, Message, Release};
@@ -21,8 +22,7 @@ pub(crate) fn parent<E: Env>(
     body: &CredentialBody,
     release: Release,
 ) -> Option<Parent> {
-    let is_mixed = slurmctld(daemon).is_some()
-        || body.job_alias_list.as_deref().is_some_and(|list| list.ends_with(":slurmd"));
+    let is_mixed = slurmctld(daemon).is_some() || has_slurmd(body);
     let hostlist = body.step_hostlist.as_deref().filter(|_| is_mixed);
     Parent::of(hostlist, &daemon.conf().name, release)
 }

@@ -32,6 +32,8 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("host_trims_unstored_records", "outbox entries are dropped before a quorum has stored them"),
     ("host_skips_missing_history", "a controller that missed trimmed entries does not fetch them"),
     ("host_finalizes_unasked", "an upgrade is finalized although a controller is too old"),
+    ("host_imports_over_served_state", "a repeated import replaces a queue that has changed"),
+    ("model_import_restarts_job_ids", "job IDs begin at FirstJobId after an import"),
     ("host_ignores_digests", "a replica whose state differs keeps serving"),
     ("host_starts_jobs_before_nodes_register", "a new epoch starts jobs that may still be running"),
     ("host_kills_once", "processes that outlive one SIGKILL count as gone"),

@@ -42,7 +42,7 @@ pub use job::admission::is_accepted;
 pub use job::allocate::not_now;
 pub use job::cron::refused as crontab_refused;
 pub use job::kill::committed_many;
-pub use job::submit::{Submitter, batch_job, owner_uid};
+pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;
 pub use job::update_admission::changes_association;
 pub use launch::prepare::UnsignedPrepare;

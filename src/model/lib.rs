@@ -36,6 +36,7 @@ pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
 pub use cluster::data::DataGrowth;
 pub use cluster::epoch::{JOB_IDS_SKIPPED_PER_DAY, NewEpoch};
+pub use cluster::import::Import;
 pub use cluster::orders::Order;
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::version::{CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_POLICY, ClusterAct};

@@ -19,6 +19,11 @@ macro_rules! reasons {
                 match self { $(Self::$name => $number,)* }
             }
 
+            /// The reason with a numeric value of Slurm's protocol.
+            pub fn from_number(number: u32) -> Option<Self> {
+                [$(Self::$name,)*].into_iter().find(|reason| reason.number() == number)
+            }
+
             /// The name that squeue prints.
             pub const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }

@@ -2,6 +2,7 @@
 
 mod conf_check;
 pub mod explain;
+mod migrate;
 mod operate;
 pub mod whatif;
 pub mod wire_tool;
@@ -98,6 +99,9 @@ enum Command {
         #[arg(long, value_name = "INDEX")]
         skip_entry: Vec<u64>,
     },
+    /// Move a Slurm site to FLURM.
+    #[command(subcommand)]
+    Migrate(migrate::Command),
     /// Validate configuration files, and compare or roll back the one in force.
     #[command(subcommand)]
     Conf(ConfCommand),
@@ -172,6 +176,7 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
         }
         Command::Conf(ConfCommand::Check(options)) => Ok(conf_check::run(&conf?, options)),
         Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?),
+        Command::Migrate(command) => command.run(&conf?),
         Command::Wire(wire) => wire.execute(),
         Command::Version => Ok(print_version()),
     }

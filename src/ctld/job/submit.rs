@@ -54,10 +54,7 @@ pub struct Submitter<'a> {
 }
 
 /// Translates a request for an allocation: a job without a script.
-pub(crate) fn allocation_job(
-    desc: &JobDesc,
-    submitter: &Submitter<'_>,
-) -> Result<JobSpec, Refused> {
+pub fn allocation_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refused> {
     refuse_unsupported(desc)?;
     job(desc, submitter, None)
 }

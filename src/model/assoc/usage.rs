@@ -101,6 +101,24 @@ impl Usage {
         Self { at, reset: at, billing: raw_s.saturating_mul(1_000), ..Self::default() }
     }
 
+    /// Usage that another controller has accumulated until `at`, including that of running jobs.
+    /// `tres_s` has TRES-seconds by name; billing is given by `raw_s`.
+    pub fn imported(at: Time, raw_s: f64, wall_s: f64, tres_s: &[(String, f64)]) -> Self {
+        let millis = |seconds: f64| (seconds * 1_000.0).round() as u64;
+        let (billing, wall) = (millis(raw_s), millis(wall_s));
+        let mut usage = Self { at, reset: at, billing, wall, ..Self::default() };
+        for (name, seconds) in tres_s.iter().filter(|(_, seconds)| *seconds > 0.0) {
+            match name.as_str() {
+                "cpu" => usage.cpus = millis(*seconds),
+                "mem" => usage.memory_mb = millis(*seconds),
+                "node" => usage.nodes = millis(*seconds),
+                "billing" => {}
+                _ => _ = usage.others.insert(name.clone(), millis(*seconds)),
+            }
+        }
+        usage
+    }
+
     /// The time of the last reset.
     pub(crate) fn reset(&self) -> Time {
         self.reset

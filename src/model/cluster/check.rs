@@ -66,7 +66,7 @@ impl Cluster {
         ensure(kept, || format!("node {name}: a user-exclusive job shares it with another user"))
     }
 
-    fn check_job(&self, job: &Job) -> Result<(), String> {
+    pub(super) fn check_job(&self, job: &Job) -> Result<(), String> {
         let open = job.allocation.as_deref().is_some_and(Allocation::is_open);
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         let completing = job.flags.has(JobFlags::COMPLETING);

@@ -185,7 +185,7 @@ impl Cluster {
     }
 
     /// Starts to track the job's current attempt. Returns the record of its script, if that is new.
-    fn track(&mut self, id: JobId) -> Option<Record> {
+    pub(super) fn track(&mut self, id: JobId) -> Option<Record> {
         let job = &self.jobs[&id];
         let earlier = self.tracker.jobs.get(&id);
         if earlier.is_some_and(|earlier| earlier.attempt == job.attempt) {

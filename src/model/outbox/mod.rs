@@ -5,6 +5,7 @@
 //! leader trims the entries that are safe. History therefore stays out of Raft snapshots.
 
 mod cluster_records;
+mod import;
 mod jobs;
 pub(crate) mod record;
 mod steps;

@@ -29,8 +29,8 @@ const ELECTION_BITS: u32 = 32;
 /// Names the complete copy of the old files while they are being replaced.
 const REPLACING_FILE: &str = "replacing";
 const NAME_BYTES_MAX: usize = 256;
-const INTERRUPTED: &str =
-    "`flurm recover`, `flurm restore` or `flurmctld -c` was interrupted; run it again";
+const INTERRUPTED: &str = "`flurm recover`, `flurm restore`, `flurm migrate import` or \
+    `flurmctld -c` was interrupted; run it again";
 
 /// The epoch of a term; 0 until the cluster has been recovered.
 pub(crate) fn epoch_of(term: u64) -> u64 {
@@ -44,6 +44,12 @@ async fn raft_files<F: Fs>(fs: &F, folder: &Path) -> io::Result<Vec<String>> {
         log::is_log_file(name) || [SNAPSHOT_FILE, JOINING_FILE].contains(&name.as_str())
     };
     Ok(names.filter(is_own).collect())
+}
+
+/// Whether the member has a log or snapshot of a cluster that it has joined.
+pub async fn has_state<F: Fs>(fs: &F, folder: &Path) -> io::Result<bool> {
+    let names = raft_files(fs, folder).await?;
+    Ok(!names.is_empty() && names.iter().all(|name| name != JOINING_FILE))
 }
 
 /// The copy that an interrupted replacement has left.

@@ -16,7 +16,7 @@ use self::side_files::{SIDE_FILES, Site};
 use crate::conf_files;
 
 /// Options of `flurm conf check`.
-#[derive(Clone, Copy, Debug, clap::Args)]
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(super) struct Options {
     /// Also list the settings that are honoured.
     #[arg(short, long)]

@@ -1,8 +1,9 @@
 //! Begins a new epoch in the data directory of a stopped controller: `flurm recover`,
-//! `flurm restore` and `flurmctld -c`.
+//! `flurm restore`, `flurm migrate import` and `flurmctld -c`.
 //!
 //! The controller then starts as the only voter, and adds the others once they are empty.
 
+mod import;
 mod replay;
 mod restore;
 
@@ -14,6 +15,7 @@ use flurm_raft::Config as RaftConfig;
 use flurm_raft::offline::Replacement;
 use flurm_rt::{Clock, Env, FolderLock};
 
+pub use import::{SLURM_JOB_STATE, initial_config};
 pub use replay::Replayed;
 
 use crate::auth::settings::{Own, Role};
@@ -77,6 +79,7 @@ impl<E: Env> Stopped<E> {
     /// # Errors
     /// A file cannot be written.
     pub async fn clear(&self) -> Result<(), String> {
+        self.forget_import().await?;
         if self.identity.position != Some(0) {
             tracing::warn!(
                 "-c: joining with empty state; only the first controller clears the queue"
@@ -109,9 +112,17 @@ impl<E: Env> Stopped<E> {
         let controllers = members::merge(&[], &self.config.members)?;
         let act = ClusterAct::BeginEpoch(NewEpoch { job_id_next, controllers });
         cluster.apply(&Command::OfCluster { at: self.setup.env().clock().wall(), act });
+        self.install(replacement, &cluster).await
+    }
+
+    async fn install(
+        &self,
+        replacement: Replacement<'_, E>,
+        cluster: &Cluster,
+    ) -> Result<Begun, String> {
         let begun = Begun { epoch: cluster.epoch(), former_files: replacement.copy().to_owned() };
         let written = async {
-            replacement.seed(begun.epoch, Box::new(SnapshotEncoder::new(&cluster))).await?;
+            replacement.seed(begun.epoch, Box::new(SnapshotEncoder::new(cluster))).await?;
             replacement.finish().await
         };
         written.await.map_err(|error| self.unwritable(&error))?;

@@ -1,0 +1,39 @@
+//! The differences between Slurm's state and its import.
+
+use std::collections::BTreeMap;
+
+/// The consequence of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Something cannot be carried. The import needs the administrator's consent.
+    Lost,
+    /// It is carried, with a difference.
+    Changed,
+}
+
+/// Findings, grouped by cause so that a thousand similar jobs make one entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings(BTreeMap<(Severity, String), Vec<String>>);
+
+impl Findings {
+    /// Notes that `subject`, such as `job 7`, cannot be carried.
+    pub fn lost(&mut self, subject: impl Into<String>, cause: impl Into<String>) {
+        self.0.entry((Severity::Lost, cause.into())).or_default().push(subject.into());
+    }
+
+    /// Notes that `subject` is carried with a difference.
+    pub fn changed(&mut self, subject: impl Into<String>, difference: impl Into<String>) {
+        self.0.entry((Severity::Changed, difference.into())).or_default().push(subject.into());
+    }
+
+    /// Each cause with its subjects, losses first. The texts may contain users' text.
+    pub fn iter(&self) -> impl Iterator<Item = (Severity, &str, &[String])> {
+        self.0.iter().map(|((severity, cause), subjects)| (*severity, &cause[..], &subjects[..]))
+    }
+
+    /// The number of subjects that cannot be carried.
+    pub fn lost_count(&self) -> usize {
+        let lost = self.iter().filter(|(severity, ..)| *severity == Severity::Lost);
+        lost.map(|(_, _, subjects)| subjects.len()).sum()
+    }
+}

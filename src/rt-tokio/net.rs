@@ -148,6 +148,13 @@ impl Net for Network {
         TcpStream::from_std(fd_passing::take()?).ok().map(Stream::Tcp)
     }
 
+    fn acknowledge(stream: &Stream) {
+        if let Stream::Tcp(stream) = stream {
+            // A failure only costs time.
+            let _ = stream.set_quickack(true);
+        }
+    }
+
     fn hung_up(stream: &Stream) -> bool {
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
         loop {

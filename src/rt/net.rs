@@ -75,6 +75,9 @@ pub trait Net: Send + Sync + 'static {
     /// True when the peer has closed its sending side and nothing remains to be read: the client
     /// hung up. Must not consume data.
     fn hung_up(stream: &Self::Stream) -> bool;
+    /// Acknowledges received data at once (`TCP_QUICKACK`). A peer without `TCP_NODELAY` that writes
+    /// a message in parts otherwise waits 40 ms for a delayed acknowledgement.
+    fn acknowledge(_stream: &Self::Stream) {}
 }
 
 /// A listening socket.

@@ -102,6 +102,8 @@ impl<E: Env> Client<E> {
     async fn read_reply(&mut self) -> Result<Vec<u8>, String> {
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix).await.map_err(|error| error.to_string())?;
+        // slurmdbd writes the length and the body separately.
+        <E::Net as Net>::acknowledge(&self.stream);
         let length =
             persist::length(prefix, frame::REPLY_BYTES_MAX).map_err(|error| error.to_string())?;
         let mut reply = Vec::new();

@@ -58,6 +58,10 @@ impl Draft {
             Ok((reply, true)) => reply,
             unchanged => return Some(unchanged.map(|(reply, _)| reply)),
         };
+        // The commit would fail as well, but not every sacctmgr reports that.
+        if let Err(error) = catalog.clone().admit_write() {
+            return Some(Err(Refusal::new(Errno::SLURM_ERROR, error.to_string())));
+        }
         let bytes = self.bytes + request.to_bytes(cx.caller.release()).len();
         let is_operator = committed.is_operator(cx.caller);
         let modifies_jobs = |request: &DbdMessage| matches!(request, DbdMessage::DbdModifyJob(_));

@@ -49,7 +49,8 @@ pub(super) async fn read<E: Env>(
         with_clusters,
         ..ResourceCond::default()
     };
-    let tres = TresCond { with_deleted: 1, ..TresCond::default() };
+    // The only deleted TRES is a placeholder for the first dynamic ID.
+    let tres = TresCond::default();
     let mut all = Entities {
         tres: list!(source, DbdGetTres(tres) => DbdGotTres).await?,
         clusters: listed!(source, |with_deleted| DbdGetClusters(

@@ -4,6 +4,7 @@ mod conf_check;
 pub mod explain;
 mod migrate;
 mod operate;
+mod setup;
 pub mod whatif;
 pub mod wire_tool;
 
@@ -33,6 +34,25 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Run a cluster on this machine, for trials and tests.
+    #[command(subcommand)]
+    Dev(setup::dev::Command),
+    /// Write the configuration of a new cluster
+    ///
+    /// Writes slurm.conf, flurm.conf, cgroup.conf and a key, with embedded accounting,
+    /// and prints the steps that install them on the hosts.
+    #[command(verbatim_doc_comment)]
+    Init(setup::init::Options),
+    /// Check this host's keys, clocks, ports, names, cgroups and limits
+    ///
+    /// Works whether the cluster runs or not, changes nothing, and names a remedy for
+    /// each finding. Run it on every host. Exits with 1 if there is a failure.
+    #[command(verbatim_doc_comment)]
+    Doctor {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Explain why a job is pending
     ///
     /// Prints every reason that blocks the job, its expected start time, and changes
@@ -159,6 +179,9 @@ fn parse<P: Parser>(
 fn execute(cli: Cli) -> Result<ExitCode, String> {
     let conf = startup::conf_path(cli.conf.as_deref()).map_err(|error| error.to_string());
     match cli.command {
+        Command::Dev(command) => command.run(),
+        Command::Init(options) => setup::init::run(&conf?, &options),
+        Command::Doctor { json } => setup::doctor::run(&conf?, json),
         Command::Explain { job } => conf
             .and_then(|conf| explain::run(&conf, &job))
             .map_err(|text| format!("could not explain job {job}: {text}")),

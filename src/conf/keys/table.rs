@@ -146,9 +146,7 @@ pub const GLOBAL: &[Key] = &[
     key("AuthType", Text).default("auth/munge").honoured(),
     key("BackupAddr", Text).honoured(),
     key("BackupController", Text).honoured(),
-    key("BatchStartTimeout", U16)
-        .default("10")
-        .given("a launch is retried until the node acknowledges it"),
+    key("BatchStartTimeout", U16).default("10").honoured(),
     key("BcastExclude", Text).default("/lib,/usr/lib,/lib64,/usr/lib64").by_clients(),
     key("BcastParameters", Text).by_clients(),
     key("BurstBufferParameters", Text),

@@ -2,6 +2,7 @@
 
 mod conf_check;
 pub mod explain;
+mod generate;
 mod migrate;
 mod operate;
 mod setup;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Arg, Parser, Subcommand};
+use clap::{Arg, CommandFactory, Parser, Subcommand};
 
 use crate::daemon::startup;
 
@@ -129,6 +130,9 @@ enum Command {
     // `wire` reads no configuration, so a hidden argument shadows the global `--conf`.
     #[command(arg = Arg::new("conf").long("conf").global(true).hide(true))]
     Wire(Box<wire_tool::Wire>),
+    /// Generate man pages and shell completions.
+    #[command(subcommand)]
+    Generate(generate::Command),
     /// Print the version.
     Version,
 }
@@ -201,6 +205,7 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
         Command::Conf(ConfCommand::Replicated(command)) => command.run(&conf?),
         Command::Migrate(command) => command.run(&conf?),
         Command::Wire(wire) => wire.execute(),
+        Command::Generate(command) => command.run(Cli::command()),
         Command::Version => Ok(print_version()),
     }
 }
@@ -212,8 +217,6 @@ fn print_version() -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     fn cli(line: &str) -> Result<Cli, clap::Error> {

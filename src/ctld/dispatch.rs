@@ -32,6 +32,7 @@ use crate::view::context::ViewContext;
 const JOB_REQUEUE_HOLD: u32 = 1 << 11;
 const JOB_SPECIAL_EXIT: u32 = 1 << 12;
 const JOB_INCOMPLETE: u32 = 1;
+const JOB_LAUNCH_FAILED: u32 = 1 << 8;
 
 /// EAGAIN.
 const AGAIN: u32 = 11;
@@ -258,6 +259,9 @@ fn requeue_job(
     now: Time,
 ) -> Result<Decision, Refused> {
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
+    if requeue.flags & JOB_LAUNCH_FAILED != 0 && named.is_none() {
+        return crate::slurmd::launch_failed(caller, requeue.job.0, cluster, now);
+    }
     let target = match named {
         Some(text) => Target::parse(text, cluster.settings().array_size_max())?,
         None => Target::of(requeue.job.0),

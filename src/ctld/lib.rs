@@ -22,6 +22,7 @@ mod plugins;
 mod policy;
 mod refused;
 mod request;
+pub mod slurmd;
 mod view;
 
 pub use access::identity::Identity;
@@ -40,7 +41,7 @@ pub use flurm_wire::launch_fields::{
 };
 pub use job::admission::is_accepted;
 pub use job::allocate::not_now;
-pub use job::cron::refused as crontab_refused;
+pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::kill::committed_many;
 pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
 pub use job::suspend::SuspendOrder;

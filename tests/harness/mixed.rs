@@ -80,7 +80,8 @@ pub(crate) fn write_cgroup_conf(folder: &Path, kind: Daemons) {
         .expect("write cgroup.conf");
 }
 
-fn select(folder: &Path, name: &str, kind: Daemons) {
+/// Selects a daemon's implementation in a cluster directory, for use with [`Cluster::prepared`].
+pub fn select(folder: &Path, name: &str, kind: Daemons) {
     fs::create_dir_all(folder.join("kind")).expect("create the kind directory");
     let text = kind.release().map_or("flurm", Release::number);
     fs::write(folder.join("kind").join(name), text).expect("record the kind");

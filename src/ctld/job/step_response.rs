@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_model::{Allocation, Job, NodeAllocation, Step};
-use flurm_wire::launch_fields::ATTEMPT_MARK;
+use flurm_wire::launch_fields::{ATTEMPT_MARK, mixed_aliases};
 use flurm_wire::records::{
     Credential, CredentialBody, Identity, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
 };
@@ -47,14 +47,18 @@ impl ViewContext<'_> {
         let step_nodes = shares.iter().filter(own).map(|share| &share.node);
         let known = step.parts.iter().filter_map(|part| self.cluster.node(&part.node));
         let mut aliases: Vec<String> = known.filter_map(crate::node::addresses::alias).collect();
-        aliases.push(format!("{ATTEMPT_MARK}{:x}", job.attempt.0));
+        let is_mixed = crate::slurmd::is_among(self.cluster, step.parts.iter().map(|it| &it.node));
+        aliases.push(match is_mixed {
+            true => mixed_aliases(job.attempt.0),
+            false => format!("{ATTEMPT_MARK}{:x}", job.attempt.0),
+        });
         CredentialBody {
             step_gres_list: crate::node::gres::step_states(self.cluster, shares, step),
             step_id: StepId::numbered(job.id.0, step.number).with_sluid(job.attempt.0),
             step_hostlist: Some(self.host_list(step_nodes)),
             step_core_bitmap: Some(self.job_cores(shares).bits(shares.iter().map(cores))),
             step_mem_alloc: Runs::of(memory),
-            job_alias_list: (release < Release::V24_11).then(|| aliases.join(",")),
+            job_alias_list: (release < Release::V24_11 || is_mixed).then(|| aliases.join(",")),
             ..self.credential(job, shares, nodes)
         }
     }

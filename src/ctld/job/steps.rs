@@ -81,6 +81,7 @@ fn create(
 ) -> Result<Decision, Refused> {
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
     refuse_unsupported(msg)?;
+    crate::slurmd::check_client(cluster, job, request.release)?;
     let most = job.spec.size.threads_used();
     if msg.threads_per_core != NO_VAL16
         && most.is_some_and(|most| most < u32::from(msg.threads_per_core))

@@ -207,7 +207,7 @@ pub(crate) fn end_time(job: &Job) -> Option<Time> {
 
 /// The submitter's SPANK environment, without the entries that only the controller may set. A node
 /// that accepted a forged term would refuse every later order as stale.
-fn user_spank_environment(spec: &flurm_model::JobSpec) -> impl Iterator<Item = String> {
+pub(crate) fn user_spank_environment(spec: &flurm_model::JobSpec) -> impl Iterator<Item = String> {
     let reserved = [TERM_ENTRY, RUN_ENTRY, CLIENT_ENTRY];
     let of_batch = spec.batch.iter().flat_map(|batch| &batch.spank_environment);
     let entries = of_batch.chain(&spec.requests.spank_environment);

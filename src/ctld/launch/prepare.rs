@@ -4,7 +4,7 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{Cluster, Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
-use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY};
+use flurm_wire::launch_fields::{CLIENT_ENTRY, RUN_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
@@ -51,7 +51,10 @@ impl ViewContext<'_> {
             spank_job_env: spank,
             ..PrologLaunch::default()
         };
-        let credential = self.credential(job, &allocation.shares, nodes);
+        let mut credential = self.credential(job, &allocation.shares, nodes);
+        if crate::slurmd::is_among(self.cluster, allocation.shares.iter().map(|it| &it.node)) {
+            credential.job_alias_list = Some(mixed_aliases(job.attempt.0));
+        }
         Some(UnsignedPrepare { launch, credential })
     }
 

@@ -25,6 +25,9 @@ pub(crate) fn register(
     }
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
+    if let Some(drain) = crate::slurmd::drain_instead(registration, node, cluster, now) {
+        return Ok(drain);
+    }
     let mut facts = facts(registration);
     if node.is_away() {
         // Boot time is compared with order times on this clock; allow for skew of the node's clock.

@@ -20,6 +20,7 @@ pub(crate) mod restart;
 pub(crate) mod rpc;
 pub(crate) mod shutdown;
 pub(crate) mod sighup;
+pub(crate) mod slurmd;
 pub(crate) mod state;
 pub(crate) mod survey;
 

@@ -9,7 +9,7 @@ use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span};
 use flurm_model::{Command, Job, NodeName};
 use flurm_rt::{Clock, Env};
-use flurm_wire::{Errno, Message};
+use flurm_wire::{Errno, Message, Release};
 
 use crate::auth::munge::MungeError;
 use crate::controller::state::{Controller, ProposeFailure};
@@ -93,6 +93,23 @@ pub(crate) async fn call_node_with<E: Env>(
     node: &NodeName,
     message: &Message,
 ) -> Result<Message, OrderError> {
+    let slurmd = flurm_ctld::slurmd::release_on(controller.replica().cluster(), node);
+    match slurmd {
+        Some(release) => {
+            Box::pin(super::slurmd::call(release, rpc, controller, node, message)).await
+        }
+        None => call_node_in(Release::NEWEST, rpc, controller, node, message).await,
+    }
+}
+
+/// Sends the message as it is, in the protocol of `release`.
+pub(crate) async fn call_node_in<E: Env>(
+    release: Release,
+    rpc: &Rpc<E>,
+    controller: &Controller<E>,
+    node: &NodeName,
+    message: &Message,
+) -> Result<Message, OrderError> {
     let endpoint = {
         let replica = controller.replica();
         let found = replica.cluster().node(node).map(|node| &node.conf);
@@ -102,7 +119,7 @@ pub(crate) async fn call_node_with<E: Env>(
     let resolver = controller.setup().resolver();
     let addr = resolver.resolve(&host, port).await.map_err(OrderError::Unresolved)?;
     let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call(addr, message, reader, RPC_TIMEOUT.get()).await;
+    let reply = rpc.call_in(release, addr, message, reader, RPC_TIMEOUT.get()).await;
     let reply = reply.inspect_err(|_| resolver.expire(&host))?;
     record_response(controller, node);
     Ok(reply)

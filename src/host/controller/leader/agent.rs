@@ -20,6 +20,7 @@ use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 use crate::controller::leader::{burst_buffer, job_programs, mail, power, trigger};
 use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
+use crate::controller::slurmd::orders::{Sent, Try};
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
@@ -51,11 +52,13 @@ enum Delivery {
 pub(crate) struct Orders {
     term: u64,
     deliveries: Arc<Mutex<BTreeMap<Order, Delivery>>>,
+    to_slurmd: Sent,
 }
 
 impl Orders {
-    pub(crate) fn new(term: u64) -> Self {
-        Self { term, deliveries: Arc::new(Mutex::new(BTreeMap::new())) }
+    pub(crate) fn new<E: Env>(controller: &Controller<E>, term: u64) -> Self {
+        let to_slurmd = controller.with_tables(|view| Sent::inherited(view.cluster, view.now));
+        Self { term, deliveries: Arc::default(), to_slurmd }
     }
 
     /// Starts the outstanding orders that are neither in flight nor backing off.
@@ -65,6 +68,7 @@ impl Orders {
         let mut deliveries = lock(&self.deliveries);
         let open: BTreeSet<&Order> = outstanding.iter().collect();
         deliveries.retain(|order, at| matches!(at, Delivery::Sent(..)) || open.contains(order));
+        self.to_slurmd.prune(&open, controller.replica().cluster());
         let mut in_flight = InFlight::count(deliveries.values(), now);
         let pool = controller.env().net().connections_max();
         for order in outstanding {
@@ -83,7 +87,8 @@ impl Orders {
             }
             in_flight.add(now, is_silent, now);
             deliveries.insert(order.clone(), Delivery::Sent(now, is_silent));
-            let task = execute(controller.clone(), self.term, order, failures);
+            let task =
+                execute(controller.clone(), self.term, self.to_slurmd.clone(), order, failures);
             let deliveries = self.deliveries.clone();
             detach::<E>(async move {
                 let (order, outcome) = task.await;
@@ -168,11 +173,18 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 async fn execute<E: Env>(
     controller: Controller<E>,
     term: u64,
+    to_slurmd: Sent,
     order: Order,
     failures: u32,
 ) -> (Order, Option<Delivery>) {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
-    let failed = match contain_future(dispatch(&controller, term, &order, failures)).await {
+    let work = async {
+        match Try::of(&controller, term, &to_slurmd, &order) {
+            Some(on_slurmd) => Box::pin(on_slurmd.run(failures == 0)).await,
+            None => dispatch(&controller, term, &order, failures).await,
+        }
+    };
+    let failed = match contain_future(work).await {
         Ok(Ok(())) => return (order, None),
         Ok(Err(error)) => error.to_string(),
         Err(panic) => {
@@ -280,17 +292,19 @@ async fn sign<E: Env>(
     unsigned: UnsignedLaunch,
 ) -> Result<Message, OrderError> {
     let UnsignedLaunch { mut launch, credential } = unsigned;
-    launch.cred = sign_credential(controller, credential).await?.into();
+    launch.cred = sign_credential(controller, credential, Release::NEWEST).await?.into();
     Ok(Message::RequestBatchJobLaunch(Box::new(launch)))
 }
 
-async fn sign_credential<E: Env>(
+/// Completes the user's identity in a job credential and signs it for `release`.
+pub(crate) async fn sign_credential<E: Env>(
     controller: &Controller<E>,
     mut body: CredentialBody,
+    release: Release,
 ) -> Result<Credential, OrderError> {
     crate::controller::passwd::complete(controller.setup(), &mut body.id).await;
     let reader = controller.setup().slurmd_uid();
-    let signed = controller.setup().auth().sign_credential(body, Release::NEWEST, reader).await;
+    let signed = controller.setup().auth().sign_credential(body, release, reader).await;
     Ok(signed?)
 }
 
@@ -308,7 +322,7 @@ async fn prepare<E: Env>(
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
         return Ok(());
     };
-    launch.cred = Box::new(sign_credential(controller, credential).await?);
+    launch.cred = Box::new(sign_credential(controller, credential, Release::NEWEST).await?);
     let reply =
         call_node(controller, node, &Message::RequestLaunchProlog(Box::new(launch))).await?;
     match return_code(&reply)? {
@@ -349,7 +363,7 @@ async fn terminate<E: Env>(
 }
 
 /// Sends a termination RPC. Succeeds only once the node confirms that the attempt is gone.
-async fn end<E: Env>(
+pub(crate) async fn end<E: Env>(
     controller: &Controller<E>,
     job: JobId,
     attempt: AttemptId,

@@ -121,7 +121,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
     site_factor::begin(controller, term);
     digest::begin(controller, term);
     handover::hand_back(controller, term);
-    let mut orders = agent::Orders::new(term);
+    let mut orders = agent::Orders::new(controller, term);
     let mut scheduler = Scheduler::default();
     let mut membership = MembershipReconciler::default();
     let mut peers = PeerLiveness::default();

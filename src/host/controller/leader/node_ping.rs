@@ -17,6 +17,7 @@ use flurm_wire::messages::PingSlurmd;
 
 use crate::controller::fan_out::fan_out;
 use crate::controller::orders::{OrderError, call_node, clock_now};
+use crate::controller::slurmd::probe_if_dropped;
 use crate::controller::state::Controller;
 use crate::log_target::NODE_PING;
 use crate::lookup::is_literal;
@@ -158,7 +159,9 @@ impl<E: Env> Pinger<E> {
         let request =
             if register { Message::RequestNodeRegistrationStatus } else { Message::RequestPing };
         let began = clock_now(&self.controller);
+        let sent = self.controller.env().clock().monotonic();
         let result = call_node(&self.controller, &node, &request).await;
+        let result = probe_if_dropped(&self.controller, &node, sent, result).await;
         self.note_resolution(&node, !matches!(result, Err(OrderError::Unresolved(_))));
         let command = match result {
             Ok(Message::ResponsePingSlurmd(ping)) => self.change(node, &ping),

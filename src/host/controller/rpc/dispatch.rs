@@ -404,9 +404,11 @@ fn decide<E: Env>(
         let name = query.name.as_deref();
         return Action::Reply(topology_names::show(name, release, files, replica.cluster(), now));
     }
+    let (cluster, timeout) = (replica.cluster(), conf.times.batch_start_timeout);
+    let report = flurm_ctld::slurmd::with_attempts(message, request.release, cluster, now, timeout);
     let request = Request {
         identity: request.identity(),
-        message,
+        message: report.as_ref().unwrap_or(message),
         key: request.key(),
         release: request.release,
         user: request.user.clone(),

@@ -329,7 +329,9 @@ pub(crate) async fn through_leader<E: Env>(
     let deadline = clock.monotonic() + controller.hold_max();
     let mut retried = false;
     loop {
-        if <E::Net as Net>::hung_up(stream) {
+        // slurmd closes the connection as soon as it has sent this report.
+        let is_one_way = request.msg_type == names::MESSAGE_EPILOG_COMPLETE;
+        if <E::Net as Net>::hung_up(stream) && !is_one_way {
             flurm_base::sometimes!("a client hung up before its request was taken");
             return None;
         }

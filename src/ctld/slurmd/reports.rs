@@ -1,0 +1,195 @@
+//! Reports from slurmd, which carry no attempt before 25.11 and signal failures in their own way.
+
+use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_model::{
+    Actor, Cluster, Command, Job, JobBase, Launch, Node, NodeAllocationState, NodeChanges,
+    NodeFlags, NodeStateChange, RequeueFlags, TaskAct, prolog_flags,
+};
+use flurm_wire::records::NodeRegistration;
+use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
+
+use crate::access::identity::Identity;
+use crate::access::job::modifiable_target;
+use crate::job::target::Target;
+use crate::refused::Refused;
+use crate::request::{Decision, ReplyKind, code};
+use crate::slurmd::{is_among, release_in, release_of};
+
+/// The lowest job ID of `srun --no-allocate`, which the controller does not know.
+const NO_ALLOCATE_FIRST: u32 = 0xffff_0000;
+/// The least time that slurmd gets to start an accepted batch script.
+const START_TIMEOUT_MIN: Span = Span::secs(60);
+/// The time within which a launch that slurmd has acknowledged is normally confirmed.
+const CONFIRMATION_MAX: Span = Span::secs(1);
+/// `EAGAIN`.
+const TRY_AGAIN: u32 = 11;
+
+/// Returns a copy of a report from slurmd or slurmstepd with the attempts filled in; `None` if it
+/// needs no change. `version` is the sender's protocol and `start_timeout` is `BatchStartTimeout`.
+pub fn with_attempts(
+    message: &Message,
+    version: u16,
+    cluster: &Cluster,
+    now: Time,
+    start_timeout: Span,
+) -> Option<Message> {
+    match message {
+        Message::MessageNodeRegistrationStatus(report) => {
+            let report = registration(report, cluster, now, start_timeout)?;
+            Some(Message::MessageNodeRegistrationStatus(Box::new(report)))
+        }
+        Message::RequestCompleteBatchScript(end) if end.step_id.0.sluid == 0 => {
+            let mut end = end.clone();
+            end.step_id.0.sluid = cluster.job(JobId(end.step_id.0.job_id))?.attempt.0;
+            Some(Message::RequestCompleteBatchScript(end))
+        }
+        Message::MessageEpilogComplete(end) if end.job.0.sluid == 0 => {
+            let node = cluster.node(end.node_name.as_deref()?)?;
+            // Each repeated termination yields a report. One that arrives after a requeue must not
+            // count against the new attempt.
+            let is_ending = |state| matches!(state, NodeAllocationState::Ending { .. });
+            let mut end = end.clone();
+            end.job.0.sluid = attempt_on(cluster, node, JobId(end.job.0.job_id), is_ending)?.0;
+            Some(Message::MessageEpilogComplete(end))
+        }
+        // In an imported step the field holds whatever slurmctld put there.
+        Message::RequestStepComplete(end) if version < Release::V25_11.version() => {
+            let shares = &cluster.job(JobId(end.step_id.job_id))?.allocation.as_ref()?.shares;
+            is_among(cluster, shares.iter().map(|share| &share.node)).then(|| {
+                let mut end = end.clone();
+                end.step_id.sluid = 0;
+                Message::RequestStepComplete(end)
+            })
+        }
+        _ => None,
+    }
+}
+
+/// The attempt of a job on a node: the current one if `wanted` accepts the state of its allocation
+/// there, or else a known orphan.
+fn attempt_on(
+    cluster: &Cluster,
+    node: &Node,
+    id: JobId,
+    wanted: impl Fn(NodeAllocationState) -> bool,
+) -> Option<AttemptId> {
+    let current = cluster.job(id).filter(|job| state_on(job, node).is_some_and(&wanted));
+    let orphan = || node.orphans.iter().find(|(job, _)| *job == id).map(|(_, attempt)| *attempt);
+    current.map(|job| job.attempt).or_else(orphan)
+}
+
+fn state_on(job: &Job, node: &Node) -> Option<NodeAllocationState> {
+    Some(job.allocation.as_ref()?.share(&node.conf.name)?.state)
+}
+
+/// Returns when the launch of a job's batch script on this node was confirmed.
+fn launched_on(job: &Job, node: &Node) -> Option<Time> {
+    let Launch::Confirmed { at } = job.launch else { return None };
+    (*job.allocation.as_ref()?.batch_host() == node.conf.name).then_some(at)
+}
+
+fn booted(report: &NodeRegistration, now: Time) -> Time {
+    Time::from_secs(now.secs() - i64::from(report.up_time))
+}
+
+fn registration(
+    report: &NodeRegistration,
+    cluster: &Cluster,
+    now: Time,
+    start_timeout: Span,
+) -> Option<NodeRegistration> {
+    release_in(report.version.as_deref()?)?;
+    let node = cluster.node(report.node_name.as_deref()?)?;
+    let mut report = report.clone();
+    report.step_id.retain(|step| step.job_id < NO_ALLOCATE_FIRST);
+    for step in report.step_id.iter_mut().filter(|step| step.sluid == 0) {
+        let is_open = |state| state != NodeAllocationState::Freed;
+        step.sluid = attempt_on(cluster, node, JobId(step.job_id), is_open).map_or(0, |it| it.0);
+    }
+    // slurmd accepts a launch at once, even before its first registration, but lists the job only
+    // when the prolog has ended and slurmstepd runs.
+    let boot = booted(&report, now);
+    let is_recent = |at: Time| boot <= at && now < at + start_timeout.max(START_TIMEOUT_MIN);
+    let jobs = cluster.jobs_on(&node.conf.name);
+    let starting = jobs.filter(|job| launched_on(job, node).is_some_and(is_recent));
+    let script = |job: &Job| StepId::step(job.id.0, BATCH_STEP).with_sluid(job.attempt.0);
+    report.step_id.extend(starting.map(script));
+    Some(report)
+}
+
+/// Returns the decision that replaces a registration which shows that the node must be drained.
+pub(crate) fn drain_instead(
+    report: &NodeRegistration,
+    node: &Node,
+    cluster: &Cluster,
+    now: Time,
+) -> Option<Decision> {
+    let is_slurmd = report.version.as_deref().and_then(release_in).is_some();
+    let is_known = node.facts.as_ref().is_some_and(|facts| facts.version.is_some());
+    let changed = is_known && is_slurmd != release_of(node).is_some();
+    // Neither daemon sees the other's jobs, so accepting it would requeue jobs that still run.
+    if changed && has_processes(cluster, node, booted(report, now)) {
+        let (old, new) = if is_slurmd { ("flurmd", "slurmd") } else { ("slurmd", "flurmd") };
+        let reason = format!("{new} started while jobs of {old} were running");
+        return Some(match node.reason == reason {
+            true => Decision::Reply(code(TRY_AGAIN)),
+            false => Decision::Propose(drain(cluster, node, reason, now), ReplyKind::Again),
+        });
+    }
+    let reason = match Errno(report.status) {
+        _ if !is_slurmd || node.flags.has(NodeFlags::DRAIN) => return None,
+        Errno::ESLURMD_PROLOG_FAILED => "Prolog error",
+        Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR => "Failed to load user environment",
+        _ => return None,
+    };
+    Some(Decision::Propose(drain(cluster, node, reason.to_owned(), now), ReplyKind::Code))
+}
+
+/// Whether a running job has a script or step that started on the node after `boot`.
+fn has_processes(cluster: &Cluster, node: &Node, boot: Time) -> bool {
+    let name = &node.conf.name;
+    let has_step = |job: &Job| {
+        let steps = cluster.steps_of(job.id).into_iter().flat_map(|steps| steps.running.values());
+        let mut parts = steps.filter(|step| boot <= step.start).flat_map(|step| &step.parts);
+        parts.any(|part| part.node == *name && !part.ended)
+    };
+    let has_script = |job: &Job| launched_on(job, node).is_some_and(|at| boot <= at);
+    let is_held = |job: &&Job| state_on(job, node) == Some(NodeAllocationState::Held);
+    cluster.jobs_on(name).filter(is_held).any(|job| has_script(job) || has_step(job))
+}
+
+fn drain(cluster: &Cluster, node: &Node, reason: String, now: Time) -> Box<Command> {
+    let state = Some(NodeStateChange::Drain);
+    Box::new(Command::UpdateNode {
+        at: now,
+        node: node.conf.name.clone(),
+        by: Actor { uid: cluster.settings().slurm_uid, privileged: true },
+        changes: Box::new(NodeChanges { state, reason: Some(reason), ..NodeChanges::default() }),
+    })
+}
+
+/// Handles the requeue request with which slurmd reports a failed launch. It succeeds if the
+/// attempt has already ended, because a refusal makes slurmd cancel the job.
+pub(crate) fn launch_failed(
+    caller: Identity,
+    id: StepId,
+    cluster: &Cluster,
+    now: Time,
+) -> Result<Decision, Refused> {
+    let is_current = |job: &&Job| id.sluid == 0 || id.sluid == job.attempt.0 || job.het.is_some();
+    let runs = |job: &&Job| matches!(job.base, JobBase::Running | JobBase::Suspended);
+    let Some(job) = cluster.job(JobId(id.job_id)).filter(is_current).filter(runs) else {
+        return Ok(Decision::Reply(code(Errno::SLURM_SUCCESS.0)));
+    };
+    // slurmd also abandons a launch whose sender has gone. That launch stays unconfirmed, and the
+    // leader repeats it.
+    if matches!(job.launch, Launch::Needed { since } if since + CONFIRMATION_MAX < now) {
+        return Ok(Decision::Reply(code(Errno::SLURM_SUCCESS.0)));
+    }
+    // The attempt selects one task, although its job ID may be that of a whole array.
+    let (found, _) = modifiable_target(caller, cluster, &Target::of(id.with_sluid(job.attempt.0)))?;
+    let hold = !cluster.settings().programs.has(prolog_flags::RETRY_ELSEWHERE);
+    let act = TaskAct::Requeue(RequeueFlags { hold, ..RequeueFlags::default() });
+    let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
+    Ok(Decision::Propose(Box::new(command), kind))
+}

@@ -1,0 +1,255 @@
+//! Launches and terminations on slurmd, which does not recognize a repeated order.
+//!
+//! A second batch launch runs the script twice or makes slurmd requeue the job, a second prolog
+//! launch reports success at once, and a second time limit signals the job again. The leader
+//! therefore remembers which orders may have arrived. A new leader assumes that of every
+//! outstanding batch launch.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use flurm_base::{AttemptId, JobId, Span, Time};
+use flurm_ctld::slurmd::{LaunchGate, may_be_starting, release_on};
+use flurm_ctld::{UnsignedLaunch, UnsignedPrepare};
+use flurm_model::{Cluster, Command, EndCause, Launch, NodeName, Order, prolog_flags};
+use flurm_rt::{Clock, Env};
+use flurm_wire::{Errno, Message, Release};
+
+use crate::controller::leader::agent::{end, sign_credential};
+use crate::controller::orders::{OrderError, call_node, commit, current};
+use crate::controller::rpc::allocations;
+use crate::controller::state::Controller;
+use crate::log_target::AGENT;
+use crate::net::rpc::{RpcError, return_code};
+
+/// Interval between terminations. slurmd sends its epilog report only once, so it can be lost.
+const TERMINATE_AGAIN: Span = Span::secs(5);
+/// Interval between prolog launches. slurmd repeats its report, so only its restart loses it.
+const PREPARE_AGAIN: Span = Span::secs(120);
+
+/// The orders that may have reached a slurmd during one term, and when. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Sent(Arc<Mutex<BTreeMap<Order, Time>>>);
+
+impl Sent {
+    /// Starts a term: an earlier leader may have sent any unconfirmed launch.
+    pub(crate) fn inherited(cluster: &Cluster, now: Time) -> Self {
+        let launch = |job: &flurm_model::Job| {
+            let node = job.allocation.as_ref()?.batch_host().clone();
+            Some((Order::Launch { job: job.id, attempt: job.attempt, node }, now))
+        };
+        let unconfirmed = cluster.jobs().filter(|job| matches!(job.launch, Launch::Needed { .. }));
+        let begun = unconfirmed.filter(|job| !job.flags.has(flurm_model::JobFlags::CONFIGURING));
+        Self(Arc::new(Mutex::new(begun.filter_map(launch).collect())))
+    }
+
+    /// Forgets completed orders. The launch of a suspended job is incomplete but not outstanding.
+    pub(crate) fn prune(&self, outstanding: &BTreeSet<&Order>, cluster: &Cluster) {
+        self.lock().retain(|order, _| match order {
+            Order::Launch { job, attempt, .. } => cluster.job(*job).is_some_and(|job| {
+                job.attempt == *attempt && matches!(job.launch, Launch::Needed { .. })
+            }),
+            _ => outstanding.contains(order),
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Order, Time>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One try of an order to a slurmd.
+pub(crate) struct Try<'a, E: Env> {
+    controller: &'a Controller<E>,
+    term: u64,
+    sent: &'a Sent,
+    order: &'a Order,
+    job: JobId,
+    attempt: AttemptId,
+    node: &'a NodeName,
+    release: Release,
+}
+
+impl<'a, E: Env> Try<'a, E> {
+    /// Returns `None` unless the order launches or terminates a job on a slurmd.
+    pub(crate) fn of(
+        controller: &'a Controller<E>,
+        term: u64,
+        sent: &'a Sent,
+        order: &'a Order,
+    ) -> Option<Self> {
+        let (Order::Launch { job, attempt, node }
+        | Order::Prepare { job, attempt, node }
+        | Order::Terminate { job, attempt, node, .. }
+        | Order::EndOrphan { job, attempt, node }) = order
+        else {
+            return None;
+        };
+        let release = release_on(controller.replica().cluster(), node)?;
+        Some(Self { controller, term, sent, order, job: *job, attempt: *attempt, node, release })
+    }
+
+    /// Executes the order; `is_first` is false on a retry.
+    pub(crate) async fn run(self, is_first: bool) -> Result<(), OrderError> {
+        match self.order {
+            Order::Launch { .. } => self.launch().await,
+            Order::Prepare { .. } => self.prepare().await,
+            Order::Terminate { cause, .. } => self.terminate(*cause, is_first).await,
+            _ => self.end_orphan().await,
+        }
+    }
+
+    fn now(&self) -> Time {
+        self.controller.env().clock().wall()
+    }
+
+    fn sent_at(&self) -> Option<Time> {
+        self.sent.lock().get(self.order).copied()
+    }
+
+    fn mark_sent(&self) {
+        self.sent.lock().insert(self.order.clone(), self.now());
+    }
+
+    fn wait_since_sent(&self, interval: Span) -> Result<(), OrderError> {
+        let now = self.now();
+        match self.sent_at().is_some_and(|at| at <= now && now < at + interval) {
+            true => Err(OrderError::InProgress),
+            false => Ok(()),
+        }
+    }
+
+    async fn launch(&self) -> Result<(), OrderError> {
+        let Self { controller, term, job, attempt, node, .. } = *self;
+        if let Some(sent_at) = self.sent_at() {
+            self.await_registration(sent_at).await?;
+            if self.may_be_starting()? {
+                tracing::warn!(target: AGENT, job = job.0, "revoking an unconfirmed launch on {node}");
+                return self.fail_launch(Errno::ESLURMD_CREDENTIAL_EXPIRED).await;
+            }
+        }
+        let gate = current(controller, term, job, attempt, |view, job| {
+            view.slurmd_launch(job).filter(|_| matches!(job.launch, Launch::Needed { .. }))
+        })?;
+        let Some(gate) = gate.flatten() else { return Ok(()) };
+        let LaunchGate::Open(UnsignedLaunch { mut launch, credential }) = gate else {
+            return Err(OrderError::NotReady);
+        };
+        launch.cred = sign_credential(controller, credential, self.release).await?.into();
+        let reply =
+            call_node(controller, node, &Message::RequestBatchJobLaunch(Box::new(launch))).await;
+        if matches!(reply, Ok(_) | Err(OrderError::Rpc(RpcError::NoReply(_)))) {
+            self.mark_sent();
+        }
+        match return_code(&reply?)? {
+            Errno::SLURM_SUCCESS | Errno::ESLURM_DUPLICATE_JOB_ID => {
+                let (at, node) = (self.now(), node.clone());
+                commit(controller, &Command::LaunchConfirmed { at, job, attempt, node }).await
+            }
+            errno => {
+                tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
+                self.fail_launch(errno).await
+            }
+        }
+    }
+
+    /// Fails until the node has registered `BatchStartTimeout` after a launch may have reached it.
+    /// A registration that lists the job confirms the launch.
+    async fn await_registration(&self, sent_at: Time) -> Result<(), OrderError> {
+        let due = sent_at + self.controller.setup().conf().times.batch_start_timeout;
+        let registered =
+            self.controller.replica().cluster().node(self.node).and_then(|node| node.registered);
+        if registered.is_some_and(|at| due < at) {
+            return Ok(());
+        }
+        call_node(self.controller, self.node, &Message::RequestNodeRegistrationStatus).await?;
+        Err(OrderError::InProgress)
+    }
+
+    fn may_be_starting(&self) -> Result<bool, OrderError> {
+        let has_prolog = !self.controller.setup().conf().paths.prolog.is_empty();
+        let found = current(self.controller, self.term, self.job, self.attempt, |view, job| {
+            let is_needed = matches!(job.launch, Launch::Needed { .. });
+            is_needed && may_be_starting(job, view.cluster.settings(), has_prolog)
+        })?;
+        Ok(found == Some(true))
+    }
+
+    async fn fail_launch(&self, errno: Errno) -> Result<(), OrderError> {
+        let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
+        let failed = Command::LaunchFailed { at, job, attempt, node, errno: errno.0 };
+        commit(self.controller, &failed).await
+    }
+
+    async fn prepare(&self) -> Result<(), OrderError> {
+        let Self { controller, term, job, attempt, node, .. } = *self;
+        self.wait_since_sent(PREPARE_AGAIN)?;
+        let gate =
+            current(controller, term, job, attempt, |view, job| view.slurmd_prepare(job, node))?;
+        let Some(gate) = gate.flatten() else { return Ok(()) };
+        let LaunchGate::Open(UnsignedPrepare { mut launch, credential }) = gate else {
+            return Err(OrderError::NotReady);
+        };
+        launch.cred = Box::new(sign_credential(controller, credential, self.release).await?);
+        let request = Message::RequestLaunchProlog(Box::new(launch));
+        let errno = return_code(&call_node(controller, node, &request).await?)?;
+        // With `NoHold`, slurmd reports no completion.
+        let reports =
+            !controller.replica().cluster().settings().programs.has(prolog_flags::NO_HOLD);
+        if errno == Errno::SLURM_SUCCESS && reports {
+            self.mark_sent();
+            return Err(OrderError::InProgress);
+        }
+        let (at, node) = (self.now(), node.clone());
+        commit(controller, &Command::NodePrepared { at, job, attempt, node, errno: errno.0 }).await
+    }
+
+    async fn terminate(&self, cause: EndCause, is_first: bool) -> Result<(), OrderError> {
+        let Self { controller, term, job, attempt, node, .. } = *self;
+        if is_first && cause != EndCause::Finished {
+            allocations::notify_steps(controller, term, job, attempt, node);
+        }
+        self.wait_since_sent(TERMINATE_AGAIN)?;
+        let found =
+            current(controller, term, job, attempt, |view, job| view.slurmd_terminate(job))?;
+        let Some((mut kill, credential)) = found else { return Ok(()) };
+        kill.cred = Some(Box::new(sign_credential(controller, credential, self.release).await?));
+        let kill = Box::new(kill);
+        let request = match (cause, self.sent_at()) {
+            (EndCause::TimeLimit, None) => Message::RequestKillTimelimit(kill),
+            (EndCause::Preempted, None) => Message::RequestKillPreempted(kill),
+            _ => Message::RequestTerminateJob(kill),
+        };
+        self.end(&request).await
+    }
+
+    async fn end_orphan(&self) -> Result<(), OrderError> {
+        let Self { controller, term, job, attempt, node, .. } = *self;
+        if controller.leading() != Some(term) {
+            return Err(OrderError::NotLeader);
+        }
+        // slurmd terminates by job ID. If a later attempt has the node, leave it to that one's end.
+        let is_allocated = controller.with_tables(|view| {
+            let later = view.cluster.job(job).filter(|job| job.attempt != attempt);
+            let share = later.and_then(|job| job.allocation.as_ref()?.share(node));
+            share.is_some_and(flurm_model::NodeAllocation::is_open)
+        });
+        if is_allocated {
+            let (at, node) = (self.now(), node.clone());
+            let done = Command::EpilogComplete { at, job, attempt, node, rc: 0 };
+            return commit(controller, &done).await;
+        }
+        self.wait_since_sent(TERMINATE_AGAIN)?;
+        let mut kill = flurm_ctld::terminate_orphan(job.0, attempt.0, node, term, self.now());
+        kill.spank_job_env.clear();
+        self.end(&Message::RequestTerminateJob(Box::new(kill))).await
+    }
+
+    async fn end(&self, request: &Message) -> Result<(), OrderError> {
+        let result = end(self.controller, self.job, self.attempt, self.node, request).await;
+        if matches!(result, Err(OrderError::InProgress)) {
+            self.mark_sent();
+        }
+        result
+    }
+}

@@ -88,7 +88,8 @@ fn job(
     Ok(spec)
 }
 
-fn times(entry: &CronEntry) -> Cron {
+/// Converts the schedule of a crontab entry.
+pub fn times(entry: &CronEntry) -> Cron {
     let given = |wild: u32, bits: &Option<Bits>, numbers: std::ops::Range<u32>| {
         let all = |bits: &Bits| {
             let set = numbers.clone().filter(|bit| bits.get(*bit));

@@ -23,7 +23,7 @@ finish() {
     if [ "$failures" = 0 ]; then echo "check: all passed" && exit; fi
     journalctl --no-pager -n 80 -u flurmd -u flurmctld -u flurmstepd.scope
     tail -n 60 /var/log/flurm/*.log /work/*.out
-    systemd-cgls --no-pager -a /system.slice
+    SYSTEMD_COLORS=0 systemd-cgls --no-pager -a /system.slice
     exit 1
 }
 
@@ -37,6 +37,7 @@ eventually() {
 }
 alice() { setpriv --reuid alice --regid alice --init-groups "$@"; }
 property() { systemctl show --value --property "$2" "$1"; }
+has_logged() { journalctl --no-pager -u "$1" | grep "$2"; }
 has_state() { scontrol show job "$job" | grep -E "JobState=($1) "; }
 is_idle() { same "$(sinfo -h -o %T)" idle; }
 no_stray() { ! pgrep -a -u alice; }
@@ -51,6 +52,9 @@ has_hierarchies() {
 }
 
 configure() {
+    # Slurm's clients resolve names with AI_ADDRCONFIG, for which 127.0.0.1 does not count.
+    printf '[Match]\nName=lo\n[Network]\nAddress=127.0.0.2/8\n' > /etc/systemd/network/lo.network
+    systemctl start systemd-networkd || return
     useradd alice && install -d -o alice /work && cd /work && alice mkfifo ask || return
     mknod -m 666 /dev/gpu0 c 1 7 && mknod -m 666 /dev/gpu1 c 1 8 && mkdir -p /etc/slurm || return
     cat > /etc/slurm/slurm.conf << CONF
@@ -126,13 +130,21 @@ job_below_root_is_adopted() {
     survives systemctl restart flurmd && alice scancel "$job" && job_is_gone 'CANCELLED|OUT_OF_MEMORY'
 }
 
+# Like a container without systemd: the root of the cgroup namespace holds flurmd itself.
+limits_hold_in_cgroup_namespace() {
+    local start="umount /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup && mount -t tmpfs none /run/systemd"
+    eventually is_idle && systemctl stop flurmd || return
+    systemd-run --unit container --property Delegate=yes unshare --cgroup --mount sh -c "$start && exec /usr/sbin/flurmd -D"
+    eventually has_logged container 'is registered' && step_is_limited
+}
+
 was_restarted() { [ "$(property flurmctld MainPID)" != "$1" ] && systemctl is-active flurmctld; }
 
 watchdog_restarts_frozen_controller() {
     local frozen
     frozen="$(property flurmctld MainPID)"
     same "$(property flurmctld NRestarts)" 0 && kill -STOP "$frozen" && eventually was_restarted "$frozen" || return
-    journalctl --no-pager -u flurmctld | grep 'Watchdog timeout' && ! kill -0 "$frozen" 2> /dev/null
+    has_logged flurmctld 'Watchdog timeout' && ! kill -0 "$frozen" 2> /dev/null
 }
 
 required "the guest has the requested hierarchies" has_hierarchies
@@ -150,4 +162,5 @@ check "the job ends and leaves nothing behind" job_ends
 check "limits hold for srun" step_is_limited
 check "a stopped scope is started again" scope_is_recreated
 [ "$CGROUP_MODE" = v1 ] || check "a job in /flurm is still found and ended" job_below_root_is_adopted
+[ "$CGROUP_MODE" != v2 ] || check "limits hold in a cgroup namespace" limits_hold_in_cgroup_namespace
 finish

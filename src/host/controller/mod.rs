@@ -8,6 +8,7 @@ pub(crate) mod fan_out;
 pub(crate) mod handover;
 pub(crate) mod identity;
 pub(crate) mod leader;
+mod liveness;
 pub(crate) mod members;
 pub(crate) mod orders;
 pub(crate) mod passwd;
@@ -136,6 +137,7 @@ pub async fn run_as<E: Env>(
     detach::<E>(digest::run(controller.clone()));
     detach::<E>(quorum::monitor(controller.clone()));
     detach::<E>(sighup::run(controller.clone(), sighup));
+    controller.executable().serving(Some(Arc::new(controller.clone())));
     let outcome = run_until(&controller, stop).await;
     controller.raft().shutdown().await;
     outcome

@@ -1,0 +1,21 @@
+//! The evidence that keeps a service manager's watchdog from killing a controller.
+
+use flurm_raft::{ApplyProgress, Pending};
+use flurm_rt::Env;
+
+use crate::admin::Liveness;
+use crate::controller::state::Controller;
+
+impl<E: Env> Liveness for Controller<E> {
+    fn check(&self) -> Pending<'_, ()> {
+        Box::pin(async {
+            self.raft().check_liveness().await;
+            // Every request needs this lock.
+            drop(self.replica());
+        })
+    }
+
+    fn progress(&self) -> ApplyProgress {
+        self.raft().apply_progress()
+    }
+}

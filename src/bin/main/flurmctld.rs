@@ -1,7 +1,7 @@
 //! `flurmctld`: the controller daemon. Several instances, usually three, replicate the cluster
 //! state.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
@@ -10,7 +10,7 @@ use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
 use flurm_conf::Conf;
 use flurm_host::admin::Executable;
-use flurm_host::controller::recovery::Stopped;
+use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 use flurm_host::{LogControl, Notify, Role, controller};
 use flurm_raft::Replicated;
 
@@ -82,6 +82,7 @@ fn main() -> ExitCode {
     match prepare(&args) {
         Ok((_, conf, _)) if args.check => process.report(Some((&conf, Role::Controller))),
         Ok((daemon, conf, host)) => {
+            let checks_slurm_state = !process.is_reloaded() && has_slurm_state(&conf);
             let clears = args.clear_state && !process.is_reloaded();
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
             daemon.run(move |env, stop| async move {
@@ -90,12 +91,25 @@ fn main() -> ExitCode {
                 if clears {
                     Stopped::open(env.clone(), &conf, &own, host.as_deref()).await?.clear().await?;
                 }
+                // A controller that cannot open its directory reports that below.
+                if checks_slurm_state
+                    && let Ok(stopped) =
+                        Stopped::open(env.clone(), &conf, &own, host.as_deref()).await
+                {
+                    stopped.check_ownership(&own).await?;
+                }
                 let options = controller::Options { conf, host, own, bell, dial, lua };
                 controller::run_as(env, options, Replicated, process, stop).await
             })
         }
         Err(text) => startup::fail(PROGRAM, &text),
     }
+}
+
+/// Whether `StateSaveLocation` holds the jobs of a slurmctld.
+fn has_slurm_state(path: &Path) -> bool {
+    conf_files::slurm_conf(path)
+        .is_ok_and(|conf| Path::new(&conf.paths.state_save_location).join(SLURM_JOB_STATE).exists())
 }
 
 /// Returns the daemon settings, the path of slurm.conf and the `--host` name.

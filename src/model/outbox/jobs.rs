@@ -314,7 +314,7 @@ impl Cluster {
             time_limit: job.time_limit,
             reason: tracked.reason,
             restarts: tracked.restarts,
-            eligible: if tracked.key.index == job.attempt.0 {
+            eligible: if is_first_record(job, tracked) {
                 job.eligible.or(start)
             } else {
                 start.or(end.as_ref().map(|end| end.at))
@@ -333,6 +333,14 @@ impl Cluster {
         }
         self.record_of_job(record);
     }
+}
+
+/// Whether the record is the attempt's first. An imported one may have an index other than its
+/// attempt; then one of the two is Slurm's counter, below any that [`Cluster::next_attempt`] issues.
+fn is_first_record(job: &Job, tracked: &TrackedJob) -> bool {
+    const COUNTER_MAX: u64 = 1 << 48;
+    let is_imported = tracked.key.index.min(job.attempt.0) < COUNTER_MAX;
+    tracked.key.index == job.attempt.0 || is_imported && tracked.resized.is_none()
 }
 
 /// The start of the current record: of the attempt, or of its last resize.

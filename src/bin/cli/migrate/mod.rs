@@ -1,6 +1,9 @@
 //! `flurm migrate`: moves a Slurm site to FLURM.
 
 mod accounting;
+mod report;
+mod slurmctld;
+mod state;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,6 +19,12 @@ pub(super) enum Command {
     /// Exits with 1 if the configuration has errors or something cannot be carried.
     #[command(verbatim_doc_comment)]
     Check,
+    /// Take over the state of a stopped slurmctld
+    ///
+    /// Run it on one controller's host; the others join with empty data directories.
+    /// Imports everything or nothing, and leaves Slurm's files unchanged.
+    #[command(verbatim_doc_comment)]
+    Import(state::Options),
     /// Copy accounts and history from a running slurmdbd
     ///
     /// Changes nothing in slurmdbd. Repeat the command to continue an interrupted copy
@@ -28,7 +37,8 @@ impl Command {
     pub(super) fn run(self, conf: &Path) -> Result<ExitCode, String> {
         match self {
             Self::Accounting(options) => accounting::run(conf, &options),
-            Self::Check => Ok(super::conf_check::run(conf, super::conf_check::Options::default())),
+            Self::Check => state::check(conf),
+            Self::Import(options) => state::import(conf, &options),
         }
     }
 }

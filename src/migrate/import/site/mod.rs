@@ -105,7 +105,7 @@ fn words(list: Option<&str>) -> Vec<String> {
 }
 
 /// Converts a time for which Slurm uses 0 as "never".
-fn time(time: flurm_wire::UnixTime) -> Option<flurm_base::Time> {
+pub(super) fn time(time: flurm_wire::UnixTime) -> Option<flurm_base::Time> {
     // Later times come from damaged files, and would overflow.
     const LATEST: i64 = 1 << 37;
     (time.0 > 0).then(|| flurm_base::Time::from_secs(time.0.min(LATEST)))

@@ -1,0 +1,145 @@
+//! `flurm migrate check` and `flurm migrate import`.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use flurm_conf::Conf;
+use flurm_host::controller::recovery::{self, SLURM_JOB_STATE, Stopped};
+use flurm_migrate::import::{self, Converted, Source};
+use flurm_rt::{Clock, Ident};
+use flurm_rt_tokio::{SystemClock, Tokio, Users};
+use tokio::runtime::Runtime;
+
+use super::{report, slurmctld};
+use crate::cli::conf_check;
+use crate::conf_files;
+use crate::daemon::{drop_privileges, startup};
+
+/// The options of `flurm migrate import`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Options {
+    /// The controller whose data directory is written (default: the hostname).
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
+    /// Import although the things listed as "cannot be carried" will be lost.
+    #[arg(long)]
+    accept_losses: bool,
+}
+
+/// `StateSaveLocation` and this host's name service.
+struct Directory<'a> {
+    path: PathBuf,
+    runtime: &'a Runtime,
+    users: RefCell<BTreeMap<u32, Option<(String, Vec<u32>)>>>,
+    /// The first failure other than a missing file or name. It must not pass for an absence.
+    failure: RefCell<Option<String>>,
+}
+
+impl Directory<'_> {
+    fn found<T>(&self, subject: &str, result: std::io::Result<Option<T>>) -> Option<T> {
+        result.unwrap_or_else(|error| {
+            self.failure.borrow_mut().get_or_insert(format!("could not read {subject}: {error}"));
+            None
+        })
+    }
+}
+
+impl Source for Directory<'_> {
+    fn file(&self, path: &str) -> Option<Vec<u8>> {
+        let path = self.path.join(path);
+        match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            read => self.found(&path.to_string_lossy(), read.map(Some)),
+        }
+    }
+
+    fn user(&self, uid: u32) -> Option<(String, Vec<u32>)> {
+        let look_up = || {
+            let user = self.runtime.block_on(Users.user_by_id(uid));
+            self.found(&format!("user {uid}"), user).map(|user| (user.name, user.groups))
+        };
+        self.users.borrow_mut().entry(uid).or_insert_with(look_up).clone()
+    }
+
+    fn group_id(&self, name: &str) -> Option<u32> {
+        self.found(&format!("group {name}"), self.runtime.block_on(Users.group_id(name)))
+    }
+}
+
+fn runtime() -> Result<Runtime, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| error.to_string())
+}
+
+fn convert(runtime: &Runtime, path: &Path, conf: &Conf) -> Result<Converted, String> {
+    let config = runtime.block_on(recovery::initial_config(Tokio::new(), path, &startup::own()))?;
+    let location = &conf.paths.state_save_location;
+    let (users, failure) = Default::default();
+    let directory = Directory { path: location.into(), runtime, users, failure };
+    let converted = import::convert(&directory, config, SystemClock.wall());
+    match directory.failure.into_inner() {
+        Some(failure) => Err(failure),
+        None => converted.map_err(|error| format!("{location}: {error}")),
+    }
+}
+
+/// Checks the configuration, and converts the state without writing it.
+pub(super) fn check(path: &Path) -> Result<ExitCode, String> {
+    println!("Configuration:");
+    let verdict = conf_check::run(path, conf_check::Options::default());
+    let Ok(conf) = conf_files::slurm_conf(path) else { return Ok(ExitCode::FAILURE) };
+    print!("{}", report::controllers(&conf));
+    let jobs = Path::new(&conf.paths.state_save_location).join(SLURM_JOB_STATE);
+    if verdict != ExitCode::SUCCESS {
+        return Err("Slurm's state is checked once the configuration has no errors".to_owned());
+    }
+    if jobs.try_exists().is_ok_and(|exists| !exists) {
+        return Err(format!("{} is missing; run this on slurmctld's host", jobs.display()));
+    }
+    let converted = convert(&runtime()?, path, &conf)?;
+    print!("\n{}", report::state(&converted));
+    if converted.findings.lost_count() > 0 {
+        println!("`flurm migrate import` would need --accept-losses.");
+        return Ok(ExitCode::FAILURE);
+    }
+    println!("The state can be imported.");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Makes Slurm's state that of this host's controller.
+pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, String> {
+    let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
+    slurmctld::check_stopped(&conf)?;
+    let runtime = runtime()?;
+    let (stopped, digest) = runtime.block_on(async {
+        drop_privileges(&conf.slurm_user, [&None; 3]).await?;
+        let host = options.host.as_deref();
+        let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host).await?;
+        stopped.check_importable().await?;
+        let digest = stopped.slurm_digest().await?;
+        Ok::<_, String>((stopped, digest))
+    })?;
+    let location = &conf.paths.state_save_location;
+    let digest = digest.ok_or_else(|| format!("{location} holds no state of slurmctld"))?;
+    let converted = convert(&runtime, path, &conf)?;
+    print!("{}", report::state(&converted));
+    if converted.findings.lost_count() > 0 && !options.accept_losses {
+        return Err(String::from(
+            "nothing was imported. Resolve the losses under Slurm, or pass --accept-losses; a \
+             running job that is not carried will be killed",
+        ));
+    }
+    slurmctld::check_stopped(&conf)?;
+    runtime.block_on(stopped.import(&converted.cluster, &digest))?;
+    println!(
+        "Imported into {}. Slurm's files are unchanged.\n\
+         Start flurmctld on {}, then on the other controllers. Do not start slurmctld again.",
+        stopped.folder().display(),
+        stopped.name()
+    );
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,185 @@
+//! A job's state, times, hold and attempt.
+
+use flurm_base::{AttemptId, Span};
+use flurm_model::{
+    EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, Reason, StopCause, Suspension,
+};
+use flurm_wire::{NO_VAL, Release};
+
+use super::request::WARN_SENT;
+use super::{Context, Saved, allocation, dependencies};
+use crate::import::site::time;
+use crate::slurm_state::JobStateRecord;
+
+/// job_record.h: marks a limit that an administrator has set.
+pub(super) const ADMIN_SET_LIMIT: u16 = 0xffff;
+/// slurm.h, `JOB_STATE_BASE`.
+const BASE_MASK: u32 = 0xff;
+/// In the order of their numbers.
+const BASES: [JobBase; 12] = [
+    JobBase::Pending,
+    JobBase::Running,
+    JobBase::Suspended,
+    JobBase::Completed,
+    JobBase::Cancelled,
+    JobBase::Failed,
+    JobBase::Timeout,
+    JobBase::NodeFail,
+    JobBase::Preempted,
+    JobBase::BootFail,
+    JobBase::Deadline,
+    JobBase::OutOfMemory,
+];
+
+fn base(job: &JobStateRecord) -> Option<JobBase> {
+    BASES.get((job.job_state & BASE_MASK) as usize).copied()
+}
+
+pub(super) fn is_completing(job: &JobStateRecord) -> bool {
+    job.job_state & JobFlags::COMPLETING != 0
+}
+
+pub(super) fn is_running(job: &JobStateRecord) -> bool {
+    matches!(base(job), Some(JobBase::Running | JobBase::Suspended))
+}
+
+pub(super) fn is_finished(job: &JobStateRecord) -> bool {
+    base(job).is_some_and(JobBase::is_terminal) && !is_completing(job)
+}
+
+/// Whether the current attempt has or had an allocation.
+pub(super) fn has_started(job: &JobStateRecord) -> bool {
+    let had_nodes = job.nodes.as_deref().is_some_and(|nodes| !nodes.is_empty());
+    is_running(job) || is_completing(job) || is_finished(job) && had_nodes
+}
+
+/// Gives a new pending job the state of the saved one.
+pub(super) fn apply(
+    import: &Import,
+    context: &Context<'_>,
+    saved: Saved<'_>,
+    job: &mut Job,
+) -> Result<(), String> {
+    let Saved { job: record, details } = saved;
+    job.base = base(record).ok_or("its state is unknown")?;
+    job.submit = time(details.submit_time).unwrap_or(import.at());
+    job.restarts = record.restart_cnt;
+    job.time_limit_fixed = record.limit_set.time == ADMIN_SET_LIMIT;
+    job.last_sched = time(record.last_sched_eval);
+    job.eligible = time(details.begin_time).or(Some(job.submit));
+    job.accrue = time(details.accrue_time).or(job.accrue.and(job.eligible));
+    job.attempt = attempt(context.release, record).unwrap_or(job.attempt);
+    let kept = JobFlags::REQUEUE_HOLD | JobFlags::SPECIAL_EXIT | JobFlags::STOPPED;
+    job.flags = JobFlags(record.job_state & kept);
+    if let (Some(array), Some(request)) = (&mut job.array, &job.spec.array) {
+        array.running_max = request.running_max;
+    }
+    if job.base == JobBase::Pending {
+        job.depends = dependencies::convert(&details.depend_list)?.map(Box::new);
+    }
+    if has_started(record) {
+        job.allocation = allocation::of(import.cluster(), context, saved, job)?.map(Box::new);
+    }
+    let holds_nodes = job.allocation.as_ref().is_some_and(|all| all.is_open());
+    if job.base == JobBase::Pending && !holds_nodes {
+        job.allocation = None;
+    } else {
+        apply_attempt(import, saved, job, holds_nodes);
+    }
+    apply_priority(record, job);
+    Ok(())
+}
+
+/// The attempt under which the nodes or the accounting storage know the job; `None` for a new one.
+fn attempt(release: Release, job: &JobStateRecord) -> Option<AttemptId> {
+    if release >= Release::V25_11 {
+        return Some(AttemptId(job.step_id.sluid)).filter(|attempt| attempt.0 != 0);
+    }
+    if !is_running(job) && !is_completing(job) {
+        return None;
+    }
+    // Earlier releases send no SLUID, so a trial node counts attempts by restarts, as here. A
+    // requeue has already counted the next one.
+    let is_requeued = base(job) == Some(JobBase::Pending);
+    let restarts = job.restart_cnt.saturating_sub(u16::from(is_requeued));
+    Some(AttemptId(u64::from(job.job_id) << u16::BITS | u64::from(restarts)))
+}
+
+/// Sets the fields of an attempt that has started or ended.
+fn apply_attempt(import: &Import, saved: Saved<'_>, job: &mut Job, holds_nodes: bool) {
+    let Saved { job: record, details } = saved;
+    let at = import.at();
+    let status = |code: u32| if code == NO_VAL { 0 } else { code };
+    job.start = time(record.start_time).or(holds_nodes.then_some(at));
+    job.resized = time(record.resize_time);
+    job.preempt = time(record.preempt_time);
+    job.warned = record.warn_flags & WARN_SENT != 0;
+    job.derived_exit_status = status(record.derived_ec);
+    job.reason = Reason::None;
+    job.burst = None;
+    if holds_nodes {
+        job.licenses = licenses(record, job);
+    }
+    job.suspend = time(record.suspend_time);
+    job.suspension = job.suspend.map(|_| {
+        // `scontrol suspend` sets the priority to 0, and the gang scheduler does not.
+        let is_gang = job.base == JobBase::Suspended && record.priority != 0;
+        let cause = if is_gang { StopCause::Turn } else { StopCause::Asked };
+        let ran = Span::secs(u64::from(u32::try_from(record.pre_sus_time.0).unwrap_or(0)));
+        Box::new(Suspension { sequence: 0, ran, untold: Vec::new(), cause })
+    });
+    if !is_running(record) {
+        job.end = Some(time(record.end_time).unwrap_or(at).min(at)).max(job.start);
+        job.exit_status = status(record.exit_code);
+        job.reason = Reason::from_number(record.state_reason).unwrap_or_default();
+        job.failed_node = record.failed_node.as_deref().map(Into::into);
+        job.flags.0 |= if holds_nodes { JobFlags::COMPLETING } else { 0 };
+        job.end_cause = Some(match job.base {
+            JobBase::Completed | JobBase::Failed | JobBase::OutOfMemory => EndCause::Finished,
+            JobBase::Timeout => EndCause::TimeLimit,
+            JobBase::Preempted => EndCause::Preempted,
+            _ => EndCause::Killed,
+        });
+        return;
+    }
+    // slurmctld launches the script once the nodes have booted and `PrologSlurmctld` has run.
+    let is_configuring = record.job_state & JobFlags::CONFIGURING != 0;
+    if is_configuring {
+        job.flags.0 |= JobFlags::CONFIGURING;
+        let has_prolog = import.cluster().settings().programs.prolog;
+        job.programs.prolog = (has_prolog && details.prolog_running != 0).then_some(at);
+    }
+    job.launch = match (job.is_batch(), is_configuring) {
+        (false, _) => Launch::None,
+        (true, true) => Launch::Needed { since: at },
+        (true, false) => Launch::Confirmed { at },
+    };
+}
+
+/// The licenses that the job holds. Of a list of alternatives, slurmctld saves the chosen one.
+fn licenses(record: &JobStateRecord, job: &Job) -> Vec<(String, u32)> {
+    let mut spec = (*job.spec).clone();
+    let allocated = record.licenses_allocated.clone().filter(|list| !list.is_empty());
+    spec.requests.licenses = allocated.or(spec.requests.licenses.take());
+    flurm_model::choose_licenses(&spec, |_| Some(u32::MAX)).unwrap_or_default()
+}
+
+/// Carries holds and priorities that an operator has set. Others are calculated again.
+fn apply_priority(record: &JobStateRecord, job: &mut Job) {
+    let reason = Reason::from_number(record.state_reason);
+    if record.priority != 0 {
+        if record.direct_set_prio != 0 {
+            (job.priority, job.priority_fixed) = (record.priority.min(NO_VAL - 1), true);
+        }
+        // Keeps the mail about an invalid dependency from being sent again.
+        if job.depends.is_some() && reason == Some(Reason::DependencyNeverSatisfied) {
+            (job.reason, job.eligible, job.accrue) = (Reason::DependencyNeverSatisfied, None, None);
+        }
+    } else if job.base == JobBase::Pending {
+        job.priority = 0;
+        job.hold = if reason == Some(Reason::HeldUser) { Hold::User } else { Hold::Admin };
+        job.reason = reason.filter(|it| *it != Reason::None).unwrap_or(Reason::HeldAdmin);
+        job.reason_text = record.state_desc.clone().unwrap_or_default();
+        (job.eligible, job.accrue) = (None, None);
+    }
+}

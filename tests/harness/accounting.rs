@@ -211,7 +211,7 @@ impl Cluster {
         command.arg("-D").current_dir("/");
         command.env("SLURM_CONF", self.slurmdbd_conf(name).with_file_name("slurm.conf"));
         let daemon = Daemon::start(command, &self.log(name));
-        let address = (address(name), self.accounting_port());
+        let address = (address(name), port_in(&self.slurmdbd_conf(name), "DbdPort="));
         eventually("the accounting daemon listens", || {
             assert!(daemon.alive(), "{name} has exited: {}", self.tail(name));
             TcpStream::connect(address)

@@ -85,7 +85,7 @@ fn main() -> ExitCode {
             let checks_slurm_state = !process.is_reloaded() && has_slurm_state(&conf);
             let clears = args.clear_state && !process.is_reloaded();
             let (bell, dial) = (daemon.bell.clone().unwrap_or_default(), daemon.dial.clone());
-            daemon.run(move |env, stop| async move {
+            daemon.serve(move |env, stop| async move {
                 let own = startup::own();
                 let lua = std::env::current_exe().unwrap_or_default().with_file_name("flurmlua");
                 if clears {

@@ -22,7 +22,7 @@ required() { check "$@" || finish; }
 finish() {
     if [ "$failures" = 0 ]; then echo "check: all passed" && exit; fi
     journalctl --no-pager -n 80 -u flurmd -u flurmctld -u flurmstepd.scope
-    tail -n 60 /var/log/flurm/*.log /work/*.out
+    tail -n 60 /var/log/flurm/*.log /srv/jobs/*.out
     SYSTEMD_COLORS=0 systemd-cgls --no-pager -a /system.slice
     exit 1
 }
@@ -55,7 +55,7 @@ configure() {
     # Slurm's clients resolve names with AI_ADDRCONFIG, for which 127.0.0.1 does not count.
     printf '[Match]\nName=lo\n[Network]\nAddress=127.0.0.2/8\n' > /etc/systemd/network/lo.network
     systemctl start systemd-networkd || return
-    useradd alice && install -d -o alice /work && cd /work && alice mkfifo ask || return
+    useradd alice && install -d -o alice /srv/jobs && cd /srv/jobs && alice mkfifo ask || return
     mknod -m 666 /dev/gpu0 c 1 7 && mknod -m 666 /dev/gpu1 c 1 8 && mkdir -p /etc/slurm || return
     cat > /etc/slurm/slurm.conf << CONF
 ClusterName=guest

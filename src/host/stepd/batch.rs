@@ -93,17 +93,10 @@ async fn run_and_record<E: Env>(
     let container = env.proc().container(&name).await;
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
-    let limited = limits::apply(setup, &scope, &name, &order.holds).await;
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup).await;
     let (spank, mut task) = (Spank::new(setup, dir), None);
-    let started = match limited {
-        Ok(()) => start(setup, dir, order, &name, &spank).await,
-        Err(text) => {
-            Err(Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text })
-        }
-    };
-    match started {
+    match start_limited(setup, dir, order, (&scope, &name), &spank).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn);
             if let Some(gather) = &mut gather {
@@ -153,6 +146,19 @@ async fn run_and_record<E: Env>(
         tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
     Ok(end)
+}
+
+/// Applies the cgroup limits and starts the script.
+async fn start_limited<E: Env>(
+    setup: &Setup<E>,
+    dir: &AttemptDir,
+    order: &BatchOrder,
+    (scope, name): (&str, &str),
+    spank: &Spank<E>,
+) -> Result<Started<E>, Failure> {
+    let failed = |text| Failure { errno: Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, status: 0, text };
+    limits::apply(setup, scope, name, &order.holds).await.map_err(failed)?;
+    start(setup, dir, order, name, spank).await
 }
 
 /// Appends the plugins' messages to the output of a script that has ended.

@@ -51,11 +51,7 @@ async fn run_and_record<E: Env>(
     let container =
         container.map_err(|error| format!("could not create the container: {error}"))?;
     let spank = Spank::new(setup, dir);
-    let prepared = match limits::apply(setup, &scope, &name, &order.holds).await {
-        Ok(()) => start_plugins(env, order, &spank).await,
-        failed => failed,
-    };
-    if let Err(text) = prepared {
+    if let Err(text) = prepare(setup, order, (&scope, &name), &spank).await {
         tracing::error!(job = order.job.0, "could not start the extern step: {text}");
         let end = StepEnd { status: ExitStatus::exited(1).0, user_us: 0, system_us: 0 };
         return Ok(record(env, dir, order, end).await);
@@ -110,6 +106,17 @@ async fn run_and_record<E: Env>(
     spank.call(Callback::Exit).await;
     let end = StepEnd { status, user_us: used.user_us, system_us: used.system_us };
     Ok(record(env, dir, order, end).await)
+}
+
+/// Applies the cgroup limits and starts the plugins.
+async fn prepare<E: Env>(
+    setup: &Setup<E>,
+    order: &StepOrder,
+    (scope, name): (&str, &str),
+    spank: &Spank<E>,
+) -> Result<(), String> {
+    limits::apply(setup, scope, name, &order.holds).await?;
+    start_plugins(setup.env(), order, spank).await
 }
 
 /// Calls the plugins as for a step without tasks.

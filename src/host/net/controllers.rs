@@ -2,7 +2,7 @@
 //!
 //! Either can replace the other while jobs run. flurmctld understands Slurm's layouts too, but
 //! would take a report without an attempt ID for a stale one. A node under slurmctld therefore
-//! checks the controller's kind before each request.
+//! checks the controller's kind before its requests.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -157,14 +157,19 @@ impl<E: Env> Controllers<E> {
         let Some(release) = controller.slurmctld() else {
             return self.rpc.call(addr, message, self.reader, self.wait).await;
         };
-        match self.build_info(release, addr, FAR_FUTURE).await? {
-            Message::ResponseBuildInfo(_) => {
-                self.set_controller(Controller::default());
-                return self.rpc.call(addr, message, self.reader, self.wait).await;
+        // A job's next step waits for this report, which flurmctld accepts without an attempt ID.
+        if !matches!(message, Message::RequestStepComplete(_)) {
+            match self.build_info(release, addr, FAR_FUTURE).await? {
+                Message::ResponseBuildInfo(_) => {
+                    self.set_controller(Controller::default());
+                    return self.rpc.call(addr, message, self.reader, self.wait).await;
+                }
+                reply if is_unchanged(&reply) => {}
+                reply if is_standby(&reply) || is_refused(&reply) => return Ok(reply),
+                reply => {
+                    return Err(RpcError::NotSent(format!("unexpected reply {}", reply.name())));
+                }
             }
-            reply if is_unchanged(&reply) => {}
-            reply if is_standby(&reply) || is_refused(&reply) => return Ok(reply),
-            reply => return Err(RpcError::NotSent(format!("unexpected reply {}", reply.name()))),
         }
         let Some(message) = adapt_report(&controller, message) else {
             return Err(RpcError::Local(format!("{} is not for slurmctld", message.name())));

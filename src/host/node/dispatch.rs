@@ -49,7 +49,6 @@ static EXCHANGE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(60),
 );
 const SIGKILL: u16 = 9;
-const REGISTRATION_REQUEST: u16 = flurm_wire::names::REQUEST_NODE_REGISTRATION_STATUS;
 /// Maximum tries to signal a step whose tasks are about to start.
 const SIGNAL_TRIES_MAX: u32 = 30;
 const SIGNAL_PAUSE: Duration = Duration::from_millis(100);
@@ -116,8 +115,8 @@ async fn session<E: Env>(
         Ok(frame) => (frame.header.release, respond(daemon, &frame, peer).await),
         Err(error) => {
             tracing::info!(target: NODE_RPC, "refused a message: {error}");
-            if matches!(error, FrameError::Version { msg_type: REGISTRATION_REQUEST, .. }) {
-                register::register_for_old_request(daemon);
+            if matches!(error, FrameError::Version { msg_type, .. } if !is_user_rpc(msg_type)) {
+                register::register_for_unreadable_request(daemon);
             }
             let message = code(Errno::ESLURM_PROTOCOL_INCOMPLETE_PACKET);
             (Release::NEWEST, Reply::of(message, crate::auth::munge::UID_ANY))

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_base::{AttemptId, JobId, Span};
+use flurm_base::{AttemptId, JobId};
 use flurm_node::launch::is_unallocated;
 use flurm_node::machine;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as _, Proc};
@@ -38,8 +38,8 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
-/// Minimum interval between registrations for unauthenticated requests.
-const OLD_REQUEST_INTERVAL: Span = Span::secs(5);
+/// Delay of a registration for a request that could not be read.
+const UNREADABLE_DELAY: Duration = Duration::from_secs(1);
 /// Maximum size of a `/proc` file, bytes.
 const TEXT_MAX: usize = 1 << 20;
 
@@ -104,17 +104,21 @@ pub(crate) async fn register_now<E: Env>(daemon: NodeDaemon<E>) {
     daemon.registrar().busy.store(false, Ordering::Release);
 }
 
-/// Registers for a request in a protocol older than any that FLURM reads. slurmctld uses its oldest
-/// for a node that it has no record of.
+/// Registers after a controller's request in a protocol that FLURM does not read. slurmctld uses its
+/// oldest for a node that it has no record of, and 22.05 even to abort the jobs that the node's
+/// first registration lists.
 ///
-/// The request cannot be authenticated, so at most one in [`OLD_REQUEST_INTERVAL`] is obeyed.
-pub(crate) fn register_for_old_request<E: Env>(daemon: &NodeDaemon<E>) {
-    let now = daemon.env().clock().monotonic();
-    let due = |next: u64| (next <= now.0).then(|| (now + OLD_REQUEST_INTERVAL).0);
-    let next = &daemon.registrar().next_old_request;
-    if next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok() {
-        crate::task::detach::<E>(register_now(daemon.clone()));
+/// The request cannot be authenticated, so those within [`UNREADABLE_DELAY`] count as one.
+pub(crate) fn register_for_unreadable_request<E: Env>(daemon: &NodeDaemon<E>) {
+    if daemon.registrar().is_due.swap(true, Ordering::AcqRel) {
+        return;
     }
+    let daemon = daemon.clone();
+    crate::task::detach::<E>(async move {
+        E::Rt::sleep(UNREADABLE_DELAY).await;
+        daemon.registrar().is_due.store(false, Ordering::Release);
+        register_now(daemon).await;
+    });
 }
 
 /// Sends a registration. Unless flurmctld is expected and answers, identifies the controller too.
@@ -156,9 +160,9 @@ pub(crate) async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     let _guard = daemon.registration_lock().lock().await;
     let accepted = match Box::pin(exchange(daemon)).await {
         Ok(Message::ResponseNodeRegistration(answer)) => {
-            let ids = answer.tres_list.iter().flatten().map(|tres| tres.id).collect();
+            let tres = answer.tres_list.unwrap_or_default();
             let controllers = daemon.setup().controllers();
-            controllers.set_controller(controllers.controller().with_tres(ids));
+            controllers.set_controller(controllers.controller().with_tres(&tres));
             discovery::save(daemon).await
         }
         Ok(reply) => match return_code(&reply) {

@@ -2,10 +2,10 @@
 
 use flurm_ctld::Identity;
 use flurm_node::attach::RunningTask;
-use flurm_node::trial::{Controller, fit_usage};
+use flurm_node::trial::fit_usage;
 use flurm_node::usage::account;
 use flurm_rt::{Container, Env, Proc};
-use flurm_wire::messages::{JobIdResponse, ReturnCode, StepPids, StepStat};
+use flurm_wire::messages::{JobAcct, JobIdResponse, ReturnCode, StepPids, StepStat};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, Message, StepId};
 
 use crate::node::job::attempts::{self, Part};
@@ -30,10 +30,10 @@ pub(crate) async fn stat<E: Env>(
     let joules = energy::since(daemon, &part.dir).await;
     let usage = account(&tasks, node_id, &uses, cpu_ms, joules);
     let controller = daemon.setup().controllers().controller();
-    // sstat indexes the arrays by the cluster's TRES.
-    let jobacct = match controller == Controller::default() {
-        true => Some(usage),
-        false => fit_usage(&controller, usage),
+    // sstat indexes the arrays of all nodes by the TRES list of the first reply.
+    let jobacct = match controller.tres_list() {
+        None => Some(usage),
+        tres_list => fit_usage(&controller, usage).map(|usage| JobAcct { tres_list, ..usage }),
     };
     Message::ResponseJobStepStat(Box::new(StepStat {
         return_code: 0,

@@ -74,8 +74,8 @@ pub(crate) struct Registrar {
     pub(super) busy: AtomicBool,
     /// Unix time of the last controller request.
     pub(super) last_contact: AtomicI64,
-    /// Earliest next registration for an unauthenticated request, in monotonic microseconds.
-    pub(super) next_old_request: AtomicU64,
+    /// Whether a delayed registration is scheduled.
+    pub(super) is_due: AtomicBool,
     recorded: Mutex<Controller>,
 }
 

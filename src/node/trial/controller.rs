@@ -1,6 +1,7 @@
 //! What a node knows about its controller: the kind, the release and the TRES.
 
 use flurm_wire::Release;
+use flurm_wire::records::TresRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::record;
@@ -37,14 +38,15 @@ pub fn served_release(version: &str) -> Result<Release, Unserved> {
 pub struct Controller {
     /// Protocol version of slurmctld; `None` for flurmctld.
     slurmctld: Option<u16>,
-    /// TRES IDs in the order of Slurm's usage arrays; empty if unknown or, for flurmctld, static.
-    tres_ids: Vec<u32>,
+    /// ID, type and name of each TRES, in the order of Slurm's usage arrays. Empty if they are
+    /// unknown or, for flurmctld, static.
+    tres: Vec<(u32, Option<String>, Option<String>)>,
 }
 
 impl Controller {
     /// A slurmctld whose TRES are not known yet.
     pub const fn of_slurm(release: Release) -> Self {
-        Self { slurmctld: Some(release.version()), tres_ids: Vec::new() }
+        Self { slurmctld: Some(release.version()), tres: Vec::new() }
     }
 
     /// The release of slurmctld; `None` for flurmctld.
@@ -54,19 +56,26 @@ impl Controller {
 
     /// Sets the TRES from the answer to a registration.
     #[must_use]
-    pub fn with_tres(mut self, ids: Vec<u32>) -> Self {
-        let is_default = self.slurmctld.is_none() && ids.iter().copied().eq(1..=STATIC_TRES);
-        self.tres_ids = if is_default { Vec::new() } else { ids };
+    pub fn with_tres(mut self, list: &[TresRecord]) -> Self {
+        let is_static = list.iter().map(|tres| tres.id).eq(1..=STATIC_TRES);
+        let list = if is_static && self.slurmctld.is_none() { &[] } else { list };
+        self.tres = list.iter().map(|it| (it.id, it.r#type.clone(), it.name.clone())).collect();
         self
     }
 
     /// The TRES IDs; `None` until slurmctld has sent them.
     pub fn tres_ids(&self) -> Option<Vec<u32>> {
-        match (self.tres_ids.is_empty(), self.slurmctld) {
-            (false, _) => Some(self.tres_ids.clone()),
+        match (self.tres.is_empty(), self.slurmctld) {
+            (false, _) => Some(self.tres.iter().map(|(id, ..)| *id).collect()),
             (true, None) => Some((1..=STATIC_TRES).collect()),
             (true, Some(_)) => None,
         }
+    }
+
+    /// The TRES with their names; `None` if they are unknown or flurmctld's static ones.
+    pub fn tres_list(&self) -> Option<Vec<TresRecord>> {
+        let record = |(id, r#type, name)| TresRecord { id, r#type, name, ..TresRecord::default() };
+        (!self.tres.is_empty()).then(|| self.tres.iter().cloned().map(record).collect())
     }
 
     /// Encodes the record.
@@ -98,9 +107,10 @@ mod tests {
     fn only_flurmctld_has_default_tres() {
         let slurm = Controller::of_slurm(Release::V22_05);
         assert_eq!(slurm.tres_ids(), None);
-        let known = slurm.with_tres((1..=8).collect());
+        let list: Vec<_> = (1..=8).map(|id| TresRecord { id, ..TresRecord::default() }).collect();
+        let known = slurm.with_tres(&list);
         assert_eq!(known.tres_ids(), Controller::default().tres_ids());
         assert_eq!(Controller::decode(&known.encode()), Ok(known));
-        assert_eq!(Controller::default().with_tres((1..=8).collect()), Controller::default());
+        assert_eq!(Controller::default().with_tres(&list), Controller::default());
     }
 }

@@ -95,7 +95,7 @@ pub fn fit_usage(controller: &Controller, mut usage: JobAcct) -> Option<JobAcct>
 
 #[cfg(test)]
 mod tests {
-    use flurm_wire::records::NodeRegistration;
+    use flurm_wire::records::{NodeRegistration, TresRecord};
 
     use super::*;
     use crate::launch::NodeGres;
@@ -110,7 +110,8 @@ mod tests {
         let usage =
             JobAcct { tres_ids: vec![1, 2], tres_usage_in_max: vec![5, 6], ..JobAcct::default() };
         assert_eq!(fit_usage(&slurmctld(), usage.clone()), None);
-        let fitted = fit_usage(&slurmctld().with_tres(vec![1, 2, 1001]), usage).unwrap();
+        let list = [1, 2, 1001].map(|id| TresRecord { id, ..TresRecord::default() });
+        let fitted = fit_usage(&slurmctld().with_tres(&list), usage).unwrap();
         assert_eq!(fitted.tres_usage_in_max, [5, 6, UNKNOWN]);
         assert_eq!(fitted.tres_usage_out_tot, [UNKNOWN; 3]);
     }

@@ -267,8 +267,9 @@ fn jobs_survive_restarts_of_both_daemons_and_a_reconfiguration() {
         &["n1"],
         |_| {},
         |cluster, client| {
-            let body =
-                format!("srun sh -c 'echo began; {UNTIL_FINISHED}'; srun echo second; exit 5");
+            let body = format!(
+                "srun sh -c 'echo began; {UNTIL_FINISHED}'; srun --overlap echo second; exit 5"
+            );
             let id = running(cluster, client, "out", &body);
             let orphan =
                 running(cluster, client, "early", &format!("echo began; {UNTIL_FINISHED}"));
@@ -287,7 +288,8 @@ fn jobs_survive_restarts_of_both_daemons_and_a_reconfiguration() {
             // slurmctld loses its state and uses the job IDs again.
             cluster.wait_idle();
             cluster.stop("c1");
-            cluster.start_with("c1", &["-c"]);
+            fs::rename(cluster.folder.join("state"), cluster.folder.join("state.lost")).unwrap();
+            cluster.start_daemon("c1");
             cluster.wait_idle();
             assert_eq!(client.sbatch(&ON_FLURMD, "exit 6"), id);
             assert_eq!(ended(client, id).get("ExitCode"), "6:0");
@@ -356,7 +358,8 @@ fn prologs_and_epilogs_work_at_the_first_launch_and_at_allocation() {
 }
 
 fn write_gres_conf(dir: &Path) {
-    let lines = "Name=gpu Type=a File=/dev/null Cores=0-1\nName=gpu Type=b File=/dev/zero Cores=2-3\n";
+    let lines =
+        "Name=gpu Type=a File=/dev/null Cores=0-1\nName=gpu Type=b File=/dev/zero Cores=2-3\n";
     fs::write(dir.join("gres.conf"), format!("{lines}Name=slot Count=4 Flags=CountOnly\n"))
         .unwrap();
 }
@@ -370,7 +373,7 @@ fn gpus_are_allocated_and_usage_reaches_slurmdbd() {
         .line("JobAcctGatherType=jobacct_gather/linux")
         .line("JobAcctGatherFrequency=task=1")
         .line("AcctGatherNodeFreq=1")
-        .node_words("Gres=gpu:a:1,gpu:b:1,slot:4");
+        .node_words("Sockets=2 CoresPerSocket=2 Gres=gpu:a:1,gpu:b:1,slot:4");
     nightly(&shape, &["n1"], write_gres_conf, |cluster, client| {
         for (gres, devices) in [("gpu:b:1,slot:2", "1\n1\n"), ("gpu:2", "0,1\n0,1\n")] {
             let arguments = ["-N2", "--gres", gres, "printenv", "CUDA_VISIBLE_DEVICES"];
@@ -484,4 +487,47 @@ fn a_running_flurmd_follows_flurmctld_to_slurmctld_and_back() {
         assert_eq!(client.run("srun", &["echo", "ran"]).ok(), "ran\n");
         cluster.assert_healthy();
     }
+}
+
+#[test]
+fn jobs_keep_running_on_a_trial_node_through_an_import() {
+    each_slurmctld(
+        &shape().nodes(1),
+        &["n1"],
+        |_| {},
+        |cluster, client| {
+            let step = format!("srun sh -c 'echo began; {UNTIL_FINISHED}'");
+            let stays =
+                running(cluster, client, "stays", &format!("{step}; srun echo next; exit 5"));
+            let early = running(cluster, client, "early", &format!("{step}; exit 6"));
+            let body = "echo run ${SLURM_RESTART_COUNT:-0}; sleep 600";
+            let again = running(cluster, client, "again", body);
+            let (job, out) = (again.to_string(), cluster.work().join("again"));
+            scontrol(cluster, &["requeue", &job]);
+            eventually("the job has completed", || {
+                let shown = client.run("squeue", &["-h", "-j", &job, "-o", "%T"]).out;
+                if shown == "PENDING\n" { Ok(()) } else { Err(shown) }
+            });
+            scontrol(cluster, &["update", &format!("JobId={job}"), "StartTime=now"]);
+            has_text(&out, "run 1\n");
+
+            cluster.stop("c1");
+            finish(cluster, early);
+            let flurm = binary("flurm");
+            Client::new(&cluster.slurm_conf(), &cluster.work())
+                .run(&flurm.to_string_lossy(), &["migrate", "import"])
+                .ok();
+            cluster.switch("c1", Daemons::Flurm);
+            cluster.wait_leader();
+            assert_eq!(ended(client, early).get("ExitCode"), "6:0");
+            finish(cluster, stays);
+            assert_eq!(ended(client, stays).get("ExitCode"), "5:0");
+            assert!(read(cluster, "stays").ends_with("next\n"), "{}", read(cluster, "stays"));
+            scontrol(cluster, &["requeue", &job]);
+            start_again(cluster, client, again);
+            has_text(&out, "run 2\n");
+            assert_eq!(read(cluster, "again").matches("run ").count(), 3);
+            assert!(!cluster.folder.join("spool/n1/controller").exists());
+        },
+    );
 }

@@ -13,6 +13,7 @@ use flurm_raft::{Config as RaftConfig, Member};
 use flurm_rt::{AsyncRuntime, Env, Fs};
 
 use crate::controller::state::Controller;
+use crate::lookup::hosts::Families;
 use crate::setup::Setup;
 
 /// File in the data directory that holds the Raft ID and address.
@@ -84,7 +85,7 @@ impl RaftIdentity {
                 };
                 addrs.push(named.unwrap_or(SocketAddr::new(self.member.addr.ip(), port)));
             } else {
-                addrs.push(crate::lookup::hosts::Families::of(&conf).wildcard(port));
+                addrs.push(Families::of(&conf).wildcard(port));
             }
         }
         Ok(addrs)
@@ -99,8 +100,13 @@ impl RaftIdentity {
             Some(at) => members[at] = self.member.clone(),
             None => members.push(self.member.clone()),
         }
+        // Debian maps a host's own name to 127.0.1.1, while other hosts use its real address.
+        let is_remote = |one: &Member| one.is_resolved() && !one.addr.ip().is_loopback();
+        let is_masked = self.member.addr.ip().is_loopback() && members.iter().any(is_remote);
+        let wildcard = Families::of(&read.conf).wildcard(self.member.addr.port());
         let folder = setup.controller_data_dir(&self.member.name);
         let mut config = RaftConfig::new(&read.conf.cluster_name, self.member.id, members, folder);
+        config.listen = is_masked.then_some(wildcard);
         config.heartbeat = flurm.heartbeat_interval;
         config.election_min = flurm.election_timeout_min;
         config.election_max = flurm.election_timeout_max;

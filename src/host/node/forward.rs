@@ -63,7 +63,10 @@ pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Pe
         }
     };
     let orig_addr = match (frame.header.orig_addr, &peer.addr) {
-        (WireAddr::Unspecified, Addr::Ip(from)) => wire_addr(*from),
+        // A loopback address means this host, whose real address the next node sees by itself.
+        (WireAddr::Unspecified, Addr::Ip(from)) if !from.ip().to_canonical().is_loopback() => {
+            wire_addr(*from)
+        }
         (given, _) => given,
     };
     let width = match forward.tree_width {

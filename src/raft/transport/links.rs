@@ -137,7 +137,10 @@ impl<E: Env> Links<E> {
             return;
         }
         for (id, addr) in &known {
-            if is_first { self.meet(*id, *addr) } else { self.reach(*id, *addr) }
+            // A member whose own name resolves to loopback records an address that only it can use.
+            let is_remote = self.held().get(id).is_some_and(|held| !held.addr.ip().is_loopback());
+            let keeps_address = is_first || is_remote && addr.ip().is_loopback();
+            if keeps_address { self.meet(*id, *addr) } else { self.reach(*id, *addr) }
         }
         if is_first {
             return;

@@ -288,10 +288,7 @@ async fn respond<E: Env>(
         gid: verified.identity.gid,
         key: Some(verified.key.unwrap_or_else(|| fresh_key(controller)).0),
         user,
-        peer: match &peer.addr {
-            Addr::Ip(addr) => addr.ip().to_string(),
-            Addr::Local(_) => String::new(),
-        },
+        peer: super::submit_host::sender(controller, &peer.addr),
         release: release.version(),
         msg_type: frame.header.msg_type,
         body: frame.body.to_vec(),

@@ -1,16 +1,34 @@
-//! Verifies the submit host of a request, for the `AllocNodes` of partitions.
+//! Identifies the host that a request came from, and verifies it for `AllocNodes`.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
 
 use flurm_ctld::submit_host::{self, Candidate};
-use flurm_rt::Env;
+use flurm_raft::Member;
+use flurm_rt::{Addr, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
 
 use crate::controller::state::Controller;
 
-/// Returns the request, which came from the address `peer`, with a submit host that can be trusted.
+/// Returns the address of a client in a form that every controller can use; empty if it has none.
+///
+/// A client on this host connects over loopback if the host's name resolves to it, as on Debian. If
+/// other hosts may lead, such a client is given that name.
+pub(super) fn sender<E: Env>(controller: &Controller<E>, addr: &Addr) -> String {
+    let Addr::Ip(addr) = addr else { return String::new() };
+    if addr.ip().to_canonical().is_loopback() {
+        let files = controller.setup().files();
+        let is_remote = |one: &Member| one.is_resolved() && !one.addr.ip().is_loopback();
+        let own = files.flurm.peers.get(controller.position());
+        if let Some(own) = own.filter(|_| files.members().iter().any(is_remote)) {
+            return own.addr.clone();
+        }
+    }
+    addr.ip().to_string()
+}
+
+/// Returns the request, which came from the [`sender`] `peer`, with a submit host that can be trusted.
 pub(super) async fn verified<'a, E: Env>(
     controller: &Controller<E>,
     peer: &str,
@@ -21,7 +39,11 @@ pub(super) async fn verified<'a, E: Env>(
     }
     let mut message = message.clone();
     let mut found = None;
-    if let Ok(addr) = peer.parse::<IpAddr>() {
+    let addr = match peer {
+        "" => None,
+        host => controller.setup().resolver().resolve(host, 0).await.ok().map(|addr| addr.ip()),
+    };
+    if let Some(addr) = addr {
         let candidates =
             submit_host::candidates(&mut message, addr, controller.replica().cluster());
         found = first_at(controller, candidates, addr).await;

@@ -50,7 +50,7 @@ fn has_text(cluster: &Cluster, name: &str, wanted: &str) {
 #[track_caller]
 fn node_has(client: &Client, node: &str, key: &str, wanted: &str) {
     eventually(&format!("{key} of {node} has {wanted:?}"), || {
-        let text = client.run("scontrol", &["show", "node", node]).ok();
+        let text = client.run("scontrol", &["show", "node", node]).out;
         let line = text.lines().find(|line| line.contains(&format!("{key}=")));
         if line.is_some_and(|line| line.contains(wanted)) { Ok(()) } else { Err(text) }
     });

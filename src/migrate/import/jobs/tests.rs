@@ -1,1 +1,180 @@
-//! Tests.
+//! Tests on the jobs that `ci/record-state` has recorded.
+
+use flurm_base::{JobId, Span, Time};
+use flurm_model::{
+    AssociationSource, Cluster, Hold, Job, JobBase, JobFlags, Launch, Limit, Memory, Order, Reason,
+    Sharing, StopCause,
+};
+use flurm_wire::Release;
+
+use crate::fixtures::{recorded, state_file};
+use crate::import::{Converted, ImportError, Severity, Source, convert};
+use crate::slurm_state::{self, RELEASES, file};
+
+/// A recording, with one file replaced or removed.
+struct Recording(Release, Option<(&'static str, Option<Vec<u8>>)>);
+
+impl Source for Recording {
+    fn file(&self, path: &str) -> Option<Vec<u8>> {
+        match &self.1 {
+            Some((replaced, bytes)) if *replaced == path => bytes.clone(),
+            _ => state_file(self.0, path),
+        }
+    }
+
+    fn user(&self, uid: u32) -> Option<(String, Vec<u32>)> {
+        let name = [(1001, "alice"), (1002, "bob")].into_iter().find(|(known, _)| *known == uid);
+        name.map(|(_, name)| (name.to_owned(), vec![uid]))
+    }
+
+    fn group_id(&self, name: &str) -> Option<u32> {
+        (name == "alice").then_some(1001)
+    }
+}
+
+fn converted(source: &Recording, edit: (&str, &str)) -> Result<Converted, ImportError> {
+    let text = String::from_utf8(recorded(source.0.name(), "slurm.conf").unwrap()).unwrap();
+    let load = |_: &str| Ok(text.replace(edit.0, edit.1));
+    let mut config =
+        flurm_ctld::cluster_config(&flurm_conf::parse(&load, "slurm.conf").unwrap(), 0);
+    config.settings.accounting.source = AssociationSource::Storage;
+    let saved = slurm_state::read_nodes(&state_file(source.0, file::NODES).unwrap()).unwrap();
+    convert(source, config, Time::from(saved.header.saved) + Span::secs(10))
+}
+
+fn losses(converted: &Converted) -> Vec<String> {
+    let lost = converted.findings.iter().filter(|(severity, ..)| *severity == Severity::Lost);
+    lost.map(|(_, cause, subjects)| format!("{}: {cause}", subjects.join(", "))).collect()
+}
+
+fn each_release(test: impl Fn(&Cluster, Release)) {
+    for release in RELEASES {
+        println!("{release}");
+        let converted = converted(&Recording(release, None), ("", "")).unwrap();
+        assert_eq!(losses(&converted), [""; 0]);
+        test(&converted.cluster, release);
+    }
+}
+
+fn job(cluster: &Cluster, id: u32) -> &Job {
+    cluster.job(JobId(id)).unwrap()
+}
+
+#[test]
+fn every_job_keeps_its_id_and_state_and_none_is_launched_again() {
+    each_release(|cluster, _| {
+        let with = |base| cluster.jobs().filter(move |it| it.base == base).map(|it| it.id.0);
+        assert!(with(JobBase::Running).eq([2, 5, 6, 7, 10, 11, 21]));
+        assert!(with(JobBase::Pending).eq([8].into_iter().chain(12..=20)));
+        assert_eq!((job(cluster, 1).base, job(cluster, 1).exit_status), (JobBase::Failed, 3 << 8));
+        assert_eq!(job(cluster, 3).suspension.as_ref().unwrap().cause, StopCause::Asked);
+        assert!(job(cluster, 4).flags.has(JobFlags::COMPLETING));
+        assert_eq!((cluster.jobs_count(), cluster.job_id_next()), (21, 22));
+        let orders: Vec<Order> = cluster.outstanding().collect();
+        assert!(matches!(orders[..], [Order::Terminate { job: JobId(4), .. }]), "{orders:?}");
+        assert!(cluster.awaited_nodes().len() >= 3);
+    });
+}
+
+#[test]
+fn a_running_job_keeps_its_resources_and_steps() {
+    each_release(|cluster, release| {
+        let running = job(cluster, 2);
+        assert!(matches!(running.launch, Launch::Confirmed { .. }));
+        assert_eq!(
+            (running.time_limit, &running.licenses),
+            (Limit::Max(90), &vec![("lic".into(), 2)])
+        );
+        assert_eq!(running.attempt.0 == 2 << 16, release < Release::V26_05);
+        let shares = &running.allocation.as_ref().unwrap().shares;
+        assert_eq!(
+            shares.iter().map(|it| (it.cpus, it.tasks)).collect::<Vec<_>>(),
+            [(6, 3), (2, 1)]
+        );
+        for share in shares {
+            assert_eq!((share.memory_mb, share.cores.len()), (500, share.cpus as usize / 2));
+            let [gpu] = &share.gres[..] else { panic!("{share:?}") };
+            assert_eq!(
+                (gpu.kind.as_deref(), gpu.count, &gpu.devices[..]),
+                (Some("a100"), 1, &[0][..])
+            );
+        }
+        let steps = cluster.steps_of(JobId(2)).unwrap();
+        let step = &steps.running[&0];
+        assert_eq!((steps.next, steps.running.len(), step.spec.name.as_str()), (1, 1, "solver"));
+        assert_eq!(step.parts.iter().map(|part| part.tasks.len()).sum::<usize>(), 3);
+        for id in [5, 19] {
+            assert_ne!(
+                cluster.steps_of(JobId(id)).unwrap().client.as_ref().unwrap().message_port,
+                0
+            );
+        }
+        assert_eq!(job(cluster, 7).het.as_ref().unwrap().members, [JobId(6), JobId(7)]);
+        assert!(job(cluster, 6).is_batch() && !job(cluster, 7).is_batch());
+    });
+}
+
+#[test]
+fn a_pending_job_keeps_its_request() {
+    each_release(|cluster, release| {
+        let held = job(cluster, 12);
+        let (spec, batch) = (&held.spec, held.spec.batch.as_ref().unwrap());
+        assert_eq!(
+            (held.hold, held.reason, held.partitions.len()),
+            (Hold::User, Reason::HeldUser, 2)
+        );
+        assert_eq!((spec.time_min, spec.nice, spec.requeue), (Some(10), 5, Some(false)));
+        assert_eq!((spec.size.tasks, spec.requests.plane_size), (Some(4), Some(2)));
+        assert_eq!((spec.qos.as_deref(), spec.features.as_deref()), (Some("normal"), Some("fast")));
+        assert_eq!(spec.warning.map(|warning| warning.before_s), Some(90));
+        assert_eq!(batch.argv[1..], ["one", "two words"]);
+        assert!(batch.script.contains("sleep"));
+        assert!(batch.environment.iter().any(|it| it.ends_with("\nau lait")));
+        assert_eq!(job(cluster, 14).spec.size.memory, Some(Memory::PerCpu(200)));
+        let later = job(cluster, 15);
+        assert_eq!((later.hold, later.spec.sharing), (Hold::Admin, Some(Sharing::Exclusive)));
+        assert_eq!(job(cluster, 16).spec.sharing, None);
+        let depends = |id| job(cluster, id).depends.as_ref().unwrap().to_string();
+        assert_eq!(depends(13), "afterok:2(unfulfilled),afterany:8_5(unfulfilled)");
+        assert_eq!(depends(14), "afternotok:2(unfulfilled)?after:12+5(unfulfilled)");
+        assert_eq!(job(cluster, 20).is_cron(), release != Release::V22_05);
+        assert_eq!(cluster.crontab(1002).is_some(), release != Release::V22_05);
+    });
+}
+
+#[test]
+fn an_array_keeps_its_tasks_and_throttle() {
+    each_release(|cluster, _| {
+        let names = [8, 10, 11].map(|id| job(cluster, id).name_in_words());
+        assert_eq!(names, ["8_[3-9]", "8_1", "8_2"]);
+        assert_eq!(job(cluster, 8).spec.array.as_ref().unwrap().tasks.count(), 10);
+        assert_eq!(cluster.startable_tasks(job(cluster, 8)), 0);
+    });
+}
+
+#[test]
+fn jobs_that_cannot_be_carried_are_listed() {
+    let without_script = Recording(Release::V24_11, Some(("hash.2/job.12/script", None)));
+    let lost = losses(&converted(&without_script, ("", "")).unwrap());
+    assert_eq!(lost, ["job 12: its script or environment is missing"]);
+    let whole = Recording(Release::V24_11, None);
+    let error = converted(&whole, ("ClusterName=site", "ClusterName=other")).unwrap_err();
+    assert!(matches!(error, ImportError::OtherCluster { .. }), "{error}");
+    let error = converted(&whole, ("RealMemory=4000", "RealMemory=200")).unwrap_err();
+    assert!(matches!(error, ImportError::Inconsistent(_)), "{error}");
+}
+
+#[test]
+fn a_damaged_job_state_never_panics() {
+    for release in RELEASES {
+        let saved = state_file(release, file::JOBS).unwrap();
+        let mut errors = 0;
+        for at in (0..saved.len()).step_by(41) {
+            let mut bytes = saved.clone();
+            bytes[at] ^= 0x81;
+            let source = Recording(release, Some((file::JOBS, Some(bytes))));
+            errors += usize::from(converted(&source, ("", "")).is_err());
+        }
+        assert!(errors > 0);
+    }
+}

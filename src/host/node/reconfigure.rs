@@ -4,8 +4,9 @@ use flurm_rt::Env;
 
 use crate::configless::cache;
 use crate::node::job::attempts;
-use crate::node::spank;
 use crate::node::state::NodeDaemon;
+use crate::node::{register, spank, trial};
+use crate::task::detach;
 
 /// Reloads the configuration and notifies the step daemons on every notification. Never returns.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
@@ -23,6 +24,7 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             }
         }
         if !daemon.setup().reload_or_log().await {
+            register_with_slurmctld(&daemon);
             continue;
         }
         daemon.reset_log_levels();
@@ -33,9 +35,20 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             tracing::error!("could not reload node resources, keeping the old ones: {text}");
         }
         daemon.begin_edition();
+        register_with_slurmctld(&daemon);
         attempts::reload_stepd_keys(&daemon).await;
         if let Err(text) = spank::start(&daemon).await {
             tracing::error!("{text}");
         }
+    }
+}
+
+/// slurmctld expects a registration after a reconfiguration, and its TRES may have changed.
+fn register_with_slurmctld<E: Env>(daemon: &NodeDaemon<E>) {
+    if trial::slurmctld(daemon).is_some() {
+        let daemon = daemon.clone();
+        detach::<E>(async move {
+            register::register(&daemon).await;
+        });
     }
 }

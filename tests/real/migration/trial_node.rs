@@ -267,9 +267,8 @@ fn jobs_survive_restarts_of_both_daemons_and_a_reconfiguration() {
         &["n1"],
         |_| {},
         |cluster, client| {
-            let body = format!(
-                "srun sh -c 'echo began; {UNTIL_FINISHED}'; srun --overlap echo second; exit 5"
-            );
+            let body =
+                format!("srun sh -c 'echo began; {UNTIL_FINISHED}'; srun echo second; exit 5");
             let id = running(cluster, client, "out", &body);
             let orphan =
                 running(cluster, client, "early", &format!("echo began; {UNTIL_FINISHED}"));

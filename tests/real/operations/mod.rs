@@ -19,5 +19,6 @@ pub(crate) mod members;
 mod node_lists;
 pub(crate) mod nodes;
 pub(crate) mod power;
+mod setup;
 mod systemd;
 pub(crate) mod triggers;

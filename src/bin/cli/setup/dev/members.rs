@@ -27,7 +27,7 @@ pub(super) enum Role {
 
 /// The start of the names of the cluster's containers.
 pub(super) fn container_prefix(dir: &Directory) -> String {
-    format!("flurm_{}_", dir.cluster_name())
+    format!("flurm_{}-", dir.cluster_name())
 }
 
 /// Lists the cluster's processes.

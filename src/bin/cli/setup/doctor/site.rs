@@ -1,7 +1,7 @@
 //! The configuration, the daemons that it names, and which of them belong on this host.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -68,14 +68,22 @@ fn short(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// Whether an interface of this host has the address.
+/// Whether an interface of this host has the address, so that it is the source of the route to
+/// itself. Binding would not tell with `ip_nonlocal_bind`. Connecting a UDP socket sends nothing.
 pub(super) fn is_own_address(ip: IpAddr) -> bool {
-    TcpListener::bind((ip, 0)).is_ok()
+    let any =
+        if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = UdpSocket::bind(SocketAddr::new(any, 0)).and_then(|socket| {
+        socket.connect((ip, 1))?;
+        socket.local_addr()
+    });
+    ip.is_loopback() || source.is_ok_and(|source| source.ip() == ip)
 }
 
 impl Site {
     /// Reads the configuration and resolves its names.
     pub(super) async fn load(path: &Path) -> Result<Self, String> {
+        path.metadata().map_err(|error| format!("{}: {error}", path.display()))?;
         let conf = conf_files::slurm_conf(path).map_err(|found| conf_files::errors(&found))?;
         let flurm = conf_files::flurm_conf(path, &conf).map_err(|it| conf_files::errors(&it))?;
         let user = async |name: &str| {

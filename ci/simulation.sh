@@ -16,6 +16,17 @@ seeds_light="${FLURM_SEEDS_LIGHT:-6}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
 seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
+# Those two checks test the simulator more than the product, so by default they take a fixed
+# sample of the scenarios. --deep, or a number of seeds as in ci/nightly, selects all.
+paired=(
+    scenarios/fast/{first_job,history_survives_failures,log_survives_crashes,members_change}.toml
+    scenarios/fast/{power_fails_everywhere,steps_in_allocations,the_network_misbehaves}.toml
+    scenarios/rare/{anything_befalls_jobs,anything_befalls_the_planner,clocks_disagree}.toml
+    scenarios/upgrade/upgrade_under_faults.toml
+)
+compared=("${paired[@]}")
+[ -z "${deep[*]}${FLURM_SEEDS_PAIRED:-}" ] || paired=("${sound[@]}")
+[ -z "${deep[*]}${FLURM_SEEDS_ENGINES:-}${FLURM_SEEDS_JUDGED:-}" ] || compared=("${sound[@]}")
 
 # Runs flurm-sim, and counts each scenario as one test.
 simulated() { # command...
@@ -50,13 +61,15 @@ sim_marks() {
 }
 sim_determinism() {
     "$simulator" check-tripwires \
-        && "$simulator" check-determinism "${sound[@]}" --seeds "$seeds_paired" --first "$first_seed" --jobs 2
+        && "$simulator" check-determinism "${paired[@]}" --seeds "$seeds_paired" --first "$first_seed" --jobs 2
 }
+# The first seed catches most bugs, so two scenarios run at once rather than two seeds.
 sim_planted() {
-    simulated "$simulator" run scenarios/negative --jobs 2 --keep-going
+    find scenarios/negative -name '*.toml' | sort \
+        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going
 }
 sim_engines() {
-    simulated "$simulator" compare-engines "${sound[@]}" --seeds "$seeds_engines" \
+    simulated "$simulator" compare-engines "${compared[@]}" --seeds "$seeds_engines" \
         --first "$first_seed" --jobs 2 --keep-going
 }
 

@@ -1,5 +1,5 @@
-//! Runs the model checkers: TLC, and tla-checker as a second opinion. Both must come to the expected
-//! verdict, and to the same number of states.
+//! Runs the model checkers: TLC, and with `--deep` tla-checker as a second opinion. Both must come to
+//! the expected verdict, and to the same number of states.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -204,7 +204,7 @@ fn verify(tools: &Tools, check: &Check, deep: bool) -> Result<(String, Coverage)
     if deep && holds_without_its_bugs(tools, check)? {
         clock.lap("TLC without the bug");
     }
-    let later = (check.second_deep && !deep).then_some("tla-checker runs with --deep");
+    let later = (!deep).then_some("tla-checker runs with --deep");
     match check.first_only.as_deref().or(later) {
         Some(reason) => text.push_str(&format!("; TLC only: {reason}")),
         None => {

@@ -75,7 +75,7 @@ pub struct Check {
     pub refines: Option<String>,
     /// Skips tla-checker, giving the reason (usually its run time).
     pub first_only: Option<String>,
-    /// Runs tla-checker only with `--deep`, because it is slow here.
+    /// Accepted and ignored: tla-checker always runs only with `--deep`.
     #[serde(default)]
     pub second_deep: bool,
     /// Timeout per checker, seconds. Only a guard against hangs, so keep it generous.

@@ -1,5 +1,5 @@
-//! Runs the model checkers: TLC, and with `--deep` tla-checker as a second opinion. Both must come to
-//! the expected verdict, and to the same number of states.
+//! Runs the model checkers: TLC, and with `--deep` tla-checker as a second opinion. Both must come
+//! to the expected verdict, and to the same number of states.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -257,7 +257,9 @@ fn prologs_at_allocation_run_once_and_a_failure_drains_the_node() {
             fs::write(cluster.work().join("fail"), "").unwrap();
             let id = client.sbatch(&["-w", "n1"], "touch ran");
             node_has(client, "n1", "Reason", "Prolog error");
-            assert_eq!(reaches(client, id, "PENDING").get("Priority"), "0", "{flags}");
+            let job = reaches(client, id, "PENDING");
+            // With `NoHold`, the refusal of the batch launch can requeue the job first.
+            assert!(job.get("Priority") == "0" || flags.contains("NoHold"), "{flags}: {job:?}");
             assert!(!cluster.work().join("ran").exists());
         });
     }

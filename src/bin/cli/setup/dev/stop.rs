@@ -85,7 +85,7 @@ fn remove_cgroups(group: &Path, prefix: &str, depth: u32) {
         let is_ours = entry.file_name().to_string_lossy().starts_with(prefix);
         remove_cgroups(&entry.path(), if is_ours { "" } else { prefix }, depth - 1);
         if is_ours {
-            // One that stays is empty, and flurmd removes it at its next start.
+            // An empty cgroup that stays does no harm.
             let _ = std::fs::remove_dir(entry.path());
         }
     }

@@ -8,6 +8,7 @@ mod accounting;
 mod compatibility;
 mod execution;
 mod jobs;
+mod migration;
 mod operations;
 mod scheduling;
 mod security;

@@ -41,7 +41,6 @@ pub(super) fn blocks(page: &str, heading: &str) -> Vec<String> {
 
 impl Site {
     pub(super) fn new(cluster: Cluster, release: Release) -> Self {
-        std::fs::create_dir(cluster.folder.join("root")).unwrap();
         Self { cluster, release, spare: ports::hold(ports::STORAGE, 1), flurmdbd: None.into() }
     }
 
@@ -67,7 +66,6 @@ impl Site {
     pub(super) fn run(&self, block: &str, node: &str) -> String {
         let folder = self.cluster.folder.display().to_string();
         let block = block.replace("n1", node).replace("16819", &self.spare.first.to_string());
-        let block = block.replace("/root/", &format!("{folder}/root/"));
         let block = block.replace("/etc/slurm", &folder);
         let block = block.replace("/var/lib/flurm", &format!("{folder}/state"));
         let lines = block.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -84,6 +82,7 @@ impl Site {
         }
         let client = if command.starts_with("flurm") { self.host() } else { self.root() };
         let client = client.with("STATE", self.cluster.folder.join("state").to_str().unwrap());
+        let client = client.with("HOME", self.cluster.folder.to_str().unwrap());
         let run = || client.run("bash", &["-eo", "pipefail", "-c", command]);
         let Some(wanted) = comment.strip_prefix("wait for ").map(|it| it.trim_matches('"')) else {
             return run().ok();

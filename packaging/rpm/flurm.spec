@@ -34,6 +34,7 @@ command. It can be installed beside Slurm's packages, and starts no service.
 install -D -m 644 -t "%{buildroot}/usr/share/licenses/flurm" "%{flurm_source}/LICENSE"
 install -m 644 -t "%{buildroot}/usr/share/doc/flurm" "%{flurm_source}/CHANGELOG.md"
 strip "%{buildroot}"/usr/libexec/flurm/*
+gzip -9n "%{buildroot}"/usr/share/man/man*/*
 
 %pre
 # The ID of Debian's Slurm packages, because it must be the same on every host.

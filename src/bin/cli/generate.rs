@@ -65,7 +65,21 @@ fn write_pages(command: &clap::Command, section: &str, dir: &Path) -> io::Result
         .manual("FLURM Manual");
     let section_dir = dir.join(format!("man{section}"));
     std::fs::create_dir_all(&section_dir)?;
-    page.generate_to(section_dir)?;
+    let mut text = Vec::new();
+    page.render(&mut text)?;
+    let text = with_synopsis(&String::from_utf8_lossy(&text), command);
+    std::fs::write(section_dir.join(page.get_filename()), text)?;
     let mut subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
     subcommands.try_for_each(|subcommand| write_pages(subcommand, section, dir))
+}
+
+/// Replaces the synopsis of `clap_mangen`, which omits the values of options, with that of `-h`.
+fn with_synopsis(page: &str, command: &clap::Command) -> String {
+    let usage = command.clone().render_usage().to_string().replace('-', "\\-");
+    let lines: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
+    let synopsis = format!("SYNOPSIS\n{}", lines.join("\n.br\n"));
+    let sections = page.split("\n.SH ");
+    let sections =
+        sections.map(|text| if text.starts_with("SYNOPSIS") { &*synopsis } else { text });
+    sections.collect::<Vec<&str>>().join("\n.SH ")
 }

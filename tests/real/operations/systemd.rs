@@ -3,7 +3,7 @@
 //! The tests take systemd's part with a socket of their own.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -150,19 +150,22 @@ fn a_slow_start_extends_the_timeout_and_a_failed_one_is_never_ready() {
     let cluster = Cluster::start(&Shape::small());
     cluster.stop("c1");
     // Reading a FIFO blocks the start until the test opens its other end.
-    let slow = cluster.slurm_conf().with_file_name("flurm.conf");
-    let text = fs::read_to_string(&slow).unwrap_or_default();
-    let fifo = cluster.folder.join("fifo");
-    assert!(Command::new("mkfifo").arg(&fifo).status().unwrap().success());
-    fs::rename(&fifo, &slow).unwrap();
+    let (slow, draft) = (cluster.folder.join("flurm.conf"), cluster.folder.join("draft"));
+    assert!(Command::new("mkfifo").arg(&draft).status().unwrap().success());
+    fs::rename(&draft, &slow).unwrap();
     let c1 = Service::start(&cluster, "c1", &["--systemd"]);
     for _ in 0..10 {
         let before = c1.until(Some("EXTEND_TIMEOUT_USEC=30000000"));
         assert!(before.is_empty(), "{before:?}");
     }
-    fs::write(&slow, format!("{text}\nNonsense=1\n")).unwrap();
-    let rest = c1.until(None);
+    // The controller may read the file again, so a regular one replaces the FIFO.
+    let mut fifo = fs::File::options().write(true).open(&slow).unwrap();
+    fs::write(&draft, "Nonsense=1\n").unwrap();
+    fs::rename(&draft, &slow).unwrap();
+    fifo.write_all(b"Nonsense=1\n").unwrap();
+    drop(fifo);
     c1.daemon.wait_gone();
+    let rest = c1.until(None);
     assert!(!rest.contains(&"READY=1".to_owned()), "{rest:?}");
     assert!(cluster.tail("c1").contains("Nonsense"), "{}", cluster.tail("c1"));
 }

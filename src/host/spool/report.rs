@@ -8,6 +8,7 @@ use flurm_conf::Conf;
 use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::is_unallocated;
 use flurm_node::step::{StepEnd, StepOrder};
+use flurm_node::trial::{Controller, fit_usage};
 use flurm_node::usage::Tally;
 use flurm_rt::{AsyncRuntime, Env, Fs};
 use flurm_wire::messages::{CompleteBatchScript, JobAcct, ReturnCode, StepComplete};
@@ -104,13 +105,16 @@ async fn usage<E: Env>(
             return tally.account(node_id, user_us, system_us);
         }
     }
-    JobAcct {
+    let times = JobAcct {
         user_cpu_sec: user_us / 1_000_000,
         user_cpu_usec: (user_us % 1_000_000) as u32,
         sys_cpu_sec: system_us / 1_000_000,
         sys_cpu_usec: (system_us % 1_000_000) as u32,
         ..JobAcct::default()
-    }
+    };
+    // A slurmctld that has just replaced flurmctld would dereference the empty arrays.
+    let padded = gathers(&setup.conf()).then(|| fit_usage(&Controller::default(), times.clone()));
+    padded.flatten().unwrap_or(times)
 }
 
 /// Final replies, as in slurmstepd: the report was accepted or is obsolete. Any other means that

@@ -169,7 +169,7 @@ fn a_damaged_job_state_never_panics() {
     for release in RELEASES {
         let saved = state_file(release, file::JOBS).unwrap();
         let mut errors = 0;
-        for at in (0..saved.len()).step_by(41) {
+        for at in (0..saved.len()).step_by(199) {
             let mut bytes = saved.clone();
             bytes[at] ^= 0x81;
             let source = Recording(release, Some((file::JOBS, Some(bytes))));

@@ -1,7 +1,6 @@
 //! [`Node`], the host's handle to a Raft member.
 
 use std::future::Future;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -27,6 +26,7 @@ use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
 use crate::storage::halt::halt_reason;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
+use crate::storage::offline::sync_ancestors;
 use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
 use crate::transport::handshake::{Handshake, Lane};
@@ -359,15 +359,7 @@ async fn open_data_dir<E: Env>(
     let fs = env.fs();
     let folder = &config.folder;
     fs.create_folder(folder, 0o700).await.map_err(|error| failed(&error))?;
-    // Ancestors may be new too, and losing one directory entry loses everything below it.
-    for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
-        match fs.sync_dir(parent).await {
-            Ok(()) => {}
-            // This process cannot have created a directory that it cannot open.
-            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => break,
-            Err(error) => return Err(failed(&error)),
-        }
-    }
+    sync_ancestors(fs, folder).await.map_err(|error| failed(&error))?;
     if let Some(reason) = halt_reason(fs, folder).await.map_err(|error| failed(&error))? {
         return Err(failed(&reason));
     }

@@ -37,6 +37,19 @@ pub(crate) fn epoch_of(term: u64) -> u64 {
     term >> ELECTION_BITS
 }
 
+/// Makes a new `folder` durable. Its ancestors may be new too, and losing one directory entry loses
+/// everything below it.
+pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
+    for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
+        match fs.sync_dir(parent).await {
+            // This process cannot have created a directory that it cannot open.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
 /// Lists the log and snapshot files in `folder`.
 async fn raft_files<F: Fs>(fs: &F, folder: &Path) -> io::Result<Vec<String>> {
     let names = fs.list(folder).await?.into_iter().map(|entry| entry.name);
@@ -95,6 +108,7 @@ impl<'a, E: Env> Replacement<'a, E> {
     /// lock.
     pub async fn begin(env: &'a E, config: &'a Config, name: &str) -> io::Result<Self> {
         let (fs, folder) = (env.fs(), &config.folder);
+        sync_ancestors(fs, folder).await?;
         let copy = match interrupted_copy(fs, folder).await? {
             Some(copy) => copy,
             None => {

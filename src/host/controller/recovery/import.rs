@@ -1,7 +1,8 @@
 //! Takes over the queue of a stopped slurmctld, and keeps it from having two owners.
 //!
-//! Slurm's files are only read. An import stores the digest of Slurm's job state, so a controller
-//! can tell at its start whether slurmctld has run since. See `tla/Migration`.
+//! Slurm's files are only read. The controller that imports and those that join it store the digest
+//! of Slurm's job state, so each can tell at its start whether slurmctld has run since.
+//! See `tla/Migration`.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -116,10 +117,14 @@ impl<E: Env> Stopped<E> {
             return Err("Slurm's state changed during the import; stop every slurmctld".to_owned());
         }
         let replacement = self.begin().await?;
+        self.save_digest(digest).await?;
+        self.install(replacement, cluster).await
+    }
+
+    async fn save_digest(&self, digest: &str) -> Result<(), String> {
         let (path, text) = (self.folder().join(IMPORTED_FILE), format!("{digest}\n"));
         let written = self.setup.env().fs().replace(&path, text.as_bytes(), 0o600).await;
-        written.map_err(|error| self.unwritable(&error))?;
-        self.install(replacement, cluster).await
+        written.map_err(|error| self.unwritable(&error))
     }
 
     /// Forgets the import, so that Slurm's state no longer matters.
@@ -140,7 +145,8 @@ impl<E: Env> Stopped<E> {
         let has_state = offline::has_state(self.setup.env().fs(), folder).await;
         if !has_state.map_err(|error| format!("{}: {error}", folder.display()))? {
             return match self.finds_peer_with_state(own).await? {
-                true => Ok(()),
+                // The controllers that join have a quorum without the one that imported.
+                true => self.save_digest(&digest).await,
                 false => Err(format!(
                     "{} is the state of slurmctld, and FLURM has none: starting would drop the \
                      queue and reuse job IDs. Run `flurm migrate import` on one controller and \

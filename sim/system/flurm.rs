@@ -17,6 +17,7 @@ use crate::light::Light;
 use crate::replicas;
 use crate::scenario::{Accounting, ConsensusMode, Scenario};
 use crate::steps::Tap;
+use crate::workload;
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::process::Start;
 use crate::world::{self, MILLI, MachineId, TaskFuture};
@@ -76,7 +77,7 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster) -> String {
     }
     for (nth, id) in cluster.nodes.iter().enumerate() {
         let (name, addr) = facts(*id);
-        let feature = crate::workload::feature_of(nth + 1);
+        let feature = workload::feature_of(nth + 1);
         let (cpus, memory) = (scenario.cluster.cpus, scenario.cluster.memory_mib);
         line(format_args!(
             "NodeName={name} NodeAddr={addr} CPUs={cpus} RealMemory={memory} Features={feature}"
@@ -211,16 +212,18 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                 let options = controller::Options { conf, host: None, own, bell, dial, lua };
                 let executable = SimExecutable::start(place.machine, CONTROLLER);
                 let never = std::future::pending();
-                let ended = match agreement {
-                    ConsensusMode::Full => {
+                let ended = match (workload::check_ownership(place).await, agreement) {
+                    (Err(reason), _) => Err(reason),
+                    (Ok(()), ConsensusMode::Full) => {
                         controller::run_as(env, options, Tap(Replicated), executable, never).await
                     }
-                    ConsensusMode::Light => {
+                    (Ok(()), ConsensusMode::Light) => {
                         controller::run_as(env, options, Tap(Light), executable, never).await
                     }
                 };
                 if let Err(reason) = &ended {
                     replicas::note_exit(place.machine, reason);
+                    workload::note_refusal(place.machine, reason);
                 }
                 log_exit("flurmctld", ended);
             })

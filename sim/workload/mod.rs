@@ -36,7 +36,7 @@ use std::sync::Arc;
 use flurm_base::Rng;
 use serde::{Deserialize, Deserializer};
 
-pub(crate) use lifecycle::{RECOVERED, UNFINISHED};
+pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
@@ -164,6 +164,7 @@ kinds! {
     "upgrade_cluster" => lifecycle::UpgradeCluster,
     "corrupt_replica" => lifecycle::CorruptReplica,
     "recover_cluster" => lifecycle::RecoverCluster,
+    "import_queue" => lifecycle::ImportQueue,
     "partitions_come_and_go" => partitions::PartitionsComeAndGo,
 }
 

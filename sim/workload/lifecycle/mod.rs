@@ -1,11 +1,14 @@
-//! An administrator who upgrades, repairs and recovers the cluster with the code of `flurm`. Each
-//! procedure checks its own results; the first that is wrong fails the run.
+//! An administrator who imports, upgrades, repairs and recovers the cluster with the code of
+//! `flurm`. Each procedure checks its own results; the first that is wrong fails the run.
 
 mod corrupt_replica;
+mod import_queue;
 mod local;
+mod ownership;
 mod recover_cluster;
 mod upgrade_cluster;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,11 +18,13 @@ use flurm_host::admin::{Client, Request, Verification};
 use flurm_host::inquiry::Caller;
 
 pub(super) use corrupt_replica::CorruptReplica;
+pub(super) use import_queue::ImportQueue;
+pub(crate) use ownership::{check_ownership, note_refusal};
 pub(super) use recover_cluster::RecoverCluster;
 pub(crate) use recover_cluster::{RECOVERED, UNFINISHED};
 pub(super) use upgrade_cluster::UpgradeCluster;
 
-use super::ClientContext;
+use super::{ClientContext, Response};
 use crate::cluster::{self, CONTROLLER, Cluster};
 use crate::replicas::{self, Stop};
 use crate::system::CONF;
@@ -99,6 +104,20 @@ async fn wait_for_stop(machine: MachineId, stop: Stop) -> Result<(), String> {
         _ => Ok(()),
     })
     .await
+}
+
+async fn listed_jobs(admin: &mut Admin) -> BTreeSet<u32> {
+    loop {
+        match admin.ctx.api.list().await {
+            Response::Answer(jobs) => return jobs.iter().map(|job| job.job).collect(),
+            Response::Refused(_) | Response::Nothing => world::wait(RETRY_PAUSE).await,
+        }
+    }
+}
+
+fn expect_all(wanted: &BTreeSet<u32>, found: &BTreeSet<u32>, place: &str) -> Result<(), String> {
+    let missing = wanted.difference(found).next();
+    missing.map_or(Ok(()), |job| Err(format!("job {job} is missing in {place}")))
 }
 
 impl Admin {

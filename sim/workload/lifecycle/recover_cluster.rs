@@ -11,12 +11,12 @@ use flurm_model::{Cluster, JobBase};
 use flurm_rt::{Clock, Env, Fs, OpenMode};
 use serde::Deserialize;
 
-use super::{Admin, RETRY_PAUSE, host_name, local, until, wait_for_stop};
+use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, until, wait_for_stop};
 use crate::cluster::CONTROLLER;
 use crate::replicas::Stop;
 use crate::scenario::SpanRange;
 use crate::system::{CONF, SLURM};
-use crate::workload::{ClientContext, Response, Workload, percent};
+use crate::workload::{ClientContext, Workload, percent};
 use crate::world::env::{ProcessRef, SimEnv};
 use crate::world::history::History;
 use crate::world::net::{Link, LinkFault};
@@ -114,20 +114,6 @@ async fn back_up(admin: &Admin, machine: MachineId) -> Result<(), String> {
         w.machine_mut(machine).disk.install(BACKUP.as_ref(), &bytes)
     });
     copied.map_err(|error| error.to_string())
-}
-
-async fn listed_jobs(admin: &mut Admin) -> BTreeSet<u32> {
-    loop {
-        match admin.ctx.api.list().await {
-            Response::Answer(jobs) => return jobs.iter().map(|job| job.job).collect(),
-            Response::Refused(_) | Response::Nothing => world::wait(RETRY_PAUSE).await,
-        }
-    }
-}
-
-fn expect_all(wanted: &BTreeSet<u32>, found: &BTreeSet<u32>, place: &str) -> Result<(), String> {
-    let missing = wanted.difference(found).next();
-    missing.map_or(Ok(()), |job| Err(format!("job {job} is missing in {place}")))
 }
 
 impl RecoverCluster {

@@ -1,0 +1,58 @@
+//! The liveness check that feeds a watchdog, on real threads.
+#![expect(clippy::unwrap_used, reason = "a test may fail at once")]
+
+mod journal;
+#[path = "world/loopback.rs"]
+mod loopback;
+#[expect(dead_code, reason = "this test counts no syncs")]
+mod world;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use flurm_raft::{Config, Member, Node};
+use journal::{Journal, Secret, TempDir};
+use loopback::World;
+use world::within;
+
+/// Detects a hang; says nothing about speed.
+const DEADLINE_S: u64 = 120;
+
+#[test]
+fn the_check_stays_pending_while_apply_is_stuck() {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(4).enable_all().build().unwrap();
+    let (dir, journal) = (TempDir::new("liveness"), Arc::<RwLock<Journal>>::default());
+    let addr = SocketAddr::from(([127, 0, 0, 1], 21309));
+    let members = vec![Member { id: 1, name: "c1".into(), addr }];
+    let config = Config::new("liveness", 1, members, dir.0.join("c1"));
+    let node = runtime.block_on(within(DEADLINE_S, "a live leader", async {
+        let world = World::new(Arc::default());
+        let node = Node::start(world, config, Arc::clone(&journal), Secret(3)).await.unwrap();
+        node.watch().until(|status| status.ready).await.unwrap();
+        node.check_liveness().await;
+        node
+    }));
+    let before = node.apply_progress();
+
+    let lock = journal.read().unwrap();
+    let proposer = node.clone();
+    let proposal = runtime.spawn(async move { proposer.propose(vec![1]).await });
+    runtime.block_on(within(DEADLINE_S, "a pending check", async {
+        while tokio::time::timeout(Duration::from_millis(500), node.check_liveness()).await.is_ok()
+        {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }));
+    assert_eq!(node.apply_progress(), before);
+
+    drop(lock);
+    runtime.block_on(within(DEADLINE_S, "recovery", async {
+        proposal.await.unwrap().unwrap();
+        node.check_liveness().await;
+        assert_eq!(node.apply_progress().applied, before.applied + 1);
+        node.shutdown().await;
+        node.check_liveness().await;
+    }));
+}

@@ -40,10 +40,12 @@ pub(crate) fn epoch_of(term: u64) -> u64 {
 /// Makes a new `folder` durable. Its ancestors may be new too, and losing one directory entry loses
 /// everything below it.
 pub(crate) async fn sync_ancestors<F: Fs>(fs: &F, folder: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+    const UNWRITABLE: [io::ErrorKind; 3] = [PermissionDenied, ReadOnlyFilesystem, InvalidInput];
     for parent in folder.ancestors().skip(1).filter(|parent| *parent != Path::new("")) {
         match fs.sync_dir(parent).await {
-            // This process cannot have created a directory that it cannot open.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+            // This process cannot have created an entry there. A read-only image gives EINVAL.
+            Err(error) if UNWRITABLE.contains(&error.kind()) => break,
             synced => synced?,
         }
     }

@@ -1,5 +1,4 @@
 //! The liveness check that feeds a watchdog, on real threads.
-#![expect(clippy::unwrap_used, reason = "a test may fail at once")]
 
 mod journal;
 #[path = "world/loopback.rs"]

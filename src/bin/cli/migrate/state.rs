@@ -30,11 +30,13 @@ pub(in crate::cli) struct Options {
     accept_losses: bool,
 }
 
+type NameAndGroups = (String, Vec<u32>);
+
 /// `StateSaveLocation` and this host's name service.
 struct Directory<'a> {
     path: PathBuf,
     runtime: &'a Runtime,
-    users: RefCell<BTreeMap<u32, Option<(String, Vec<u32>)>>>,
+    users: RefCell<BTreeMap<u32, Option<NameAndGroups>>>,
     /// The first failure other than a missing file or name. It must not pass for an absence.
     failure: RefCell<Option<String>>,
 }
@@ -57,7 +59,7 @@ impl Source for Directory<'_> {
         }
     }
 
-    fn user(&self, uid: u32) -> Option<(String, Vec<u32>)> {
+    fn user(&self, uid: u32) -> Option<NameAndGroups> {
         let look_up = || {
             let user = self.runtime.block_on(Users.user_by_id(uid));
             self.found(&format!("user {uid}"), user).map(|user| (user.name, user.groups))

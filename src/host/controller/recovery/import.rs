@@ -150,7 +150,8 @@ impl<E: Env> Stopped<E> {
                 false => Err(format!(
                     "{} is the state of slurmctld, and FLURM has none: starting would drop the \
                      queue and reuse job IDs. Run `flurm migrate import` on one controller and \
-                     start that one first, or discard the queue with `flurmctld -c`",
+                     start that one first, or discard the queue with `flurmctld -c`. If FLURM has \
+                     already run jobs here, an import would repeat them: see `flurm restore --help`",
                     slurm.display()
                 )),
             };
@@ -160,8 +161,9 @@ impl<E: Env> Stopped<E> {
         }
         Err(format!(
             "slurmctld has run since `flurm migrate import` ({} has changed), so jobs could run \
-             twice. To take over Slurm's queue, remove the data directories of all controllers and \
-             import again; to keep FLURM's queue, remove {}",
+             twice. To keep FLURM's queue, remove {} on every controller. To take over Slurm's, \
+             remove their data directories and import again, which repeats the jobs that only FLURM \
+             has run",
             slurm.display(),
             folder.join(IMPORTED_FILE).display()
         ))

@@ -247,7 +247,7 @@ impl Daemon {
         }
     }
 
-    /// What the daemon writes after it has dropped its privileges. The unit's `RuntimeDirectory`
+    /// The files that the daemon writes after it drops privileges. The unit's `RuntimeDirectory`
     /// holds the auth/slurm socket.
     fn own_files(&self) -> Vec<PathBuf> {
         let files = [&self.pid_file, &self.log.file, &self.log.scheduler_file];

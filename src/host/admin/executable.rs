@@ -35,7 +35,7 @@ impl Build {
     }
 }
 
-/// What a watchdog asks of a daemon with a replicated state. Neither answer depends on a quorum.
+/// Watchdog checks of a daemon with a replicated state. Neither depends on a quorum.
 pub trait Liveness: Send + Sync + 'static {
     /// Completes unless the daemon is stuck or has a backlog of entries to apply.
     fn check(&self) -> Pending<'_, ()>;

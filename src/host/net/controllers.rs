@@ -23,7 +23,7 @@ const RECORD_MAX: usize = 1 << 16;
 /// A time after every change of the configuration.
 const FAR_FUTURE: UnixTime = UnixTime(1 << 40);
 
-/// What answers at the controllers' addresses.
+/// The kind of daemon at the controllers' addresses.
 pub(crate) enum Identified {
     Flurmctld,
     /// With its version string.

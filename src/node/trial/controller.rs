@@ -1,4 +1,4 @@
-//! What a node knows about its controller: the kind, the release and the TRES.
+//! A node's record of its controller: the kind, the release and the TRES.
 
 use flurm_wire::Release;
 use flurm_wire::records::TresRecord;

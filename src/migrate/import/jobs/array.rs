@@ -8,7 +8,7 @@ use flurm_wire::NO_VAL;
 
 use crate::slurm_state::JobStateRecord;
 
-/// The highest `MaxArraySize`.
+/// The highest `MaxArraySize` that Slurm accepts.
 const SIZE_MAX: u32 = 4_000_001;
 
 /// The ID under which the job was submitted.

@@ -129,7 +129,8 @@ fn add_batch_files(
             (NO_SCRIPT.to_owned(), Vec::new())
         }
     };
-    // The controller sets the variables of arrays and hetjobs itself, and the restart count.
+    // `env_sup` of a hetjob describes its components. The controller sets those variables itself,
+    // like those of arrays and the restart count.
     let derived = ["SLURM_ARRAY_", "SLURM_HET_", "SLURM_PACK_", "SLURM_RESTART_COUNT="];
     let is_own = |entry: &&String| !derived.iter().any(|prefix| entry.starts_with(prefix));
     for entry in details.env_sup.iter().filter(is_own).filter(|_| job.het_job_id == 0) {

@@ -11,7 +11,7 @@ use super::directory::Directory;
 use crate::cli::setup::processes::{Process, value_of};
 use crate::daemon::startup::own_uid;
 
-/// What a process does in the cluster.
+/// The role of a process in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Munged,

@@ -25,7 +25,7 @@ const NOT_LOCAL_DISKS: [(u32, &str); 7] = [
     (0x0102_1994, "tmpfs"),
 ];
 
-/// What a directory is for.
+/// The purpose of a directory, which determines its checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     /// A controller's data. The daemon creates the directory.

@@ -19,7 +19,7 @@ const MUNGE_KEY: &str = "/etc/munge/munge.key";
 /// The shortest key that munged accepts.
 const MUNGE_KEY_BYTES_MIN: usize = 32;
 
-/// What a key file must be like.
+/// The requirements on a key file.
 struct Rule {
     /// Mode bits that must be clear.
     forbidden: u32,

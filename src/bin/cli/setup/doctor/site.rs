@@ -34,7 +34,7 @@ pub(super) struct Daemon {
     pub(super) is_local: bool,
 }
 
-/// What the checks know before they contact a daemon.
+/// The configuration and host facts that need no running daemon.
 pub(super) struct Site {
     pub(super) path: PathBuf,
     pub(super) conf: Conf,

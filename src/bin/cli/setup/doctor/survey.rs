@@ -25,7 +25,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// Timeout for a reply. A controller without a quorum looks for one first.
 const REPLY_MAX: Duration = Duration::from_secs(5);
 
-/// What is at a TCP port.
+/// The result of probing a TCP port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// The host refused the connection.

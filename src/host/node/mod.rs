@@ -86,7 +86,9 @@ async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Liste
     let conf = daemon.setup().conf();
     let node = daemon.conf();
     // No other host can use a loopback `NodeAddr`. `NoInAddrAny` would also affect srun's ports.
-    let is_loopback = node.addr.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+    // `EnableIPv6` asks for both address families, which takes the wildcard address.
+    let is_loopback = node.addr.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+        && !conf.communication_parameters.has("EnableIPv6");
     let addr = match is_loopback || conf.communication_parameters.has("NoInAddrAny") {
         true => daemon.setup().resolve(&node.addr, node.port).await?,
         false => Families::of(&conf).wildcard(node.port),

@@ -477,6 +477,11 @@ fn scontrol_ends_the_daemons_and_steps_live_on() {
     assert!(all_gone(&cluster.node_names()).is_err());
     cluster.controller_names().iter().for_each(|name| cluster.start_daemon(name));
     cluster.wait_leader();
+    // Two controllers elect a leader, and scontrol skips one that does not listen yet.
+    eventually("all controllers listen", || {
+        let shown = root.run("scontrol", &["ping"]).out;
+        if shown.matches(" is UP").count() == 3 { Ok(()) } else { Err(shown) }
+    });
     root.run("scontrol", &["shutdown"]).ok();
     let every = [cluster.controller_names(), cluster.node_names()].concat();
     eventually("all daemons have ended", || all_gone(&every));

@@ -147,7 +147,8 @@ impl Directory {
         }
     }
 
-    /// Whoever can rename an ancestor can replace the configuration, and run programs as the caller.
+    /// Refuses a parent directory that another user can write to. That user could replace the
+    /// configuration, and so run programs as the caller.
     fn check_ancestors(&self) -> Result<(), String> {
         for dir in self.0.ancestors().skip(1) {
             let Ok(found) = dir.metadata() else { continue };

@@ -52,6 +52,10 @@ impl Jobs {
         self.records.values().map(|job| &**job)
     }
 
+    pub(crate) fn values_from(&self, first: JobId) -> impl Iterator<Item = &Job> {
+        self.records.range(first..).map(|(_, job)| &**job)
+    }
+
     /// The caller must not change a spec.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Job> {
         self.records.values_mut().map(Arc::make_mut)

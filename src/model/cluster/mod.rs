@@ -132,6 +132,11 @@ impl Cluster {
         self.jobs.values()
     }
 
+    /// The jobs with ID `first` or higher, ordered by ID. Lets a reader resume a walk.
+    pub fn jobs_from(&self, first: JobId) -> impl Iterator<Item = &Job> {
+        self.jobs.values_from(first)
+    }
+
     /// Jobs that the last command added, changed or purged, unordered and possibly repeated. All
     /// other jobs are unchanged.
     pub fn touched(&self) -> &[JobId] {
@@ -173,6 +178,12 @@ impl Cluster {
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         let node = |name| self.nodes.get(name).expect("indexed nodes exist");
         self.index.node_order.iter().map(node)
+    }
+
+    /// Like [`Self::nodes`], without the first `skipped`. Lets a reader resume a walk.
+    pub fn nodes_from(&self, skipped: usize) -> impl Iterator<Item = &Node> {
+        let node = |name| self.nodes.get(name).expect("indexed nodes exist");
+        self.index.node_order.iter().skip(skipped).map(node)
     }
 
     /// Usable nodes with CPUs free for a job that does not oversubscribe, plus the nodes in

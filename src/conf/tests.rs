@@ -450,6 +450,10 @@ fn invalid_flurm_conf_is_rejected() {
         ("HeartbeatInterval=1s", "ElectionTimeoutMin: must be at least twice HeartbeatInterval"),
         ("ElectionTimeoutMax=150ms", "ElectionTimeoutMax: must be above ElectionTimeoutMin"),
         ("SnapshotEvery=0", "SnapshotEvery: must be above 0"),
+        (
+            "Dashboard=yes",
+            "Dashboard: needs AuthAltTypes=auth/jwt in slurm.conf, because viewers sign in with a token from `scontrol token`",
+        ),
     ];
     for (text, expected) in rows {
         let errors = flurm(text).expect_err(text);

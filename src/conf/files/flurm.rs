@@ -59,6 +59,9 @@ pub struct FlurmConf {
     pub snapshot_every: u64,
     /// `ExplainInQueue`: squeue shows a detailed explanation after Slurm's pending reason.
     pub explain_in_queue: bool,
+    /// `Dashboard`: the controllers serve the web dashboard.
+    #[serde(default)]
+    pub dashboard: bool,
     /// `FenceProgram`: makes sure that an unresponsive node runs nothing.
     pub fence_program: Option<String>,
     /// `FenceTimeout`: how long `FenceProgram` may run.
@@ -170,6 +173,7 @@ fn resolve(
         hold_time: span("HoldTime"),
         snapshot_every: number("SnapshotEvery").unwrap_or(1),
         explain_in_queue: number("ExplainInQueue") == Some(1),
+        dashboard: has_dashboard(source, conf, &mut report),
         fence_program: given("FenceProgram"),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
@@ -216,6 +220,20 @@ fn is_embedded(source: &Source, conf: &Conf, report: &mut Report) -> bool {
         return false;
     }
     embedded
+}
+
+fn has_dashboard(source: &Source, conf: &Conf, report: &mut Report) -> bool {
+    const KEY: &str = "Dashboard";
+    let written = source.settings.get(KEY).and_then(|values| values.last());
+    let Some(written) = written.filter(|written| written.value.number == Some(1)) else {
+        return false;
+    };
+    if !conf.auth_alt_types.iter().any(|name| name.rsplit('/').next() == Some("jwt")) {
+        let text = "needs AuthAltTypes=auth/jwt in slurm.conf, because viewers sign in with a \
+                    token from `scontrol token`";
+        report.error(&written.place, Some(KEY), text);
+    }
+    true
 }
 
 fn default_number(name: &str) -> Option<u64> {

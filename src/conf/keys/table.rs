@@ -689,6 +689,7 @@ pub const FLURM: &[Key] = &[
     key("AccountingDir", Text).honoured(),
     key("AccountingPort", U16).honoured(),
     key("AccountingStorage", OneOf(words::ACCOUNTING_STORAGE)).default("slurmdbd").honoured(),
+    key("Dashboard", Flag).default("no").honoured(),
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),
     key("ElectionTimeoutMin", Span).default("200ms").honoured(),

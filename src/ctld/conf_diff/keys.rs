@@ -167,7 +167,7 @@ fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
         "MaxDependencyWork" => dependency_work_max, "MaxJobDataMB" => job_data_max_mb,
         "MaxUserJobDataMB" => user_job_data_max_mb,
         "AccountingStorage=embedded" => embedded_accounting,
-        "AccountingDir" => accounting_dir_pattern,
+        "AccountingDir" => accounting_dir_pattern, "Dashboard" => dashboard,
     )
 }
 

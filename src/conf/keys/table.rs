@@ -110,6 +110,7 @@ const PRIORITY_FLAGS_HONOURED: &[&str] = &[
 const COMMUNICATION: &[&str] = &[
     "block_null_hash",
     "block_zero_hash",
+    "disable_http",
     "DisableIPv4",
     "EnableIPv6",
     "NoCtldInAddrAny",
@@ -199,7 +200,7 @@ pub const GLOBAL: &[Key] = &[
     key("HealthCheckNodeState", LooseFlags(words::HEALTH_CHECK_STATES)).default("ANY").honoured(),
     key("HealthCheckProgram", Text).honoured(),
     key("HealthCheckTimeout", U16).default("60").since(V26_05).honoured(),
-    key("HttpParserType", Text).since(V25_11),
+    key("HttpParserType", Text).since(V25_11).given("the HTTP parser is built in"),
     key("InactiveLimit", U16).default("0").honoured(),
     key("InteractiveStepOptions", Text)
         .default("--interactive --preserve-env --pty $SHELL")
@@ -244,9 +245,9 @@ pub const GLOBAL: &[Key] = &[
     key("MaxStepCount", U32).default("40000").honoured(),
     key("MaxTasksPerNode", U16).default("512").honoured(),
     key("MessageTimeout", U16).default("10").honoured(),
-    key("MetricsAuthUsers", Text).since(V26_05),
-    key("MetricsParameters", Text).since(V26_05),
-    key("MetricsType", Text).since(V25_11),
+    key("MetricsAuthUsers", Text).since(V26_05).honoured(),
+    key("MetricsParameters", Text).since(V26_05).partly(&["ignore_private_data"]),
+    key("MetricsType", Text).since(V25_11).partly(&["metrics/openmetrics"]),
     key("MinJobAge", U32).default("300").honoured(),
     key("MpiDefault", Text).partly(&[
         "mpi/none",
@@ -426,7 +427,7 @@ pub const GLOBAL: &[Key] = &[
     key("TreeWidth", U16).default("16").honoured(),
     key("UnkillableStepProgram", Text).honoured(),
     key("UnkillableStepTimeout", U16).default("60").honoured(),
-    key("UrlParserType", Text).since(V25_11),
+    key("UrlParserType", Text).since(V25_11).given("the URL parser is built in"),
     key("UsePAM", Flag).default("no").honoured(),
     key("VSizeFactor", U16).default("0"),
     key("WaitTime", U16).default("0").by_clients(),

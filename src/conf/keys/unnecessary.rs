@@ -23,11 +23,6 @@ const CONNECTION_MANAGER: &[&str] = &[
 const GROUPS: &[Group] = &[
     Group {
         key: "CommunicationParameters",
-        reason: "the daemons serve no HTTP",
-        words: &["disable_http"],
-    },
-    Group {
-        key: "CommunicationParameters",
         reason: "host names are looked up again after a minute or a failure, and addresses never",
         words: &["getnameinfo_cache_timeout", "NoAddrCache"],
     },

@@ -357,7 +357,11 @@ pub const GLOBAL: &[Key] = &[
     key("SlurmUser", Text).default("root").honoured(),
     key("SlurmctldAddr", Text).by_clients(),
     key("SlurmctldDebug", OneOf(words::LOG_LEVELS)).default("info").honoured(),
-    key("SlurmctldHttpAuthParameters", Text).since(V26_05),
+    key("SlurmctldHttpAuthParameters", Text).since(V26_05).partly(&[
+        "jwks",
+        "jwt_key",
+        "userclaimfield",
+    ]),
     key("SlurmctldLogFile", Text).honoured(),
     key("SlurmctldParameters", Text).partly(&[
         "allow_user_triggers",

@@ -10,7 +10,7 @@ use crate::view::context::ViewContext;
 use crate::view::explain::OBSTACLE;
 
 /// The reason that squeue shows for a job that waits for a fence.
-const WAITING_FOR_FENCE: &str = "WaitingForFence";
+pub(crate) const WAITING_FOR_FENCE: &str = "WaitingForFence";
 /// Start of the `SystemComment` of a finished job that may be alive on the nodes that follow.
 pub const END_UNCONFIRMED: &str = "end not confirmed on ";
 

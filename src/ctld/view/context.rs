@@ -5,7 +5,9 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Time, hostlist};
-use flurm_model::{Cluster, Memory, NodeName, PartitionName, PriorityCalculator};
+use flurm_model::{
+    Cluster, Memory, NodeFlags, NodeName, PartitionName, PriorityCalculator, reservation_flags,
+};
 use flurm_wire::{Bits, INFINITE, NO_VAL, Release, UnixTime};
 
 use crate::view::estimates::StartEstimates;
@@ -23,6 +25,8 @@ pub struct ViewContext<'a> {
     pub(crate) release: Release,
     /// Nodes on which a start is planned.
     planned: OnceCell<BTreeSet<&'a str>>,
+    /// The state flags of the nodes in active reservations.
+    reserved: OnceCell<BTreeMap<&'a str, u32>>,
     calculator: OnceCell<PriorityCalculator<'a>>,
     largest: RefCell<BTreeMap<&'a str, u32>>,
 }
@@ -37,6 +41,7 @@ impl<'a> ViewContext<'a> {
             estimates: None,
             release: Release::NEWEST,
             planned: OnceCell::new(),
+            reserved: OnceCell::new(),
             calculator: OnceCell::new(),
             largest: RefCell::default(),
         }
@@ -61,6 +66,22 @@ impl<'a> ViewContext<'a> {
             jobs.flat_map(|expected| &expected.nodes).map(NodeName::as_str).collect()
         };
         self.planned.get_or_init(planned).contains(node.as_str())
+    }
+
+    /// Like [`Cluster::reserved_state`], without searching each reservation for each node.
+    pub(crate) fn reserved_state(&self, node: &NodeName) -> u32 {
+        let reserved = || {
+            let mut states = BTreeMap::new();
+            for one in self.cluster.reservations().filter(|one| one.is_active(self.now)) {
+                let is_maintenance = one.flags & reservation_flags::MAINT != 0;
+                let state = NodeFlags::RESERVED | if is_maintenance { NodeFlags::MAINT } else { 0 };
+                for node in &one.nodes {
+                    *states.entry(node.as_str()).or_default() |= state;
+                }
+            }
+            states
+        };
+        self.reserved.get_or_init(reserved).get(node.as_str()).copied().unwrap_or(0)
     }
 
     /// Returns the priority calculator.

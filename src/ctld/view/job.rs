@@ -89,9 +89,7 @@ impl ViewContext<'_> {
     fn identity(&self, job: &Job) -> JobInfo {
         let spec = &job.spec;
         let requests = &spec.requests;
-        let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
-        let desc = stored.or_else(|| self.detailed_reason(job).cloned());
-        let desc = desc.or_else(|| self.nodes_lacking(job));
+        let desc = self.reason_description(job);
         let batch = self.script_spec(job).batch.as_ref();
         let command = batch.and_then(|batch| command(&batch.argv, self.release));
         JobInfo {
@@ -139,7 +137,14 @@ impl ViewContext<'_> {
         }
     }
 
-    fn priority(&self, job: &Job) -> u32 {
+    /// Returns the text that clients show instead of the name of the job's reason.
+    pub(crate) fn reason_description(&self, job: &Job) -> Option<String> {
+        let stored = (!job.reason_text.is_empty()).then(|| job.reason_text.clone());
+        let desc = stored.or_else(|| self.detailed_reason(job).cloned());
+        desc.or_else(|| self.nodes_lacking(job))
+    }
+
+    pub(crate) fn priority(&self, job: &Job) -> u32 {
         match (job.hold, job.base) {
             // Slurm gives a manually suspended job priority 0, so that it does not resume by
             // itself.
@@ -197,14 +202,14 @@ impl ViewContext<'_> {
     }
 
     /// Returns a pending job's estimated start, or else its future begin time, as Slurm does.
-    fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
+    pub(crate) fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
         let begin = job.spec.begin.filter(|begin| *begin > self.now);
         let expected = self.expected(job).map(|expected| expected.start);
         (job.base == JobBase::Pending).then_some(expected.or(begin)).flatten()
     }
 
     /// Returns the start estimate of a pending job that is not held.
-    fn expected(&self, job: &Job) -> Option<&Expected> {
+    pub(crate) fn expected(&self, job: &Job) -> Option<&Expected> {
         let waits = job.base == JobBase::Pending && job.hold == Hold::None;
         self.estimates.filter(|_| waits)?.jobs.get(&job.id)
     }
@@ -255,7 +260,7 @@ impl ViewContext<'_> {
 
     /// Estimates the node count of a job without an allocation: its planned nodes, or else the
     /// number of the partition's largest nodes that its tasks need (`_pack_default_job_details`).
-    fn nodes_needed(&self, job: &Job) -> u32 {
+    pub(crate) fn nodes_needed(&self, job: &Job) -> u32 {
         let size = &job.spec.size;
         if let Some(expected) = self.expected(job) {
             return u32::try_from(expected.nodes.len()).unwrap_or(u32::MAX);

@@ -18,16 +18,16 @@ const ALLOCATED: u32 = 3;
 
 impl ViewContext<'_> {
     /// Returns the node's state with the reservation and planned flags.
-    fn state(&self, node: &Node) -> u32 {
+    pub(crate) fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
         let state = self.cluster.node_state_number(node);
         let planned = state & 0xf != ALLOCATED && self.is_planned(name);
-        state | self.cluster.reserved_state(name, self.now) | if planned { PLANNED } else { 0 }
+        state | self.reserved_state(name) | if planned { PLANNED } else { 0 }
     }
 
     /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
     /// while its jobs are being terminated.
-    fn shown_use(&self, node: &Node) -> NodeUse {
+    pub(crate) fn shown_use(&self, node: &Node) -> NodeUse {
         match node.is_down() {
             true => NodeUse::default(),
             false => self.cluster.node_use(&node.conf.name),

@@ -12,6 +12,7 @@ pub mod configless;
 pub mod controller;
 pub mod dbd;
 mod drain;
+mod http;
 mod log_control;
 pub mod log_target;
 mod lookup;

@@ -9,6 +9,7 @@ pub mod client;
 pub mod cluster;
 pub mod conf;
 pub mod database;
+pub mod http;
 pub mod mixed;
 pub mod munge;
 pub mod ports;

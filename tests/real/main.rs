@@ -9,6 +9,7 @@ mod compatibility;
 mod execution;
 mod jobs;
 mod migration;
+mod observability;
 mod operations;
 mod scheduling;
 mod security;

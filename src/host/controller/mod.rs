@@ -6,10 +6,13 @@ pub(crate) mod admin;
 pub(crate) mod digest;
 pub(crate) mod fan_out;
 pub(crate) mod handover;
+pub(crate) mod http;
 pub(crate) mod identity;
+mod job_log;
 pub(crate) mod leader;
 mod liveness;
 pub(crate) mod members;
+pub(crate) mod observers;
 pub(crate) mod orders;
 pub(crate) mod passwd;
 pub(crate) mod peers;
@@ -27,7 +30,7 @@ pub(crate) mod survey;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_raft::{Consensus, Replicated, StateMachine};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, FolderLock, Fs, Listener, Net, Select2};
@@ -103,6 +106,8 @@ pub async fn run_as<E: Env>(
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;
     let raft = raft.map_err(|error| error.to_string())?;
+    let started = setup.env().clock().wall();
+    replica.write().unwrap_or_else(PoisonError::into_inner).end_replay(started);
     let controller =
         Controller::new(setup, raft, replica, folder, options, executable, start_files);
     let now = controller.env().clock().wall();

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use flurm_base::codec;
 use flurm_base::panics::contain;
+use flurm_base::{Time, codec};
 use flurm_ctld::Diagnostics;
 use flurm_model::{
     Applied, Cluster, ClusterAct, CodecError, Command, Event, FORMAT_VERSION, Reply,
@@ -11,6 +11,7 @@ use flurm_model::{
 };
 use flurm_raft::{Restorer, SnapshotChunks, StateMachine};
 
+use crate::controller::observers::{AppliedEntry, Observers};
 use crate::notify::Notify;
 
 /// One replica's copy of the cluster.
@@ -34,6 +35,11 @@ pub struct Replica {
     subscriber: OnceLock<Notify>,
     /// The index and state of the last checkpoint, until it is taken.
     checkpoint: Mutex<Option<(u64, SnapshotEncoder)>>,
+    observers: Observers,
+    /// When this process had replayed its local log; `None` until then.
+    started: Option<Time>,
+    /// Whether an entry that was proposed after `started` has been applied.
+    is_live: bool,
 }
 
 /// Shared handle to the sdiag counters.
@@ -51,6 +57,15 @@ impl Replica {
     /// An empty replica of an executable that supports cluster versions up to `version_max`.
     pub(crate) fn limited_to(version_max: u8) -> Self {
         Self { version_max: Some(version_max), ..Self::default() }
+    }
+
+    /// Notes that Raft has applied the committed part of the local log.
+    pub(crate) fn end_replay(&mut self, now: Time) {
+        self.started = Some(now);
+    }
+
+    pub(crate) fn observers(&self) -> &Observers {
+        &self.observers
     }
 
     pub(crate) fn into_cluster(self) -> Cluster {
@@ -93,6 +108,12 @@ impl Replica {
         {
             self.checkpoint = Mutex::new(Some((index, SnapshotEncoder::new(&self.cluster))));
             subscriber.ring();
+        }
+        self.is_live |= self.started.zip(command.at()).is_some_and(|(started, at)| started <= at);
+        let (command, events, cluster) = (&command, &*applied.events, &self.cluster);
+        let entry = AppliedEntry { index, command, events, cluster, is_replay: !self.is_live };
+        if let Err(panic) = contain(|| self.observers.applied(&entry)) {
+            tracing::error!("internal error while observing log entry {index}: {panic}");
         }
         Ok(applied)
     }
@@ -138,6 +159,7 @@ impl Replica {
         self.plan_version += 1;
         self.queue_version += 1;
         self.configured += 1;
+        self.observers.restored(&cluster);
         Ok(std::mem::replace(&mut self.cluster, cluster))
     }
 
@@ -166,9 +188,6 @@ impl StateMachine for Replica {
         }
         for event in &applied.events {
             self.diagnostics.lock().event(&self.cluster, event);
-            if let Some(text) = flurm_ctld::job_log_line(event, &self.cluster) {
-                tracing::info!("{text}");
-            }
         }
         codec::encode(&applied.reply)
     }

@@ -14,7 +14,7 @@ use super::session::Session;
 use super::statistics::Statistics;
 use super::{Backend, GREETING, daemon};
 use crate::drain::{Active, Drain};
-use crate::net::frame_io::write_frame;
+use crate::net::frame_io::{FrameError, write_frame};
 use crate::net::sessions::{Connection, Connections};
 use crate::task::detach;
 
@@ -125,8 +125,14 @@ impl Server {
         peer: Peer,
         user_max: usize,
     ) {
-        let Ok(bytes) = connection.read_request::<E, _>(&mut stream, HANDSHAKE_MAX).await else {
-            return;
+        let bytes = match connection.read_request::<E, _>(&mut stream, HANDSHAKE_MAX).await {
+            Ok(bytes) => bytes,
+            Err(FrameError::TooLong(start)) if crate::http::is_method(start) => {
+                drop(active);
+                let route = |request| super::http::route(&self, &backend, request);
+                return crate::http::serve::<E, _>(connection, stream, start, route).await;
+            }
+            Err(_) => return,
         };
         let admitted = match frame::split(&bytes) {
             Ok(frame) if frame.header.msg_type == crate::admin::MSG_TYPE => {

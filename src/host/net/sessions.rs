@@ -14,6 +14,8 @@ use crate::net::frame_io::{FrameError, read_frame};
 
 /// Maximum number of connections of a port, however high the limit of open files is.
 const CONNECTIONS_MAX: usize = 16_384;
+/// Maximum number of HTTP requests in progress. They also get at most a quarter of the descriptors.
+const HTTP_MAX: usize = 1_024;
 /// Time that a connection has for its request while the port is crowded with idle ones.
 const CROWDED_WAIT: Duration = Duration::from_millis(500);
 
@@ -23,19 +25,22 @@ pub(crate) struct Connections {
     open_max: usize,
     open: AtomicUsize,
     sessions: AtomicUsize,
+    http: AtomicUsize,
 }
 
 /// An accepted connection; it is counted until this value is dropped.
 pub(crate) struct Connection {
     all: Arc<Connections>,
     is_session: bool,
+    is_http: bool,
 }
 
 impl Connections {
     /// `descriptors` is the listener's share of the open files.
     pub(crate) fn new(sessions_max: usize, descriptors: usize) -> Arc<Self> {
-        let (open, sessions) = Default::default();
-        Arc::new(Self { sessions_max, open_max: descriptors.min(CONNECTIONS_MAX), open, sessions })
+        let (open, sessions, http) = Default::default();
+        let open_max = descriptors.min(CONNECTIONS_MAX);
+        Arc::new(Self { sessions_max, open_max, open, sessions, http })
     }
 
     /// Returns the numbers of connections and of sessions among them.
@@ -58,7 +63,7 @@ impl Connections {
     /// Counts a connection that was just accepted.
     pub(crate) fn add(self: &Arc<Self>) -> Connection {
         self.open.fetch_add(1, Ordering::Relaxed);
-        Connection { all: Arc::clone(self), is_session: false }
+        Connection { all: Arc::clone(self), is_session: false, is_http: false }
     }
 }
 
@@ -69,26 +74,42 @@ impl Connection {
         stream: &mut S,
         within: Duration,
     ) -> Result<Vec<u8>, FrameError> {
+        let read = read_frame::<E, _>(stream, within);
+        let bytes = self.unless_displaced::<E, _>(read).await.ok_or(FrameError::Late)??;
+        self.all.sessions.fetch_add(1, Ordering::Relaxed);
+        self.is_session = true;
+        Ok(bytes)
+    }
+
+    /// Waits for `read`; `None` if the connection must give way because the port is crowded.
+    pub(crate) async fn unless_displaced<E: Env, T: Send>(
+        &self,
+        read: impl Future<Output = T> + Send,
+    ) -> Option<T> {
         let displaced = async {
             E::Rt::sleep(CROWDED_WAIT).await;
             while !self.all.is_crowded() {
                 E::Rt::sleep(CROWDED_WAIT).await;
             }
         };
-        let read = read_frame::<E, _>(stream, within);
-        let bytes = match E::Rt::select2(Box::pin(read), Box::pin(displaced)).await {
-            Select2::First(result) => result?,
-            Select2::Second(()) => return Err(FrameError::Late),
-        };
-        self.all.sessions.fetch_add(1, Ordering::Relaxed);
-        self.is_session = true;
-        Ok(bytes)
+        match E::Rt::select2(Box::pin(read), Box::pin(displaced)).await {
+            Select2::First(result) => Some(result),
+            Select2::Second(()) => None,
+        }
+    }
+
+    /// Counts the connection as an HTTP request, and returns whether that is within the limit.
+    /// HTTP requests are no sessions, so they cannot keep RPCs out.
+    pub(crate) fn count_as_http(&mut self) -> bool {
+        self.is_http = true;
+        self.all.http.fetch_add(1, Ordering::Relaxed) < HTTP_MAX.min(self.all.open_max / 4)
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         self.all.sessions.fetch_sub(usize::from(self.is_session), Ordering::Relaxed);
+        self.all.http.fetch_sub(usize::from(self.is_http), Ordering::Relaxed);
         self.all.open.fetch_sub(1, Ordering::Relaxed);
     }
 }

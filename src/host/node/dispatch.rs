@@ -96,6 +96,11 @@ async fn session<E: Env>(
 ) {
     let bytes = match connection.read_request::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
         Ok(bytes) => bytes,
+        Err(crate::net::frame_io::FrameError::TooLong(start)) if crate::http::is_method(start) => {
+            drop(active);
+            let route = |request| super::http::route(daemon, request);
+            return crate::http::serve::<E, _>(connection, stream, start, route).await;
+        }
         Err(error) => {
             tracing::debug!(target: NODE_RPC, "could not read a request: {error}");
             return;

@@ -8,6 +8,7 @@ mod admin;
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
 pub(crate) mod forward;
+mod http;
 pub(crate) mod job;
 pub(crate) mod peer_addresses;
 pub(crate) mod pmi;

@@ -4,6 +4,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod reply;
+mod time;
 
 use flurm_base::{AttemptId, JobId, RequestKey, Time};
 use serde::{Deserialize, Serialize};

@@ -25,6 +25,7 @@ use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
 use crate::controller::{accounting, admin, survey};
 use crate::drain::Active;
+use crate::http;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::{FrameError, write_frame};
 use crate::net::rpc::TRY_AGAIN;
@@ -140,6 +141,12 @@ async fn session<E: Env>(
     let bytes = match connection.read_request::<E, _>(&mut stream, REQUEST_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(FrameError::Closed) => return,
+        Err(FrameError::TooLong(start)) if http::is_method(start) => {
+            // A stream of events must not delay a shutdown.
+            drop(active);
+            let route = |request| crate::controller::http::route(controller, request);
+            return http::serve::<E, _>(connection, stream, start, route).await;
+        }
         Err(error) => {
             tracing::info!(target: CONTROLLER_RPC, "refused a connection: {error}");
             return;

@@ -1,0 +1,32 @@
+//! Unreplicated consumers of the applied log: the daemon's log, metrics, traces and events.
+//!
+//! They run under the replica's write lock, so they do no I/O and work in proportion to the events.
+
+use flurm_model::{Cluster, Command, Event};
+
+/// A log entry that was just applied.
+pub(crate) struct AppliedEntry<'a> {
+    pub(crate) index: u64,
+    pub(crate) command: &'a Command,
+    pub(crate) events: &'a [Event],
+    /// The state after the entry.
+    pub(crate) cluster: &'a Cluster,
+    /// The entry dates from before this process started: it comes from the local log, or from the
+    /// leader while this replica catches up. It must not be reported as new.
+    pub(crate) is_replay: bool,
+}
+
+/// The observers of one replica.
+#[derive(Default)]
+pub(crate) struct Observers {}
+
+impl Observers {
+    pub(crate) fn applied(&mut self, entry: &AppliedEntry<'_>) {
+        if !entry.is_replay {
+            super::job_log::write(entry);
+        }
+    }
+
+    /// A snapshot has replaced the state; the entries that it covers are never seen.
+    pub(crate) fn restored(&mut self, cluster: &Cluster) {}
+}

@@ -1,0 +1,107 @@
+//! Serves the one request of an HTTP connection.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::{Method, StatusCode, header};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use tokio::io::AsyncReadExt;
+
+use flurm_rt::{AsyncRuntime, Env, Net};
+
+use super::stream::{HyperStream, Socket};
+use super::{Request, Response};
+use crate::net::sessions::Connection;
+use crate::task::contain_future;
+
+/// Size limit of a request's head. It also bounds what is buffered for a slow reader.
+const HEAD_MAX: usize = 64 * 1024;
+/// Timeout for receiving the head.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first four bytes of a request with each method.
+const METHODS: [&[u8; 4]; 9] =
+    [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"TRAC", b"CONN"];
+
+type Handler<'a> = Box<dyn FnOnce(Request) -> BoxFuture<'a, Response> + Send + 'a>;
+
+/// Whether an excessive frame length is the start of an HTTP request.
+pub(crate) fn is_method(length: u64) -> bool {
+    METHODS.iter().any(|method| u64::from(u32::from_be_bytes(**method)) == length)
+}
+
+/// Answers the request whose first bytes were read as the frame length `start`. `handler` sees only
+/// GET and HEAD requests.
+pub(crate) fn serve<'a, E: Env, F: Future<Output = Response> + Send + 'a>(
+    mut connection: Connection,
+    mut stream: <E::Net as Net>::Stream,
+    start: u64,
+    handler: impl FnOnce(Request) -> F + Send + 'a,
+) -> BoxFuture<'a, ()> {
+    let mut handler: Handler<'a> = Box::new(|request| handler(request).boxed());
+    Box::pin(async move {
+        let read = E::Rt::timeout(HEAD_TIMEOUT, read_head(&mut stream, start));
+        let Some(Ok(Ok(head))) = connection.unless_displaced::<E, _>(read).await else { return };
+        if !connection.count_as_http() {
+            let text = "too many HTTP connections; try again\n";
+            let busy = Response::text(StatusCode::SERVICE_UNAVAILABLE, text);
+            handler = Box::new(|_| async { busy }.boxed());
+        }
+        let stream = HyperStream::new(head, Box::new(stream), |time| E::Rt::sleep(time).boxed());
+        exchange(stream, handler).await;
+    })
+}
+
+/// Reads to the end of the head, or until it is too long, which hyper then reports.
+async fn read_head(socket: &mut dyn Socket, start: u64) -> io::Result<Vec<u8>> {
+    let mut head = start.to_be_bytes()[4..].to_vec();
+    while head.len() <= HEAD_MAX {
+        let searched = head.len() - 2;
+        head.reserve(1_024);
+        if socket.read_buf(&mut head).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let has = |end: &[u8]| head[searched..].windows(end.len()).any(|bytes| bytes == end);
+        if has(b"\n\r\n") || has(b"\n\n") {
+            break;
+        }
+    }
+    Ok(head)
+}
+
+async fn exchange(stream: HyperStream, handler: Handler<'_>) {
+    let handler = Mutex::new(Some(handler));
+    let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
+        let handler = handler.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let request = Request(request.into_parts().0);
+        async move { Ok::<_, Infallible>(respond(request, handler).await.0) }.boxed()
+    });
+    // The Date header and hyper's timeouts would read the system clock.
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .auto_date_header(false)
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_MAX)
+        .serve_connection(stream, service);
+    match contain_future(connection).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!("HTTP connection failed: {error}"),
+        Err(panic) => tracing::error!("internal error in an HTTP response: {panic}"),
+    }
+}
+
+async fn respond(request: Request, handler: Option<Handler<'_>>) -> Response {
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    let Some(handler) = handler.filter(|_| is_read) else {
+        return Response::text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed\n")
+            .with_header(header::ALLOW, "GET, HEAD");
+    };
+    contain_future(handler(request)).await.unwrap_or_else(|panic| {
+        tracing::error!("internal error in an HTTP request: {panic}");
+        Response::text(StatusCode::INTERNAL_SERVER_ERROR, "internal error\n")
+    })
+}

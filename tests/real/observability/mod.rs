@@ -1,0 +1,1 @@
+//! Metrics, traces, events, logs, the console and the dashboard.

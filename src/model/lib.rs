@@ -31,7 +31,7 @@ pub use assoc::association::{Accounting, AssociationSource, QOS_GRANTED, enforce
 pub use assoc::changes::{AssociationAct, AssociationChanges, in_tree_order, user_names};
 pub use assoc::exemptions::Exemptions;
 pub use assoc::in_use::{InUse, QosInUse};
-pub use assoc::limits::LimitUsage;
+pub use assoc::limits::{LimitOwner, LimitUsage, LimitViolation};
 pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
 pub use cluster::data::DataGrowth;

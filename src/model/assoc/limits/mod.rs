@@ -9,6 +9,7 @@ pub(crate) mod reasons;
 mod submission;
 #[cfg(test)]
 mod tests;
+mod violation;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use flurm_base::Time;
 use flurm_conf::associations::{Limits, Qos, Tres, qos_flags};
 
 pub(crate) use submission::Incoming;
+pub use violation::{LimitOwner, LimitViolation};
 
 use crate::assoc::association::enforce;
 use crate::assoc::limits::reasons::{
@@ -135,11 +137,66 @@ struct LimitCheck<'l> {
     reasons: &'l ReasonTable,
     held: &'l Held,
     used: Option<&'l Usage>,
+    owner: LimitOwner,
 }
 
 impl LimitCheck<'_> {
     fn minutes_of(&self, resource: &str) -> u64 {
         self.charged.unwrap_or(u64::MAX).saturating_mul(self.asked.of(resource).min(u64::MAX / 2))
+    }
+
+    /// A violation of a limit on the number of running jobs.
+    fn too_many(&self, reason: Reason, name: &'static str, most: u32, jobs: u32) -> LimitViolation {
+        let (limit, used, owner) = (most.into(), Some(jobs.into()), self.owner);
+        LimitViolation { reason, name, tres: None, limit, used, requested: 1, owner }
+    }
+
+    /// A violation of `MaxWall`.
+    fn too_long(&self, reason: Reason, most: u32) -> LimitViolation {
+        let requested = self.minutes.unwrap_or(u64::MAX);
+        LimitViolation { used: None, requested, ..self.too_many(reason, "MaxWall", most, 0) }
+    }
+
+    /// A violation of the entry `(tres, limit)` of a TRES limit.
+    fn too_much(
+        &self,
+        (name, reasons): (&'static str, &Row),
+        (tres, limit): &(String, u64),
+        (used, requested): (Option<u64>, u64),
+    ) -> LimitViolation {
+        let (reason, tres, owner) = (reason_for(reasons, tres), Some(tres.clone()), self.owner);
+        LimitViolation { reason, name, tres, limit: *limit, used, requested, owner }
+    }
+
+    /// The use of a TRES by `held`, and what the job would add to it.
+    fn beside(&self, held: &Held, tres: &str) -> (Option<u64>, u64) {
+        let by_places = tres == "node" && !held.places.is_empty();
+        let used = if by_places { held.places.len() as u64 } else { held.amounts.of(tres) };
+        (Some(used), held.with(self.asked, tres).saturating_sub(used))
+    }
+
+    /// The TRES-minutes that `held` can still accrue, and those of the job.
+    fn minutes_beside(&self, held: &Held, tres: &str) -> (Option<u64>, u64) {
+        (Some((held.to_come.seconds(tres) / 60.0) as u64), self.minutes_of(tres))
+    }
+
+    /// The first limit in `table` that the use and the request from `amount` exceed together.
+    fn over(
+        &self,
+        table: &Tres,
+        (kind, name, reasons): (&'static str, &'static str, &Row),
+        checked: &mut CheckedLimits,
+        amount: impl Fn(&str) -> (Option<u64>, u64),
+    ) -> Option<LimitViolation> {
+        let mut found = None;
+        for entry in table {
+            if checked.first(kind, &entry.0) && found.is_none() {
+                let amounts = amount(&entry.0);
+                found = exceeds(amounts, entry.1)
+                    .then(|| self.too_much((name, reasons), entry, amounts));
+            }
+        }
+        found
     }
 }
 
@@ -301,9 +358,20 @@ impl<'a> LimitUsage<'a> {
         &self,
         spec: &JobSpec,
         partition: &PartitionName,
-        mut asked: Amounts,
+        asked: Amounts,
         time_limit: Limit,
     ) -> Option<Reason> {
+        self.violation(spec, partition, asked, time_limit).map(|violation| violation.reason)
+    }
+
+    /// The first limit that starting a job with `asked` would violate.
+    pub fn violation(
+        &self,
+        spec: &JobSpec,
+        partition: &PartitionName,
+        mut asked: Amounts,
+        time_limit: Limit,
+    ) -> Option<LimitViolation> {
         if !self.is_enforced {
             return None;
         }
@@ -322,17 +390,23 @@ impl<'a> LimitUsage<'a> {
         };
         let none = Held::default();
         let mut checked = CheckedLimits::default();
-        let check =
-            LimitCheck { asked: &asked, minutes, charged, reasons: &QOS, held: &none, used: None };
+        let check = |owner, reasons, held, used| LimitCheck {
+            asked: &asked,
+            minutes,
+            charged,
+            reasons,
+            held,
+            used,
+            owner,
+        };
         for at in &scope.qos {
             let held = self.qos.get(at).unwrap_or(&none);
-            let check = LimitCheck { held, used: self.qos_used.get(*at), ..check };
+            let check = check(LimitOwner::Qos(*at), &QOS, held, self.qos_used.get(*at));
             let user = self.users.get(&(*at, scope.uid)).unwrap_or(&none);
             let account = self.accounts.get(&(*at, scope.account.clone())).unwrap_or(&none);
-            let reason =
-                self.qos_refuses(self.qos_limits(*at), &check, user, account, &mut checked);
-            if reason.is_some() {
-                return reason;
+            let found = self.qos_refuses(self.qos_limits(*at), &check, user, account, &mut checked);
+            if found.is_some() {
+                return found;
             }
         }
         let own = scope.association?;
@@ -340,7 +414,7 @@ impl<'a> LimitUsage<'a> {
         self.cluster.associations_up(own).find_map(|at| {
             let limits = &*scaled(&self.cluster.associations()[at].limits, factor);
             let (held, used) = (&self.associations[at], self.used.get(at));
-            let check = LimitCheck { reasons: &ASSOC, held, used, ..check };
+            let check = check(LimitOwner::Association(at), &ASSOC, held, used);
             let group =
                 self.group_refuses(limits, &check, &mut CheckedLimits::default(), Some(&checked));
             group.or_else(|| self.own_refuses(limits, &check, own, &mut checked))
@@ -355,61 +429,54 @@ impl<'a> LimitUsage<'a> {
         user: &Held,
         account: &Held,
         checked: &mut CheckedLimits,
-    ) -> Option<Reason> {
+    ) -> Option<LimitViolation> {
         let counts = [
-            ("grp_jobs", limits.grp_jobs, check.held.jobs, Reason::QosGrpJobs),
+            ("grp_jobs", "GrpJobs", limits.grp_jobs, check.held.jobs, Reason::QosGrpJobs),
             (
                 "jobs_per_account",
+                "MaxJobsPerAccount",
                 limits.max_jobs_per_account,
                 account.jobs,
                 Reason::QosMaxJobsPerAccount,
             ),
-            ("max_jobs", limits.max_jobs, user.jobs, Reason::QosMaxJobsPerUser),
+            ("max_jobs", "MaxJobsPerUser", limits.max_jobs, user.jobs, Reason::QosMaxJobsPerUser),
         ];
-        for (kind, limit, jobs, reason) in counts {
+        for (kind, name, limit, jobs, reason) in counts {
             let Some(most) = limit.filter(|_| checked.first(kind, "")) else { continue };
             if jobs >= most {
-                return Some(reason);
+                return Some(check.too_many(reason, name, most, jobs));
             }
         }
         if let Some(most) = limits.max_wall_min.filter(|_| checked.first("max_wall", ""))
             && check.minutes.is_none_or(|minutes| minutes > u64::from(most))
         {
-            return Some(Reason::QosMaxWall);
+            return Some(check.too_long(Reason::QosMaxWall, most));
         }
         let group = self.group_refuses(limits, check, checked, None);
         let single = || single_refuses(limits, check, checked);
         group
             .or_else(single)
             .or_else(|| {
+                let per_account = ("per_account", "MaxTRESPerAccount", &check.reasons.per_account);
+                let per_user = ("per_user", "MaxTRESPerUser", &check.reasons.per_user);
                 let tables = [
-                    (
-                        "per_account",
-                        &limits.max_tres_per_account,
-                        account,
-                        &check.reasons.per_account,
-                    ),
-                    ("per_user", &limits.max_tres_per_user, user, &check.reasons.per_user),
+                    (per_account, &limits.max_tres_per_account, account),
+                    (per_user, &limits.max_tres_per_user, user),
                 ];
-                tables.into_iter().find_map(|(kind, table, held, reasons)| {
-                    over(table, kind, reasons, checked, |name| held.with(check.asked, name))
+                tables.into_iter().find_map(|(kind, table, held)| {
+                    check.over(table, kind, checked, |tres| check.beside(held, tres))
                 })
             })
             .or_else(|| {
+                let per_account =
+                    ("account_run_mins", "MaxTRESRunMinsPerAccount", &RUN_MINS_PER_ACCOUNT);
+                let per_user = ("user_run_mins", "MaxTRESRunMinsPerUser", &RUN_MINS_PER_USER);
                 let tables = [
-                    (
-                        "account_run_mins",
-                        &limits.max_tres_run_mins_per_account,
-                        account,
-                        &RUN_MINS_PER_ACCOUNT,
-                    ),
-                    ("user_run_mins", &limits.max_tres_run_mins, user, &RUN_MINS_PER_USER),
+                    (per_account, &limits.max_tres_run_mins_per_account, account),
+                    (per_user, &limits.max_tres_run_mins, user),
                 ];
-                tables.into_iter().find_map(|(kind, table, held, reasons)| {
-                    let running = |name: &str| (held.to_come.seconds(name) / 60.0) as u64;
-                    over(table, kind, reasons, checked, |name| {
-                        check.minutes_of(name).saturating_add(running(name))
-                    })
+                tables.into_iter().find_map(|(kind, table, held)| {
+                    check.over(table, kind, checked, |tres| check.minutes_beside(held, tres))
                 })
             })
     }
@@ -422,14 +489,16 @@ impl<'a> LimitUsage<'a> {
         check: &LimitCheck<'_>,
         checked: &mut CheckedLimits,
         qos_overrides: Option<&CheckedLimits>,
-    ) -> Option<Reason> {
+    ) -> Option<LimitViolation> {
         let mut is_open = |kind: &'static str, name: &str| match qos_overrides {
             Some(others) => !others.has(kind, name),
             None => checked.first(kind, name),
         };
-        let full = limits.grp_jobs.is_some_and(|most| check.held.jobs >= most);
-        if qos_overrides.is_some() && full && is_open("grp_jobs", "") {
-            return Some(Reason::AssocGrpJobs);
+        if let Some(most) = limits.grp_jobs.filter(|most| check.held.jobs >= *most)
+            && qos_overrides.is_some()
+            && is_open("grp_jobs", "")
+        {
+            return Some(check.too_many(Reason::AssocGrpJobs, "GrpJobs", most, check.held.jobs));
         }
         if let (Some(most), Some(used)) = (limits.grp_wall_min, check.used)
             && is_open("grp_wall", "")
@@ -439,17 +508,21 @@ impl<'a> LimitUsage<'a> {
             let over = minutes >= u64::from(most) || minutes.saturating_add(next) > u64::from(most);
             if over {
                 let of_qos = qos_overrides.is_none();
-                return Some(if of_qos { Reason::QosGrpWall } else { Reason::AssocGrpWall });
+                let reason = if of_qos { Reason::QosGrpWall } else { Reason::AssocGrpWall };
+                let (name, used) = ("GrpWall", Some(minutes));
+                return Some(LimitViolation { name, used, ..check.too_long(reason, most) });
             }
         }
-        for (name, most) in &limits.grp_tres_mins {
+        for entry @ (name, most) in &limits.grp_tres_mins {
             let Some(used) = check.used.filter(|_| is_open("grp_mins", name)) else { continue };
             let used = (used.seconds(name) / 60.0) as u64;
             let running = (check.held.to_come.seconds(name) / 60.0) as u64;
             let wanted = check.minutes_of(name);
             let safe = used.saturating_add(running).saturating_add(wanted) <= *most;
             if used >= *most || wanted > *most || (self.is_safe && !safe) {
-                return Some(reason_for(&check.reasons.grp_mins, name));
+                let used = used.saturating_add(if self.is_safe { running } else { 0 });
+                let kind = ("GrpTRESMins", &check.reasons.grp_mins);
+                return Some(check.too_much(kind, entry, (Some(used), wanted)));
             }
         }
         let mut open = |kind: &'static str, table: &Tres| -> Tres {
@@ -457,14 +530,16 @@ impl<'a> LimitUsage<'a> {
         };
         let grp = open("grp", &limits.grp_tres);
         let run_mins = open("grp_run_mins", &limits.grp_tres_run_mins);
-        let full = grp.iter().find(|(name, most)| check.held.with(check.asked, name) > *most);
-        let full = full.map(|(name, _)| reason_for(&check.reasons.grp, name));
+        let exceeded = |kind, entry: &(String, u64), amounts| {
+            exceeds(amounts, entry.1).then(|| check.too_much(kind, entry, amounts))
+        };
+        let full = grp.iter().find_map(|entry| {
+            exceeded(("GrpTRES", &check.reasons.grp), entry, check.beside(check.held, &entry.0))
+        });
         full.or_else(|| {
-            let over = run_mins.iter().find(|(name, most)| {
-                let running = (check.held.to_come.seconds(name) / 60.0) as u64;
-                check.minutes_of(name).saturating_add(running) > *most
-            });
-            over.map(|(name, _)| reason_for(&check.reasons.grp_run_mins, name))
+            let kind = ("GrpTRESRunMins", &check.reasons.grp_run_mins);
+            let minutes = |entry: &(String, u64)| check.minutes_beside(check.held, &entry.0);
+            run_mins.iter().find_map(|entry| exceeded(kind, entry, minutes(entry)))
         })
     }
 
@@ -476,18 +551,19 @@ impl<'a> LimitUsage<'a> {
         check: &LimitCheck<'_>,
         own: usize,
         checked: &mut CheckedLimits,
-    ) -> Option<Reason> {
+    ) -> Option<LimitViolation> {
         let per_account = checked.has("jobs_per_account", "");
         if !per_account
             && let Some(most) = limits.max_jobs.filter(|_| checked.first("max_jobs", ""))
             && self.associations[own].jobs >= most
         {
-            return Some(Reason::AssocMaxJobs);
+            let jobs = self.associations[own].jobs;
+            return Some(check.too_many(Reason::AssocMaxJobs, "MaxJobs", most, jobs));
         }
         if let Some(most) = limits.max_wall_min.filter(|_| checked.first("max_wall", ""))
             && check.minutes.is_none_or(|minutes| minutes > u64::from(most))
         {
-            return Some(Reason::AssocMaxWall);
+            return Some(check.too_long(Reason::AssocMaxWall, most));
         }
         single_refuses(limits, check, checked)
     }
@@ -511,43 +587,31 @@ fn single_refuses(
     limits: &Limits,
     check: &LimitCheck<'_>,
     checked: &mut CheckedLimits,
-) -> Option<Reason> {
-    let reasons = check.reasons;
-    let minutes = &limits.max_tres_mins_per_job;
-    let asked = |name: &str| check.asked.of(name);
-    let reason = over(minutes, "mins_per_job", &reasons.mins_per_job, checked, |name| {
-        check.minutes_of(name)
+) -> Option<LimitViolation> {
+    let (reasons, asked) = (check.reasons, check.asked);
+    let kind = ("mins_per_job", "MaxTRESMinsPerJob", &reasons.mins_per_job);
+    let minutes = |tres: &str| (None, check.minutes_of(tres));
+    let found = check.over(&limits.max_tres_mins_per_job, kind, checked, minutes);
+    let found = found.or_else(|| {
+        let kind = ("per_job", "MaxTRESPerJob", &reasons.per_job);
+        check.over(&limits.max_tres_per_job, kind, checked, |tres| (None, asked.of(tres)))
     });
-    let reason = reason
-        .or_else(|| over(&limits.max_tres_per_job, "per_job", &reasons.per_job, checked, asked));
-    let reason = reason.or_else(|| {
-        over(&limits.max_tres_per_node, "per_node", &reasons.per_node, checked, |name| {
-            check.asked.of(name) / check.asked.nodes.max(1)
-        })
+    let found = found.or_else(|| {
+        let kind = ("per_node", "MaxTRESPerNode", &reasons.per_node);
+        let each = |tres: &str| (None, asked.of(tres) / asked.nodes.max(1));
+        check.over(&limits.max_tres_per_node, kind, checked, each)
     });
-    reason.or_else(|| {
+    found.or_else(|| {
         let first = |(name, _): &&(String, u64)| checked.first("least", name);
         let mut least = limits.min_tres_per_job.iter().filter(first);
-        let missed = least.find(|(name, least)| check.asked.of(name) < *least);
-        missed.map(|(name, _)| reason_for(&reasons.least, name))
+        let missed = least.find(|(name, least)| asked.of(name) < *least)?;
+        Some(check.too_much(("MinTRESPerJob", &reasons.least), missed, (None, asked.of(&missed.0))))
     })
 }
 
-/// The reason for the first limit in `table` that `amount` exceeds.
-fn over(
-    table: &Tres,
-    kind: &'static str,
-    reasons: &Row,
-    checked: &mut CheckedLimits,
-    amount: impl Fn(&str) -> u64,
-) -> Option<Reason> {
-    let mut reason = None;
-    for (name, most) in table {
-        if checked.first(kind, name) && amount(name) > *most && reason.is_none() {
-            reason = Some(reason_for(reasons, name));
-        }
-    }
-    reason
+/// Whether a use and a request together are above `most`.
+fn exceeds((used, requested): (Option<u64>, u64), most: u64) -> bool {
+    used.unwrap_or(0).saturating_add(requested) > most
 }
 
 impl Cluster {

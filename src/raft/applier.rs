@@ -11,6 +11,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::config::Config;
 use crate::machine::{SnapshotChunks, StateMachine};
+use crate::statistics::Recorder;
 use crate::storage::observer::{self, Visible};
 use crate::storage::snapshot::SNAPSHOT_FILE;
 use crate::storage::snapshot_file::{self, CHUNK_BYTES, Draft, FileOf, SnapshotFile};
@@ -33,6 +34,8 @@ pub(crate) struct Progress {
     pub(crate) is_building: AtomicBool,
     /// Whether a snapshot is being restored.
     pub(crate) is_restoring: AtomicBool,
+    /// Counters for monitoring.
+    pub(crate) recorder: Arc<Recorder>,
 }
 
 /// How far a member's state machine has come.

@@ -22,6 +22,7 @@ use crate::membership::plan::Steered;
 use crate::membership::rejoin_guard::RejoinGuard;
 use crate::membership::removal::RemovalDetector;
 use crate::reader::{self, Reads};
+use crate::statistics::{Statistics, SyncObserver};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
 use crate::storage::halt::halt_reason;
@@ -96,16 +97,16 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         config.validate().map_err(StartError::Config)?;
         let config = Arc::new(config);
         let (joining, log, contents) = open_data_dir(&env, &config).await?;
-        let addr = config.listen_addr();
-        let listener = env.net().listen(&Addr::Ip(addr)).await.map_err(StartError::Listen)?;
+        let addr = Addr::Ip(config.listen_addr());
+        let listener = env.net().listen(&addr).await.map_err(StartError::Listen)?;
 
         let (stop, stopping) = <Rt<E> as AsyncRuntime>::Watch::channel(false);
         let guard = Arc::new(RejoinGuard::new(joining));
         let hook = Arc::new(handshake);
         let links = Links::start(&env, &config, &hook, &stopping);
-        let disk = Disk::start(env.clone(), config.id, log);
-        let store = Store::new(config.id, contents, disk).map_err(StartError::Storage)?;
         let progress = Arc::new(Progress::default());
+        let disk = Disk::start(env.clone(), config.id, log, Arc::clone(&progress.recorder));
+        let store = Store::new(config.id, contents, disk).map_err(StartError::Storage)?;
         let applier =
             Applier::new(env.clone(), Arc::clone(&config), machine, Arc::clone(&progress));
         let raft_config = Arc::new(config.openraft(joining).map_err(StartError::Storage)?);
@@ -242,6 +243,22 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     pub fn apply_progress(&self) -> ApplyProgress {
         let is_restoring = self.inner.progress.is_restoring.load(Ordering::Acquire);
         ApplyProgress { applied: self.applied_index(), is_restoring }
+    }
+
+    /// Returns the counters for monitoring.
+    pub fn statistics(&self) -> Statistics {
+        let mut statistics = self.inner.progress.recorder.counters();
+        statistics.pending_proposals = self.inner.proposals.load(Ordering::Relaxed);
+        let metrics = self.inner.raft.metrics();
+        let replication = metrics.borrow_watched().replication.clone().unwrap_or_default();
+        let others = replication.into_iter().filter(|(id, _)| *id != self.inner.config.id);
+        statistics.matched = others.map(|(id, last)| (id, last.map(|last| last.index))).collect();
+        statistics
+    }
+
+    /// Sets the observer of log syncs. Only the first call has an effect.
+    pub fn on_sync(&self, observer: SyncObserver) {
+        self.inner.progress.recorder.sync_observer.get_or_init(|| observer);
     }
 
     /// Completes once the Raft task has answered and the entries known to be committed are applied,

@@ -17,6 +17,7 @@ use crate::error::{ForwardError, ProposeError, ReadError, StartError};
 use crate::machine::StateMachine;
 use crate::membership::plan::Steered;
 use crate::node::{Node, Reply};
+use crate::statistics::{Statistics, SyncObserver};
 use crate::status::{Leader, Status, StatusWatch};
 use crate::transport::handshake::Handshake;
 use crate::transport::server::ForwardHandler;
@@ -87,6 +88,14 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     fn check_liveness(&self) -> Pending<'_, ()> {
         Box::pin(async {})
     }
+
+    /// Returns the counters for monitoring; all zero by default.
+    fn statistics(&self) -> Statistics {
+        Statistics::default()
+    }
+
+    /// Sets the observer of log syncs. Only the first call has an effect, and none by default.
+    fn on_sync(&self, _observer: SyncObserver) {}
 
     /// Stops the member. Idempotent.
     fn shutdown(&self) -> Pending<'_, ()>;
@@ -189,6 +198,14 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
 
     fn check_liveness(&self) -> Pending<'_, ()> {
         Box::pin(Node::check_liveness(self))
+    }
+
+    fn statistics(&self) -> Statistics {
+        Node::statistics(self)
+    }
+
+    fn on_sync(&self, observer: SyncObserver) {
+        Node::on_sync(self, observer);
     }
 
     fn shutdown(&self) -> Pending<'_, ()> {

@@ -10,6 +10,7 @@ use crate::applier::Progress;
 use crate::config::Config;
 use crate::machine::StateMachine;
 use crate::membership::rejoin_guard::RejoinGuard;
+use crate::statistics::LastSeen;
 use crate::storage::store::Store;
 use crate::transport::link::StopWatch;
 use crate::transport::links::Links;
@@ -249,10 +250,12 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
         let mut status = Status::initial(id);
         let mut members_at = None;
         let mut snapshot = None;
+        let mut last_seen = LastSeen::default();
         loop {
             let changed = update::<E>(&mut status, &metrics.borrow_and_update());
             status.dismissed = status.stopped.is_some() && watched.guard.is_dismissed();
             if changed {
+                watched.progress.recorder.status_changed(&mut last_seen, &status);
                 sender.send_if_different(status.clone());
             }
             let members = metrics.borrow_watched().membership_config.clone();

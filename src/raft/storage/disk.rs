@@ -4,14 +4,16 @@
 //! covers many commands under load, and a command on an idle system waits for only one.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_rt::{
-    AsyncRuntime, Env, Mpsc, MpscReceiver, MpscSender, Oneshot, OneshotSender, TryRecvError,
+    AsyncRuntime, Clock, Env, Mpsc, MpscReceiver, MpscSender, Oneshot, OneshotSender, TryRecvError,
 };
 use openraft::storage::IOFlushed;
 
+use crate::statistics::Recorder;
 use crate::storage::log::Log;
 use crate::storage::observer::{self, Visible};
 use crate::storage::segment::Record;
@@ -81,9 +83,9 @@ fn gone() -> io::Error {
 
 impl<E: Env> Disk<E> {
     /// Spawns the disk task.
-    pub(crate) fn start(env: E, member: u64, log: Log<E::Fs>) -> Self {
+    pub(crate) fn start(env: E, member: u64, log: Log<E::Fs>, recorder: Arc<Recorder>) -> Self {
         let (sender, receiver) = <E::Rt as AsyncRuntime>::Mpsc::channel(QUEUE_MAX.get());
-        drop(E::Rt::spawn(run(Owner { env, member }, log, receiver)));
+        drop(E::Rt::spawn(run(Owner { env, member, recorder }, log, receiver)));
         Self { sender }
     }
 
@@ -155,13 +157,16 @@ struct Group<E: Env> {
 struct Owner<E> {
     env: E,
     member: u64,
+    recorder: Arc<Recorder>,
 }
 
 impl<E: Env> Owner<E> {
     /// Writes records as one group; on success they are durable.
     async fn write(&self, log: &mut Log<E::Fs>, records: &[Record]) -> io::Result<()> {
         observer::show_writes(self.member, records);
+        let begun = self.env.clock().monotonic();
         log.write(self.env.fs(), records).await?;
+        self.recorder.synced(self.env.clock().monotonic() - begun);
         observer::show(self.member, || Visible::Written);
         Ok(())
     }

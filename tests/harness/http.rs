@@ -1,8 +1,10 @@
 //! A minimal HTTP client for the daemons' ports on loopback.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
+
+use crate::Cluster;
 
 /// Timeout of each read.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +50,16 @@ pub fn open(
     path: &str,
     headers: &[(&str, &str)],
 ) -> io::Result<(Head, BufReader<TcpStream>)> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+    open_at((Ipv4Addr::LOCALHOST, port).into(), path, headers)
+}
+
+/// Like [`open`], for any loopback address.
+pub fn open_at(
+    address: SocketAddr,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> io::Result<(Head, BufReader<TcpStream>)> {
+    let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let mut request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n");
     request.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
@@ -69,9 +80,23 @@ pub fn open(
 
 /// Sends a GET request and reads the whole response.
 pub fn get(port: u16, path: &str, headers: &[(&str, &str)]) -> io::Result<Response> {
-    let (head, reader) = open(port, path, headers)?;
+    get_at((Ipv4Addr::LOCALHOST, port).into(), path, headers)
+}
+
+/// Like [`get`], for any loopback address.
+pub fn get_at(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> io::Result<Response> {
+    let (head, reader) = open_at(address, path, headers)?;
     let length = head.header("content-length").and_then(|length| length.parse().ok());
     let mut body = Vec::new();
     reader.take(length.unwrap_or(u64::MAX)).read_to_end(&mut body)?;
     Ok(Response { head, body: String::from_utf8_lossy(&body).into_owned() })
+}
+
+/// The address and `SlurmctldPort` of the controller `name`, such as `c2`.
+pub fn controller(cluster: &Cluster, name: &str) -> SocketAddr {
+    let index = cluster.controller_names().iter().position(|known| known == name);
+    let conf = std::fs::read_to_string(cluster.slurm_conf()).expect("read slurm.conf");
+    let port = conf.lines().find_map(|line| line.strip_prefix("SlurmctldPort=")?.parse().ok());
+    let address = cluster.controller_addresses()[index.expect("the name of a controller")];
+    SocketAddr::new(address, port.expect("slurm.conf has one SlurmctldPort"))
 }

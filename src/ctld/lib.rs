@@ -12,6 +12,7 @@ mod admin;
 pub mod conf_diff;
 mod config;
 mod dispatch;
+pub mod events;
 pub mod inspect;
 mod job;
 mod launch;

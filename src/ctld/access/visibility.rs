@@ -31,10 +31,19 @@ pub(crate) struct Visibility<'a> {
 impl<'a> Visibility<'a> {
     /// Returns the visibility for the sender of `request`.
     pub(crate) fn of(request: &'a Request<'_>, cluster: &'a Cluster) -> Self {
-        let caller = request.identity;
-        let all = caller.is_operator(cluster.settings());
-        let private_data = if all { 0 } else { request.private_data };
         let (user, groups) = (request.user.as_ref(), &request.group_names[..]);
+        Self::new(cluster, request.identity, user, groups, request.private_data)
+    }
+
+    /// Returns the visibility for `caller`. The other arguments are those of [`Request`].
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        caller: Identity,
+        user: Option<&'a (String, Vec<u32>)>,
+        groups: &'a [String],
+        private_data: u16,
+    ) -> Self {
+        let private_data = if caller.is_operator(cluster.settings()) { 0 } else { private_data };
         Self { cluster, caller, user, groups, private_data }
     }
 
@@ -42,14 +51,20 @@ impl<'a> Visibility<'a> {
     /// coordinator or, with `MCSParameters=privatedata`, a user of its label
     /// (`_hide_job_user_rec`).
     pub(crate) fn job(self, job: &Job) -> bool {
+        let spec = &job.spec;
+        self.job_of(spec.uid, spec.account.as_deref(), spec.requests.mcs_label.as_deref())
+    }
+
+    /// Like [`Self::job`], from the job's owner, account and MCS label.
+    pub(crate) fn job_of(self, uid: u32, account: Option<&str>, label: Option<&str>) -> bool {
         let settings = self.cluster.settings();
-        if self.private_data & JOBS == 0 || job.spec.uid == self.caller.uid {
+        if self.private_data & JOBS == 0 || uid == self.caller.uid {
             return true;
         }
         if !settings.mcs.shown {
-            return self.caller.coordinates(job, settings);
+            let coordinates = |account| settings.accounting.coordinates(self.caller.uid, account);
+            return account.is_some_and(coordinates);
         }
-        let label = job.spec.requests.mcs_label.as_deref();
         self.cluster.may_have_label(self.caller.uid, self.user, label)
     }
 

@@ -1,0 +1,1 @@
+//! Tests of derivation, retention and cursors.

@@ -148,6 +148,11 @@ impl Cluster {
         self.jobs.len()
     }
 
+    /// Number of jobs that count toward `MaxJobCount`: records, and the pending tasks of arrays.
+    pub fn jobs_with_tasks(&self) -> u64 {
+        self.index.jobs_with_tasks
+    }
+
     /// Looks up a job by ID.
     pub fn job(&self, id: JobId) -> Option<&Job> {
         self.jobs.get(&id)

@@ -12,6 +12,7 @@ mod snapshot;
 #[cfg(test)]
 mod test_support;
 
+pub use analysis::explain::diagnose::{Blocker, Cause, Diagnoser, JobsAhead};
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
 pub use analysis::feasible::{could_run, feasible};
 pub use analysis::forecast::{Forecast, ForecastTarget, forecast};
@@ -24,8 +25,10 @@ pub use pass::plan::{
 };
 pub use pass::policy::{BackfillLimits, Policy};
 pub use pass::queue::first_in_line;
+pub use pass::shortfall::Shortfall;
 pub use preempt::gang::{TimeSlices, turns};
 pub use preempt::victims::{Preempt, PreemptCandidates, Victim, VictimAllocation};
+pub use select::shortage::{Extent, Resource, Shortage, Supply};
 pub use snapshot::view::{ExpectedRelease, JobView, NodeView, PartitionView};
 pub use snapshot::{Snapshot, TopologyPolicy};
 

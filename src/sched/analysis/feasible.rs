@@ -8,6 +8,7 @@ use flurm_model::{Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName,
 
 use crate::select::demand::Demand;
 use crate::select::place::place;
+use crate::select::shortage::{Supply, summary};
 use crate::{PartitionView, Snapshot};
 
 /// Nodes sampled per partition in addition to the job's minimum node count.
@@ -123,26 +124,15 @@ fn relaxed(partition: &PartitionView) -> flurm_model::PartitionConf {
     conf
 }
 
-/// Why a demand can never be met, naming the closest fit.
+/// Why a demand can never be met.
 fn never(demand: &Demand, snapshot: &Snapshot, partition: &PartitionView) -> Refusal {
-    let members = partition.nodes.iter().map(|at| &snapshot.nodes[*at]);
-    let units: Vec<u32> = members
-        .filter(|node| demand.suits(node))
-        .map(|node| demand.units_on(node))
-        .filter(|units| *units > 0)
-        .collect();
-    let total: u64 = units.iter().map(|units| u64::from(*units)).sum();
-    let name = &partition.conf.name;
     if demand.segment > 0 {
         let text = format!("segments of {} nodes do not fit the topology blocks", demand.segment);
         return Refusal::new(Errno::RequestedTopoConfigUnavailable, text);
     }
-    let text = format!(
-        "needs {} task(s) on at least {} node(s); in partition {name}, {} node(s) can fit \
-         {total}",
-        demand.units,
-        demand.nodes_min,
-        units.len()
-    );
+    let demand = demand.fenced(&Arc::new(partition.closed_when_idle.clone()));
+    let shortages = demand.shortages(&snapshot.nodes, &partition.nodes);
+    let text =
+        summary(&shortages, &format!("partition {}", partition.conf.name), Supply::Configured);
     Refusal::new(Errno::RequestedNodeConfigUnavailable, text)
 }

@@ -35,11 +35,14 @@ pub struct Forecast {
 
 /// Resources held by a running job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Occupant {
+pub(crate) struct Occupant {
     job: JobId,
     parts: Vec<(usize, Placement)>,
     licenses: Vec<(String, u32)>,
 }
+
+/// Allocations by end time; the second key breaks ties.
+pub(crate) type Occupants = BTreeMap<(Time, u64), Occupant>;
 
 /// The job to estimate.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +65,15 @@ pub fn forecast(cluster: &Cluster, now: Time, asked: ForecastTarget<'_>) -> Opti
         }
     };
     let until = occupants(cluster, &snapshot);
+    forecast_in(snapshot, until, job)
+}
+
+/// Estimates the start of a pending job of `snapshot`.
+pub(crate) fn forecast_in(
+    mut snapshot: Snapshot,
+    until: Occupants,
+    job: JobId,
+) -> Option<Forecast> {
     let looks = LOOKS_MAX / snapshot.pending.len().max(1);
     if looks >= TIMES_MIN {
         return Projection { snapshot, until }.start_of(job, looks);
@@ -104,7 +116,7 @@ fn end_of(start: Time, limit: Limit) -> Time {
 }
 
 /// Current allocations, keyed by expected end.
-fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Occupant> {
+pub(crate) fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> Occupants {
     let named = snapshot.nodes.iter().enumerate().map(|(at, node)| (&node.name, at));
     let places: BTreeMap<&NodeName, usize> = named.collect();
     let taken = |held: &flurm_model::GresHeld| flurm_model::GresGrant {
@@ -145,8 +157,7 @@ fn occupants(cluster: &Cluster, snapshot: &Snapshot) -> BTreeMap<(Time, u64), Oc
 /// Simulated future state of the cluster.
 struct Projection {
     snapshot: Snapshot,
-    /// Allocations by end time; the second key breaks ties.
-    until: BTreeMap<(Time, u64), Occupant>,
+    until: Occupants,
 }
 
 impl Projection {

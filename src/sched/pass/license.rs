@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::Time;
+use flurm_base::license::LicenseList;
 use flurm_model::{Cluster, JobSpec, KeptLicenses};
 
 /// Free count of each license, and the counts held by reservations.
@@ -19,10 +20,22 @@ impl Licenses {
 
     /// Selects licenses for a job; `None` if too few are free.
     pub(crate) fn choose(&self, spec: &JobSpec) -> Option<Vec<(String, u32)>> {
-        let kept = |name: &str| flurm_model::licenses_kept_from(&self.1, spec, self.2, name);
-        flurm_model::choose_licenses(spec, |name| {
-            self.0.get(name).map(|free| free.saturating_sub(kept(name)))
-        })
+        flurm_model::choose_licenses(spec, |name| self.free_for(spec, name))
+    }
+
+    fn free_for(&self, spec: &JobSpec, name: &str) -> Option<u32> {
+        let kept = flurm_model::licenses_kept_from(&self.1, spec, self.2, name);
+        self.0.get(name).map(|free| free.saturating_sub(kept))
+    }
+
+    /// The requested licenses of which too few are free, with the requested and the free count.
+    pub(crate) fn short_for(&self, spec: &JobSpec) -> Vec<(String, u32, u32)> {
+        let list = spec.requests.licenses.as_deref().and_then(LicenseList::parse);
+        let counts = list.into_iter().flat_map(|list| list.items).map(|(name, needed)| {
+            let free = self.free_for(spec, &name).unwrap_or(0);
+            (name, needed, free)
+        });
+        counts.filter(|(_, needed, free)| free < needed).collect()
     }
 
     /// Marks licenses as used.

@@ -10,6 +10,7 @@ pub(crate) mod plan;
 pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod quota;
+pub(crate) mod shortfall;
 mod state;
 #[cfg(test)]
 mod tests;

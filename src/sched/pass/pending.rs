@@ -11,6 +11,7 @@ use crate::pass::placement::{VACANT, within};
 use crate::pass::state::Pass;
 use crate::select::demand::Demand;
 use crate::select::place::place;
+use crate::select::shortage::{Supply, summary};
 use crate::{JobView, PartitionView};
 
 impl<'a> Pass<'a> {
@@ -134,7 +135,7 @@ impl<'a> Pass<'a> {
             return self.explain_shortfall(job, partition, demand, bounds);
         }
         if *self.blocked.entry(name).or_insert(job.id) == job.id {
-            let text = self.shortage(demand, &allowed);
+            let text = self.shortage(demand, partition, &allowed);
             self.explain(job, Reason::Resources, text);
         } else {
             self.explain(job, Reason::Priority, String::new());
@@ -165,7 +166,7 @@ impl<'a> Pass<'a> {
             self.candidates.clear();
             let (reason, text) = match behind {
                 true => (Reason::Priority, String::new()),
-                false => (Reason::Resources, self.shortage(demand, &usable)),
+                false => (Reason::Resources, self.shortage(demand, partition, &usable)),
             };
             self.explain(job, reason, text);
             return;
@@ -213,16 +214,12 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn shortage(&self, demand: &Demand, usable: &[usize]) -> String {
-        let suiting = usable.iter().filter(|at| demand.suits(&self.nodes[**at]));
-        let units = suiting.map(|at| demand.units_on(&self.nodes[*at]));
-        let rooms: Vec<u32> = units.filter(|units| *units > 0).collect();
-        let total: u64 = rooms.iter().map(|units| u64::from(*units)).sum();
-        format!(
-            "needs resources for {} task(s) on at least {} node(s); {} node(s) can fit {total}",
-            demand.units,
-            demand.nodes_min,
-            rooms.len()
-        )
+    /// Describes what the job lacks. Every user can read the text, so it names no other nodes.
+    fn shortage(&self, demand: &Demand, partition: &PartitionView, usable: &[usize]) -> String {
+        let shortages = demand.shortages(&self.nodes, usable);
+        if shortages.is_empty() {
+            return String::from("the free resources are reserved, or planned for other jobs");
+        }
+        summary(&shortages, &format!("partition {}", partition.conf.name), Supply::Free)
     }
 }

@@ -361,7 +361,7 @@ fn infeasible_job_is_refused_with_the_closest_fit() {
     assert_eq!(feasible(&s, &wants(6, None), &main), Ok(()));
     let refusal = feasible(&s, &wants(7, None), &main).expect_err("7 CPUs of 6");
     assert_eq!(refusal.errno, Errno::RequestedNodeConfigUnavailable);
-    let text = "needs 7 task(s) on at least 1 node(s); in partition main, 2 node(s) can fit 6";
+    let text = "needs 7 CPUs; the total configured in partition main is 6";
     assert_eq!(refusal.text, text);
     assert!(feasible(&s, &wants(5, Some(1)), &main).is_err());
     let odd = JobSpec { features: Some(String::from("a|")), ..wants(1, None) };

@@ -3,10 +3,10 @@
 //! Obstacles are found by scheduling the job alone and removing each reported cause until it
 //! starts. Suggestions are found by scheduling the whole queue with a modified copy of the job.
 
+pub(crate) mod diagnose;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
@@ -14,9 +14,8 @@ use flurm_model::{
     Cluster, Hold, JobSpec, Limit, LimitUsage, PartitionConf, PartitionName, PartitionState, Reason,
 };
 
-use crate::pass::queue::queue;
-use crate::plan;
-use crate::{JobView, NodeView, Snapshot, plan_within};
+use crate::select::shortage::summary;
+use crate::{Blocker, Cause, Diagnoser, JobView, NodeView, Snapshot, plan};
 
 /// Bound on the obstacle search; exceeds the number a job can have.
 const OBSTACLES_MAX: usize = 24;
@@ -68,35 +67,40 @@ pub struct Findings {
     pub ways_out: Vec<Suggestion>,
 }
 
-/// Diagnoses a pending job; `None` if it is not pending.
+/// Diagnoses a pending job; `None` if it is not pending. [`Diagnoser`] gives more detail.
 pub fn findings(cluster: &Cluster, now: Time, job: JobId) -> Option<Findings> {
-    let whole = Snapshot::of(cluster, now);
-    find(&whole, || Some(LimitUsage::new(cluster, now)), job)
+    find(Snapshot::of(cluster, now), Some(LimitUsage::new(cluster, now)), job)
 }
 
-/// Diagnoses a job in a snapshot. `ledger` supplies fresh limit usage for each pass.
-pub(crate) fn find<'a>(
-    whole: &Snapshot,
-    ledger: impl Fn() -> Option<LimitUsage<'a>>,
-    job: JobId,
-) -> Option<Findings> {
-    let at = whole.pending.iter().position(|view| view.id == job)?;
-    let before = before(whole, job);
-    let mut alone = Snapshot { pending: vec![whole.pending[at].clone()], ..whole.clone() };
-    let mut found = Findings {
-        obstacles: obstacles(&mut alone, ledger),
-        before: before.len(),
-        before_first: before.into_iter().take(NAMED_MAX).collect(),
-        ways_out: Vec::new(),
-    };
-    let by_room = |obstacle: &Obstacle| is_resource_reason(obstacle.reason);
-    if found.obstacles.iter().all(by_room) {
-        let mut trials = Trials::new(whole, at);
-        if !trials.starts(|_| {}) {
-            found.ways_out = trials.ways_out();
+/// Diagnoses a job in a snapshot.
+fn find(whole: Snapshot, ledger: Option<LimitUsage<'_>>, job: JobId) -> Option<Findings> {
+    let mut diagnoser = Diagnoser::of(whole, ledger);
+    let blockers = diagnoser.blockers(job)?;
+    let ahead = diagnoser.ahead(job);
+    let ways_out = diagnoser.suggestions(job, &blockers);
+    let mut obstacles: Vec<Obstacle> = Vec::new();
+    for obstacle in blockers.into_iter().map(obstacle) {
+        if !obstacles.contains(&obstacle) {
+            obstacles.push(obstacle);
         }
     }
-    Some(found)
+    Some(Findings { obstacles, before: ahead.count, before_first: ahead.first, ways_out })
+}
+
+fn obstacle(blocker: Blocker) -> Obstacle {
+    let text = match blocker.cause {
+        Cause::Shortfall(found) => {
+            let text =
+                summary(&found.shortages, &format!("partition {}", found.partition), found.supply);
+            match found.out_of_service.len() {
+                0 => text,
+                count => format!("{text}; nodes DOWN, drained or not responding: {count}"),
+            }
+        }
+        Cause::Text(text) => text,
+        Cause::License { .. } | Cause::Limit(_) | Cause::SeparateNodes { .. } => String::new(),
+    };
+    Obstacle { reason: blocker.reason, text }
 }
 
 /// Whether a smaller request or another partition could resolve the reason.
@@ -116,44 +120,6 @@ fn is_resource_reason(reason: Reason) -> bool {
     )
 }
 
-/// Eligible jobs that precede `job` in the queue.
-fn before(whole: &Snapshot, job: JobId) -> Vec<JobId> {
-    let (mut first, mut seen) = (Vec::new(), BTreeSet::new());
-    for (view, _) in queue(whole).into_iter().take_while(|(view, _)| view.id != job) {
-        let ready = view.hold == Hold::None && view.depends.is_none() && view.tasks_startable > 0;
-        let begins = view.spec.begin.is_none_or(|begin| begin <= whole.now);
-        if ready && begins && seen.insert(view.id) {
-            first.push(view.id);
-        }
-    }
-    first
-}
-
-/// Collects pending reasons by removing one cause at a time. `alone` holds a single pending job.
-fn obstacles<'a>(
-    alone: &mut Snapshot,
-    ledger: impl Fn() -> Option<LimitUsage<'a>>,
-) -> Vec<Obstacle> {
-    let mut found: Vec<Obstacle> = Vec::new();
-    let mut limited = true;
-    while found.len() < OBSTACLES_MAX {
-        let plan = plan_within(alone, limited.then(&ledger).flatten());
-        if !plan.starts.is_empty() {
-            break;
-        }
-        let Some(why) = plan.waiting.into_iter().next() else { break };
-        let lifted = lift(alone, &mut limited, why.reason);
-        let known = found.iter().any(|one| one.reason == why.reason && one.text == why.text);
-        if !known {
-            found.push(Obstacle { reason: why.reason, text: why.text });
-        }
-        if !lifted {
-            break;
-        }
-    }
-    found
-}
-
 /// Removes the cause of `reason`. Returns false if it cannot, in which case the job can never
 /// start.
 fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
@@ -161,6 +127,7 @@ fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
     let Snapshot { pending, partitions, nodes, leaves, reservations, .. } = alone;
     let Some(job) = pending.first_mut() else { return false };
     if job.hold != Hold::None {
+        job.elsewhere.iter_mut().for_each(|copy| copy.hold = Hold::None);
         job.hold = Hold::None;
         return true;
     }
@@ -191,6 +158,10 @@ fn lift(alone: &mut Snapshot, limited: &mut bool, reason: Reason) -> bool {
         Reason::Resources if nodes.iter().any(|node| node.jobs > 0) => {
             nodes.iter_mut().for_each(NodeView::vacate);
             leaves.clear();
+            for partition in partitions {
+                partition.taken.clear();
+                partition.closed.clone_from(&partition.closed_when_idle);
+            }
             true
         }
         Reason::Resources | Reason::RequiredNodeNotAvailable | Reason::Reservation => {
@@ -240,10 +211,11 @@ struct Trials<'s> {
     left: usize,
 }
 
-impl<'s> Trials<'s> {
-    fn new(whole: &'s Snapshot, at: usize) -> Self {
+impl Trials<'_> {
+    /// The number of trials that the size of the cluster allows.
+    fn budget(whole: &Snapshot) -> usize {
         let size = whole.pending.len() + whole.nodes.len();
-        Self { whole, at, left: (LOOKS_MAX / size.max(1)).min(TRIALS_MAX) }
+        (LOOKS_MAX / size.max(1)).min(TRIALS_MAX)
     }
 
     /// Whether the modified job would start now. False once the trial budget is spent.
@@ -259,7 +231,7 @@ impl<'s> Trials<'s> {
         plan(&changed).starts.iter().any(|start| start.job == id)
     }
 
-    fn ways_out(&mut self) -> Vec<Suggestion> {
+    fn suggestions(&mut self) -> Vec<Suggestion> {
         let whole = self.whole;
         let job = &whole.pending[self.at];
         let spec = &job.spec;

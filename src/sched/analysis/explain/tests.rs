@@ -1,14 +1,14 @@
 //! Tests of pending job diagnosis.
 
-use flurm_base::Span;
-use flurm_model::{Hold, Limit, Reason};
+use flurm_base::{JobId, Span};
+use flurm_model::{Het, Hold, JobSpec, Limit, Memory, Reason};
 
 use crate::analysis::explain::find;
 use crate::test_support::{NOW, add_job, add_partition, cluster};
-use crate::{ExpectedRelease, Findings, Snapshot, Suggestion};
+use crate::{Cause, Diagnoser, ExpectedRelease, Findings, Snapshot, Suggestion};
 
-fn found(snapshot: &Snapshot, job: flurm_base::JobId) -> Findings {
-    find(snapshot, || None, job).expect("the job waits")
+fn found(snapshot: &Snapshot, job: JobId) -> Findings {
+    find(snapshot.clone(), None, job).expect("the job waits")
 }
 
 fn words(found: &Findings) -> Vec<&'static str> {
@@ -23,7 +23,7 @@ fn taken() -> Snapshot {
     s.nodes[0].jobs = 1;
     let at = NOW + Span::secs(3_600);
     s.leaves.push(ExpectedRelease {
-        job: flurm_base::JobId(0),
+        job: JobId(0),
         at,
         node: 0,
         cpus: 4,
@@ -90,7 +90,7 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
     s.nodes[0].jobs = 1;
     let at = NOW + Span::secs(3_600);
     s.leaves.push(ExpectedRelease {
-        job: flurm_base::JobId(0),
+        job: JobId(0),
         at,
         node: 0,
         cpus: 4,
@@ -119,5 +119,77 @@ fn a_shorter_job_fits_into_the_gap_and_another_partition_has_room() {
 #[test]
 fn unknown_job_has_no_findings() {
     let s = cluster(&[4]);
-    assert_eq!(find(&s, || None, flurm_base::JobId(7)), None);
+    assert_eq!(find(s, None, JobId(7)), None);
+}
+
+/// The texts of the obstacles of a job with `tasks` tasks.
+fn texts(s: &Snapshot, tasks: u32, change: impl FnOnce(&mut JobSpec)) -> Vec<String> {
+    let mut s = s.clone();
+    let job = add_job(&mut s, tasks, |_, spec| change(spec));
+    found(&s, job).obstacles.into_iter().map(|one| one.text).collect()
+}
+
+#[test]
+fn shortages_name_the_resource_and_its_amounts() {
+    let mut s = cluster(&[4, 4]);
+    // n1 has 2 CPUs and 1,000 MB free, and n2 has 1 CPU and 3,000 MB.
+    for (node, (cpus, memory_mb)) in s.nodes.iter_mut().zip([(2, 3_000), (3, 1_000)]) {
+        (node.cpus_used, node.cpus_alone, node.memory_used_mb, node.jobs) =
+            (cpus, cpus, memory_mb, 1);
+    }
+    s.nodes[1].tmp_disk_mb = 100;
+    let one_node = |spec: &mut JobSpec| spec.size.nodes_max = Some(1);
+    assert_eq!(
+        texts(&s, 4, one_node),
+        ["needs 4 CPUs on one node; the most free in partition main is 2"]
+    );
+    assert_eq!(texts(&s, 4, |_| {}), ["needs 4 CPUs; the total free in partition main is 3"]);
+    let memory = |mb| move |spec: &mut JobSpec| spec.size.memory = Some(Memory::PerNode(mb));
+    assert_eq!(
+        texts(&s, 1, memory(3_500)),
+        ["needs 3500 MB of memory on one node; the most free in partition main is 3000 MB"]
+    );
+    assert_eq!(
+        texts(&s, 1, |spec| spec.size.tmp_disk_mb = 500),
+        [
+            "needs 500 MB of temporary disk on one node; the most configured in partition main is 100 MB"
+        ]
+    );
+    assert_eq!(
+        texts(&s, 1, |spec| spec.features = Some(String::from("a&(b|c)"))),
+        ["needs 1 node with features a&(b|c); partition main has 0"]
+    );
+    let apart = texts(&s, 2, memory(2_000));
+    assert!(
+        apart[0].starts_with("needs 2 tasks; the free resources in partition main fit 1"),
+        "{apart:?}"
+    );
+}
+
+#[test]
+fn a_hetjob_is_blocked_by_a_component_or_by_their_need_for_separate_nodes() {
+    for (cpus, is_alone_blocked) in [(8, true), (1, false)] {
+        let mut s = cluster(&[4]);
+        let members = vec![JobId(1), JobId(2)];
+        for (offset, tasks) in (0..).zip([1, cpus]) {
+            let het = Het { leader: JobId(1), offset, members: members.clone() };
+            add_job(&mut s, tasks, |job, _| job.het = Some(Box::new(het)));
+        }
+        let diagnoser = Diagnoser::of(s, None);
+        assert_eq!(diagnoser.blockers(JobId(1)), Some(Vec::new()));
+        assert_eq!(diagnoser.blockers(JobId(2)).unwrap().len(), usize::from(is_alone_blocked));
+        let joint = diagnoser.joint_blocker(&members).unwrap();
+        assert_eq!(joint.cause, Cause::SeparateNodes { needed: 2, available: 1 });
+    }
+}
+
+#[test]
+fn jobs_of_a_partition_with_other_nodes_are_not_ahead() {
+    let mut s = cluster(&[4, 4]);
+    s.partitions.clear();
+    add_partition(&mut s, "main", [0], |_| {});
+    add_partition(&mut s, "other", [1], |_| {});
+    add_job(&mut s, 4, |job, _| job.partitions = vec!["other".into()]);
+    let job = add_job(&mut s, 4, |_, _| {});
+    assert_eq!(found(&s, job).before, 0);
 }

@@ -3,6 +3,7 @@
 //! A job is placed in units of one task with its CPUs. CPUs are rounded up to the granularity set
 //! by `SelectTypeParameters`, and `--mem-per-cpu` counts every allocated CPU.
 
+mod scarcity;
 #[cfg(test)]
 mod tests;
 

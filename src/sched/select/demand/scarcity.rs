@@ -1,0 +1,210 @@
+//! Finds the resources for lack of which a demand does not fit on a set of nodes.
+
+use std::cmp::Reverse;
+
+use flurm_model::{Features, GresRequest, Limit, Memory};
+
+use super::{Demand, NO_MEMORY};
+use crate::NodeView;
+use crate::select::place::place;
+use crate::select::shortage::{Extent, Resource, Shortage};
+
+/// What the job needs of one resource on one node, and what it can get there.
+struct Offer<'n> {
+    node: &'n NodeView,
+    needed: u64,
+    free: u64,
+}
+
+impl Demand {
+    /// Returns what the demand lacks on `candidates`; empty if it fits.
+    pub(crate) fn shortages(&self, nodes: &[NodeView], candidates: &[usize]) -> Vec<Shortage> {
+        let mut open: Vec<&NodeView> = candidates.iter().map(|at| &nodes[*at]).collect();
+        if let Some(shortage) = self.narrow(&mut open) {
+            return vec![shortage];
+        }
+        let least = self.units_least();
+        let counts = |node: &NodeView| self.gres_least(node, least);
+        let cpus = |node: &NodeView| self.cpus_on(node, least, &counts(node));
+        let all_cpus = u64::from(self.units) * u64::from(self.cpus_per_unit);
+        let all_cpus = if self.overcommit { 0 } else { all_cpus };
+        let mut found = Vec::new();
+        found.extend(self.short_of(Resource::Cpus, &open, all_cpus, |node| {
+            let free = if node.whole_node_taken { 0 } else { self.cpus_free(node) };
+            (cpus(node).into(), free.into())
+        }));
+        if let (Limit::Max(most), true) = (self.cpus_per_node_max, found.is_empty()) {
+            found.extend(self.short_of(Resource::PartitionCpus(most), &open, all_cpus, |node| {
+                let taken = self.taken.get(&node.name).copied().unwrap_or(0);
+                (cpus(node).into(), most.saturating_sub(taken).min(self.cpus_free(node)).into())
+            }));
+        }
+        let all_memory = match self.memory {
+            Some(Memory::PerCpu(each)) if each != NO_MEMORY => each.saturating_mul(all_cpus),
+            Some(_) | None => 0,
+        };
+        found.extend(self.short_of(Resource::Memory, &open, all_memory, |node| {
+            let needed = self.memory_on(node, cpus(node), &counts(node));
+            (needed, node.memory_mb.saturating_sub(node.memory_used_mb))
+        }));
+        for (nth, request) in self.gres.iter().enumerate() {
+            let kind = request.kind.as_ref().map(|kind| format!(":{kind}")).unwrap_or_default();
+            let resource = Resource::Gres(format!("{}{kind}", request.name));
+            let all = request.per_job.max(request.per_task.saturating_mul(self.units.into()));
+            let offer = |node: &NodeView| (counts(node)[nth], self.gres_offered(node, request));
+            found.extend(self.short_of(resource, &open, all, offer));
+        }
+        if found.is_empty() && place(self, nodes, candidates).is_none() {
+            found.push(self.short_in_combination(&open));
+        }
+        found
+    }
+
+    /// Removes the nodes that cannot take the job whatever is free on them, one requirement at a
+    /// time. Returns the requirement that leaves too few.
+    fn narrow(&self, open: &mut Vec<&NodeView>) -> Option<Shortage> {
+        let wanted = u64::from(self.nodes_min).max(self.required.len() as u64);
+        let only_required = self.required.len() as u64 >= u64::from(self.nodes_max);
+        open.retain(|node| {
+            !self.excluded.contains(&node.name)
+                && (self.candidates.is_empty() || self.candidates.contains(&node.name))
+                && (!only_required || self.required.contains(&node.name))
+        });
+        let required = |open: &[&NodeView]| {
+            open.iter().filter(|node| self.required.contains(&node.name)).count() as u64
+        };
+        let needed = self.required.len() as u64;
+        if required(open) < needed {
+            return Some(Shortage::total(Resource::RequiredNodes, needed, required(open)));
+        }
+        let keep = |open: &mut Vec<&NodeView>, resource, fits: &dyn Fn(&NodeView) -> bool| {
+            open.retain(|node| fits(node));
+            let counts = [(wanted, open.len() as u64), (needed, required(open))];
+            let short = counts.into_iter().find(|(needed, left)| left < needed);
+            short.map(|(needed, left)| Shortage::total(resource, needed, left))
+        };
+        let features = |node: &NodeView| {
+            self.constraint.each.as_ref().is_none_or(|each| each.met_by(&node.features))
+        };
+        let disk = |node: &NodeView| (self.tmp_disk_mb.into(), node.tmp_disk_mb.into());
+        let admits = |node: &NodeView| {
+            self.user.is_none_or(|who| node.jobs == 0 || node.tenants.admit(who, self.user_only))
+        };
+        keep(open, Resource::Nodes, &|_| true)
+            .or_else(|| keep(open, Resource::Features(self.constraint_text()), &features))
+            .or_else(|| self.short_of(Resource::TmpDisk, open, 0, disk))
+            .or_else(|| keep(open, Resource::Geometry, &|node| self.suits(node)))
+            .or_else(|| keep(open, Resource::IdleNodes, &|node| !self.whole_node || node.jobs == 0))
+            .or_else(|| keep(open, Resource::UserNodes, &admits))
+    }
+
+    /// The features that each node must have, in the syntax of `--constraint`.
+    fn constraint_text(&self) -> String {
+        fn text(features: &Features, within: char) -> String {
+            let (left, operator, right) = match features {
+                Features::One(name) => return name.clone(),
+                Features::Both(left, right) => (left, '&', right),
+                Features::Either(left, right) => (left, '|', right),
+            };
+            let joined = format!("{}{operator}{}", text(left, operator), text(right, operator));
+            if within == ' ' || within == operator { joined } else { format!("({joined})") }
+        }
+        self.constraint.each.as_ref().map(|each| text(each, ' ')).unwrap_or_default()
+    }
+
+    /// Whether the job could use the idle node.
+    pub(crate) fn is_helped_by(&self, node: &NodeView) -> bool {
+        let is_wanted = (self.required.len() as u64) < u64::from(self.nodes_max);
+        self.required.contains(&node.name) || is_wanted && self.units_on(node) >= self.units_least()
+    }
+
+    /// The fewest units that a node of the job gets.
+    fn units_least(&self) -> u32 {
+        let elsewhere = self.nodes_max.saturating_sub(1).saturating_mul(self.units_per_node_max);
+        self.units.saturating_sub(elsewhere).max(self.step)
+    }
+
+    fn gres_offered(&self, node: &NodeView, request: &GresRequest) -> u64 {
+        let parts = node.gres_parts().iter().enumerate();
+        let own = parts.filter(|(_, part)| request.is_met_by(&part.name, part.kind.as_deref()));
+        own.map(|(at, _)| self.gres_free(node, at)).fold(0, u64::saturating_add)
+    }
+
+    /// Checks one resource on each node and in total. `offer` gives the least that the job needs on
+    /// a node, and what is free there.
+    fn short_of(
+        &self,
+        resource: Resource,
+        open: &[&NodeView],
+        total: u64,
+        offer: impl Fn(&NodeView) -> (u64, u64),
+    ) -> Option<Shortage> {
+        let of = |node| {
+            let (needed, free) = offer(node);
+            Offer { node, needed, free }
+        };
+        let mut offers: Vec<Offer<'_>> = open.iter().copied().map(of).collect();
+        offers.sort_by_key(|one| Reverse(one.free));
+        let idle_only = self.whole_node && resource != Resource::TmpDisk;
+        let on = |one: &Offer<'_>, extent| Shortage {
+            resource: resource.clone(),
+            needed: one.needed,
+            available: one.free,
+            extent,
+            node: Some(one.node.name.clone()),
+            idle_only,
+        };
+        let short = || offers.iter().filter(|one| one.free < one.needed);
+        if let Some(one) = short().find(|one| self.required.contains(&one.node.name)) {
+            return Some(on(one, Extent::RequiredNode));
+        }
+        let sufficient = u32::try_from(offers.len() - short().count()).unwrap_or(u32::MAX);
+        let is_bounded = (self.nodes_max as usize) < offers.len();
+        let best = offers.iter().take(self.nodes_max as usize);
+        let available = best.map(|one| one.free).fold(0, u64::saturating_add);
+        // If the job may spread over nodes, the total says more than its share of one node.
+        let spreads = self.nodes_max > 1 && short().all(|one| one.needed < total);
+        if sufficient < self.nodes_min && !(spreads && available < total && self.nodes_min == 1) {
+            return Some(on(
+                short().next()?,
+                Extent::PerNode { nodes: self.nodes_min, sufficient },
+            ));
+        }
+        let best = offers.first().filter(|_| self.nodes_max == 1);
+        (available < total).then(|| Shortage {
+            extent: Extent::Total(Some(self.nodes_max).filter(|most| is_bounded || *most == 1)),
+            node: best.map(|one| one.node.name.clone()),
+            idle_only,
+            ..Shortage::total(resource.clone(), total, available)
+        })
+    }
+
+    /// Describes a demand that does not fit although no single resource is short.
+    fn short_in_combination(&self, open: &[&NodeView]) -> Shortage {
+        let mut rooms: Vec<u64> = open.iter().map(|node| self.units_on(node).into()).collect();
+        rooms.retain(|units| *units > 0);
+        rooms.sort_unstable_by_key(|units| Reverse(*units));
+        let (needed, nodes) = (u64::from(self.units), rooms.len() as u64);
+        let fit: u64 = rooms.iter().take(self.nodes_max as usize).sum();
+        if fit < needed {
+            return Shortage::total(Resource::Tasks, needed, fit);
+        }
+        if nodes < u64::from(self.nodes_min) {
+            return Shortage::total(Resource::Nodes, self.nodes_min.into(), nodes);
+        }
+        let rules = [
+            (
+                !self.constraint.counts.is_empty() || !self.constraint.same.is_empty(),
+                "--constraint",
+            ),
+            (self.contiguous, "--contiguous"),
+            (self.segment > 0, "--segment"),
+            (self.switches_max.is_some(), "--switches"),
+            (self.near, "the network topology"),
+            (!self.required.is_empty(), "--nodelist"),
+        ];
+        let rule = rules.into_iter().find(|(applies, _)| *applies);
+        let rule = rule.map_or("the requested distribution of tasks and GRES", |(_, rule)| rule);
+        Shortage::total(Resource::Layout(rule), needed, fit)
+    }
+}

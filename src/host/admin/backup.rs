@@ -10,6 +10,7 @@ use std::io;
 use std::time::Duration;
 
 use flurm_base::{Time, codec};
+use flurm_model::{Cluster, SnapshotDecoder};
 use flurm_rt::{AsyncRuntime, Env, File};
 use flurm_store::Row;
 use serde::{Deserialize, Serialize};
@@ -164,6 +165,27 @@ impl<'a, F: File> Reader<'a, F> {
         let decode = |all: Vec<Vec<u8>>| all.iter().map(|bytes| codec::decode(bytes)).collect();
         self.next_encoded().await?.map(decode).transpose()
     }
+}
+
+/// Verifies a backup, and decodes its header and its replicated state.
+///
+/// # Errors
+/// It is damaged, or of a newer release.
+pub async fn read_state(file: &impl File) -> Result<(Header, Cluster), String> {
+    let mut reader = Reader::verified(file).await?;
+    let (mut header, mut state) = (None, SnapshotDecoder::default());
+    let unreadable = |error| format!("the state in the backup cannot be read: {error}");
+    while let Some(records) = reader.next().await? {
+        for record in records {
+            match record {
+                Record::Header(found) => header = Some(found),
+                Record::State(bytes) => state.push(&bytes).map_err(unreadable)?,
+                Record::Rows { .. } | Record::End => {}
+            }
+        }
+    }
+    let header = header.ok_or("the backup has no header")?;
+    Ok((header, state.finish().map_err(unreadable)?))
 }
 
 /// Writes a backup from the first controller that can make one to `file`, and verifies it.

@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 
 use flurm_dbd::SCHEMA;
-use flurm_model::{Cluster, SnapshotDecoder};
+use flurm_model::Cluster;
 use flurm_rt::{Clock, Env, File, Fs, Location};
 
 use super::{Begun, Stopped};
-use crate::admin::backup::{Header, Reader, Record};
+use crate::admin::backup::{Header, Reader, Record, read_state};
 use crate::dbd::Store;
 
 /// The suffixes of an SQLite database's files.
@@ -20,19 +20,7 @@ impl<E: Env> Stopped<E> {
     /// # Errors
     /// It is damaged, of another cluster or of a newer release.
     pub async fn read_backup(&self, file: &impl File) -> Result<(Header, Cluster), String> {
-        let mut reader = Reader::verified(file).await?;
-        let (mut header, mut state) = (None, SnapshotDecoder::default());
-        let unreadable = |error| format!("the state in the backup cannot be read: {error}");
-        while let Some(records) = reader.next().await? {
-            for record in records {
-                match record {
-                    Record::Header(found) => header = Some(found),
-                    Record::State(bytes) => state.push(&bytes).map_err(unreadable)?,
-                    Record::Rows { .. } | Record::End => {}
-                }
-            }
-        }
-        let header = header.ok_or("the backup has no header")?;
+        let (header, cluster) = read_state(file).await?;
         if header.cluster != self.config.cluster {
             let (found, own) = (&header.cluster, &self.config.cluster);
             return Err(format!("the backup is of cluster {found}, and ClusterName is {own}"));
@@ -40,7 +28,7 @@ impl<E: Env> Stopped<E> {
         if header.accounting_schema.is_some_and(|schema| schema != SCHEMA.version() as u64) {
             return Err("the backup has the accounting tables of another release".to_owned());
         }
-        Ok((header, state.finish().map_err(unreadable)?))
+        Ok((header, cluster))
     }
 
     /// Makes the result of [`Self::read_backup`] the state of a new epoch, and replaces the

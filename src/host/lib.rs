@@ -26,6 +26,7 @@ mod spool;
 pub mod stepd;
 mod task;
 mod time_zone;
+pub mod trace;
 
 pub use auth::jose;
 pub use auth::jwt;

@@ -9,6 +9,7 @@ mod panic_hook;
 pub mod reload;
 pub mod startup;
 mod systemd;
+mod telemetry;
 
 use std::io;
 use std::path::PathBuf;
@@ -159,6 +160,9 @@ impl Daemon {
         if self.mode != Mode::Background && !self.small {
             systemd::start().map_err(|error| format!("could not start a thread: {error}"))?;
         }
+        if !self.small {
+            telemetry::start(self.program);
+        }
         let mut builder = match self.small {
             true => tokio::runtime::Builder::new_current_thread(),
             false => tokio::runtime::Builder::new_multi_thread(),
@@ -169,6 +173,7 @@ impl Daemon {
             runtime.block_on(switch_user(name, &self.own_files()))?;
         }
         let ended = runtime.block_on(self.supervise(component, &log, ready, readiness));
+        telemetry::stop();
         // Before the runtime's shutdown, which may wait for a blocked thread while clients queue.
         let ended = ended.and_then(|()| reload::exec_if_prepared());
         runtime.shutdown_timeout(STOP_TIME_MAX);

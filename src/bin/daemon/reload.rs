@@ -13,12 +13,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use flurm_host::admin::{Build, Executable, Liveness};
+use flurm_host::trace::Sampler;
 use flurm_host::{Role, Setup};
 use flurm_raft::Pending;
 use flurm_rt_tokio::Tokio;
 use flurm_rt_tokio::reload::{self, Listeners};
 
-use crate::daemon::{startup, systemd};
+use crate::daemon::{startup, systemd, telemetry};
 
 /// The working directory of the first executable, against which relative paths stay resolved.
 const START_DIR: &str = "FLURM_START_DIR";
@@ -151,6 +152,10 @@ impl Executable for Process {
 
     fn serving(&self, liveness: Option<Arc<dyn Liveness>>) {
         systemd::ready(liveness);
+    }
+
+    fn trace_sampler(&self) -> Option<Sampler> {
+        telemetry::sampler()
     }
 
     fn check_installed(&self) -> Pending<'_, Result<Build, String>> {

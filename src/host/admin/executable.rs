@@ -58,6 +58,11 @@ pub trait Executable: Send + Sync + 'static {
     /// alive while its runtime runs tasks.
     fn serving(&self, _liveness: Option<Arc<dyn Liveness>>) {}
 
+    /// Selects the jobs whose traces this process exports; `None` if tracing is off.
+    fn trace_sampler(&self) -> Option<crate::trace::Sampler> {
+        None
+    }
+
     /// Has the installed executable validate this daemon's arguments and configuration.
     fn check_installed(&self) -> Pending<'_, Result<Build, String>>;
 

@@ -27,6 +27,7 @@ pub(crate) mod sighup;
 pub(crate) mod slurmd;
 pub(crate) mod state;
 pub(crate) mod survey;
+pub(crate) mod trace;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -100,8 +101,9 @@ pub async fn run_as<E: Env>(
     let folder = config.folder.clone();
     let _lock = lock_data_dir(&env, &folder).await?;
     own_identity.save(&env, &folder).await?;
-    let replica =
-        Arc::new(RwLock::new(Replica::limited_to(executable.running().cluster_version_max)));
+    let replica = Replica::limited_to(executable.running().cluster_version_max);
+    replica.observers().spans.enable(executable.trace_sampler());
+    let replica = Arc::new(RwLock::new(replica));
     let sighup = options.bell.clone();
     let proof = PeerProof::new(setup.clone());
     let raft = consensus.start(env, config, replica.clone(), proof).await;

@@ -7,6 +7,8 @@ use flurm_model::{Cluster, Command, Event};
 /// A log entry that was just applied.
 pub(crate) struct AppliedEntry<'a> {
     pub(crate) index: u64,
+    /// The term of the leader that proposed it.
+    pub(crate) term: u64,
     pub(crate) command: &'a Command,
     pub(crate) events: &'a [Event],
     /// The state after the entry.
@@ -18,15 +20,20 @@ pub(crate) struct AppliedEntry<'a> {
 
 /// The observers of one replica.
 #[derive(Default)]
-pub(crate) struct Observers {}
+pub(crate) struct Observers {
+    pub(crate) spans: super::trace::JobSpans,
+}
 
 impl Observers {
     pub(crate) fn applied(&mut self, entry: &AppliedEntry<'_>) {
+        self.spans.applied(entry);
         if !entry.is_replay {
             super::job_log::write(entry);
         }
     }
 
     /// A snapshot has replaced the state; the entries that it covers are never seen.
-    pub(crate) fn restored(&mut self, cluster: &Cluster) {}
+    pub(crate) fn restored(&mut self, cluster: &Cluster) {
+        self.spans.restored(cluster);
+    }
 }

@@ -88,7 +88,7 @@ impl Replica {
         if max < version { Err(too_old(max, version)) } else { Ok(()) }
     }
 
-    fn try_apply(&mut self, index: u64, bytes: &[u8]) -> Result<Applied, String> {
+    fn try_apply(&mut self, index: u64, term: u64, bytes: &[u8]) -> Result<Applied, String> {
         let failed = |cause: &dyn std::fmt::Display| {
             format!(
                 "log entry {index} cannot be applied: {cause}; if no controller can apply it, set \
@@ -111,7 +111,8 @@ impl Replica {
         }
         self.is_live |= self.started.zip(command.at()).is_some_and(|(started, at)| started <= at);
         let (command, events, cluster) = (&command, &*applied.events, &self.cluster);
-        let entry = AppliedEntry { index, command, events, cluster, is_replay: !self.is_live };
+        let is_replay = !self.is_live;
+        let entry = AppliedEntry { index, term, command, events, cluster, is_replay };
         if let Err(panic) = contain(|| self.observers.applied(&entry)) {
             tracing::error!("internal error while observing log entry {index}: {panic}");
         }
@@ -170,16 +171,16 @@ impl Replica {
 }
 
 impl StateMachine for Replica {
-    fn apply(&mut self, index: u64, _term: u64, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, index: u64, term: u64, command: &[u8]) -> Vec<u8> {
         // Skipping an entry would make the replicas diverge, so this replica must stop.
-        let applied = match self.failure.take().map_or_else(|| self.try_apply(index, command), Err)
-        {
-            Ok(applied) => applied,
-            Err(text) => {
-                self.failure = Some(text);
-                return codec::encode(&Reply::Stale);
-            }
-        };
+        let applied =
+            match self.failure.take().map_or_else(|| self.try_apply(index, term, command), Err) {
+                Ok(applied) => applied,
+                Err(text) => {
+                    self.failure = Some(text);
+                    return codec::encode(&Reply::Stale);
+                }
+            };
         if applied.events.iter().any(affects_scheduling) {
             self.plan_version += 1;
         }

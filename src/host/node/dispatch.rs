@@ -31,6 +31,7 @@ use crate::log_target::NODE_RPC;
 use crate::net::frame_io::write_frame;
 use crate::net::rpc::TRY_AGAIN;
 use crate::net::sessions::{Connection, Connections};
+use crate::node::job::trace::OpenSpan;
 use crate::node::job::{attempts, bcast, prepare, prolog, steps, suspend};
 use crate::node::resources::energy;
 use crate::node::state::NodeDaemon;
@@ -38,6 +39,7 @@ use crate::node::trial::{orders, slurmctld, tree};
 use crate::node::{admin, callerid, forward, pmi, power, register, stat};
 use crate::spool::{batch_container, container_name, stepd_client};
 use crate::task::detach;
+use crate::trace::Phase;
 
 /// Number of requests in progress at which further connections wait in the listen backlog.
 static SESSIONS_MAX: Knob<usize> = Knob::new("host.node_serve.sessions_max", 256, 4, 256);
@@ -509,9 +511,12 @@ async fn act_on_launch<E: Env>(
         LaunchVerdict::OlderAttemptEnding if is_slurmctld => return Errno::ESLURM_DUPLICATE_JOB_ID,
         LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
     }
-    let Err((errno, text)) = record_and_start(daemon, &order).await else {
-        return Errno::SLURM_SUCCESS;
-    };
+    let span = OpenSpan::begin(daemon, job, attempt);
+    let started = record_and_start(daemon, &order).await;
+    if let Some(span) = span {
+        span.end(daemon, Phase::Start, started.as_ref().err().map(|(_, text)| text.as_str()));
+    }
+    let Err((errno, text)) = started else { return Errno::SLURM_SUCCESS };
     // The error reply keeps further jobs off this node. The completion report covers a lost reply.
     tracing::error!(target: NODE_RPC, job = job.0, "{text}");
     detach::<E>(daemon.counted(prolog::fail_launch(daemon.clone(), order, errno)));

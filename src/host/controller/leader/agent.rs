@@ -22,6 +22,7 @@ use crate::controller::orders::{OrderError, call_node, commit, current};
 use crate::controller::rpc::allocations;
 use crate::controller::slurmd::orders::{Sent, Try};
 use crate::controller::state::Controller;
+use crate::controller::trace;
 use crate::log_target::AGENT;
 use crate::net::rpc::{TRY_AGAIN, return_code};
 use crate::task::{contain_future, detach};
@@ -178,6 +179,7 @@ async fn execute<E: Env>(
     failures: u32,
 ) -> (Order, Option<Delivery>) {
     tracing::debug!(target: AGENT, term, failures, "{order:?}");
+    let began = trace::begin(&controller);
     let work = async {
         match Try::of(&controller, term, &to_slurmd, &order) {
             Some(on_slurmd) => Box::pin(on_slurmd.run(failures == 0)).await,
@@ -185,7 +187,10 @@ async fn execute<E: Env>(
         }
     };
     let failed = match contain_future(work).await {
-        Ok(Ok(())) => return (order, None),
+        Ok(Ok(())) => {
+            trace::executed(&controller, began, &order);
+            return (order, None);
+        }
         Ok(Err(error)) => error.to_string(),
         Err(panic) => {
             tracing::error!(target: AGENT, "could not execute {order:?}: {panic}");
@@ -270,7 +275,8 @@ async fn launch<E: Env>(
     let unsigned = current(controller, term, job, attempt, |view, job| {
         view.launch(job, view.cluster.order_term(term))
     })?;
-    let Some(unsigned) = unsigned.flatten() else { return Ok(()) };
+    let Some(mut unsigned) = unsigned.flatten() else { return Ok(()) };
+    trace::export_to_script(controller, attempt, &mut unsigned.launch.environment);
     let message = sign(controller, unsigned).await?;
     let reply = call_node(controller, node, &message).await?;
     let errno = return_code(&reply)?;

@@ -364,7 +364,8 @@ pub(crate) async fn send_notice<E: Env>(
                 (*message_port, Message::SrunJobComplete(over))
             }
         };
-        let message = with_groups(controller, *release, message).await;
+        let mut message = with_groups(controller, *release, message).await;
+        crate::controller::trace::export_to_client(controller, &mut message);
         if let Err(error) = send(controller, host, port, *release, &message).await {
             // Do not retry a refused connection: another user's client could take over the port.
             if failures < CLIENT_TRIES_MAX.get() && !matches!(error, RpcError::NobodyListens(_)) {

@@ -4,6 +4,7 @@
 //! commits any commands, and replies. A panic while deciding or replying fails only that request:
 //! these steps hold read locks on the state, which a panic does not poison.
 
+use flurm_base::Time;
 use flurm_base::panics::{Panic, contain};
 use std::borrow::Cow;
 use std::pin::Pin;
@@ -27,7 +28,7 @@ use crate::controller::rpc::node_addresses;
 use crate::controller::rpc::submit_host;
 use crate::controller::rpc::token_request;
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{handover, quorum, shutdown};
+use crate::controller::{handover, quorum, shutdown, trace};
 use crate::task::contain_future;
 
 /// Handles requests that need no leader, such as pings and configuration queries; `None` for
@@ -192,6 +193,7 @@ async fn answer<E: Env>(
     request: &Forwarded,
     message: &Message,
 ) -> Result<Message, ProposeFailure> {
+    let began = trace::begin(controller);
     confirm_leadership(controller, message).await?;
     // slurmdbd sends an update while it registers a new cluster, and waits for the reply.
     if !matches!(message, Message::AccountingUpdateMsg(_)) {
@@ -213,7 +215,7 @@ async fn answer<E: Env>(
         Action::Propose(command, _) => flurm_ctld::PrivilegedFields::apply(&privileged, command),
         _ => None,
     };
-    let reply = execute(controller, action, request.release).await?;
+    let reply = execute(controller, action, request.release, began).await?;
     if let Some(second) = second.filter(|_| reply == code(Errno::SLURM_SUCCESS)) {
         controller.propose(&second).await?;
     }
@@ -279,11 +281,12 @@ async fn execute<E: Env>(
     controller: &Controller<E>,
     action: Action,
     release: u16,
+    began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     Ok(match action {
         Action::Reply(reply) => reply,
         Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
-        Action::Propose(command, kind) => commit(controller, &command, &kind).await?,
+        Action::Propose(command, kind) => commit(controller, &command, &kind, began).await?,
         Action::ProposeMany(commands, gather) => {
             let mut replies = Vec::with_capacity(commands.len());
             for command in commands {
@@ -316,6 +319,7 @@ async fn commit<E: Env>(
     controller: &Controller<E>,
     command: &Command,
     kind: &ReplyKind,
+    began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     if let Some(refusal) = burst_buffer::validate(controller, command).await {
         return Ok(refusal);
@@ -324,6 +328,7 @@ async fn commit<E: Env>(
         return Ok(flurm_ctld::committed(kind, &early));
     }
     let reply = controller.propose(command).await?;
+    trace::submitted(controller, began, &reply);
     let reply = allocations::retry_busy_step(controller, command, reply).await?;
     record_registration(controller, kind, &reply);
     allocations::on_answer(controller, command, &reply);
@@ -336,10 +341,13 @@ async fn reply_for<E: Env>(
     kind: &ReplyKind,
     reply: &Reply,
 ) -> Result<Message, ProposeFailure> {
-    contain_future(build_reply(controller, kind, reply)).await.unwrap_or_else(|panic| {
+    let built = contain_future(build_reply(controller, kind, reply)).await;
+    let mut message = built.unwrap_or_else(|panic| {
         let note = String::from("the request was committed, but its reply could not be built");
         Ok(flurm_ctld::say(internal_error(panic), Some(note)))
-    })
+    })?;
+    trace::export_to_client(controller, &mut message);
+    Ok(message)
 }
 
 async fn build_reply<E: Env>(

@@ -135,6 +135,7 @@ impl<'a, E: Env> Try<'a, E> {
         let LaunchGate::Open(UnsignedLaunch { mut launch, credential }) = gate else {
             return Err(OrderError::NotReady);
         };
+        crate::controller::trace::export_to_script(controller, attempt, &mut launch.environment);
         launch.cred = sign_credential(controller, credential, self.release).await?.into();
         let reply =
             call_node(controller, node, &Message::RequestBatchJobLaunch(Box::new(launch))).await;

@@ -358,10 +358,14 @@ impl<E: Env> Controller<E> {
             Ok(bytes) => bytes,
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
+        let traced = super::trace::propose(self, command);
         match self.inner.raft.propose(bytes).await {
             Ok(reply) => {
-                let reply = Replica::reply(&reply.bytes);
-                Ok(reply.expect("this process encoded the reply"))
+                let reply = Replica::reply(&reply.bytes).expect("this process encoded the reply");
+                if let Some(traced) = traced {
+                    traced.committed(self.replica().cluster(), &reply, self.env().clock().wall());
+                }
+                Ok(reply)
             }
             Err(ProposeError::NotLeader { .. }) => Err(ProposeFailure::NotLeader),
             Err(ProposeError::Busy) => Err(ProposeFailure::Busy),

@@ -14,12 +14,14 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_store::{StoreError, Tx};
 use flurm_wire::{DbdMessage, Errno};
 
+use super::trace::StoreSpans;
 use super::updates::{self, Undelivered};
 use super::{Options, config, startup};
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::settings::AuthSettings;
 use crate::dbd::{Backend, ServerConf, Store};
+use crate::trace::Sampler;
 use crate::{LogControl, LogLevels, Notify, Own, conf_files};
 
 /// Keys that a reload does not apply.
@@ -50,6 +52,7 @@ pub(super) struct State<E: Env> {
     own: Own,
     slurm_uid: u32,
     log: LogControl,
+    sampler: Option<Sampler>,
     auth: AuthCell<E>,
     conf: RwLock<Arc<ServerConf>>,
     pub(super) store: Store,
@@ -72,7 +75,11 @@ async fn server_conf<E: Env>(env: &E, file: Arc<DbdConf>, started: Time) -> Arc<
 
 impl<E: Env> Daemon<E> {
     /// Loads the keys and opens the database.
-    pub(super) async fn start(env: E, options: Options) -> Result<Self, String> {
+    pub(super) async fn start(
+        env: E,
+        options: Options,
+        sampler: Option<Sampler>,
+    ) -> Result<Self, String> {
         let Options { path, conf, own, log, .. } = options;
         for warning in &conf.warnings {
             tracing::warn!("{warning}");
@@ -90,6 +97,7 @@ impl<E: Env> Daemon<E> {
             own,
             slurm_uid,
             log,
+            sampler,
             auth,
             store,
         })))
@@ -162,12 +170,19 @@ impl<E: Env> Backend<E> for Daemon<E> {
     }
 
     async fn deliver(&self, cluster: &str, batch: Batch) -> Result<Cursor, Refusal> {
-        let (conf, cluster) = (self.conf(), cluster.to_owned());
+        let now = || self.env.clock().wall();
+        let spans = self.sampler.map(|sampler| StoreSpans::begin(sampler, cluster, &batch, now()));
+        let (conf, cluster, is_traced) = (self.conf(), cluster.to_owned(), spans.is_some());
         let apply = move |catalog: &mut Catalog, tx: &mut dyn Tx| {
+            let before = is_traced.then(|| journal::cursor(tx, &cluster)).transpose()?;
             journal::apply(batch, &cluster, &conf.settings, catalog, tx)?;
-            journal::cursor(tx, &cluster)
+            Ok((before, journal::cursor(tx, &cluster)?))
         };
-        Ok(self.transact(false, apply).await?)
+        let (before, after) = self.transact(false, apply).await?;
+        if let Some((spans, before)) = spans.zip(before) {
+            spans.end(before, now());
+        }
+        Ok(after)
     }
 
     async fn reconfigure(&self) -> Result<(), Refusal> {

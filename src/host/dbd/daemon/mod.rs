@@ -6,6 +6,7 @@ mod backend;
 mod config;
 mod process;
 mod startup;
+mod trace;
 mod updates;
 
 use std::path::PathBuf;
@@ -71,6 +72,7 @@ pub async fn run_as<E: Env>(
     executable: Arc<dyn Executable>,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), String> {
+    let sampler = executable.trace_sampler();
     let process = Process { executable, started: env.clock().wall(), ending: Notify::default() };
     let (sessions, ending) = (Drain::default(), process.ending.clone());
     let server = Server::new(sessions.clone(), Some(process));
@@ -79,15 +81,20 @@ pub async fn run_as<E: Env>(
         sessions.set_closed(true);
         sessions.idle_within::<E>(DRAIN_MAX).await;
     };
-    match select(pin!(serve(env, options, server)), pin!(stop)).await {
+    match select(pin!(serve(env, options, server, sampler)), pin!(stop)).await {
         Either::Left((ended, _)) => ended,
         Either::Right(_) => Ok(()),
     }
 }
 
-async fn serve<E: Env>(env: E, options: Options, server: Server) -> Result<(), String> {
+async fn serve<E: Env>(
+    env: E,
+    options: Options,
+    server: Server,
+    sampler: Option<crate::trace::Sampler>,
+) -> Result<(), String> {
     let reload = options.reload.clone();
-    let daemon = Daemon::start(env, options).await?;
+    let daemon = Daemon::start(env, options, sampler).await?;
     // Listening only now lets clients fail over while the database is unreachable.
     let listener = startup::listen(daemon.env(), &daemon.conf().file).await?;
     let accepting = server.accept(&daemon, listener, 1);

@@ -22,6 +22,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::auth::keyring::KeyFiles;
 use crate::log_target::ATTEMPT;
+use crate::node::job::trace::OpenSpan;
 use crate::node::job::{namespace, prolog, unallocated, unkillable};
 use crate::node::resources::energy;
 use crate::node::spank;
@@ -33,6 +34,7 @@ use crate::spool::{
     AttemptDir, RECORD_MAX, Spool, batch_container, container_name, step_container, stepd_client,
 };
 use crate::task::detach;
+use crate::trace;
 
 /// How long a prolog waits for its job's extern step before running without it.
 static EXTERN_STEP_MAX: Knob<Span> =
@@ -249,7 +251,13 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), String
                     && prolog::resume_batch(daemon, job, attempt).await => {}
                 None => detach::<E>(watch(daemon.clone(), job, attempt, false)),
                 Some(step) => {
-                    detach::<E>(crate::node::job::steps::watch(daemon.clone(), job, attempt, step));
+                    detach::<E>(crate::node::job::steps::watch(
+                        daemon.clone(),
+                        job,
+                        attempt,
+                        step,
+                        false,
+                    ));
                 }
             }
         }
@@ -280,7 +288,11 @@ async fn remove_stale_sockets<E: Env>(daemon: &NodeDaemon<E>, entries: &[flurm_r
 /// just spawned, possibly before this daemon registered.
 async fn watch<E: Env>(daemon: NodeDaemon<E>, job: JobId, attempt: AttemptId, is_new: bool) {
     let dir = daemon.spool().attempt(job, attempt);
+    let span = OpenSpan::of_stepd(&daemon, &dir, (job, attempt), is_new).await;
     wait_for_stepd_exit(&daemon, &dir, (job, attempt), is_new).await;
+    if let Some(span) = span {
+        span.end_batch(&daemon, &dir).await;
+    }
     if daemon.ledger().phase(job, attempt) == Some(Phase::Launched)
         && !has(&daemon, &dir.reported()).await
     {
@@ -594,6 +606,7 @@ async fn clean_up<E: Env>(
 ) -> Option<CleanedUp> {
     let found = daemon.ledger().live().find(|(id, ..)| *id == job);
     let (_, attempt, _) = found?;
+    let span = OpenSpan::begin(&daemon, job, attempt);
     let may_have_started = prolog::wait_until_finished(&daemon, job, attempt).await;
     let parts = parts(&daemon, job, attempt).await;
     for part in &parts {
@@ -612,6 +625,9 @@ async fn clean_up<E: Env>(
     // Before the epilog, which may remove the files.
     daemon.broadcasts().abort(job, attempt);
     namespace::destroy(&daemon, job, attempt).await;
+    if let Some(span) = span {
+        span.end(&daemon, trace::Phase::Terminate, None);
+    }
     let return_code = prolog::epilog(&daemon, job, attempt, ended).await;
     daemon.note_ended(job, attempt).await;
     remove_dirs(&daemon, job, attempt).await;

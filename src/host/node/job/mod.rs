@@ -11,5 +11,6 @@ pub(crate) mod prolog;
 pub(crate) mod srun_io;
 pub(crate) mod steps;
 pub(crate) mod suspend;
+pub(crate) mod trace;
 mod unallocated;
 pub(crate) mod unkillable;

@@ -11,9 +11,11 @@ use flurm_wire::EXTERN_STEP;
 
 use crate::log_target::NODE_PROGRAM;
 use crate::node::job::attempts;
+use crate::node::job::trace::OpenSpan;
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
 use crate::spool::{RECORD_MAX, limits};
+use crate::trace::Phase;
 
 /// Wait status reported for a program that failed to start or timed out.
 const STATUS_FAILED: u32 = 1 << 8;
@@ -36,6 +38,20 @@ pub(crate) fn run_in_job<E: Env>(daemon: &NodeDaemon<E>) -> bool {
 /// Runs the plugins and then the programs, in sequence and as the daemon's user. Stops at the first
 /// program that fails. Returns its wait status, or else that of the plugins.
 pub(crate) async fn run_all<E: Env>(
+    daemon: &NodeDaemon<E>,
+    facts: &JobFacts,
+    context: ScriptContext,
+) -> u32 {
+    let span = OpenSpan::begin(daemon, facts.job, facts.attempt);
+    let status = run_in_sequence(daemon, facts, context).await;
+    if let Some(span) = span {
+        let phase = if context == ScriptContext::Prolog { Phase::Prolog } else { Phase::Epilog };
+        span.end_program(daemon, phase, status);
+    }
+    status
+}
+
+async fn run_in_sequence<E: Env>(
     daemon: &NodeDaemon<E>,
     facts: &JobFacts,
     context: ScriptContext,

@@ -23,6 +23,7 @@ use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepI
 
 use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::Part;
+use crate::node::job::trace::{self, OpenSpan};
 use crate::node::job::{attempts, bcast, prolog, srun_io, unallocated};
 use crate::node::spank;
 use crate::node::state::NodeDaemon;
@@ -98,6 +99,7 @@ pub(crate) async fn launch<E: Env>(
         <E::Rt as flurm_rt::AsyncRuntime>::sleep(Span::millis(100).duration()).await;
     }
     bcast::apply_to_step(daemon, launch.step_id, &mut order);
+    trace::export_to_tasks(daemon, &mut order);
     if body.job_x11 != 0 {
         let path = daemon.spool().attempt(order.job, order.attempt).step(EXTERN_STEP).display();
         let record = daemon.env().fs().read(&path, RECORD_MAX).await.unwrap_or_default();
@@ -250,7 +252,7 @@ async fn start<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir, orders: Orders<
         remove(daemon, dir).await;
         return Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR;
     }
-    detach::<E>(watch(daemon.clone(), job, attempt, order.step));
+    detach::<E>(watch(daemon.clone(), job, attempt, order.step, true));
     if daemon.ledger().pause(job, attempt).is_some_and(|pause| pause.stops) {
         detach::<E>(crate::node::job::suspend::suspend_new_step(daemon.clone(), job, attempt));
     }
@@ -277,15 +279,21 @@ async fn remove<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) {
     }
 }
 
-/// Monitors a step daemon, reports for it if it dies first, and cleans up after it.
+/// Monitors a step daemon, reports for it if it dies first, and cleans up after it. `is_new` means
+/// that this run of the daemon has spawned it.
 pub(crate) async fn watch<E: Env>(
     daemon: NodeDaemon<E>,
     job: JobId,
     attempt: AttemptId,
     step: u32,
+    is_new: bool,
 ) {
     let part = Part::of_step(&daemon, job, attempt, step);
+    let span = OpenSpan::of_stepd(&daemon, &part.dir, (job, attempt), is_new).await;
     attempts::wait_for_stepd_exit(&daemon, &part.dir, (job, attempt), false).await;
+    if let Some(span) = span {
+        span.end_step(&daemon, &part.dir, step).await;
+    }
     let launched = daemon.ledger().phase(job, attempt);
     if launched != Some(Phase::Launched) {
         // Job termination cleans up the remaining steps.

@@ -210,6 +210,7 @@ impl Cluster {
         };
         command.arg("-D").current_dir("/");
         command.env("SLURM_CONF", self.slurmdbd_conf(name).with_file_name("slurm.conf"));
+        crate::environment::apply(&self.folder, &mut command);
         let daemon = Daemon::start(command, &self.log(name));
         let address = (address(name), port_in(&self.slurmdbd_conf(name), "DbdPort="));
         eventually("the accounting daemon listens", || {

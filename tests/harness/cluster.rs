@@ -309,6 +309,7 @@ impl Cluster {
         };
         command.args(["-D", option, own_name]).args(options).current_dir("/");
         command.env("SLURM_CONF", self.slurm_conf());
+        crate::environment::apply(&self.folder, &mut command);
         let log = self.log(name);
         let mut file =
             fs::File::options().create(true).append(true).open(&log).expect("open a log");

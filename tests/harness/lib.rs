@@ -7,8 +7,10 @@
 pub mod accounting;
 pub mod client;
 pub mod cluster;
+pub mod collector;
 pub mod conf;
 pub mod database;
+pub mod environment;
 pub mod http;
 pub mod mixed;
 pub mod munge;

@@ -1,1 +1,3 @@
 //! Metrics, traces, events, logs, the console and the dashboard.
+
+mod traces;

@@ -48,3 +48,8 @@ pub fn errors(diagnostics: &[Diagnostic]) -> String {
     let errors = diagnostics.iter().filter(|each| each.severity == Severity::Error);
     errors.map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
+
+/// Applies `LogFormat`. Errors in flurm.conf are reported once the log is open.
+pub fn select_log_format(slurm_conf: &Path, conf: &Conf) {
+    crate::logging::use_json(flurm_conf(slurm_conf, conf).is_ok_and(|flurm| flurm.log_json));
+}

@@ -123,6 +123,7 @@ fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), String> {
     }
     let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
+    conf_files::select_log_format(&path, &conf);
     let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,

@@ -156,6 +156,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), String> {
     };
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
     let node = own_node::find(&conf, args.node.as_deref())?;
+    conf_files::select_log_format(&path, &conf);
     let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
         program: PROGRAM,

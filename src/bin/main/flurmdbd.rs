@@ -69,6 +69,7 @@ fn main() -> ExitCode {
         conf.warnings.iter().for_each(|warning| println!("{warning}"));
         return ExitCode::SUCCESS;
     }
+    flurm_bin::logging::use_json(conf.parameters("Parameters").has("log_json"));
     let process = process(&args, &conf);
     if args.change_directory || args.systemd {
         startup::change_directory(process.log.file.as_deref(), None)

@@ -177,7 +177,7 @@ fn serve_pmix() -> Result<(), String> {
 fn run_spank(args: &Args, context: &str) -> Result<ExitCode, String> {
     let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    let daemon = daemon_of(args, &conf)?;
+    let daemon = daemon_of(args, &path, &conf)?;
     let callback = match context {
         "prolog" => Callback::JobProlog,
         "epilog" => Callback::JobEpilog,
@@ -222,10 +222,11 @@ async fn parent_ends(stop: Stop) {
 fn prepare(args: &Args) -> Result<Daemon, String> {
     let path = startup::conf_path(args.conf.as_deref()).map_err(|error| error.to_string())?;
     let conf = conf_files::slurm_conf(&path).map_err(|found| conf_files::errors(&found))?;
-    daemon_of(args, &conf)
+    daemon_of(args, &path, &conf)
 }
 
-fn daemon_of(args: &Args, conf: &Conf) -> Result<Daemon, String> {
+fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon, String> {
+    conf_files::select_log_format(path, conf);
     let node = own_node::find(conf, args.node.as_deref())?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);

@@ -62,6 +62,9 @@ pub struct FlurmConf {
     /// `Dashboard`: the controllers serve the web dashboard.
     #[serde(default)]
     pub dashboard: bool,
+    /// `LogFormat=json`: the daemons log JSON lines.
+    #[serde(default)]
+    pub log_json: bool,
     /// `FenceProgram`: makes sure that an unresponsive node runs nothing.
     pub fence_program: Option<String>,
     /// `FenceTimeout`: how long `FenceProgram` may run.
@@ -173,6 +176,7 @@ fn resolve(
         hold_time: span("HoldTime"),
         snapshot_every: number("SnapshotEvery").unwrap_or(1),
         explain_in_queue: number("ExplainInQueue") == Some(1),
+        log_json: written("LogFormat").is_some_and(|written| written.value.number == Some(1)),
         dashboard: has_dashboard(source, conf, &mut report),
         fence_program: given("FenceProgram"),
         fence_timeout: span("FenceTimeout"),

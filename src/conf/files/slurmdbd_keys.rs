@@ -51,6 +51,7 @@ pub const SLURMDBD: &[Key] = &[
     key("Parameters", Text).partly(&[
         "PreserveCaseUser",
         "PreserveCaseResource",
+        "log_json",
         "metrics",
         "metrics_ignore_private_data",
     ]),

@@ -708,6 +708,7 @@ pub const FLURM: &[Key] = &[
     key("HeartbeatInterval", Span).default("100ms").honoured(),
     key("HoldTime", Span).default("8s").honoured(),
     key("ListenAddr", Text).honoured(),
+    key("LogFormat", OneOf(words::LOG_FORMATS)).default("text").honoured(),
     key("MaxDependencyWork", U32).default("100000").honoured(),
     key("MaxJobDataMB", U32).default("4096").honoured(),
     key("MaxUserJobDataMB", U32).default("2048").honoured(),

@@ -65,6 +65,9 @@ pub const ACCOUNTING_STORE: Words = &[
     ("no_stdio", 1 << 16),
 ];
 
+/// flurm.conf's `LogFormat`.
+pub const LOG_FORMATS: Words = &[("text", 0), ("json", 1)];
+
 /// flurm.conf's `AccountingStorage`.
 pub const ACCOUNTING_STORAGE: Words = &[("slurmdbd", 0), ("embedded", 1)];
 

@@ -3,25 +3,32 @@
 //! A daemon logs to its log file, also to stderr in the foreground, and to syslog if it has
 //! neither. A panic is logged and aborts the process, so that its peers take over.
 
+mod record;
+mod repeats;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use flurm_host::LogLevels;
+use flurm_rt::Clock;
+use flurm_rt_tokio::SystemClock;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
-use tracing_subscriber::layer::{Layer, SubscriberExt};
-use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use self::record::Record;
+use self::repeats::Repeats;
 use crate::daemon::debug_flags;
+
+pub use self::record::use_json;
 
 /// The syslog socket.
 const SYSLOG: &str = "/dev/log";
@@ -112,6 +119,7 @@ struct Sinks {
     path: Option<PathBuf>,
     file: Mutex<Option<File>>,
     system: Option<UnixDatagram>,
+    repeats: Mutex<Repeats>,
 }
 
 impl Log {
@@ -122,19 +130,9 @@ impl Log {
         let scheduler = scheduler_file.map(|file| LogWriter::open(program, Some(file), false));
         let scheduler = scheduler.transpose()?;
         let (wanted, of_main) = reload::Layer::new(verbosity.raised(raised).targets());
-        let layer = tracing_subscriber::fmt::layer()
-            .with_ansi(false)
-            .event_format(SlurmFormat)
-            .with_writer(main.clone())
-            .with_filter(wanted);
+        let layer = main.clone().with_filter(wanted);
         let (wanted, of_scheduler) = reload::Layer::new(Targets::new());
-        let second = scheduler.clone().map(|writer| {
-            tracing_subscriber::fmt::layer()
-                .with_ansi(false)
-                .event_format(SlurmFormat)
-                .with_writer(writer)
-                .with_filter(wanted)
-        });
+        let second = scheduler.clone().map(|writer| writer.with_filter(wanted));
         let registry = tracing_subscriber::registry().with(layer).with(second);
         registry.try_init().map_err(io::Error::other)?;
         super::panic_hook::install();
@@ -172,8 +170,8 @@ impl LogWriter {
         if file.is_none() && !stderr && system.is_none() {
             eprintln!("{program}: no log file is set and syslog is unavailable");
         }
-        let file = Mutex::new(file);
-        Ok(Self(Arc::new(Sinks { program, stderr, path, file, system })))
+        let (file, repeats) = (Mutex::new(file), Mutex::default());
+        Ok(Self(Arc::new(Sinks { program, stderr, path, file, system, repeats })))
     }
 
     fn reopen(&self) -> io::Result<()> {
@@ -257,8 +255,7 @@ impl Drop for Line<'_> {
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
-        let reorders = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        match character.is_control() || reorders {
+        match is_unsafe(character) {
             true => safe.extend(character.escape_default()),
             false => safe.push(character),
         }
@@ -266,15 +263,20 @@ pub fn escaped(text: &str) -> String {
     safe
 }
 
-impl<'a> MakeWriter<'a> for LogWriter {
-    type Writer = Line<'a>;
+fn is_unsafe(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
 
-    fn make_writer(&'a self) -> Line<'a> {
-        Line { sinks: &self.0, severity: severity(Level::INFO), text: Vec::new() }
-    }
-
-    fn make_writer_for(&'a self, metadata: &tracing::Metadata<'_>) -> Line<'a> {
-        Line { sinks: &self.0, severity: severity(*metadata.level()), text: Vec::new() }
+impl<S: Subscriber> Layer<S> for LogWriter {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let (sinks, record) = (&*self.0, Record::new(event));
+        let mut repeats = sinks.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let records = repeats.admit(record, Instant::now());
+        drop(repeats);
+        for record in records {
+            let text = record.line(sinks.program, SystemClock.wall()).into_bytes();
+            drop(Line { sinks, severity: severity(*record.metadata.level()), text });
+        }
     }
 }
 
@@ -284,34 +286,6 @@ fn severity(level: Level) -> u8 {
         Level::WARN => 4,
         Level::INFO => 6,
         _ => 7,
-    }
-}
-
-/// Slurm's log format: `[2026-11-23T15:22:29.123] error: text`.
-struct SlurmFormat;
-
-impl<S, N> FormatEvent<S, N> for SlurmFormat
-where
-    S: Subscriber + for<'a> LookupSpan<'a>,
-    N: for<'a> FormatFields<'a> + 'static,
-{
-    fn format_event(
-        &self,
-        context: &FmtContext<'_, S, N>,
-        mut writer: Writer<'_>,
-        event: &Event<'_>,
-    ) -> std::fmt::Result {
-        write!(writer, "[{}] ", flurm_rt_tokio::local_now())?;
-        let word = match *event.metadata().level() {
-            Level::ERROR => "error: ",
-            Level::WARN => "warning: ",
-            Level::INFO => "",
-            Level::DEBUG => "debug: ",
-            Level::TRACE => "debug2: ",
-        };
-        writer.write_str(word)?;
-        context.format_fields(writer.by_ref(), event)?;
-        writeln!(writer)
     }
 }
 
@@ -357,12 +331,9 @@ mod tests {
         let path = std::env::temp_dir().join(format!("flurm-escape-{}", std::process::id()));
         let (system, syslog) = UnixDatagram::pair().unwrap();
         let file = Mutex::new(Some(open(&path).unwrap()));
-        let sinks = Sinks { program: "t", stderr: false, path: None, file, system: Some(system) };
-        let subscriber = tracing_subscriber::fmt()
-            .with_ansi(false)
-            .event_format(SlurmFormat)
-            .with_writer(LogWriter(Arc::new(sinks)))
-            .finish();
+        let (system, repeats) = (Some(system), Mutex::default());
+        let sinks = Sinks { program: "t", stderr: false, path: None, file, system, repeats };
+        let subscriber = tracing_subscriber::registry().with(LogWriter(Arc::new(sinks)));
         let name = "a\nFORGED\n";
         tracing::subscriber::with_default(subscriber, || tracing::info!(%name, "job {name}"));
         let text = std::fs::read_to_string(&path).unwrap();
@@ -404,6 +375,6 @@ mod tests {
         assert!(text.starts_with("[20"), "{text}");
         assert!(text.contains("error: fatal: "), "{text}");
         assert!(text.contains("test panic"), "{text}");
-        assert!(text.contains("logging.rs"), "the location is logged: {text}");
+        assert!(text.contains("logging/mod.rs"), "the location is logged: {text}");
     }
 }

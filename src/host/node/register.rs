@@ -40,6 +40,9 @@ static PAUSE_MAX: Knob<Duration> = Knob::new(
 );
 /// Delay of a registration for a request that could not be read.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);
+/// How long a client's request waits for the first registration; below `MessageTimeout`'s default.
+const CLIENT_WAIT_MAX: Duration = Duration::from_secs(4);
+const CLIENT_WAIT_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum size of a `/proc` file, bytes.
 const TEXT_MAX: usize = 1 << 20;
 
@@ -92,6 +95,17 @@ pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
         pause = (pause * 2).min(PAUSE_MAX.get());
     }
     tracing::info!("node {} is registered", daemon.conf().name);
+}
+
+/// Returns whether this node is registered, or becomes so within [`CLIENT_WAIT_MAX`]. The
+/// controllers keep allocating a node while its daemon restarts.
+pub(crate) async fn wait_until_registered<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    let registered = async {
+        while !daemon.registrar().is_registered() {
+            E::Rt::sleep(CLIENT_WAIT_PAUSE).await;
+        }
+    };
+    daemon.registrar().is_registered() || E::Rt::timeout(CLIENT_WAIT_MAX, registered).await.is_ok()
 }
 
 /// Registers again at a controller's request, unless a registration is in progress.

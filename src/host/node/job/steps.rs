@@ -61,7 +61,8 @@ pub(crate) async fn launch<E: Env>(
     if !daemon.registrar().is_registered() && slurmctld(daemon).is_some() {
         Box::pin(orders::register_soon(daemon)).await;
     }
-    if !daemon.registrar().is_registered() {
+    // srun does not repeat a launch that is refused.
+    if !crate::node::register::wait_until_registered(daemon).await {
         return Ok(TRY_AGAIN);
     }
     let job = launch.step_id.job_id;

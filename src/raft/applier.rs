@@ -190,6 +190,9 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
             return Err(panicked());
         }
         restorer.finish(&self.machine).map_err(failed)?;
+        if let Some(last) = meta.last_log_id {
+            self.machine.write().map_err(|_| panicked())?.restored_at(last.index);
+        }
         keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
         self.set_applied(meta.last_log_id);
         self.members = meta.last_membership.clone();

@@ -1,6 +1,7 @@
 //! The command line of `flurm`, and its subcommands.
 
 mod conf_check;
+mod events;
 pub mod explain;
 mod generate;
 mod migrate;
@@ -63,6 +64,13 @@ enum Command {
         /// Numeric job ID.
         job: String,
     },
+    /// Print the events of jobs, nodes and partitions, in order
+    ///
+    /// Each event has a cursor, from which --since resumes on any controller.
+    /// Exits with 2 for an invalid cursor or filter, 3 if the cursor has expired,
+    /// and 4 if it is from another cluster or from before a recovery.
+    #[command(verbatim_doc_comment)]
+    Events(events::Options),
     /// Replay past jobs under other configurations
     ///
     /// Runs a recorded workload through the scheduler once for each configuration and
@@ -189,6 +197,7 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
         Command::Explain { job } => conf
             .and_then(|conf| explain::run(&conf, &job))
             .map_err(|text| format!("could not explain job {job}: {text}")),
+        Command::Events(options) => events::run(&conf?, &options),
         Command::Whatif { record, confs } => {
             let confs = if confs.is_empty() { vec![conf?] } else { confs };
             print!("{}", whatif::run(&record, &confs)?);

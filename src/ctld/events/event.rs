@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use flurm_base::{Time, calendar};
+use flurm_base::{Time, calendar, steps};
 use flurm_model::{NodeFlags, PartitionState, Reason};
 use serde::{Deserialize, Serialize};
 
@@ -159,7 +159,10 @@ impl Event {
         self.account = labels.account.as_deref().map(str::to_owned);
         self.partition = Some(labels.partition.to_string());
         match job.detail {
-            Detail::Step(step) => return self.step_id = Some(step),
+            Detail::Step(number) => {
+                self.step_id = Some(steps::split(number).0);
+                return;
+            }
             Detail::WaitStatus(status) => {
                 self.exit_code = Some((status >> 8) & 0xff);
                 self.signal = Some(status & 0x7f);

@@ -5,6 +5,7 @@
 
 pub mod backup;
 mod client;
+pub mod events;
 mod executable;
 pub mod health;
 mod protocol;

@@ -50,12 +50,14 @@ pub enum Request {
     },
     /// A controller or node daemon: its clock, in microseconds of Unix time.
     Clock,
+    /// A controller: the next events; see [`super::events`].
+    Events(super::events::Poll),
 }
 
 impl Request {
     /// Whether every user may send it. The others are for SlurmUser and root.
     fn is_public(&self) -> bool {
-        matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
+        matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock | Self::Events(_))
     }
 }
 

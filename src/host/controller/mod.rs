@@ -4,6 +4,7 @@
 pub(crate) mod accounting;
 pub(crate) mod admin;
 pub(crate) mod digest;
+pub(crate) mod events;
 pub(crate) mod fan_out;
 pub(crate) mod handover;
 pub(crate) mod http;

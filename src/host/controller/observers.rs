@@ -2,6 +2,7 @@
 //!
 //! They run under the replica's write lock, so they do no I/O and work in proportion to the events.
 
+use flurm_ctld::events::EventLog;
 use flurm_model::{Cluster, Command, Event};
 
 /// A log entry that was just applied.
@@ -21,19 +22,37 @@ pub(crate) struct AppliedEntry<'a> {
 /// The observers of one replica.
 #[derive(Default)]
 pub(crate) struct Observers {
+    events: EventLog,
+    event_readers: super::events::Readers,
     pub(crate) spans: super::trace::JobSpans,
 }
 
 impl Observers {
     pub(crate) fn applied(&mut self, entry: &AppliedEntry<'_>) {
+        self.events.applied(entry.index, entry.command, entry.events, entry.cluster);
         self.spans.applied(entry);
         if !entry.is_replay {
             super::job_log::write(entry);
         }
     }
 
+    /// The recent events.
+    pub(crate) fn events(&self) -> &EventLog {
+        &self.events
+    }
+
+    pub(crate) fn event_readers(&self) -> &super::events::Readers {
+        &self.event_readers
+    }
+
+    /// The snapshot that was just restored covers the entries up to `index`.
+    pub(crate) fn restored_at(&mut self, index: u64) {
+        self.events.restored_at(index);
+    }
+
     /// A snapshot has replaced the state; the entries that it covers are never seen.
     pub(crate) fn restored(&mut self, cluster: &Cluster) {
+        self.events.restored(cluster);
         self.spans.restored(cluster);
     }
 }

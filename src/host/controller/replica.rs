@@ -205,6 +205,10 @@ impl StateMachine for Replica {
         self.replace(Cluster::restore(bytes).map_err(|error| unreadable(&error))?).map(drop)
     }
 
+    fn restored_at(&mut self, index: u64) {
+        self.observers.restored_at(index);
+    }
+
     fn snapshot_chunks(&self) -> SnapshotChunks {
         Box::new(SnapshotEncoder::new(&self.cluster))
     }

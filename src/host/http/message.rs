@@ -91,6 +91,10 @@ impl Response {
         Self::text(StatusCode::NOT_FOUND, "no such endpoint\n")
     }
 
+    pub(crate) fn status(&self) -> StatusCode {
+        self.0.status()
+    }
+
     /// Sets a header, replacing an earlier value.
     pub(crate) fn with_header(mut self, name: HeaderName, value: &'static str) -> Self {
         self.0.headers_mut().insert(name, HeaderValue::from_static(value));

@@ -81,6 +81,12 @@ impl Connection {
         Ok(bytes)
     }
 
+    /// Stops counting the connection as a session, because its request has a limit of its own.
+    pub(crate) fn end_session(&mut self) {
+        let was_session = std::mem::take(&mut self.is_session);
+        self.all.sessions.fetch_sub(usize::from(was_session), Ordering::Relaxed);
+    }
+
     /// Waits for `read`; `None` if the connection must give way because the port is crowded.
     pub(crate) async fn unless_displaced<E: Env, T: Send>(
         &self,

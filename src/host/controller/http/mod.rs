@@ -12,6 +12,7 @@ use crate::net::rpc::TRY_AGAIN;
 /// Answers a GET or HEAD request.
 pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) -> Response {
     match request.path() {
+        "/events" => super::events::sse::respond(controller, request).await,
         _ => Response::not_found(),
     }
 }

@@ -23,7 +23,7 @@ use crate::controller::identity::RaftIdentity;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::{dispatch, lookup};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, survey};
+use crate::controller::{accounting, admin, events, survey};
 use crate::drain::Active;
 use crate::http;
 use crate::log_target::CONTROLLER_RPC;
@@ -171,6 +171,12 @@ async fn session<E: Env>(
         }
         Ok(verified) if frame.header.msg_type == crate::admin::MSG_TYPE => {
             let request = crate::admin::parse(&controller.setup().auth(), &frame, &verified);
+            if let Ok(crate::admin::Request::Events(poll)) = request {
+                // A waiting reader must neither keep RPCs out nor delay a shutdown.
+                drop(active);
+                connection.end_session();
+                return Box::pin(events::serve(controller, &mut stream, poll, &verified)).await;
+            }
             let uid = verified.identity.uid;
             return Box::pin(admin::serve(controller, &mut stream, request, uid)).await;
         }

@@ -17,6 +17,7 @@ pub mod inspect;
 mod job;
 mod launch;
 mod lookups;
+pub mod metrics;
 mod node;
 mod node_liveness;
 mod options;

@@ -152,8 +152,13 @@ impl Diagnostics {
 
     /// Builds the sdiag reply from the counters and the current state.
     pub fn answer(&mut self, cluster: &Cluster, now: Time) -> Stats {
+        let running = cluster.holding().filter(|job| job.base == JobBase::Running).count();
+        self.stats(cluster, now, small(running))
+    }
+
+    /// Like [`Self::answer`], for a caller that knows the number of running jobs.
+    pub(crate) fn stats(&mut self, cluster: &Cluster, now: Time, running: u32) -> Stats {
         self.roll(now);
-        let runs = cluster.jobs().filter(|job| job.base == JobBase::Running).count();
         let (types, users) = (tallies(&self.messages), tallies(&self.users));
         let mut stats = Stats {
             parts_packed: 1,
@@ -168,7 +173,7 @@ impl Diagnostics {
             jobs_canceled: self.canceled,
             jobs_failed: self.failed,
             jobs_pending: small(cluster.pending_count()),
-            jobs_running: small(runs),
+            jobs_running: running,
             job_states_ts: unix(Some(now)),
             schedule_exit: self.exits(EXIT_STARTS),
             bf_exit: vec![0; EXITS],

@@ -82,7 +82,7 @@ pub use view::context::ViewContext;
 pub use view::diagnostics::{Diagnostics, SchedulerPass};
 pub use view::estimates::{Expected, StartEstimates};
 pub use view::explain;
-pub use view::job_log::{audit, job_log_line};
+pub use view::job_log::{JobLogFields, audit, job_log_line};
 pub use view::node::power_use;
 
 // Released names.

@@ -18,12 +18,45 @@ pub fn audit(event: &Event) -> Option<String> {
 /// Like [`audit`], but adds the state and exit code of a finished job.
 pub fn job_log_line(event: &Event, cluster: &Cluster) -> Option<String> {
     let line = audit(event)?;
-    if let Event::JobEnded(id, attempt) = event
-        && let Some(job) = cluster.job(*id).filter(|job| job.attempt == *attempt)
-    {
-        let state = crate::plugins::mail::state(job.base);
-        let (code, signal) = ((job.exit_status >> 8) & 0xff, job.exit_status & 0x7f);
-        return Some(format!("{line} State={state} ExitCode={code}:{signal}"));
+    match JobLogFields::of(event, cluster) {
+        JobLogFields { state: Some(state), exit_code: Some(code), signal: Some(signal), .. } => {
+            Some(format!("{line} State={state} ExitCode={code}:{signal}"))
+        }
+        _ => Some(line),
     }
-    Some(line)
+}
+
+/// The values of a [`job_log_line`], for structured logs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct JobLogFields {
+    /// The job's ID.
+    pub job_id: Option<u32>,
+    /// Its state after the event.
+    pub state: Option<&'static str>,
+    /// The exit code of a finished job.
+    pub exit_code: Option<u32>,
+    /// The signal that ended a finished job, or 0.
+    pub signal: Option<u32>,
+}
+
+impl JobLogFields {
+    /// Returns no values for an event that is not logged.
+    pub fn of(event: &Event, cluster: &Cluster) -> Self {
+        let (id, state) = match event {
+            Event::JobSubmitted(id) | Event::JobRequeued(id, _) => (id, "PENDING"),
+            Event::JobStarted(id, _) | Event::JobResumed(id, _) => (id, "RUNNING"),
+            Event::JobSuspended(id, _) => (id, "SUSPENDED"),
+            Event::JobEnded(id, attempt) => {
+                let job = cluster.job(*id).filter(|job| job.attempt == *attempt);
+                return Self {
+                    job_id: Some(id.0),
+                    state: job.map(|job| crate::plugins::mail::state(job.base)),
+                    exit_code: job.map(|job| (job.exit_status >> 8) & 0xff),
+                    signal: job.map(|job| job.exit_status & 0x7f),
+                };
+            }
+            _ => return Self::default(),
+        };
+        Self { job_id: Some(id.0), state: Some(state), ..Self::default() }
+    }
 }

@@ -51,5 +51,6 @@ pub fn errors(diagnostics: &[Diagnostic]) -> String {
 
 /// Applies `LogFormat`. Errors in flurm.conf are reported once the log is open.
 pub fn select_log_format(slurm_conf: &Path, conf: &Conf) {
-    crate::logging::use_json(flurm_conf(slurm_conf, conf).is_ok_and(|flurm| flurm.log_json));
+    let is_json = || flurm_conf(slurm_conf, conf).is_ok_and(|flurm| flurm.log_json);
+    crate::logging::use_json(flurm_conf_path(slurm_conf).is_file() && is_json());
 }

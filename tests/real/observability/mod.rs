@@ -1,3 +1,5 @@
 //! Metrics, traces, events, logs, the console and the dashboard.
 
 mod traces;
+mod http;
+mod logs;

@@ -14,7 +14,7 @@ const USAGE: u16 = 1 << 3;
 const USERS: u16 = 1 << 4;
 const RESERVATIONS: u16 = 1 << 6;
 /// Request flag that includes hidden partitions and their jobs (slurm.h).
-const SHOW_ALL: u16 = 1;
+pub(crate) const SHOW_ALL: u16 = 1;
 
 /// The parts of the cluster that one caller may see.
 #[derive(Clone, Copy)]
@@ -45,6 +45,11 @@ impl<'a> Visibility<'a> {
     ) -> Self {
         let private_data = if caller.is_operator(cluster.settings()) { 0 } else { private_data };
         Self { cluster, caller, user, groups, private_data }
+    }
+
+    /// Whether `PrivateData=jobs` applies to the caller.
+    pub(crate) fn restricts_jobs(self) -> bool {
+        self.private_data & JOBS != 0
     }
 
     /// Whether the job is visible. With `PrivateData=jobs` that takes its owner, or else an account

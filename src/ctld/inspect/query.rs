@@ -20,6 +20,11 @@ pub enum Query {
         /// `12`, `12_3`, `12+1` or a SLUID.
         id: String,
     },
+    /// Why a job is pending.
+    Explain {
+        /// As in [`Self::Job`], or some tasks of an array: `12_[1-5]`.
+        id: String,
+    },
     /// A page of jobs.
     Jobs(ListQuery),
     /// The number of jobs that match.

@@ -4,7 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::rows::{JobRow, NodeRow, PartitionRow, StepRow};
+use super::rows::{JobRow, NodeRow, PartitionRow, ReservationRow, StepRow};
+use crate::explain::{Explanation, JobExplanation};
 
 /// The reply to the [`super::Query`] of the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -14,6 +15,8 @@ pub enum Reply {
     Summary(Summary),
     /// One job.
     Job(Box<JobDetail>),
+    /// Why a job is pending.
+    Explain(Explanation),
     /// A page of jobs.
     Jobs(Page<JobRow>),
     /// A count of jobs.
@@ -137,6 +140,8 @@ pub struct JobDetail {
     pub steps: Vec<StepRow>,
     /// The number of its running steps.
     pub steps_total: usize,
+    /// Why it is pending, if it is.
+    pub explanation: Option<JobExplanation>,
     /// The first records of a whole array, or the components of a hetjob.
     pub members: Option<Page<JobRow>>,
     /// The tasks of a whole array, or the components of a hetjob, by state.
@@ -187,6 +192,8 @@ pub struct Timeline {
     pub running: Page<JobRow>,
     /// As in [`Plan::jobs`].
     pub planned: Page<JobRow>,
+    /// The current and future reservations, by start time; at most [`super::PAGE_MAX`].
+    pub reservations: Vec<ReservationRow>,
 }
 
 /// Usage by account.

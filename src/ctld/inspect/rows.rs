@@ -131,3 +131,21 @@ pub struct PartitionRow {
     /// Its pending jobs that the caller may list, counting every array task.
     pub pending_jobs: u64,
 }
+
+/// A reservation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReservationRow {
+    /// The reservation name.
+    pub name: String,
+    /// When it starts.
+    pub start_time: i64,
+    /// When it ends.
+    pub end_time: i64,
+    /// Its nodes, as a hostlist.
+    pub nodelist: String,
+    /// The number of its nodes.
+    pub nodes: usize,
+    /// Whether it has `Flags=MAINT`.
+    pub is_maintenance: bool,
+}

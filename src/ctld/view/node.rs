@@ -12,7 +12,7 @@ use flurm_wire::{NO_VAL, NO_VAL64, Text, UnixTime};
 use crate::view::context::{ViewContext, limit, unix};
 
 /// Node state flag `NODE_STATE_PLANNED` (slurm.h).
-const PLANNED: u32 = 1 << 21;
+pub(crate) const PLANNED: u32 = 1 << 21;
 /// Base state `NODE_STATE_ALLOCATED`, which is never shown as planned.
 const ALLOCATED: u32 = 3;
 

@@ -1,0 +1,211 @@
+//! The inputs of a query, and its access to a state that may change between reads.
+
+use std::pin::{Pin, pin};
+use std::task::{Poll, Waker};
+
+use flurm_base::{Time, hostlist};
+use flurm_model::{Cluster, LimitUsage, NodeName};
+
+use super::query::{ErrorKind, Query, QueryError};
+use super::reply::Reply;
+use crate::access::identity::Identity;
+use crate::access::visibility::Visibility;
+use crate::events::EventLog;
+use crate::explain::ExplainWork;
+use crate::view::context::ViewContext;
+use crate::view::estimates::{Expected, StartEstimates};
+
+/// The sender of a query. The fields are as in [`crate::Request`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The verified identity.
+    pub identity: Identity,
+    /// Login name and gids. Without them, access that depends on them is refused.
+    pub user: Option<(String, Vec<u32>)>,
+    /// The names of those gids, if [`Self::needs_groups`].
+    pub group_names: Vec<String>,
+    /// `PrivateData` as bits.
+    pub private_data: u16,
+}
+
+impl Caller {
+    /// A caller who sees everything.
+    pub fn root() -> Self {
+        let user = Some(("root".to_owned(), vec![0]));
+        Self { identity: Identity { uid: 0, gid: 0 }, user, group_names: vec![], private_data: 0 }
+    }
+
+    /// Whether a caller's name or groups decide which jobs and partitions are listed.
+    pub fn needs_groups(cluster: &Cluster) -> bool {
+        cluster.settings().mcs.shown || crate::access::uses_allow_groups(cluster)
+    }
+}
+
+/// The inputs of a query on a state that does not change.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    /// The state.
+    pub cluster: &'a Cluster,
+    /// The current time.
+    pub now: Time,
+    /// The result of the last scheduling pass; see [`estimate`].
+    pub estimates: &'a StartEstimates,
+    /// The sender.
+    pub caller: &'a Caller,
+}
+
+/// A future of a [`SharedState`].
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// What queries take turns to use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// The state, for one short read.
+    State,
+    /// A copy of the queue, and the CPU time for the scheduling passes of one explanation.
+    Scheduler,
+}
+
+/// A state that others change between reads.
+pub trait SharedState: Sync {
+    /// Calls `reader` once, with the current state and its recent events.
+    fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>));
+
+    /// Waits for a turn, which lasts until the result is dropped.
+    fn acquire(&self, _resource: Resource) -> Pending<'_, Box<dyn Send + '_>> {
+        Box::pin(async { Box::new(()) as Box<dyn Send> })
+    }
+
+    /// Runs [`ExplainWork::compute`].
+    fn compute(&self, work: ExplainWork) -> Pending<'_, Result<ExplainWork, QueryError>> {
+        Box::pin(async { Ok(work.compute()) })
+    }
+}
+
+impl SharedState for (&Cluster, Option<&EventLog>) {
+    fn read(&self, reader: &mut dyn FnMut(&Cluster, Option<&EventLog>)) {
+        reader(self.0, self.1);
+    }
+}
+
+/// Like [`Context`], on a live state. A long list is read in slices, so its rows may be from
+/// slightly different moments. Each job still appears at most once.
+#[derive(Clone, Copy)]
+pub struct Session<'a> {
+    /// The state.
+    pub state: &'a dyn SharedState,
+    /// The current time.
+    pub now: Time,
+    /// The result of the last scheduling pass.
+    pub estimates: &'a StartEstimates,
+    /// The sender.
+    pub caller: &'a Caller,
+}
+
+impl<'a> Session<'a> {
+    /// Waits until the state may be read.
+    pub(super) async fn turn(&self) -> Turn<'a> {
+        Turn { session: *self, _held: self.state.acquire(Resource::State).await }
+    }
+}
+
+/// The right to read the state once.
+pub(super) struct Turn<'a> {
+    session: Session<'a>,
+    _held: Box<dyn Send + 'a>,
+}
+
+impl Turn<'_> {
+    /// Calls `reader` with the caller's view of the current state.
+    pub(super) fn read<T>(self, reader: impl FnOnce(&Viewer<'_>) -> T) -> T {
+        let (mut reader, mut result) = (Some(reader), None);
+        let Session { state, now, estimates, caller } = self.session;
+        state.read(&mut |cluster, events| {
+            let Caller { identity, user, group_names, private_data } = caller;
+            let viewer = Viewer {
+                cluster,
+                events,
+                view: ViewContext::new(cluster, now).with_estimates(estimates),
+                visibility: Visibility::new(
+                    cluster,
+                    *identity,
+                    user.as_ref(),
+                    group_names,
+                    *private_data,
+                ),
+            };
+            result = reader.take().map(|reader| reader(&viewer));
+        });
+        result.expect("the state calls its reader once")
+    }
+}
+
+/// One caller's view of the state during one read.
+pub(super) struct Viewer<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) events: Option<&'a EventLog>,
+    pub(super) view: ViewContext<'a>,
+    pub(super) visibility: Visibility<'a>,
+}
+
+impl Viewer<'_> {
+    /// Like [`ViewContext::host_list`], without indexing all nodes first.
+    pub(super) fn host_list<'n>(&self, names: impl IntoIterator<Item = &'n NodeName>) -> String {
+        let position = |name: &str| self.cluster.node(name).map_or(u32::MAX, |node| node.index);
+        let mut names: Vec<_> = names.into_iter().map(|it| (position(it), it.as_str())).collect();
+        names.sort_unstable();
+        hostlist::compress(names.into_iter().map(|(_, name)| name))
+    }
+
+    /// Enforces `PrivateData=nodes`.
+    pub(super) fn check_nodes(&self) -> Result<(), QueryError> {
+        self.visibility.nodes().map_err(|_| denied("nodes"))
+    }
+
+    /// Enforces `PrivateData=partitions`.
+    pub(super) fn check_partitions(&self) -> Result<(), QueryError> {
+        self.visibility.partitions().map_err(|_| denied("partitions"))
+    }
+}
+
+fn denied(table: &str) -> QueryError {
+    QueryError::new(ErrorKind::Denied, format!("permission denied: PrivateData hides the {table}"))
+}
+
+/// Answers a query on a state that does not change, such as a restored one.
+pub fn answer(query: &Query, context: &Context<'_>) -> Result<Reply, QueryError> {
+    answer_with_events(query, context, None)
+}
+
+/// Like [`answer`], with the events from which a job's history is taken.
+pub fn answer_with_events(
+    query: &Query,
+    context: &Context<'_>,
+    events: Option<&EventLog>,
+) -> Result<Reply, QueryError> {
+    let Context { cluster, now, estimates, caller } = *context;
+    complete(Session { state: &(cluster, events), now, estimates, caller }.answer(query))
+}
+
+/// Runs a query whose state never makes it wait.
+pub(super) fn complete<T>(query: impl Future<Output = T>) -> T {
+    match pin!(query).poll(&mut std::task::Context::from_waker(Waker::noop())) {
+        Poll::Ready(reply) => reply,
+        Poll::Pending => unreachable!("a query waits only for its state"),
+    }
+}
+
+/// Runs one scheduling pass without `SchedulerParameters`' backfill limits, for a state that has no
+/// leader to do so. Jobs that the pass would start are expected `now`.
+pub fn estimate(cluster: &Cluster, now: Time) -> StartEstimates {
+    let snapshot = flurm_sched::Snapshot::of(cluster, now);
+    let plan = flurm_sched::plan_within(&snapshot, LimitUsage::apart(cluster, now));
+    let started = plan.starts.into_iter().map(|start| {
+        let nodes = start.placements.into_iter().map(|placement| placement.node).collect();
+        (start.job, Expected { start: now, nodes })
+    });
+    let planned = plan.planned.into_iter();
+    let planned = planned.map(|(job, at)| (job, Expected { start: at.start, nodes: at.nodes }));
+    let jobs = started.chain(planned).collect();
+    StartEstimates { made: Some(now), jobs, ..StartEstimates::default() }
+}

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::{Span, Time, codec, fnv1a};
-use flurm_conf::{CgroupConf, Conf, FlurmConf, Topologies};
+use flurm_conf::{CgroupConf, Conf, FlurmConf, Parameters, Topologies};
 use flurm_ctld::BuildFacts;
+use flurm_ctld::metrics::MetricsAccess;
 use flurm_model::{AssociationSource, Storage, Tuning};
 use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Ident};
@@ -17,7 +18,8 @@ use sha2::{Digest, Sha256};
 
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
-use crate::auth::settings::{AuthSettings, Kind, Own, Role};
+use crate::auth::jwt::JwtKeys;
+use crate::auth::settings::{AuthSettings, JwtFiles, Kind, Own, Role};
 use crate::conf_files::{
     read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
     read_flurm_conf, read_topologies,
@@ -47,6 +49,8 @@ pub(crate) struct Files {
     pub(crate) topologies: Arc<Topologies>,
     /// Read on controllers with burst buffers only.
     burst: Arc<flurm_conf::BurstConf>,
+    /// The keys of `SlurmctldHttpAuthParameters`; read on controllers whose metrics need a token.
+    pub(crate) metrics_keys: Option<JwtKeys>,
 }
 
 impl Files {
@@ -85,13 +89,28 @@ impl Files {
             true => read_burst_conf(env, conf_path).await?,
             false => Arc::default(),
         };
-        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd, topologies, burst })
+        let metrics_keys = match role {
+            Role::Controller => read_metrics_keys(env, &conf).await?,
+            Role::Node => None,
+        };
+        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd, topologies, burst, metrics_keys })
     }
 
     /// The controllers as Raft members.
     pub(crate) fn members(&self) -> &[Member] {
         &self.members
     }
+}
+
+async fn read_metrics_keys<E: Env>(env: &E, conf: &Conf) -> Result<Option<JwtKeys>, String> {
+    const KEY: &str = "SlurmctldHttpAuthParameters";
+    let (access, parameters) = (MetricsAccess::of(conf), Parameters(conf.text(KEY).to_owned()));
+    if parameters.text().is_empty() || !access.is_enabled() || !access.needs_token() {
+        return Ok(None);
+    }
+    let files = JwtFiles::of(&parameters, Some(Path::new(&conf.paths.state_save_location)));
+    let slurm_uid = uid_of(env, &conf.slurm_user, "SlurmUser").await?;
+    files.load(env, slurm_uid).await.map(Some).map_err(|text| format!("{KEY}: {text}"))
 }
 
 /// The configuration as one daemon sees it. Clones share it.

@@ -510,6 +510,16 @@ impl<E: Env> Auth<E> {
     ) -> Result<Verified, Unverified> {
         let keys = self.jwt.as_ref().expect("keys were loaded for the kinds that need them");
         let token = token.ok_or_else(|| Unverified::refused("empty token"))?;
+        self.verify_jwt_with(keys, token, username).await
+    }
+
+    /// Verifies a JWT against `keys`. Only root and SlurmUser may name another user.
+    pub(crate) async fn verify_jwt_with(
+        &self,
+        keys: &JwtKeys,
+        token: &str,
+        username: Option<&str>,
+    ) -> Result<Verified, Unverified> {
         let bearer = keys.verify(token, self.env.clock().wall())?;
         let holder = self.user(&bearer.user_name).await?;
         let user = match username.filter(|name| *name != bearer.user_name) {

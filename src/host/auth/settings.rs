@@ -128,7 +128,7 @@ pub struct JwtFiles {
 
 impl JwtFiles {
     /// `state` is the directory of the default key, if there is one.
-    fn of(parameters: &Parameters, state: Option<&Path>) -> Self {
+    pub(crate) fn of(parameters: &Parameters, state: Option<&Path>) -> Self {
         let parameter = |name: &str| parameters.value(name);
         let jwks = parameter("jwks").map(PathBuf::from);
         let usual = || state.filter(|_| jwks.is_none()).map(|state| state.join(JWT_KEY_NAME));

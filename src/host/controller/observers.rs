@@ -22,6 +22,7 @@ pub(crate) struct AppliedEntry<'a> {
 /// The observers of one replica.
 #[derive(Default)]
 pub(crate) struct Observers {
+    pub(crate) job_counters: super::job_counters::JobCountersCell,
     events: EventLog,
     event_readers: super::events::Readers,
     pub(crate) spans: super::trace::JobSpans,
@@ -29,6 +30,8 @@ pub(crate) struct Observers {
 
 impl Observers {
     pub(crate) fn applied(&mut self, entry: &AppliedEntry<'_>) {
+        // First, because a panic in another observer must not make it miss an entry.
+        self.job_counters.applied(entry.cluster);
         self.events.applied(entry.index, entry.command, entry.events, entry.cluster);
         self.spans.applied(entry);
         if !entry.is_replay {
@@ -52,6 +55,7 @@ impl Observers {
 
     /// A snapshot has replaced the state; the entries that it covers are never seen.
     pub(crate) fn restored(&mut self, cluster: &Cluster) {
+        self.job_counters = Default::default();
         self.events.restored(cluster);
         self.spans.restored(cluster);
     }

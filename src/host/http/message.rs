@@ -87,6 +87,16 @@ impl Response {
         Self::new(StatusCode::OK, content_type, StreamBody::new(frames).boxed_unsync())
     }
 
+    /// A redirect with status 303.
+    pub(crate) fn see_other(url: &str) -> Self {
+        let Ok(location) = HeaderValue::from_str(url) else {
+            return Self::text(StatusCode::INTERNAL_SERVER_ERROR, format!("invalid URL {url:?}\n"));
+        };
+        let mut response = Self::text(StatusCode::SEE_OTHER, format!("see {url}\n"));
+        response.0.headers_mut().insert(header::LOCATION, location);
+        response
+    }
+
     pub(crate) fn not_found() -> Self {
         Self::text(StatusCode::NOT_FOUND, "no such endpoint\n")
     }

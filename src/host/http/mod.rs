@@ -9,3 +9,8 @@ mod stream;
 
 pub(crate) use message::{Request, Response};
 pub(crate) use server::{is_method, serve};
+
+/// Whether flurmctld and flurmd answer HTTP (`CommunicationParameters=disable_http`).
+pub(crate) fn is_enabled(conf: &flurm_conf::Conf) -> bool {
+    !conf.communication_parameters.has("disable_http")
+}

@@ -98,7 +98,9 @@ async fn session<E: Env>(
 ) {
     let bytes = match connection.read_request::<E, _>(&mut stream, EXCHANGE_MAX.get()).await {
         Ok(bytes) => bytes,
-        Err(crate::net::frame_io::FrameError::TooLong(start)) if crate::http::is_method(start) => {
+        Err(crate::net::frame_io::FrameError::TooLong(start))
+            if crate::http::is_method(start) && crate::http::is_enabled(&daemon.setup().conf()) =>
+        {
             drop(active);
             let route = |request| super::http::route(daemon, request);
             return crate::http::serve::<E, _>(connection, stream, start, route).await;

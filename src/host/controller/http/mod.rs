@@ -1,10 +1,12 @@
 //! Routes the HTTP requests that arrive on the controller port.
 
+mod slurm_metrics;
+
 use flurm_rt::Env;
 use flurm_wire::AuthBlock;
 use http::{StatusCode, header};
 
-use crate::auth::Verified;
+use crate::auth::{Unverified, Verified};
 use crate::controller::state::Controller;
 use crate::http::{Request, Response};
 use crate::net::rpc::TRY_AGAIN;
@@ -13,6 +15,8 @@ use crate::net::rpc::TRY_AGAIN;
 pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) -> Response {
     match request.path() {
         "/events" => super::events::sse::respond(controller, request).await,
+        "/" => slurm_metrics::root(),
+        path if path.starts_with("/metrics") => slurm_metrics::serve(controller, &request).await,
         _ => Response::not_found(),
     }
 }
@@ -26,12 +30,14 @@ pub(crate) async fn caller<E: Env>(
     let Some(token) = request.token() else { return Ok(None) };
     let username = request.header("x-slurm-user-name").map(str::to_owned);
     let block = AuthBlock::Jwt { token: Some(token.to_owned()), username };
-    match controller.setup().auth().verify(Some(&block), 0, &[]).await {
-        Ok(verified) => Ok(Some(verified)),
-        Err(failure) if failure.errno == TRY_AGAIN => {
-            Err(Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", failure.text)))
-        }
-        Err(failure) => Err(unauthorized(&format!("invalid token: {}", failure.text))),
+    controller.setup().auth().verify(Some(&block), 0, &[]).await.map(Some).map_err(refusal)
+}
+
+/// The response to a token that could not be verified.
+fn refusal(failure: Unverified) -> Response {
+    match failure.errno == TRY_AGAIN {
+        true => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", failure.text)),
+        false => unauthorized(&format!("invalid token: {}", failure.text)),
     }
 }
 
@@ -40,8 +46,11 @@ pub(crate) async fn required_caller<E: Env>(
     controller: &Controller<E>,
     request: &Request,
 ) -> Result<Verified, Response> {
-    let missing = || unauthorized("a token is required; `scontrol token` prints one");
-    caller(controller, request).await?.ok_or_else(missing)
+    caller(controller, request).await?.ok_or_else(token_required)
+}
+
+fn token_required() -> Response {
+    unauthorized("a token is required; `scontrol token` prints one")
 }
 
 fn unauthorized(text: &str) -> Response {

@@ -33,7 +33,7 @@ use crate::controller::leader::peer_liveness::PeerLiveness;
 use crate::controller::leader::scheduler::Scheduler;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::{accounting, admin, digest, handover, reconfigure, restart};
+use crate::controller::{accounting, admin, digest, handover, job_counters, reconfigure, restart};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -60,6 +60,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>) {
     loop {
         let status = watch.current();
         controller.update_log_levels();
+        job_counters::poll(&controller);
         let Some(term) = status.leading() else {
             reconfigure::follow(&controller, &mut configured).await;
             accounting::poll(&controller);
@@ -149,6 +150,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64) {
         }
         orders.execute(controller);
         controller.update_log_levels();
+        job_counters::poll(controller);
         membership.poll(controller, term);
         energy.poll(controller, term);
         accounting.poll(controller, term);

@@ -141,7 +141,9 @@ async fn session<E: Env>(
     let bytes = match connection.read_request::<E, _>(&mut stream, REQUEST_MAX.get()).await {
         Ok(bytes) => bytes,
         Err(FrameError::Closed) => return,
-        Err(FrameError::TooLong(start)) if http::is_method(start) => {
+        Err(FrameError::TooLong(start))
+            if http::is_method(start) && http::is_enabled(&controller.setup().conf()) =>
+        {
             // A stream of events must not delay a shutdown.
             drop(active);
             let route = |request| crate::controller::http::route(controller, request);

@@ -26,7 +26,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use self::record::Record;
 use self::repeats::Repeats;
-use crate::daemon::debug_flags;
+use crate::daemon::{debug_flags, telemetry};
 
 pub use self::record::use_json;
 
@@ -68,7 +68,10 @@ impl Verbosity {
     /// Filters FLURM's targets at this level, and libraries two levels lower.
     fn targets(self) -> Targets {
         let libraries = Self(self.0.saturating_sub(2));
-        Targets::new().with_default(libraries.filter()).with_target("flurm", self.filter())
+        Targets::new()
+            .with_default(libraries.filter())
+            .with_target("flurm", self.filter())
+            .with_target(flurm_host::trace::TARGET, LevelFilter::OFF)
     }
 
     fn filter(self) -> LevelFilter {
@@ -134,7 +137,7 @@ impl Log {
         let (wanted, of_scheduler) = reload::Layer::new(Targets::new());
         let second = scheduler.clone().map(|writer| writer.with_filter(wanted));
         let registry = tracing_subscriber::registry().with(layer).with(second);
-        registry.try_init().map_err(io::Error::other)?;
+        registry.with(telemetry::layer()).try_init().map_err(io::Error::other)?;
         super::panic_hook::install();
         let select = move |main, scheduler| {
             // Reloading fails only if the layer is gone, which leaves nowhere to report it.

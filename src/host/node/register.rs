@@ -101,6 +101,7 @@ pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
 /// controllers keep allocating a node while its daemon restarts.
 pub(crate) async fn wait_until_registered<E: Env>(daemon: &NodeDaemon<E>) -> bool {
     let registered = async {
+        tracing::debug!("a request waits for this node's registration");
         while !daemon.registrar().is_registered() {
             E::Rt::sleep(CLIENT_WAIT_PAUSE).await;
         }

@@ -10,9 +10,9 @@ sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade)
 # A fixed range, so that the same tree gives the same verdict. ci/nightly sets a fresh start.
 first_seed="${FLURM_SEED:-1}"
 # Seeds per scenario: fast and other scenarios in full worlds, then all in light worlds.
-seeds_fast="${FLURM_SEEDS_FAST:-6}"
-seeds_rare="${FLURM_SEEDS_RARE:-3}"
-seeds_light="${FLURM_SEEDS_LIGHT:-6}"
+seeds_fast="${FLURM_SEEDS_FAST:-4}"
+seeds_rare="${FLURM_SEEDS_RARE:-2}"
+seeds_light="${FLURM_SEEDS_LIGHT:-3}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
 seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"

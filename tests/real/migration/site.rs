@@ -95,20 +95,25 @@ fn raw_usage(root: &Client) -> u64 {
     shown.trim().rsplit('|').next().unwrap().parse().unwrap()
 }
 
-/// Submits 1,000 jobs that cannot start. Returns the held one.
+/// The number of pending jobs that move.
+fn queue_length() -> u32 {
+    if flurm_tests::selection::full_matrix() { 1_000 } else { 200 }
+}
+
+/// Submits [`queue_length`] jobs that cannot start. Returns the held one.
 fn fill_queue(alice: &Client, running: u32) -> u32 {
     let held =
         alice.sbatch(&["-H", "--comment=a b", "-t", "7"], &format!("{RECORD}; echo \"$GIFT\""));
     alice.sbatch(&["-d", &format!("afterok:{running}:{held}")], RECORD);
     alice.sbatch(&["-a", "1-98%5", "-o", "/dev/null"], RECORD);
     let line = format!("for i in $(seq 100); do sbatch -o /dev/null --wrap '{RECORD}'; done");
-    (0..9).for_each(|_| _ = run(alice, &line));
-    assert_eq!(run(alice, "squeue -hr -t PD | wc -l").trim(), "1000");
+    (1..queue_length() / 100).for_each(|_| _ = run(alice, &line));
+    assert_eq!(run(alice, "squeue -hr -t PD | wc -l").trim(), queue_length().to_string());
     held
 }
 
 #[test]
-fn a_site_with_slurmdbd_and_1000_pending_jobs_moves_by_the_guide() {
+fn a_site_with_slurmdbd_and_pending_jobs_moves_by_the_guide() {
     for release in releases(&Release::ALL) {
         let mut site = accounted_site(release);
         let (root, alice) = (site.root(), site.root().user(ALICE).with("GIFT", "a\nb"));
@@ -131,7 +136,8 @@ fn a_site_with_slurmdbd_and_1000_pending_jobs_moves_by_the_guide() {
         site.run(stop, "n1");
         site.cluster.grow_controllers(3);
         let files = slurm_files(&site.cluster.folder.join("state"));
-        assert!(site.run(import, "n1").contains("1000 pending jobs, 3 running"));
+        let counts = format!("{} pending jobs, 3 running", queue_length());
+        assert!(site.run(import, "n1").contains(&counts));
         site.run(reconfigure, "n1");
         eventually("the listings are unchanged", || {
             let after = listings(&root);
@@ -190,7 +196,7 @@ impl Drop for ForegroundJob {
 
 /// Job IDs are consecutive from `first`, because the array's tasks take the next free ones.
 fn assert_each_job_ran_once(site: &Site, first: u32, cancelled: u32) {
-    let ids = || first..first + 1003;
+    let ids = || first..first + queue_length() + 3;
     let ran = fs::read_to_string(site.cluster.work().join("ran")).unwrap();
     let mut ran: Vec<u32> = ran.lines().map(|id| id.parse().unwrap()).collect();
     ran.sort_unstable();

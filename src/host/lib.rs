@@ -16,6 +16,7 @@ mod http;
 mod log_control;
 pub mod log_target;
 mod lookup;
+mod metrics;
 mod net;
 pub mod node;
 mod notify;

@@ -14,6 +14,7 @@ mod job_log;
 pub(crate) mod leader;
 mod liveness;
 pub(crate) mod members;
+mod metrics;
 pub(crate) mod observers;
 pub(crate) mod orders;
 pub(crate) mod passwd;
@@ -116,6 +117,7 @@ pub async fn run_as<E: Env>(
         Controller::new(setup, raft, replica, folder, options, executable, start_files);
     let now = controller.env().clock().wall();
     controller.replica().diagnostics().lock().begin(now);
+    metrics::observe_log(&controller);
     session::serve_forwarded(&controller);
     let listeners = session::listen(&controller, &own_identity).await?;
     let own_ip = |listener: &<E::Net as Net>::Listener| match listener.local_addr() {

@@ -22,6 +22,7 @@ pub(crate) struct AppliedEntry<'a> {
 /// The observers of one replica.
 #[derive(Default)]
 pub(crate) struct Observers {
+    pub(super) job_metrics: super::metrics::JobMetrics,
     pub(crate) job_counters: super::job_counters::JobCountersCell,
     events: EventLog,
     event_readers: super::events::Readers,
@@ -34,6 +35,7 @@ impl Observers {
         self.job_counters.applied(entry.cluster);
         self.events.applied(entry.index, entry.command, entry.events, entry.cluster);
         self.spans.applied(entry);
+        self.job_metrics.applied(entry);
         if !entry.is_replay {
             super::job_log::write(entry);
         }

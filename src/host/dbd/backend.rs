@@ -12,7 +12,10 @@ use flurm_rt::Env;
 use flurm_wire::DbdMessage;
 
 use super::Store;
+use super::daemon::Process;
 use crate::auth::Auth;
+use crate::http::{Request, Response};
+use crate::metrics::RpcMetrics;
 
 /// The configuration of a server. A reload replaces it.
 pub(crate) struct ServerConf {
@@ -30,6 +33,13 @@ pub(crate) trait Backend<E: Env>: Clone + Send + Sync + 'static {
     fn auth(&self) -> Arc<Auth<E>>;
 
     fn conf(&self) -> Arc<ServerConf>;
+
+    fn rpc_metrics(&self) -> &RpcMetrics;
+
+    /// Answers an HTTP request to a daemon whose only port this is.
+    fn route(&self, _: &Process, _: Request) -> impl Future<Output = Response> + Send {
+        async { Response::not_found() }
+    }
 
     /// Returns the store once it includes every acknowledged write.
     fn store(&self) -> impl Future<Output = Result<Store, Refusal>> + Send;

@@ -5,7 +5,6 @@ pub(crate) mod archive;
 mod backend;
 pub(crate) mod client;
 pub mod daemon;
-mod http;
 mod listing;
 pub mod migration;
 pub(crate) mod server;

@@ -129,7 +129,10 @@ impl Server {
             Ok(bytes) => bytes,
             Err(FrameError::TooLong(start)) if crate::http::is_method(start) => {
                 drop(active);
-                let route = |request| super::http::route(&self, &backend, request);
+                let options = backend.conf().file.parameters("CommunicationParameters");
+                let process = self.process.as_ref().filter(|_| !options.has("disable_http"));
+                let Some(process) = process else { return };
+                let route = |request| backend.route(process, request);
                 return crate::http::serve::<E, _>(connection, stream, start, route).await;
             }
             Err(_) => return,
@@ -184,6 +187,7 @@ async fn authenticate<E: Env>(
 ) -> Result<(Caller, PersistInit), Refusal> {
     let auth = backend.auth();
     let verified = auth.verify(frame.auth.as_ref(), frame.header.msg_type, frame.body).await;
+    let verified = verified.inspect_err(|_| backend.rpc_metrics().auth_failed());
     let verified = verified.map_err(|refused| Refusal::new(refused.errno, refused.text))?;
     if verified.replayed {
         return Err(Refusal::new(

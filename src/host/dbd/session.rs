@@ -105,12 +105,10 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
                     Some(DbdMessage::PersistRc(reply))
                 }
             };
+            let took = env.clock().monotonic() - began;
+            self.backend.rpc_metrics().observe(parts.msg_type, took);
             if DbdMessage::registered(parts.msg_type, release).is_some() {
-                self.server.statistics.count(
-                    parts.msg_type,
-                    self.caller.uid,
-                    env.clock().monotonic() - began,
-                );
+                self.server.statistics.count(parts.msg_type, self.caller.uid, took);
             }
             let Some(reply) = reply else { continue };
             let reply = persist::build_message(&reply, release);

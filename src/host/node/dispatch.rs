@@ -180,10 +180,12 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     let any = crate::auth::munge::UID_ANY;
     let auth = daemon.setup().auth();
     let msg_type = frame.header.msg_type;
+    let began = daemon.env().clock().monotonic();
     let verified = match verify(daemon, frame).await {
         Ok(verified) => verified,
         Err(unverified) => {
             tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
+            daemon.metrics().rpc.auth_failed();
             return Reply::of(code(unverified.errno), any);
         }
     };
@@ -216,6 +218,7 @@ async fn respond<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>, peer: &Peer)
     // 22.05 has no unsigned replies.
     let reader = (from_user || frame.header.release < Release::V23_02).then_some(uid);
     let returned = branches.answers().await.into_iter().map(adapt_returned).collect();
+    daemon.metrics().rpc.observe(msg_type, daemon.env().clock().monotonic() - began);
     Reply { message, reader, returned }
 }
 

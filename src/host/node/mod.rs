@@ -10,6 +10,7 @@ pub(crate) mod dispatch;
 pub(crate) mod forward;
 mod http;
 pub(crate) mod job;
+mod metrics;
 pub(crate) mod peer_addresses;
 pub(crate) mod pmi;
 pub(crate) mod power;

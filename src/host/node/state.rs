@@ -26,6 +26,7 @@ use crate::conf_files::read_topology;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::job::bcast_state::Broadcasts;
+use crate::node::metrics::NodeMetrics;
 use crate::node::resources::{binding, cgroup, gres};
 use crate::node::spank::SlurmdContext;
 use crate::notify::Notify;
@@ -163,6 +164,7 @@ struct Inner<E: Env> {
     sessions: Drain,
     /// Tasks that a restart would interrupt and repeat, such as prologs and epilogs.
     background: Drain,
+    metrics: NodeMetrics,
 }
 
 impl<E: Env> Clone for NodeDaemon<E> {
@@ -297,12 +299,17 @@ impl<E: Env> NodeDaemon<E> {
                 executable,
                 sessions: Drain::default(),
                 background: Drain::default(),
+                metrics: NodeMetrics::default(),
             }),
         })
     }
 
     pub(crate) fn executable(&self) -> &dyn Executable {
         &*self.inner.executable
+    }
+
+    pub(super) fn metrics(&self) -> &NodeMetrics {
+        &self.inner.metrics
     }
 
     /// The open connections.
@@ -569,7 +576,9 @@ impl<E: Env> NodeDaemon<E> {
         let asked = self.inner.saves_asked.load(Ordering::Relaxed);
         let bytes = self.ledger().encode();
         if saved.bytes.take().is_none_or(|durable| durable != bytes) {
+            let begun = self.env().clock().monotonic();
             let written = saved.slots.write(&bytes).await;
+            self.inner.metrics.ledger_sync.observe(self.env().clock().monotonic() - begun);
             written.map_err(|error| format!("could not write the ledger: {error}"))?;
         }
         saved.bytes = Some(bytes);

@@ -19,6 +19,7 @@ use crate::auth::Auth;
 use crate::controller::state::Controller;
 use crate::dbd::server::Server;
 use crate::dbd::{Backend, ServerConf, Store, daemon};
+use crate::metrics::RpcMetrics;
 
 /// How long queries wait for a leader before they are answered from the local store.
 const LEADERLESS_MAX: Span = Span::secs(3);
@@ -197,6 +198,10 @@ impl<E: Env> Backend<E> for Embedded<E> {
 
     fn conf(&self) -> Arc<ServerConf> {
         Arc::new(server_conf(&self.0))
+    }
+
+    fn rpc_metrics(&self) -> &RpcMetrics {
+        &self.0.metrics().rpc
     }
 
     async fn store(&self) -> Result<Store, Refusal> {

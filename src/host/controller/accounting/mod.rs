@@ -26,7 +26,7 @@ use flurm_ctld::accounting::{Tables, Target};
 use flurm_dbd::replication::{Cursor, Window};
 use flurm_dbd::write::Outcome;
 use flurm_model::{Cluster, Command, OutboxAct, Queue, Reply, Storage};
-use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchSender};
+use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchReceiver, WatchSender};
 
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::dbd::Store;
@@ -119,6 +119,13 @@ impl<E: Env> Accounting<E> {
             change(progress);
             *progress != before
         });
+    }
+
+    /// The directory of the embedded store and whether the store works; `None` without one.
+    pub(crate) fn embedded_store(&self) -> Option<(PathBuf, bool)> {
+        let Progress { cursor, is_failing, .. } = *self.progress.borrow_watched();
+        let shared = self.lock();
+        shared.is_embedded.then(|| (shared.directory.clone(), cursor.is_some() && !is_failing))
     }
 
     /// Sets the directory of the embedded store, and the addresses at which it will listen.

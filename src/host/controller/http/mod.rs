@@ -1,5 +1,6 @@
 //! Routes the HTTP requests that arrive on the controller port.
 
+mod monitoring;
 mod slurm_metrics;
 
 use flurm_rt::Env;
@@ -14,6 +15,9 @@ use crate::net::rpc::TRY_AGAIN;
 /// Answers a GET or HEAD request.
 pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) -> Response {
     match request.path() {
+        "/livez" | "/healthz" => monitoring::live(controller).await,
+        "/readyz" => monitoring::ready(controller, &request).await,
+        crate::metrics::PATH => monitoring::scrape(controller, &request).await,
         "/events" => super::events::sse::respond(controller, request).await,
         "/" => slurm_metrics::root(),
         path if path.starts_with("/metrics") => slurm_metrics::serve(controller, &request).await,

@@ -119,6 +119,7 @@ impl Scheduler {
                 Ok(result) => result,
                 Err(_) if !culprits.is_empty() => continue,
                 Err(panic) => {
+                    controller.metrics().scheduler.failures.inc();
                     self.pause_after(&panic, clock.monotonic(), free_version);
                     return Ok(());
                 }
@@ -176,9 +177,11 @@ impl Scheduler {
         });
         // The next full pass deals with a panic.
         let Ok((snapshot, usage, policy)) = seen else { return Ok(()) };
+        let begun = controller.env().clock().monotonic();
         let (Ok((plan, _)), _) = run_plan::<E>(snapshot, usage, policy).await else {
             return Ok(());
         };
+        controller.metrics().scheduler.head.observe(controller.env().clock().monotonic() - begun);
         if plan.starts.is_empty() {
             return Ok(());
         }
@@ -223,6 +226,7 @@ async fn quarantine<E: Env>(
 ) -> Result<(), ProposeFailure> {
     for Culprit { job, attempt, panic } in culprits {
         flurm_base::sometimes!("a job that makes the scheduler panic was held");
+        controller.metrics().scheduler.failures.inc();
         tracing::error!("holding JobId={job}, on which the scheduler failed: {panic}");
         let at = controller.env().clock().wall();
         controller.propose(&Command::Quarantine { at, job: *job, attempt: *attempt }).await?;
@@ -304,6 +308,7 @@ fn conclude<E: Env>(
         is_cut: plan.starts.len() >= STARTS_MAX,
     };
     log_pass(&plan, &counted);
+    controller.metrics().scheduler.full_pass(&counted);
     controller.replica().diagnostics().lock().pass(counted);
     let mut commands: Vec<Command> =
         plan.command(now).into_iter().chain(plan.preempt_command(now)).collect();

@@ -163,6 +163,8 @@ async fn session<E: Env>(
         }
     };
     let release = frame.header.release;
+    let (clock, metrics) = (controller.env().clock(), &controller.metrics().rpc);
+    let began = clock.monotonic();
     let reply = match verify(controller, &frame).await {
         Ok(verified)
             if frame.header.msg_type == names::REQUEST_PERSIST_INIT && !verified.replayed =>
@@ -187,6 +189,7 @@ async fn session<E: Env>(
                 if is_from_storage(&frame.header) { Recipient::Storage } else { Recipient::User };
             let recipient = signer(verified.kind, verified.identity.uid);
             let reply = respond(controller, &stream, &frame, verified, peer).await;
+            metrics.observe(frame.header.msg_type, clock.monotonic() - began);
             reply.map(|(msg_type, body)| (msg_type, body, recipient))
         }
         Err(refused) => {
@@ -245,6 +248,7 @@ async fn verify<E: Env>(
     let msg_type = frame.header.msg_type;
     let verified = auth.verify(frame.auth.as_ref(), msg_type, frame.body).await;
     verified.map_err(|unverified| {
+        controller.metrics().rpc.auth_failed();
         tracing::warn!(target: CONTROLLER_RPC, msg_type, "refused a message: {unverified}");
         match unverified.errno {
             TRY_AGAIN => unavailable(controller, unverified.text),

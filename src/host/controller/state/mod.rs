@@ -19,6 +19,7 @@ use crate::admin::Executable;
 use crate::controller::Options;
 use crate::controller::accounting::Accounting;
 use crate::controller::digest::Digests;
+use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
 use crate::controller::state::clients::{AllocationReplies, Waiters};
@@ -76,6 +77,7 @@ struct Inner<E: Env> {
     leader_requests: Drain,
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
+    metrics: ControllerMetrics,
 }
 
 impl<E: Env> Clone for Controller<E> {
@@ -181,6 +183,7 @@ impl<E: Env> Controller<E> {
                 leader_requests: Drain::default(),
                 handover_lock: futures_util::lock::Mutex::new(()),
                 digests: Digests::default(),
+                metrics: ControllerMetrics::default(),
             }),
         }
     }
@@ -220,6 +223,10 @@ impl<E: Env> Controller<E> {
 
     pub(crate) fn digests(&self) -> &Digests {
         &self.inner.digests
+    }
+
+    pub(crate) fn metrics(&self) -> &ControllerMetrics {
+        &self.inner.metrics
     }
 
     /// The name of a Raft member, for messages.

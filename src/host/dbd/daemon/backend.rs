@@ -15,13 +15,16 @@ use flurm_store::{StoreError, Tx};
 use flurm_wire::{DbdMessage, Errno};
 
 use super::trace::StoreSpans;
+use super::http::DbdMetrics;
 use super::updates::{self, Undelivered};
-use super::{Options, config, startup};
+use super::{Options, Process, config, startup};
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::settings::AuthSettings;
 use crate::dbd::{Backend, ServerConf, Store};
 use crate::trace::Sampler;
+use crate::http::{Request, Response};
+use crate::metrics::RpcMetrics;
 use crate::{LogControl, LogLevels, Notify, Own, conf_files};
 
 /// Keys that a reload does not apply.
@@ -58,6 +61,7 @@ pub(super) struct State<E: Env> {
     pub(super) store: Store,
     pub(super) undelivered: Undelivered,
     pub(super) shutdown: Notify,
+    pub(super) metrics: DbdMetrics,
 }
 
 impl<E: Env> Deref for Daemon<E> {
@@ -92,6 +96,7 @@ impl<E: Env> Daemon<E> {
             conf: RwLock::new(server_conf(&env, Arc::new(conf), env.clock().wall()).await),
             undelivered: Undelivered::default(),
             shutdown: Notify::default(),
+            metrics: DbdMetrics::default(),
             env,
             path,
             own,
@@ -127,7 +132,10 @@ impl<E: Env> Daemon<E> {
         waits_for_controllers: bool,
         work: impl FnOnce(&mut Catalog, &mut dyn Tx) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
+        let begun = self.env.clock().monotonic();
         let written = self.store.write(work).await;
+        self.metrics.transactions.observe(self.env.clock().monotonic() - begun);
+        self.metrics.failed_transactions.inc_by(written.is_err().into());
         let written = written.inspect_err(|error| tracing::error!("could not write: {error}"))?;
         let (before, after) = written.catalogs;
         if before.version() != after.version() {
@@ -158,6 +166,14 @@ impl<E: Env> Backend<E> for Daemon<E> {
 
     fn conf(&self) -> Arc<ServerConf> {
         self.conf.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn rpc_metrics(&self) -> &RpcMetrics {
+        &self.metrics.rpc
+    }
+
+    async fn route(&self, process: &Process, request: Request) -> Response {
+        super::http::route(self, process, request).await
     }
 
     async fn store(&self) -> Result<Store, Refusal> {

@@ -4,6 +4,7 @@
 
 mod backend;
 mod config;
+mod http;
 mod process;
 mod startup;
 mod trace;
@@ -119,11 +120,13 @@ async fn serve<E: Env>(
 async fn maintain<E: Env>(daemon: &Daemon<E>) {
     for round in 0_u64.. {
         if let Err(refusal) = roll_up(daemon).await {
+            daemon.metrics.failed_maintenance.inc();
             tracing::error!("could not roll up usage: {refusal}");
         }
         if round % PURGE_EVERY == 0
             && let Err(refusal) = archive::enforce_retention(daemon).await
         {
+            daemon.metrics.failed_maintenance.inc();
             tracing::error!("could not archive and purge: {refusal}");
         }
         E::Rt::sleep(ROLLUP_INTERVAL).await;

@@ -1,0 +1,38 @@
+//! Metrics of the scheduler, which runs only on the leader.
+
+use flurm_ctld::SchedulerPass;
+use prometheus_client::metrics::counter::Counter;
+
+use crate::metrics::{Durations, Page};
+
+/// Durations and results of scheduling passes.
+#[derive(Default)]
+pub(crate) struct SchedulerMetrics {
+    /// Passes over the whole queue. They include backfill.
+    full: Durations,
+    /// Passes over the head of the queue, between two slow full ones.
+    pub(crate) head: Durations,
+    backfilled: Counter,
+    /// Panics, whether or not a job explains them.
+    pub(crate) failures: Counter,
+}
+
+impl SchedulerMetrics {
+    /// Records a full pass, unless the queue was empty.
+    pub(crate) fn full_pass(&self, pass: &SchedulerPass) {
+        if pass.queue > 0 {
+            self.full.observe(pass.took);
+            self.backfilled.inc_by(pass.backfilled as u64);
+        }
+    }
+
+    pub(super) fn add_to(&self, page: &mut Page) {
+        let passes = [("full", &self.full), ("head", &self.head)];
+        let help = "Duration of a scheduling pass; a full pass includes backfill";
+        page.histograms("flurm_scheduler_pass_duration_seconds", help, "pass", passes);
+        let help = "Jobs started ahead of a job with a higher priority";
+        page.counter("flurm_scheduler_backfilled_jobs", help, self.backfilled.get());
+        let help = "Internal errors of the scheduler";
+        page.counter("flurm_scheduler_failures", help, self.failures.get());
+    }
+}

@@ -1,5 +1,9 @@
 //! Metrics, traces, events, logs, the console and the dashboard.
 
-mod traces;
+mod console;
+mod explain;
 mod http;
 mod logs;
+mod offline_console;
+mod slurm_metrics;
+mod traces;

@@ -1,6 +1,7 @@
 //! `flurm events`: prints the cluster's events, and follows them through failovers.
 
 use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use flurm_host::admin::Client;
 use flurm_host::admin::events::Follower;
 use flurm_rt_tokio::Tokio;
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 
 use super::operate::with_client;
 
@@ -157,7 +158,9 @@ fn print(events: &[Event], json: bool) -> io::Result<()> {
 
 /// Completes once standard output is a pipe without a reader, even if there is nothing to print.
 async fn stdout_closed() {
-    if let Ok(stdout) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
+    // Unchecked, so that it stays in blocking mode; nothing is written through this descriptor.
+    let stdout = io::stdout().as_fd().try_clone_to_owned();
+    if let Ok(stdout) = stdout.and_then(pipe::Sender::from_owned_fd_unchecked)
         && stdout.ready(Interest::ERROR).await.is_ok()
     {
         return;

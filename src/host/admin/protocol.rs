@@ -52,12 +52,16 @@ pub enum Request {
     Clock,
     /// A controller: the next events; see [`super::events`].
     Events(super::events::Poll),
+    /// A controller: a `Result` of [`flurm_ctld::inspect::Reply`] or
+    /// [`flurm_ctld::inspect::QueryError`].
+    Inspect(flurm_ctld::inspect::Query),
 }
 
 impl Request {
     /// Whether every user may send it. The others are for SlurmUser and root.
     fn is_public(&self) -> bool {
-        matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock | Self::Events(_))
+        matches!(self, Self::Daemon | Self::Status | Self::Daemons | Self::Clock)
+            || matches!(self, Self::Events(_) | Self::Inspect(_))
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod fan_out;
 pub(crate) mod handover;
 pub(crate) mod http;
 pub(crate) mod identity;
+pub(crate) mod inspect;
 pub(crate) mod job_counters;
 mod job_log;
 pub(crate) mod leader;

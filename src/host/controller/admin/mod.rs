@@ -12,10 +12,12 @@ use flurm_base::Span;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
 use crate::admin::{self, Json, Request, json};
-use crate::controller::digest;
+use crate::auth::Verified;
 use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::state::Controller;
+use crate::controller::{digest, inspect};
 
+pub(crate) use status::role_name;
 pub(crate) use version::begin_new_cluster;
 
 /// [`Forwarded::release`] of a request.
@@ -23,15 +25,16 @@ pub(crate) const RELEASE: u16 = 2;
 /// How long the leader may take.
 const LEADER_WAIT: Span = Span::secs(60);
 const LEADER_RETRY: Duration = Duration::from_millis(50);
-const NO_QUORUM: &str = "the controllers have no quorum; see `flurm status`";
+pub(crate) const NO_QUORUM: &str = "the controllers have no quorum; see `flurm status`";
 
-/// Answers an authorized request of user `uid`.
+/// Answers an authorized request.
 pub(crate) async fn serve<E: Env>(
     controller: &Controller<E>,
     stream: &mut <E::Net as Net>::Stream,
     request: Result<Request, String>,
-    uid: u32,
+    sender: &Verified,
 ) {
+    let uid = sender.identity.uid;
     let reply = match request {
         Err(text) => Err(text),
         Ok(Request::Daemon) => json(status::daemon(controller).await),
@@ -40,6 +43,7 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Daemons) => status::daemons(controller, uid).and_then(json),
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,
         Ok(Request::Backup) => return backup::send(controller, stream).await,
+        Ok(Request::Inspect(query)) => json(inspect::answer(controller, sender, &query).await),
         Ok(request) => through_leader(controller, &request, uid).await,
     };
     admin::send_reply::<E>(stream, &reply).await;
@@ -91,11 +95,15 @@ pub(crate) async fn serve_peer<E: Env>(
     controller: &Controller<E>,
     forwarded: &Forwarded,
 ) -> ForwardedAnswer {
+    let request = serde_json::from_slice(&forwarded.body);
+    if let Ok(Request::Inspect(query)) = &request {
+        return inspect::serve_peer(controller, forwarded, query).await;
+    }
     let is_current = controller.raft().read_barrier().await.is_ok();
     if !is_current || controller.leading().is_none() {
         return ForwardedAnswer::NotLeader;
     }
-    let reply = match serde_json::from_slice(&forwarded.body) {
+    let reply = match request {
         Ok(Request::Verify) => match digest::verify(controller).await {
             Some(verification) => json(verification),
             None => return ForwardedAnswer::NotLeader,

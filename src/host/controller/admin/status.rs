@@ -1,7 +1,7 @@
 //! A controller's report on itself and on the other daemons.
 
 use flurm_model::{Node, NodeBase, Storage};
-use flurm_raft::Role;
+use flurm_raft::{Role, Status};
 use flurm_rt::{Env, Fs};
 
 use crate::admin::{self, ControllerStatus, DaemonInfo, Daemons, Endpoint};
@@ -23,19 +23,24 @@ pub(super) async fn daemon<E: Env>(controller: &Controller<E>) -> DaemonInfo {
     admin::describe(controller.executable(), controller.setup().started(), has_quorum)
 }
 
+/// Returns [`ControllerStatus::role`].
+pub(crate) fn role_name(raft: &Status) -> &'static str {
+    match raft.role {
+        _ if raft.voters.is_empty() => "empty",
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Candidate => "candidate",
+        Role::Learner => "learner",
+    }
+}
+
 pub(super) async fn own<E: Env>(controller: &Controller<E>, uid: u32) -> ControllerStatus {
     let daemon = daemon(controller).await;
     let (setup, fs, folder) = (controller.setup(), controller.env().fs(), controller.data_dir());
     let data_bytes = fs.list(folder).await.unwrap_or_default().iter().map(|file| file.len).sum();
     let disk = (fs.capacity(folder).await.ok(), fs.available(folder).await.ok());
     let raft = controller.raft().status();
-    let role = match raft.role {
-        _ if raft.voters.is_empty() => "empty",
-        Role::Leader => "leader",
-        Role::Follower => "follower",
-        Role::Candidate => "candidate",
-        Role::Learner => "learner",
-    };
+    let role = role_name(&raft);
     let names_max = if may_see_nodes(controller, uid) { NAMES_MAX } else { 0 };
     let replica = controller.replica();
     let cluster = replica.cluster();

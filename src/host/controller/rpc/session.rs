@@ -181,8 +181,7 @@ async fn session<E: Env>(
                 connection.end_session();
                 return Box::pin(events::serve(controller, &mut stream, poll, &verified)).await;
             }
-            let uid = verified.identity.uid;
-            return Box::pin(admin::serve(controller, &mut stream, request, uid)).await;
+            return Box::pin(admin::serve(controller, &mut stream, request, &verified)).await;
         }
         Ok(verified) => {
             let signer =

@@ -19,6 +19,7 @@ use crate::admin::Executable;
 use crate::controller::Options;
 use crate::controller::accounting::Accounting;
 use crate::controller::digest::Digests;
+use crate::controller::inspect::Gate;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::replica::Replica;
 use crate::controller::restart::StartFiles;
@@ -77,6 +78,7 @@ struct Inner<E: Env> {
     leader_requests: Drain,
     handover_lock: futures_util::lock::Mutex<()>,
     digests: Digests,
+    queries: Gate<E>,
     metrics: ControllerMetrics,
 }
 
@@ -183,6 +185,7 @@ impl<E: Env> Controller<E> {
                 leader_requests: Drain::default(),
                 handover_lock: futures_util::lock::Mutex::new(()),
                 digests: Digests::default(),
+                queries: Gate::default(),
                 metrics: ControllerMetrics::default(),
             }),
         }
@@ -227,6 +230,11 @@ impl<E: Env> Controller<E> {
 
     pub(crate) fn metrics(&self) -> &ControllerMetrics {
         &self.inner.metrics
+    }
+
+    /// The limits on the queries of the console and the dashboard.
+    pub(crate) fn queries(&self) -> &Gate<E> {
+        &self.inner.queries
     }
 
     /// The name of a Raft member, for messages.

@@ -3,6 +3,7 @@
 
 pub(crate) mod accounting;
 pub(crate) mod admin;
+mod dashboard;
 pub(crate) mod digest;
 pub(crate) mod events;
 pub(crate) mod fan_out;

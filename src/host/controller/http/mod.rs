@@ -8,6 +8,7 @@ use flurm_wire::AuthBlock;
 use http::{StatusCode, header};
 
 use crate::auth::{Unverified, Verified};
+use crate::controller::dashboard;
 use crate::controller::state::Controller;
 use crate::http::{Request, Response};
 use crate::net::rpc::TRY_AGAIN;
@@ -21,6 +22,7 @@ pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) 
         "/events" => super::events::sse::respond(controller, request).await,
         "/" => slurm_metrics::root(),
         path if path.starts_with("/metrics") => slurm_metrics::serve(controller, &request).await,
+        path if dashboard::owns(path) => dashboard::serve(controller, request).await,
         _ => Response::not_found(),
     }
 }

@@ -1,0 +1,65 @@
+//! Translates the paths under `/dashboard/api/` to queries, and their errors to responses.
+
+use flurm_ctld::inspect::{CountQuery, ErrorKind, ListQuery, Query, QueryError, Selection};
+use http::StatusCode;
+
+use crate::http::Response;
+
+/// Looks up a parameter of the query string.
+type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+pub(super) fn parse(resource: &str, parameters: Parameters<'_>) -> Result<Query, QueryError> {
+    let required = |name| parameters(name).ok_or_else(|| invalid(name, "is missing"));
+    Ok(match resource {
+        "summary" => Query::Summary,
+        "controllers" => Query::Controllers,
+        "partitions" => Query::Partitions { all: false },
+        "jobs" => Query::Jobs(list(parameters)?),
+        "job-counts" => {
+            Query::CountJobs(CountQuery { selection: selection(parameters), by: parameters("by") })
+        }
+        "job" => Query::Job { id: required("id")? },
+        "explain" => Query::Explain { id: required("id")? },
+        "history" => Query::History { id: required("id")? },
+        "timeline" => Query::Timeline(list(parameters)?),
+        "nodes" => Query::Nodes(list(parameters)?),
+        "node-map" => Query::NodeMap(selection(parameters)),
+        "node" => Query::Node { name: required("name")? },
+        "usage" => Query::Usage,
+        _ => return Err(QueryError::new(ErrorKind::NotFound, "no such endpoint")),
+    })
+}
+
+fn selection(parameters: Parameters<'_>) -> Selection {
+    let text = |name| parameters(name).unwrap_or_default();
+    Selection { filter: text("filter"), search: text("search"), ..Selection::default() }
+}
+
+fn list(parameters: Parameters<'_>) -> Result<ListQuery, QueryError> {
+    let number = |name| {
+        let parsed = parameters(name).map(|text| text.parse::<usize>()).transpose();
+        parsed.map_err(|_| invalid(name, "must be a whole number"))
+    };
+    Ok(ListQuery {
+        selection: selection(parameters),
+        sort: parameters("sort").unwrap_or_default(),
+        offset: number("offset")?.unwrap_or(0),
+        limit: number("limit")?,
+    })
+}
+
+fn invalid(parameter: &str, problem: &str) -> QueryError {
+    QueryError::new(ErrorKind::Invalid, format!("the parameter `{parameter}` {problem}"))
+}
+
+pub(super) fn failure(QueryError { kind, message }: QueryError) -> Response {
+    let status = match kind {
+        ErrorKind::Invalid => StatusCode::BAD_REQUEST,
+        ErrorKind::NotFound => StatusCode::NOT_FOUND,
+        ErrorKind::Denied => StatusCode::FORBIDDEN,
+        ErrorKind::Busy => StatusCode::TOO_MANY_REQUESTS,
+        ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Response::text(status, message + "\n")
+}

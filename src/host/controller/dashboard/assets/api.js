@@ -1,0 +1,64 @@
+// Requests to the controller that served the page. Paths are relative, so a proxy may add a prefix.
+
+import { queryString } from "./route.js";
+import { token } from "./session.js";
+
+/** Longer than a controller waits for a leader. */
+const TIMEOUT_MS = 30_000;
+
+/** A request that failed. `status` is 0 if no response arrived. */
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {string} message
+   */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * Sends an authenticated request.
+ * @param {string} path
+ * @param {AbortSignal} signal
+ */
+export function request(path, signal) {
+  return fetch(path, {
+    headers: { Authorization: `Bearer ${token()}` },
+    cache: "no-store",
+    signal,
+  });
+}
+
+/**
+ * Replaces an error that has one of these statuses with the error as a value.
+ * @template T
+ * @param {Promise<T>} reply
+ * @param {...number} statuses
+ * @returns {Promise<T | ApiError>}
+ */
+export function tolerate(reply, ...statuses) {
+  return reply.catch((error) => {
+    if (error instanceof ApiError && statuses.includes(error.status)) return error;
+    throw error;
+  });
+}
+
+/**
+ * Fetches a resource of the API.
+ * @template {keyof import("./types.js").Resources} Name
+ * @param {Name} name
+ * @param {import("./route.js").Params} [params]
+ * @returns {Promise<import("./types.js").Resources[Name]>}
+ */
+export async function get(name, params = {}) {
+  try {
+    const path = `api/${name}${queryString(params)}`;
+    const response = await request(path, AbortSignal.timeout(TIMEOUT_MS));
+    if (!response.ok) throw new ApiError(response.status, (await response.text()).trim());
+    return await response.json();
+  } catch (error) {
+    throw error instanceof ApiError ? error : new ApiError(0, "the controller does not respond");
+  }
+}

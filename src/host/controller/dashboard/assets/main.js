@@ -1,0 +1,53 @@
+// The entry point: connects the browser's events to the application.
+
+import * as app from "./app.js";
+import { byId } from "./dom.js";
+import { currentRoute, withParams } from "./route.js";
+import { takeTokenFromAddress, token } from "./session.js";
+import { moveInMap } from "./widgets/node-map.js";
+
+const TYPING_DELAY_MS = 200;
+
+addEventListener("hashchange", () => {
+  const given = takeTokenFromAddress();
+  if (given !== null) app.signIn(given);
+  else if (token()) app.navigate();
+});
+
+document.addEventListener("visibilitychange", app.restartUpdates);
+
+document.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const field = byId("token");
+  if (field instanceof HTMLInputElement) app.signIn(field.value);
+});
+
+// A field with `data-param` edits that parameter of the address.
+document.addEventListener("input", ({ target }) => {
+  if (!(target instanceof HTMLInputElement) || !target.dataset.param) return;
+  const changes = { [target.dataset.param]: target.value, page: null };
+  history.replaceState(null, "", withParams(currentRoute(), changes));
+  app.reloadPage(TYPING_DELAY_MS);
+});
+
+document.addEventListener("click", ({ target }) => {
+  const action = target instanceof HTMLElement && target.dataset.action;
+  if (action === "skip") byId("main").focus();
+  if (action === "pause") app.togglePause();
+  if (action === "sign-out") app.showSignIn();
+});
+
+document.addEventListener("keydown", (event) => {
+  if (event.altKey || event.ctrlKey || event.metaKey) return;
+  const search = document.getElementById("search");
+  if (event.key === "/" && search && !(event.target instanceof HTMLInputElement)) {
+    event.preventDefault();
+    search.focus();
+  }
+  moveInMap(event);
+});
+
+const given = takeTokenFromAddress();
+if (given !== null) app.signIn(given);
+else if (token()) app.begin();
+else app.showSignIn();

@@ -1,0 +1,34 @@
+// Chooses the page for an address.
+
+import { messagePage } from "../widgets/layout.js";
+import { accountsPage } from "./accounts.js";
+import { controllersPage } from "./controllers.js";
+import { jobPage } from "./job.js";
+import { nodePage } from "./node.js";
+import { nodesPage } from "./nodes.js";
+import { overviewPage } from "./overview.js";
+import { queuePage } from "./queue.js";
+import { timelinePage } from "./timeline.js";
+
+/**
+ * Fetches the data of a page, and describes it.
+ * @param {import("../route.js").Route} route
+ */
+export async function page(route) {
+  switch (route.section) {
+    case "":
+      return overviewPage();
+    case "jobs":
+      return route.id ? jobPage(route) : queuePage(route);
+    case "timeline":
+      return timelinePage(route);
+    case "nodes":
+      return route.id ? nodePage(route) : nodesPage(route);
+    case "accounts":
+      return accountsPage();
+    case "controllers":
+      return controllersPage();
+    default:
+      return messagePage("Page not found", "Choose a page from the menu.");
+  }
+}

@@ -1,0 +1,67 @@
+// One cell per node: its colour is the state, and its fill the share of allocated CPUs.
+
+import { h } from "../dom.js";
+import { count } from "../format.js";
+import { href } from "../route.js";
+import { stateLabel, toneOf } from "./states.js";
+
+/** The most nodes with labelled cells, and with cells of medium size. */
+const [LABELLED_MAX, MEDIUM_MAX] = [160, 2000];
+
+/** @param {import("../types.js").NodeMap} map */
+export function nodeMap(map) {
+  const total = map.names.length;
+  const size = total <= LABELLED_MAX ? "labelled" : total <= MEDIUM_MAX ? "medium" : "small";
+  const tones = map.states.map((group) => toneOf(group.value));
+  const cells = map.names.map((name, index) => {
+    const [state, cpus, used] = [map.state[index], map.cpus[index], map.cpus_allocated[index]];
+    const attributes = {
+      key: name,
+      href: href("nodes", name),
+      class: tones[state],
+      style: used > 0 && `--load:${Math.round((100 * used) / cpus)}%`,
+      title: `${name}: ${map.states[state].value}, ${used} of ${cpus} CPUs allocated`,
+      // The map is one tab stop; see `moveInMap`.
+      tabindex: index > 0 && -1,
+    };
+    return h("a", attributes, size === "labelled" && name);
+  });
+  const label = "Node map; the arrow keys move between nodes";
+  return h("div", { class: `node-map ${size}`, role: "group", "aria-label": label }, cells);
+}
+
+/**
+ * The number of nodes in each state, with links to them.
+ * @param {import("../types.js").Group[]} states
+ */
+export function legend(states) {
+  return states.map(({ value, count: nodes }) => {
+    const filter = `state=${value.replace(/[^a-z_].*/, "")}`;
+    const attributes = { key: value, class: "legend", href: href("nodes", "", { filter }) };
+    return h("a", attributes, stateLabel(value), h("b", {}, count(nodes)));
+  });
+}
+
+/**
+ * Moves the focus if `event` is an arrow key, Home or End in a map.
+ * @param {KeyboardEvent} event
+ */
+export function moveInMap(event) {
+  const cell = event.target;
+  if (!(cell instanceof HTMLElement) || !cell.parentElement?.matches(".node-map")) return;
+  const cells = [...cell.parentElement.children];
+  const index = cells.indexOf(cell);
+  const columns = getComputedStyle(cell.parentElement).gridTemplateColumns.split(" ").length;
+  const target = {
+    ArrowLeft: index - 1,
+    ArrowRight: index + 1,
+    ArrowUp: index - columns,
+    ArrowDown: index + columns,
+    Home: 0,
+    End: cells.length - 1,
+  }[event.key];
+  if (target === undefined) return;
+  event.preventDefault();
+  const next = cells[target];
+  if (next instanceof HTMLElement) next.focus();
+}

@@ -168,10 +168,14 @@ impl Cluster {
         self.folder.join("work")
     }
 
-    /// A root client: 24.11 with auth/slurm, the release of Slurm's daemons if any runs, and
-    /// otherwise 22.05.
+    /// A root client: 24.11 with auth/slurm, the release of Slurm's daemons if any runs, 26.05
+    /// with `MetricsType`, and otherwise 22.05.
     pub fn client(&self) -> Client {
         let client = Client::new(&self.slurm_conf(), &self.work());
+        let text = fs::read_to_string(self.slurm_conf()).unwrap_or_default();
+        // Older clients refuse a file with that key.
+        let has_metrics = text.lines().any(|line| conf::key(line) == "MetricsType");
+        let client = if has_metrics { client.release(Release::V26_05) } else { client };
         match (self.auth_slurm, self.oldest_selected().map_or(self.daemons, Daemons::Slurm)) {
             (true, _) => client.release(Release::V24_11).sack_at_default(&self.sack_folder()),
             (false, Daemons::Slurm(release)) => client.release(release),

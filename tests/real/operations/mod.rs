@@ -17,6 +17,7 @@ pub(crate) mod job_submit;
 pub(crate) mod job_submit_lua;
 pub(crate) mod members;
 mod node_lists;
+mod node_restart;
 pub(crate) mod nodes;
 pub(crate) mod power;
 mod setup;

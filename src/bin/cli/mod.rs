@@ -1,6 +1,7 @@
 //! The command line of `flurm`, and its subcommands.
 
 mod conf_check;
+mod console;
 mod events;
 pub mod explain;
 mod generate;
@@ -57,13 +58,23 @@ enum Command {
     },
     /// Explain why a job is pending
     ///
-    /// Prints every reason that blocks the job, its expected start time, and changes
-    /// to its request that would let it start now.
+    /// Prints every reason that blocks the job, with the scarce resources and their
+    /// amounts, its expected start time, and changes that would let it start now.
     #[command(verbatim_doc_comment)]
     Explain {
-        /// Numeric job ID.
+        /// A job (12), array tasks (12_3, 12_[1-5]) or a hetjob component (12+1).
         job: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
+    /// Query the cluster, a backup or a data directory at a prompt
+    ///
+    /// Shows jobs, nodes, the backfill plan, job histories and Raft state, and changes
+    /// nothing. Without a terminal it reads commands from standard input, and exits
+    /// with 1 at the first that fails. The command `help` lists the commands.
+    #[command(verbatim_doc_comment)]
+    Console(console::Options),
     /// Print the events of jobs, nodes and partitions, in order
     ///
     /// Each event has a cursor, from which --since resumes on any controller.
@@ -194,8 +205,9 @@ fn execute(cli: Cli) -> Result<ExitCode, String> {
         Command::Dev(command) => command.run(),
         Command::Init(options) => setup::init::run(&conf?, &options),
         Command::Doctor { json } => setup::doctor::run(&conf?, json),
-        Command::Explain { job } => conf
-            .and_then(|conf| explain::run(&conf, &job))
+        Command::Console(options) => console::run(conf, &options),
+        Command::Explain { job, json } => conf
+            .and_then(|conf| explain::print(&conf, &job, json))
             .map_err(|text| format!("could not explain job {job}: {text}")),
         Command::Events(options) => events::run(&conf?, &options),
         Command::Whatif { record, confs } => {

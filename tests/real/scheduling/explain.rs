@@ -37,15 +37,18 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
     let (long, first) = both_nodes(&cluster, &client);
     let late = client.sbatch(&["-N1", "--exclusive", "-t", "60", "-H"], "exit 0");
     let told = explain(&cluster, &client, first);
-    assert!(told.starts_with(&format!("Job {first} (wide) waits in partition ")), "{told}");
+    assert!(told.starts_with(&format!("Job {first} (wide) is pending in partition ")), "{told}");
     assert!(
-        told.contains("\n  Resources: needs resources for 2 task(s) on at least 2 node(s)"),
+        told.contains(
+            "\n  Resources: needs 2 idle nodes for exclusive use; partition main has 1\n"
+        ),
         "{told}"
     );
     assert!(told.contains("expected to start in 00:") && told.contains(" on n[1-2]."), "{told}");
     let told = explain(&cluster, &client, late);
-    let hold = format!("\n  JobHeldUser: scontrol release {late}\n");
-    let before = format!("\n  Priority: 1 job comes before it: {first}\n");
+    let hold = format!("\n  JobHeldUser: release it with `scontrol release {late}`\n");
+    let before = format!("): {first}\n");
+    assert!(told.contains("\n  Priority: 1 job is ahead of it (its priority is "), "{told}");
     assert!(told.contains(&hold) && told.contains(&before), "{told}");
     client.run("scontrol", &["release", &late.to_string()]).ok();
     eventually("a shorter time limit is suggested", || {
@@ -55,7 +58,7 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
         if told.lines().any(minutes) { Ok(()) } else { Err(told) }
     });
     let told = explain(&cluster, &client, long);
-    assert!(told.ends_with("does not wait.\n"), "{told}");
+    assert!(told.ends_with("is not pending; its state is RUNNING.\n"), "{told}");
     let gone =
         client.run(&cluster.work().join("flurm").display().to_string(), &["explain", "9999"]);
     let error = gone.refused();
@@ -91,7 +94,7 @@ fn explain_in_queue_extends_squeue_reasons() {
         let (long, first) = both_nodes(cluster, client);
         eventually("squeue shows the explanation", || {
             let listed = client.run("squeue", &["-h", "-j", &first.to_string(), "-o", "%r"]).ok();
-            let found = listed.starts_with("Resources:") && listed.contains("at least 2 node(s)");
+            let found = listed.starts_with("Resources:") && listed.contains("needs 2 idle nodes");
             if found { Ok(()) } else { Err(listed) }
         });
         client.run("scancel", &[&long.to_string(), &first.to_string()]).ok();

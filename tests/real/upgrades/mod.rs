@@ -1,5 +1,6 @@
 //! Upgrades, handovers, backups and recovery. The commands come from the operations guide.
 
+mod explain;
 mod handover;
 mod recovery;
 mod released;

@@ -1,0 +1,109 @@
+//! `flurm explain`: why a job is pending, its expected start, and changes that would start it now.
+
+mod legacy;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use flurm_base::Time;
+use flurm_ctld::explain::{Explanation, JobExplanation, duration};
+use flurm_ctld::inspect::{Query, Reply};
+use flurm_host::inquiry::Caller;
+use flurm_rt::Clock;
+use flurm_rt_tokio::SystemClock;
+
+use super::console::live::{Live, LiveError};
+use super::console::text::{clipped, escaped, json};
+use super::operate::time_text;
+use crate::daemon::startup;
+
+/// SACK socket paths, in the search order of Slurm's clients (`src/common/sack_api.c`).
+const SOCKETS: [&str; 3] =
+    ["/run/slurm/sack.socket", "/run/slurmctld/sack.socket", "/run/slurmdbd/sack.socket"];
+/// Longest job name in a heading, in characters.
+const NAME_MAX: usize = 40;
+
+/// Prints the explanation for the job ID expression `job`.
+///
+/// # Errors
+/// The job ID or configuration is invalid, or the request failed.
+pub fn run(conf: &Path, job: &str) -> Result<ExitCode, String> {
+    print(conf, job, false)
+}
+
+/// Like [`run`], optionally as JSON.
+pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, String> {
+    let builder = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = builder.map_err(|error| error.to_string())?;
+    let explanation = runtime.block_on(ask(conf, job)).map_err(|text| escaped(&text))?;
+    match is_json {
+        true => print!("{}", json(&explanation, true)),
+        false => print!("{}", render(&explanation, SystemClock.wall())),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn ask(conf: &Path, job: &str) -> Result<Explanation, String> {
+    match Live::new(conf).await?.query(&Query::Explain { id: job.to_owned() }).await {
+        Ok(Reply::Explain(explanation)) => Ok(explanation),
+        Ok(_) => Err(String::from("unexpected reply")),
+        Err(LiveError::TooOld(_)) => legacy::ask(conf, job).await,
+        Err(LiveError::Query(error)) => Err(error.message),
+    }
+}
+
+pub(super) fn caller() -> Caller {
+    let named = std::env::var_os("SLURM_SACK_SOCKET").map(PathBuf::from);
+    Caller {
+        own: startup::own(),
+        jwt: std::env::var("SLURM_JWT").ok().filter(|token| !token.is_empty()),
+        sockets: named.into_iter().chain(SOCKETS.map(PathBuf::from)).collect(),
+    }
+}
+
+/// Renders the explanation of all records.
+pub(super) fn render(explanation: &Explanation, now: Time) -> String {
+    let mut parts: Vec<String> = explanation.jobs.iter().map(|job| render_job(job, now)).collect();
+    let id = escaped(&explanation.id);
+    if explanation.omitted > 0 {
+        let count = explanation.omitted;
+        parts.push(format!("Pending records of job {id} that are not shown: {count}\n"));
+    }
+    match explanation.not_pending {
+        0 => {}
+        count if parts.is_empty() => {
+            parts
+                .push(format!("None of the {count} tasks or components of job {id} is pending.\n"));
+        }
+        1 => parts.push(format!("1 other task or component of job {id} is not pending.\n")),
+        count => {
+            parts.push(format!("{count} other tasks or components of job {id} are not pending.\n"))
+        }
+    }
+    parts.join("\n")
+}
+
+/// Renders the explanation of one record.
+pub(super) fn render_job(job: &JobExplanation, now: Time) -> String {
+    let subject = format!("Job {} ({})", job.id, clipped(&job.name, NAME_MAX));
+    if !job.pending {
+        return escaped(&format!("{subject} is not pending; its state is {}.", job.state)) + "\n";
+    }
+    let mut lines = vec![format!("{subject} is pending in partition {}:", job.partition)];
+    if job.findings.is_empty() {
+        lines.push(String::from("  nothing blocks it; the next scheduling pass can start it"));
+    }
+    lines.extend(job.findings.iter().map(|finding| format!("  {}", finding.line())));
+    let start = job.expected_start.map(|secs| Time(secs.saturating_mul(1_000_000)));
+    if let Some(start) = start.filter(|start| *start > now) {
+        let on =
+            job.expected_nodes.as_ref().map(|nodes| format!(" on {nodes}")).unwrap_or_default();
+        let (wait, at) = (duration(start.since(now)), time_text(start));
+        lines.push(format!("It is expected to start in {wait}, at {at}{on}."));
+    }
+    if !job.suggestions.is_empty() {
+        lines.push(String::from("It would start now with any of:"));
+        lines.extend(job.suggestions.iter().map(|suggestion| format!("  {suggestion}")));
+    }
+    lines.iter().map(|line| escaped(line) + "\n").collect()
+}

@@ -4,6 +4,7 @@ mod console;
 mod events;
 mod explain;
 mod http;
+mod inspect;
 mod logs;
 mod monitoring;
 mod offline_console;

@@ -121,9 +121,12 @@ fn arrays_hetjobs_requeues_and_allocations_have_complete_traces() {
     let het = user.sbatch(&["-n1", ":", "-n1"], "true");
     let (leader, component) = (root_of(het), root_of(het + 1));
     for release in releases(&[Release::V22_05, Release::V24_11, Release::V26_05]) {
-        for program in ["salloc", "srun"] {
+        // srun never replaces a variable that it already has.
+        for (program, client) in
+            [("salloc", user.clone()), ("srun", user.clone().without("TRACEPARENT"))]
+        {
             let print = ["sh", "-c", "echo $SLURM_JOB_ID $TRACEPARENT"];
-            let printed = user.clone().release(release).run(program, &print).ok();
+            let printed = client.release(release).run(program, &print).ok();
             let (job, context) = printed.trim().split_once(' ').unwrap();
             let run = await_span(&collector, job.parse().unwrap(), "run");
             assert_eq!(context, format!("00-{}-01", run.context()), "{program}");

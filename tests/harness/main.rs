@@ -1,5 +1,8 @@
 //! `flurm-cluster`: starts, controls and stops a cluster in a directory. Used by `ci/try`.
 
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const USAGE: &str =
     "usage: flurm-cluster start FOLDER [--controllers N] [--nodes N] [--cpus N] [--memory MIB]
                             [--node-words WORDS] [--line LINE]... [--partition LINE]... [--real]
-                            [--accounting KIND]
+                            [--accounting KIND] [--dashboard]
        flurm-cluster leader|stop FOLDER
        flurm-cluster kill|restart FOLDER c1|c2|…|n1|n2|…|dbd|dbd2|db
        flurm-cluster switch FOLDER c1|n1|n2|… flurm|22.05|24.11|26.05
@@ -70,12 +73,17 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
     if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
         shape = shape.accounting(Accounting::Embedded);
     }
-    let mut rest = options;
+    let (mut rest, mut has_dashboard) = (options, false);
     loop {
         rest = match rest {
             [] => break,
             ["--real", tail @ ..] => {
                 shape = shape.real();
+                tail
+            }
+            ["--dashboard", tail @ ..] => {
+                has_dashboard = true;
+                shape = shape.line("AuthAltTypes=auth/jwt");
                 tail
             }
             ["--accounting", name, tail @ ..] => {
@@ -114,14 +122,29 @@ fn start(folder: &Path, options: &[&str]) -> Result<(), String> {
             [other, ..] => return Err(format!("unknown option {other}\n{USAGE}")),
         };
     }
+    launch(&shape, folder, has_dashboard)
+}
+
+fn launch(shape: &Shape, folder: &Path, has_dashboard: bool) -> Result<(), String> {
     if folder.join("slurm.conf").exists() {
         return Err(format!("{} holds a cluster already", folder.display()));
     }
-    let mut cluster = Cluster::lay_out(&shape, folder);
+    let mut cluster = Cluster::lay_out(shape, folder);
+    if has_dashboard {
+        enable_dashboard(&cluster).map_err(|e| format!("could not enable the dashboard: {e}"))?;
+    }
     cluster.start_all();
     cluster.wait_idle_within(TIMEOUT);
     cluster.leave_running();
     Ok(())
+}
+
+/// Writes a random key to the default path of auth/jwt, and sets `Dashboard`.
+fn enable_dashboard(cluster: &Cluster) -> io::Result<()> {
+    let path = cluster.folder.join("state/jwt_hs256.key");
+    let mut key = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    io::copy(&mut File::open("/dev/urandom")?.take(32), &mut key)?;
+    fs::write(cluster.folder.join("flurm.conf"), cluster.flurm_conf() + "Dashboard=yes\n")
 }
 
 fn number(text: &str, low: u16, high: u16) -> Result<u16, String> {

@@ -1,0 +1,209 @@
+// Every page, sign-in, PrivateData, live updates and failover, on one cluster.
+
+import assert from "node:assert/strict";
+
+import { card, column, eventually, finish, launch, open, shows, step, visit } from "./browser.mjs";
+import { Cluster } from "./cluster.mjs";
+
+const [USER, OTHER] = ["backup", "daemon"];
+const NAME = `<img src=x onerror="alert(1)">'&amp;\n</td>\u001b[31m`;
+const NAME_SHOWN = String.raw`<img src=x onerror="alert(1)">'&amp;\n</td>\u001b[31m`;
+const JOB_IDS = column("Jobs", 1);
+
+const launching = launch();
+const cluster = new Cluster("--line", "PriorityType=priority/multifactor");
+const browser = await launching;
+cluster.run("root", "sacctmgr", "-i", "add", "account", "physics");
+cluster.run("root", "sacctmgr", "-i", "add", "user", `${USER},${OTHER}`, "account=physics");
+const running = cluster.sbatch(USER, "-Aphysics", "-wn1", "-c4", "-t30", "-J", NAME);
+const foreign = cluster.sbatch(OTHER, "-Aphysics", "-wn2", "-c2", "-t20", "-Jsecret");
+const pending = cluster.sbatch(USER, "-Aphysics", "-wn1", "-c3", "-t10", "-Jwaiting");
+const array = cluster.sbatch(USER, "-Aphysics", "-H", "-a1-5", "-Jsweep");
+
+const leader = cluster.control("leader");
+const [follower, third] = ["c1", "c2", "c3"].filter((name) => name !== leader);
+const address = cluster.address(follower);
+const token = cluster.token(USER);
+const page = await open(browser, address.slice(0, -1));
+
+async function status(path, bearer = token, method = "GET") {
+  const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
+  const response = await fetch(address + path, { method, headers });
+  await response.body?.cancel();
+  return response.status;
+}
+
+async function signIn(text) {
+  await page.getByLabel("Token").fill(text);
+  await page.keyboard.press("Enter");
+}
+
+await step("the API needs a valid token in a header, and only reads", async () => {
+  for (const path of ["summary", "jobs", "controllers", "node-map", "usage", "events"]) {
+    assert.equal(await status(`api/${path}?token=${token}`, null), 401, path);
+    assert.equal(await status(`api/${path}`, `${token}x`), 401, path);
+    assert.equal(await status(`api/${path}`), 200, path);
+  }
+  assert.equal(await status("api/jobs", token, "POST"), 405);
+  assert.equal(await status("api/jobs?offset=-1"), 400);
+  assert.equal(await status("api/job"), 400);
+  assert.equal(await status("..%2fmod.rs"), 404);
+  assert.match((await fetch(address)).headers.get("content-security-policy"), /default-src 'none'/);
+});
+
+await step("sign-in refuses bad tokens, and returns when a token expires", async () => {
+  page.expectedFailure = /401/;
+  await signIn("pässword");
+  await shows(page, "[role=alert]", /not a token/);
+  await signIn(`${token.slice(0, -8)}AAAAAAAA`);
+  await shows(page, "[role=alert]", /refused the token/);
+  await signIn(cluster.tokenLine(USER, 1));
+  await shows(page, "[role=alert]", /expired/);
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+});
+
+await step("a token in the fragment signs in and leaves the address", async () => {
+  await page.goto("about:blank");
+  page.expectedFailure = null;
+  await page.goto(`${address}#token=${token}`);
+  await shows(page, "#viewer, #connection", ["Live", USER]);
+  assert.equal(page.url(), `${address}#/`);
+  await shows(page, ".figure strong", /^2\n6\n75%\n/);
+  await shows(page, column("Why jobs are pending", 1), /JobHeldUser/);
+  await shows(page, column("Partitions", 1), ["main default"]);
+});
+
+await step("the queue searches, filters and sorts", async () => {
+  await page.getByRole("link", { name: "Queue", exact: true }).click();
+  await shows(page, "#total", ["8 jobs in 4 rows"]);
+  await page.getByRole("link", { name: "CPUs" }).click();
+  await shows(page, JOB_IDS, [running, pending, foreign, `${array}_[1-5]`]);
+  await shows(page, column("Jobs", 2), [NAME_SHOWN, "waiting", "secret", "sweep"]);
+  await page.keyboard.press("/");
+  await page.keyboard.type("wait");
+  await shows(page, JOB_IDS, [pending]);
+  await page.reload();
+  await shows(page, JOB_IDS, [pending]);
+  await page.getByLabel("Search").fill("");
+  await page.locator("tbody").getByRole("link", { name: OTHER }).click();
+  await shows(page, JOB_IDS, [foreign]);
+  page.expectedFailure = /40[04]/;
+  await page.getByLabel("Filter").fill("<b>colour=red");
+  await shows(page, "[role=alert]", /./);
+  await visit(page, "#/jobs/999");
+  await shows(page, "h1", ["Not found"]);
+});
+
+await step("a job's page says why it is pending, and its name stays text", async () => {
+  await visit(page, `#/jobs/${pending}`);
+  await shows(page, card("Why it is pending"), /needs 3 CPUs/);
+  await visit(page, `#/jobs/${array}`);
+  await shows(page, card("Why it is pending"), /JobHeldUser/);
+  await visit(page, `#/jobs/${running}`);
+  await shows(page, "#job-name", [NAME_SHOWN]);
+  await shows(page, ".history b", ["submitted", "started"]);
+  assert.equal(await page.locator("main img").count(), 0);
+});
+
+await step("timeline, nodes and accounts", async () => {
+  page.expectedFailure = null;
+  await visit(page, "#/timeline");
+  await shows(page, ".row:has(.running) .id", [foreign, running]);
+  await shows(page, ".row:has(.planned) .id", [pending]);
+  const box = (id) => page.locator(`.row[href="#/jobs/${id}"] .bar`).boundingBox();
+  const [first, second] = [await box(running), await box(pending)];
+  assert.ok(second.x > first.x + first.width - 2 && Math.abs(first.width / second.width - 3) < 0.2);
+  await visit(page, "#/nodes");
+  await shows(page, column("List", 2), ["allocated", "mixed"]);
+  await page.locator(".node-map a").first().press("ArrowRight");
+  await page.keyboard.press("Enter");
+  await shows(page, "h1", ["Node n2"]);
+  await shows(page, JOB_IDS, [foreign]);
+  await visit(page, "#/accounts");
+  await shows(page, `${card("Current load")} td`, ["physics", "6", "0", "2", "6", "8"]);
+  await shows(page, column("Fair share", 1), new RegExp(`physics\n${USER}\n${OTHER}`));
+});
+
+await step("an update keeps the focus and the selection", async () => {
+  await visit(page, "#/jobs?sort=-id");
+  await shows(page, JOB_IDS, [`${array}_[1-5]`, pending, foreign, running]);
+  await page.getByRole("link", { name: pending, exact: true }).focus();
+  await page.getByText("waiting").evaluate((cell) => getSelection().selectAllChildren(cell));
+  const added = cluster.sbatch(USER, "-H");
+  await shows(page, JOB_IDS, [added, `${array}_[1-5]`, pending, foreign, running]);
+  const kept = await page.evaluate(() => [document.activeElement.text, `${getSelection()}`]);
+  assert.deepEqual(kept, [pending, "waiting"]);
+  cluster.run(USER, "scancel", added, array);
+});
+
+await step("without the event stream the page polls, but not while it is hidden", async () => {
+  const tab = await open(browser, address);
+  await tab.clock.install();
+  await tab.route(/api\/events/, (route) => route.abort());
+  tab.expectedFailure = /ERR_FAILED/;
+  await visit(tab, `#token=${token}`);
+  await shows(tab, "#connection, .figure:nth-child(2) a", ["Polling", "1"]);
+  const added = cluster.sbatch(USER, "-H");
+  await shows(tab, ".figure:nth-child(2) a", ["2"]);
+  cluster.run(USER, "scancel", added);
+  await tab.evaluate(() => {
+    Object.defineProperty(document, "hidden", { value: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+    window.requests = [];
+    window.fetch = (path) => new Promise(() => window.requests.push(path));
+  });
+  await tab.clock.runFor(60_000);
+  assert.deepEqual(await tab.evaluate(() => window.requests), []);
+  await tab.close();
+});
+
+await step("the page follows a failover, and reports lost quorum and connection", async () => {
+  page.expectedFailure = /503|net::ERR_/;
+  cluster.control("kill", leader);
+  const added = cluster.sbatch(USER, "-H");
+  await shows(page, JOB_IDS, [added, pending, foreign, running]);
+  await visit(page, "#/controllers");
+  await shows(page, `${card("Raft members")} tr`, new RegExp(`${leader}unreachable`));
+  cluster.control("kill", third);
+  await shows(page, "#banner strong", /No quorum/);
+  cluster.control("kill", follower);
+  await shows(page, "#banner strong", /Disconnected/);
+
+  cluster.append("slurm.conf", "PrivateData=jobs,nodes,partitions,usage");
+  for (const name of [leader, follower, third]) cluster.control("restart", name);
+  await shows(page, "#connection, #banner", ["Live", ""]);
+  await shows(page, column("Raft members", 2), /leader/);
+});
+
+await step("PrivateData applies to the token's user", async () => {
+  page.expectedFailure = /40[34]|503/;
+  await visit(page, "#/");
+  await shows(page, card("Nodes"), /PrivateData/);
+  await shows(page, ".row .id", [running, pending]);
+  await visit(page, `#/jobs?filter=user%3D${OTHER}`);
+  await shows(page, card("Jobs"), /No job matches/);
+  await visit(page, "#/nodes");
+  await shows(page, "h1", ["Not permitted"]);
+  await visit(page, `#/jobs/${foreign}`);
+  await shows(page, "h1", ["Not found"]);
+  assert.equal(await status(`api/history?id=${foreign}`), 404);
+  await visit(page, "#/accounts");
+  await shows(page, column("Current load", 2), /^4$/m);
+  assert.doesNotMatch(await page.locator("main").textContent(), new RegExp(OTHER));
+
+  await visit(page, `#/jobs/${foreign}`);
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await signIn(cluster.tokenLine(OTHER));
+  await shows(page, "#job-name", ["secret"]);
+});
+
+await step("without Dashboard=yes nothing is served, and no log has the token", async () => {
+  await page.close();
+  cluster.replace("flurm.conf", "Dashboard=yes", "");
+  cluster.run("root", "scontrol", "reconfigure");
+  await eventually(async () => assert.equal(await status(""), 404));
+  for (const path of ["main.js", "api/jobs", "api/events"]) assert.equal(await status(path), 404);
+  assert.ok(!cluster.read(`log/${follower}`).includes(token.split(".")[2]));
+});
+
+await finish(browser);

@@ -77,8 +77,9 @@ function enterPage() {
  * @param {string} address
  */
 function pageFailed(error, address) {
-  if (error.status === 401)
+  if (error.status === 401) {
     return showSignIn(`The controller refused the token (${error.message}).`);
+  }
   const title = { 400: "Invalid request", 403: "Not permitted", 404: "Not found" }[error.status];
   if (title || shown !== address) {
     display(messagePage(title ?? "Not available", error.message));

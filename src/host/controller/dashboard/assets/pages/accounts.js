@@ -52,23 +52,29 @@ function loadCard({ accounts, accounts_total: total }) {
 
 /** @param {Usage} usage */
 function sharesCard({ shares, shares_total: total }) {
-  if (total === 0)
+  if (total === 0) {
     return card("Fair share", null, empty("There are no associations that you may see."));
+  }
+  const most = Math.max(...shares.map((row) => row.usage_raw));
   /** @type {import("../widgets/table.js").Column<Share>[]} */
   const columns = [
     { label: "Account or user", cell: association },
     {
-      label: "Effective usage",
+      label: "Usage in billing hours",
       kind: "wide",
-      cell: (row) => gauge(row.usage_effective, 1, percent(row.usage_effective, 1)),
+      cell: (row) => gauge(row.usage_raw, most, billingHours(row.usage_raw)),
     },
-    { label: "Billing hours", kind: "number", cell: (row) => billingHours(row.usage_raw) },
+    { label: "Effective usage", kind: "number", cell: (row) => percent(row.usage_effective, 1) },
     {
       label: "Shares",
       kind: "number",
       cell: (row) => (row.shares_raw === null ? NONE : count(row.shares_raw)),
     },
-    { label: "Normalized", kind: "number", cell: (row) => percent(row.shares_norm, 1) },
+    {
+      label: "Normalized shares",
+      kind: "number",
+      cell: (row) => (row.depth === 0 ? NONE : percent(row.shares_norm, 1)),
+    },
     { label: "Fair-share factor", kind: "number", cell: (row) => row.fair_share?.toFixed(3) },
   ];
   return card(

@@ -11,6 +11,9 @@ import { table } from "../widgets/table.js";
 
 /** @typedef {import("../types.js").JobDetail} JobDetail */
 
+/** The leading details of a history entry, which the page shows elsewhere. */
+const REPEATED = /^(?:(?:JobId|State)=\S+ ?)+/;
+
 /**
  * @param {import("../route.js").Route} route
  * @returns {Promise<import("../types.js").Screen>}
@@ -127,15 +130,9 @@ function historyCard({ entries, incomplete }, hasMembers) {
       "li",
       {},
       h("time", { class: "muted" }, timestamp(entry.time)),
-      h(
-        "span",
-        {},
-        hasMembers && `${entry.job} `,
-        h("b", {}, entry.event),
-        " ",
-        h("small", {}, visible(entry.detail)),
-      ),
+      h("span", {}, hasMembers && `${entry.job} `, h("b", {}, entry.event)),
       stateLabel(entry.state),
+      h("small", {}, visible(entry.detail.replace(REPEATED, ""))),
     ),
   );
   return card(

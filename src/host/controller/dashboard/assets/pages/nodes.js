@@ -68,8 +68,9 @@ export async function nodesPage(route) {
  * @param {import("../types.js").Page<import("../types.js").Node>} page
  */
 function cards(route, map, page) {
-  if (page.total === 0)
+  if (page.total === 0) {
     return [card("Map", null, empty("No node matches. ", link(href("nodes"), "Show all")))];
+  }
   const total = h("span", { id: "total" }, plural(page.total, "node"));
   return [
     card("Map", legend(map.states), nodeMap(map)),

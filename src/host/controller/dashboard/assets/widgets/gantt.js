@@ -15,6 +15,8 @@ const STEPS = [
   ...[1, 2, 7].map((days) => days * DAY),
 ];
 const TICKS_MAX = 10;
+/** As a percentage of the axis. */
+const LABEL_WIDTH = 5;
 const [AHEAD_MIN, AHEAD_MAX] = [10 * MINUTE, 28 * DAY];
 /** Slurm plans a job without a time limit for a year. */
 const UNLIMITED = 364 * DAY;
@@ -28,17 +30,16 @@ export function gantt({ now, running, planned }, ahead) {
   const times = ticks(range);
   const lines = times.map((time) => h("i", { style: `left:${position(time, range)}%` }));
   const marker = h("i", { class: "now", style: `left:${position(now, range)}%` });
-  const labels = times.map((time) =>
-    h(
-      "span",
-      { style: `left:${position(time, range)}%` },
-      clock(time) === "00:00" ? day(time) : clock(time),
-    ),
-  );
+  /** @type {(time: number, text: string) => import("../dom.js").View} */
+  const label = (time, text) =>
+    h(time === now ? "b" : "span", { style: `left:${position(time, range)}%` }, text);
+  const labels = times
+    .filter((time) => Math.abs(position(time, range) - position(now, range)) > LABEL_WIDTH)
+    .map((time) => label(time, clock(time) === "00:00" ? day(time) : clock(time)));
   return h(
     "div",
     { class: "gantt" },
-    h("div", { key: "axis", class: "axis", "aria-hidden": "true" }, labels),
+    h("div", { key: "axis", class: "axis", "aria-hidden": "true" }, labels, label(now, "now")),
     h("div", { key: "grid", class: "grid", "aria-hidden": "true" }, lines, marker),
     running.rows.map((job) => row(job, range, "running")),
     planned.rows.map((job) => row(job, range, "planned")),

@@ -3,7 +3,8 @@
 import { h } from "../dom.js";
 import { count } from "../format.js";
 import { href } from "../route.js";
-import { stateLabel, toneOf } from "./states.js";
+import { condition } from "./filters.js";
+import { stateLabel, stateName, toneOf } from "./states.js";
 
 /** The most nodes with labelled cells, and with cells of medium size. */
 const [LABELLED_MAX, MEDIUM_MAX] = [160, 2000];
@@ -13,6 +14,7 @@ export function nodeMap(map) {
   const total = map.names.length;
   const size = total <= LABELLED_MAX ? "labelled" : total <= MEDIUM_MAX ? "medium" : "small";
   const tones = map.states.map((group) => toneOf(group.value));
+  const labels = map.states.map((group) => stateName(group.value));
   const cells = map.names.map((name, index) => {
     const [state, cpus, used] = [map.state[index], map.cpus[index], map.cpus_allocated[index]];
     const attributes = {
@@ -20,7 +22,7 @@ export function nodeMap(map) {
       href: href("nodes", name),
       class: tones[state],
       style: used > 0 && `--load:${Math.round((100 * used) / cpus)}%`,
-      title: `${name}: ${map.states[state].value}, ${used} of ${cpus} CPUs allocated`,
+      title: `${name}: ${labels[state]}; ${used} of ${cpus} CPUs allocated`,
       // The map is one tab stop; see `moveInMap`.
       tabindex: index > 0 && -1,
     };
@@ -35,10 +37,21 @@ export function nodeMap(map) {
  * @param {import("../types.js").Group[]} states
  */
 export function legend(states) {
-  return states.map(({ value, count: nodes }) => {
-    const filter = `state=${value.replace(/[^a-z_].*/, "")}`;
-    const attributes = { key: value, class: "legend", href: href("nodes", "", { filter }) };
-    return h("a", attributes, stateLabel(value), h("b", {}, count(nodes)));
+  /** @type {Map<string, number>} */
+  const totals = new Map();
+  for (const group of states) {
+    // A plan for a node that is in use changes too often to deserve an entry.
+    const state = group.value.replace(/-$/, "");
+    totals.set(state, (totals.get(state) ?? 0) + group.count);
+  }
+  return [...totals].sort().map(([state, nodes]) => {
+    const target = href("nodes", "", { filter: condition("state", state) });
+    return h(
+      "a",
+      { key: state, class: "legend", href: target },
+      stateLabel(state),
+      h("b", {}, count(nodes)),
+    );
   });
 }
 

@@ -1,4 +1,4 @@
-// The colours of job, node, partition and Raft states.
+// The names and colours of job, node, partition and Raft states.
 
 import { h } from "../dom.js";
 
@@ -13,7 +13,27 @@ const TONES = [
   ["good", /^(completed|idle$|up$|follower)/],
 ];
 
+/** The suffixes of node states in sinfo(1). @type {Record<string, string | undefined>} */
+const SUFFIXES = {
+  "*": "not responding",
+  "~": "powered down",
+  "#": "powering up",
+  "%": "powering down",
+  "!": "to be powered down",
+  $: "in maintenance",
+  "@": "to be rebooted",
+  "^": "rebooting",
+  "+": "completing",
+  "-": "planned",
+};
+
 /** @param {string} state as squeue or sinfo prints it */
+export function stateName(state) {
+  const suffix = SUFFIXES[state.slice(-1)];
+  return suffix ? `${state.slice(0, -1)}, ${suffix}` : state.toLowerCase().replaceAll("_", " ");
+}
+
+/** @param {string} state */
 export function toneOf(state) {
   return TONES.find(([, pattern]) => pattern.test(state.toLowerCase()))?.[0] ?? "neutral";
 }
@@ -21,9 +41,5 @@ export function toneOf(state) {
 /** @param {string} state */
 export function stateLabel(state) {
   const partial = state.startsWith("mixed") ? " partial" : "";
-  return h(
-    "span",
-    { class: `state ${toneOf(state)}${partial}` },
-    state.toLowerCase().replaceAll("_", " "),
-  );
+  return h("span", { class: `state ${toneOf(state)}${partial}` }, stateName(state));
 }

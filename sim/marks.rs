@@ -126,6 +126,7 @@ pub const KNOWN: &[&str] = &[
     "an attempt was ended while its last step was cleared away",
     "an attempt was gone before the order to end it was answered",
     "an attempt was lost with its machine or step daemon",
+    "an event cursor expired",
     "an interrupted import was repeated",
     "an interrupted recovery was repeated",
     "an operator answered for a silent node",

@@ -282,6 +282,10 @@ impl StateMachine for Tapped {
         on_state_reset(self.member);
         self.replica.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
     }
+
+    fn restored_at(&mut self, index: u64) {
+        self.replica.write().unwrap_or_else(PoisonError::into_inner).restored_at(index);
+    }
 }
 
 impl Watch {

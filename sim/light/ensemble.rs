@@ -166,7 +166,7 @@ impl Ensemble {
         });
         if let Some(snapshot) = member.snapshot.clone() {
             let life = member.life.as_mut().expect("it was made just now");
-            life.hooks.restore(&snapshot.state);
+            life.hooks.restore(snapshot.at.index, &snapshot.state);
             (life.commit, life.applied) = (snapshot.at.index, snapshot.at.index);
         }
         self.bootstrapped |= self.members.len() == self.voters.len()

@@ -64,9 +64,10 @@ impl<S: StateMachine> Hooks for Bound<S> {
         self.here(|machine| machine.snapshot())
     }
 
-    fn restore(&self, state: &[u8]) {
+    fn restore(&self, index: u64, state: &[u8]) {
         let restored = self.here(|machine| machine.restore(state));
         assert!(restored.is_ok(), "a snapshot cannot be read: {restored:?}");
+        self.here(|machine| machine.restored_at(index));
     }
 
     fn publish(&self, status: Status) {

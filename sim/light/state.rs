@@ -22,8 +22,8 @@ pub(super) trait Hooks {
     fn apply(&self, index: u64, term: u64, command: &[u8]) -> Vec<u8>;
     /// Serializes the state.
     fn snapshot(&self) -> Vec<u8>;
-    /// Replaces the whole state.
-    fn restore(&self, state: &[u8]);
+    /// Replaces the whole state with that after the entry `index`.
+    fn restore(&self, index: u64, state: &[u8]);
     /// Publishes the status.
     fn publish(&self, status: Status);
 }
@@ -209,7 +209,7 @@ impl Member {
         if from.at.index <= life.commit {
             return;
         }
-        life.hooks.restore(&from.state);
+        life.hooks.restore(from.at.index, &from.state);
         life.commit = from.at.index;
         life.applied = from.at.index;
         if entries.term_at(from.at.index) == Some(from.at.term) {

@@ -78,6 +78,7 @@ oracles! {
     room_is_made_in_time::RoomIsMadeInTime,
     sleep_comes_last::SleepComesLast,
     turns_are_taken::TurnsAreTaken,
+    events_are_exact::EventsAreExact,
     accounting::AttemptsAreRecorded + RollupsAddUp + StoresAgree,
 }
 

@@ -7,6 +7,7 @@ mod audit;
 mod broadcast_files;
 mod change_controllers;
 mod client;
+mod follow_events;
 mod hang_up;
 mod lifecycle;
 mod manage_accounts;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 use flurm_base::Rng;
 use serde::{Deserialize, Deserializer};
 
+pub(crate) use follow_events::{EVENTS_READ, Reading};
 pub(crate) use lifecycle::{RECOVERED, UNFINISHED, check_ownership, note_refusal};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
@@ -152,6 +154,7 @@ kinds! {
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,
+    "follow_events" => follow_events::FollowEvents,
     "resume_nodes" => resume_nodes::ResumeNodes,
     // Alias of `resume_nodes`.
     "mend_nodes" => resume_nodes::ResumeNodes,

@@ -15,7 +15,7 @@ thread_local! {
 
 struct Local(u64);
 
-pub(super) fn task(future: impl Future<Output = ()> + 'static) -> TaskFuture {
+pub(in crate::workload) fn task(future: impl Future<Output = ()> + 'static) -> TaskFuture {
     let key = LAST_KEY.get() + 1;
     LAST_KEY.set(key);
     FUTURES.with_borrow_mut(|futures| futures.insert(key, Box::pin(future)));

@@ -3,7 +3,7 @@
 
 mod corrupt_replica;
 mod import_queue;
-mod local;
+pub(super) mod local;
 mod ownership;
 mod recover_cluster;
 mod upgrade_cluster;

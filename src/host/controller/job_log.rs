@@ -1,8 +1,24 @@
-//! Logs the changes of jobs. The JSON format has the values of each line as fields.
+//! Logs the changes of jobs, and the node failures that affect them. The JSON format has the values
+//! of each line as fields.
+
+use flurm_model::{Command, DownCause};
 
 use super::observers::AppliedEntry;
 
 pub(super) fn write(entry: &AppliedEntry<'_>) {
+    let failure = match entry.command {
+        Command::NodeNotResponding { node, .. } => Some((node, "is not responding")),
+        Command::NodeDown { node, cause: DownCause::Silence, .. } => {
+            Some((node, "is DOWN: it did not respond within SlurmdTimeout"))
+        }
+        Command::NodeDown { node, cause: DownCause::Reboot, .. } => {
+            Some((node, "is DOWN: it rebooted unexpectedly"))
+        }
+        _ => None,
+    };
+    if let Some((node, failure)) = failure.filter(|_| !entry.events.is_empty()) {
+        tracing::warn!(json.node = %node, "node {node} {failure}");
+    }
     for event in entry.events {
         let Some(text) = flurm_ctld::job_log_line(event, entry.cluster) else { continue };
         let fields = flurm_ctld::JobLogFields::of(event, entry.cluster);

@@ -55,11 +55,11 @@ fn json_logs_describe_each_job_once_across_restarts() {
 }
 
 #[test]
-fn a_repeated_warning_is_logged_once() {
+fn a_repeated_warning_and_a_node_failure_are_logged_once() {
     if against_slurm() {
         return skip("slurmctld logs every one");
     }
-    let cluster = Cluster::start(&Shape::small().nodes(1));
+    let cluster = Cluster::start(&Shape::small().nodes(1).line("SlurmdTimeout=6"));
     let client = alice(&cluster).with("SLURM_JWT", "a.b.c");
     for _ in 0..3 {
         client.run("squeue", &[]).refused();
@@ -69,4 +69,11 @@ fn a_repeated_warning_is_logged_once() {
     let texts: std::collections::BTreeSet<_> =
         warnings.iter().map(|it| it.split_once(']')).map(|it| it.unwrap().1).collect();
     assert!(!warnings.is_empty() && texts.len() == warnings.len(), "{log}");
+
+    cluster.kill("n1");
+    alice(&cluster).sbatch(&[], "true");
+    eventually("the node's failure is logged", || {
+        let log = fs::read_to_string(cluster.log("c1")).unwrap();
+        if log.contains("warning: node n1 is not responding") { Ok(()) } else { Err(log) }
+    });
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use flurm_tests::process::{self, Daemon};
-use flurm_tests::{Client, Release, eventually, releases};
+use flurm_tests::{Client, Release, eventually, http, releases};
 
 use super::Installation;
 use crate::{ALICE, BOB, first_text, reaches};
@@ -29,6 +29,16 @@ fn is_accounted(client: &Client, id: u32, state: &str) {
     });
 }
 
+/// The user whom the address that `up` has printed signs in to the dashboard.
+fn dashboard_user(printed: &str) -> String {
+    let (_, address) = printed.split_once("http://").expect(printed);
+    let (address, token) = address.trim().split_once("/dashboard/#token=").expect(printed);
+    let headers = [("X-SLURM-USER-TOKEN", token)];
+    let reply = http::get_at(address.parse().unwrap(), "/dashboard/api/summary", &headers);
+    let summary: serde_json::Value = serde_json::from_str(&reply.unwrap().ok()).unwrap();
+    summary["user"].as_str().unwrap().to_owned()
+}
+
 /// Starts a job with a process that has left its session and environment, and returns that.
 fn start_stubborn_job(site: &Installation, client: &Client) -> (u32, Daemon) {
     let script = "(setsid env -i sh -c 'trap \"\" TERM; echo $$ > pid-$0; exec sleep 600' \
@@ -41,7 +51,9 @@ fn start_stubborn_job(site: &Installation, client: &Client) -> (u32, Daemon) {
 #[test]
 fn an_unprivileged_user_runs_jobs_with_accounting() {
     let site = Installation::new();
-    let printed = site.flurm(&site.alice(DEFAULT), &["dev", "up"]).ok();
+    let started = site.flurm(&site.alice(DEFAULT), &["dev", "up"]);
+    assert_eq!(dashboard_user(&started.err), ALICE);
+    let printed = started.ok();
     assert_eq!(printed, format!("export SLURM_CONF={}/slurm.conf\n", site.path(DEFAULT)));
     for release in releases(&Release::ALL) {
         let client = site.alice(DEFAULT).release(release);

@@ -25,15 +25,17 @@ const PORT_TRIES_MAX: u32 = 100;
 /// The parsed files of a cluster.
 pub(super) struct Config {
     pub(super) conf: Conf,
-    flurm: FlurmConf,
+    pub(super) flurm: FlurmConf,
 }
 
 /// Writes the files of a new cluster for `user`.
 pub(super) fn create(dir: &Directory, shape: Shape, user: &str) -> Result<(), String> {
     let path = dir.path();
     files::write_key(&path.join("munge.key"))?;
+    files::write_key(&path.join("jwt.key"))?;
     draw_ports(dir)?;
-    let flurm = format!("AccountingStorage=embedded\nRunDir={}/run\n", path.display());
+    let flurm =
+        format!("AccountingStorage=embedded\nDashboard=yes\nRunDir={}/run\n", path.display());
     files::write(&path.join("flurm.conf"), flurm.as_bytes(), PUBLIC)?;
     // Last, because its presence marks the configuration as complete.
     files::write(&dir.slurm_conf(), slurm_conf(dir, shape, user).as_bytes(), PUBLIC)
@@ -62,6 +64,8 @@ SlurmdUser={user}
 AuthType=auth/munge
 CredType=cred/munge
 AuthInfo=socket={socket}
+AuthAltTypes=auth/jwt
+AuthAltParameters=jwt_key={path}/jwt.key
 
 StateSaveLocation={path}/state
 SlurmdSpoolDir={path}/spool/%n

@@ -1,6 +1,7 @@
 //! `flurm dev`: a cluster on this machine's loopback interface, in one directory.
 
 mod config;
+mod dashboard;
 mod directory;
 mod members;
 mod start;
@@ -22,6 +23,7 @@ pub(in crate::cli) enum Command {
     ///
     ///     eval "$(flurm dev up)"
     ///
+    /// The address of the web dashboard, with a token, goes to standard error.
     /// Without root, only the caller can use the cluster. Needs munged to be installed.
     #[command(verbatim_doc_comment)]
     Up {

@@ -16,7 +16,7 @@ use flurm_rt_tokio::{Tokio, Users};
 use super::config::{self, Config};
 use super::directory::Directory;
 use super::members::{self, Role};
-use super::{Shape, stop};
+use super::{Shape, dashboard, stop};
 use crate::cli::setup::files;
 use crate::daemon::startup::{own_gid, own_uid};
 
@@ -69,7 +69,15 @@ pub(super) async fn up(dir: &Directory, shape: Shape) -> Result<(), String> {
     let (controllers, nodes) = (conf.controllers.len(), conf.nodes.len());
     let shown = dir.path().display();
     eprintln!("The cluster in {shown} is up: {controllers} controller(s), {nodes} node(s).");
+    if config.flurm.dashboard {
+        dashboard::announce(dir, conf, &caller()).await;
+    }
     Ok(())
+}
+
+fn caller() -> Caller {
+    let own = Identity { uid: own_uid(), gid: own_gid() }.into();
+    Caller { own, jwt: None, sockets: Vec::new() }
 }
 
 async fn user_name() -> Result<String, String> {
@@ -166,9 +174,7 @@ fn wait_until_detached(dir: &Directory, name: &str, mut child: Child) -> Result<
 
 /// Waits until every controller has a quorum and serves accounting, and every node has registered.
 async fn wait_until_ready(dir: &Directory, conf: &Conf) -> Result<(), String> {
-    let own = Identity { uid: own_uid(), gid: own_gid() }.into();
-    let caller = Caller { own, jwt: None, sockets: Vec::new() };
-    let client = Client::new(Tokio::new(), &dir.slurm_conf(), caller).await?;
+    let client = Client::new(Tokio::new(), &dir.slurm_conf(), caller()).await?;
     let nodes = conf.nodes.iter().map(|node| {
         let endpoint =
             Endpoint { name: node.name.clone(), host: node.addr.clone(), port: node.port };

@@ -6,7 +6,7 @@ use flurm_rt::{AsyncRuntime, Env};
 use futures_util::future::{BoxFuture, join};
 use http::StatusCode;
 
-use super::{required_caller, slurm_metrics};
+use super::slurm_metrics;
 use crate::controller::state::Controller;
 use crate::controller::{metrics, quorum};
 use crate::http::{Request, Response};
@@ -29,8 +29,8 @@ pub(super) async fn live<E: Env>(controller: &Controller<E>) -> Response {
 pub(super) async fn ready<E: Env>(controller: &Controller<E>, request: &Request) -> Response {
     let is_verbose = probe::is_verbose(request);
     if is_verbose {
-        match required_caller(controller, request).await {
-            Ok(caller) if controller.setup().auth().is_slurm_user(caller.identity.uid) => {}
+        match slurm_metrics::monitoring_uid(controller, request).await {
+            Ok(uid) if controller.setup().auth().is_slurm_user(uid) => {}
             Ok(_) => {
                 let text = "only root and SlurmUser may use ?verbose\n";
                 return Response::text(StatusCode::FORBIDDEN, text);

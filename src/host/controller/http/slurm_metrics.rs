@@ -37,6 +37,23 @@ pub(super) async fn serve<E: Env>(controller: &Controller<E>, request: &Request)
     response.unwrap_or_else(|refusal| refusal)
 }
 
+/// Verifies a token with the keys of `SlurmctldHttpAuthParameters`, or else with those of RPCs.
+pub(super) async fn monitoring_uid<E: Env>(
+    controller: &Controller<E>,
+    request: &Request,
+) -> Result<u32, Response> {
+    let (setup, files) = (controller.setup(), controller.setup().files());
+    let caller = match &files.metrics_keys {
+        Some(keys) => {
+            let token = request.token().ok_or_else(token_required)?;
+            let user_name = request.header("x-slurm-user-name");
+            setup.auth().verify_jwt_with(keys, token, user_name).await.map_err(refusal)?
+        }
+        None => required_caller(controller, request).await?,
+    };
+    Ok(caller.identity.uid)
+}
+
 /// Checks that metrics are enabled and that the caller may read them. The error is the response.
 pub(super) async fn authorize<E: Env>(
     controller: &Controller<E>,
@@ -50,15 +67,7 @@ pub(super) async fn authorize<E: Env>(
     if !access.needs_token() {
         return Ok(());
     }
-    let caller = match &files.metrics_keys {
-        Some(keys) => {
-            let token = request.token().ok_or_else(token_required)?;
-            let user_name = request.header("x-slurm-user-name");
-            setup.auth().verify_jwt_with(keys, token, user_name).await.map_err(refusal)?
-        }
-        None => required_caller(controller, request).await?,
-    };
-    let uid = caller.identity.uid;
+    let uid = monitoring_uid(controller, request).await?;
     if setup.auth().is_slurm_user(uid) {
         return Ok(());
     }

@@ -18,9 +18,10 @@ scrape_configs:
       - targets: ["ctl1:6817", "ctl2:6817", "ctl3:6817"]
         labels: {cluster: example}
 
-  # Slurm's metrics. Followers redirect to the leader, so all targets report the same values.
+  # Slurm's metrics. Only the leader reports them.
   - job_name: slurm
     metrics_path: /metrics/jobs
+    params: {standby: [empty]}
     static_configs:
       - targets: ["ctl1:6817", "ctl2:6817", "ctl3:6817"]
         labels: {cluster: example}

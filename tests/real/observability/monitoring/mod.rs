@@ -1,0 +1,7 @@
+//! `/metrics/flurm`, the probes, and the packaged Prometheus and Grafana files.
+
+mod access;
+mod outage;
+mod packaged;
+mod prometheus;
+mod target;

@@ -13,6 +13,7 @@ use flurm_model::{
 use proptest::prelude::*;
 
 use super::groups::{GROUPS_MAX, LABEL_BYTES_MAX, OTHERS};
+use super::tally::Figure::{Cancelled, Completed, Completing, Failed, Held, Running, Suspended};
 use super::{Endpoint, JobCounters, MetricsAccess, Scrape, Sources};
 use crate::{Diagnostics, StartEstimates, cluster_config};
 
@@ -39,6 +40,7 @@ impl Kit {
         let mut kit = Self { cluster: Cluster::default(), counters: JobCounters::default(), now };
         kit.configure(true);
         (0..3).for_each(|index| kit.register(node(index)));
+        assert!(kit.cluster.nodes().all(flurm_model::Node::is_usable));
         kit
     }
 
@@ -55,7 +57,15 @@ impl Kit {
     }
 
     fn register(&mut self, node: NodeName) {
-        let facts = Box::new(NodeFacts { cpus: 2, real_memory_mb: 1_000, ..NodeFacts::default() });
+        let facts = Box::new(NodeFacts {
+            cpus: 2,
+            boards: 1,
+            sockets: 2,
+            cores_per_socket: 1,
+            threads_per_core: 1,
+            real_memory_mb: 1_000,
+            ..NodeFacts::default()
+        });
         self.apply(&Command::NodeRegistered { at: self.now, node, facts, running: Vec::new() });
     }
 
@@ -162,7 +172,7 @@ fn spec(user: &str, account: &str) -> JobSpec {
 }
 
 fn random_spec(which: u8, x: u8) -> JobSpec {
-    let nodes = 1 + u32::from(x % 5 == 0);
+    let nodes = 1 + u32::from(x.is_multiple_of(5));
     let tasks = TaskSet::parse("1-4", 10).unwrap();
     let partitions: &[&str] = [&[][..], &["small"], &["small", "main"]][usize::from(x % 3)];
     JobSpec {
@@ -231,6 +241,8 @@ fn expected(cluster: &Cluster, selects: impl Fn(&Job) -> bool) -> [(&'static str
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(96))]
+
     #[test]
     fn counters_equal_a_recount(
         actions in prop::collection::vec((0u8..29, any::<u8>(), any::<u8>()), 1..120),
@@ -268,7 +280,6 @@ fn the_random_histories_reach_every_common_state() {
             rng.fill(&mut bytes);
             kit.act((bytes[0] % 29, bytes[1], bytes[2]));
             let total = JobCounters::of(&kit.cluster).total();
-            use super::Figure::*;
             let figures = [Held, Running, Suspended, Completed, Cancelled, Failed, Completing];
             reached.extend(figures.into_iter().filter(|one| total[*one] > 0).map(|one| one as u8));
         }

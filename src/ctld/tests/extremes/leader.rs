@@ -3,6 +3,7 @@
 use std::hint::black_box;
 
 use flurm_base::{JobId, Span, Time, work};
+use flurm_ctld::metrics::JobCounters;
 use flurm_ctld::{
     Action, Decision, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates,
     ViewContext,
@@ -37,6 +38,7 @@ pub(super) struct Leader<'t> {
     mode: Mode,
     estimates: StartEstimates,
     diagnostics: Diagnostics,
+    counters: JobCounters,
     totals: &'t mut Totals,
 }
 
@@ -63,6 +65,7 @@ impl<'t> Leader<'t> {
             mode,
             estimates: StartEstimates::default(),
             diagnostics: Diagnostics::default(),
+            counters: JobCounters::of(&Cluster::default()),
             totals,
         };
         let nodes = config.nodes.clone();
@@ -169,6 +172,7 @@ impl<'t> Leader<'t> {
         let reply = metered(self.totals, || {
             let applied =
                 self.cluster.apply(&Command::decode(&command.encode()).expect("a command"));
+            self.counters.applied(&self.cluster);
             for event in &applied.events {
                 self.diagnostics.event(&self.cluster, event);
                 black_box(flurm_ctld::job_log_line(event, &self.cluster));
@@ -247,6 +251,7 @@ impl<'t> Leader<'t> {
         let bytes = metered(self.totals, || self.cluster.snapshot());
         let restored = metered(self.totals, || Cluster::restore(&bytes)).expect("a snapshot");
         assert!(restored.jobs().eq(self.cluster.jobs()), "the snapshot changed a job");
+        assert_eq!(self.counters, JobCounters::of(&restored), "the metrics missed a change");
         self.cluster = restored;
     }
 }

@@ -20,6 +20,8 @@ mod scan;
 mod session;
 mod syntax;
 mod table;
+#[cfg(test)]
+mod tests;
 mod unit;
 mod usage;
 

@@ -183,7 +183,7 @@ fn private_data(user: &Asker<'_>, bob: &Asker<'_>, running: u32) {
     let own = user.held("-c4 -A capped");
     let open = user.run(&[&own]).ok();
     assert!(
-        open.contains("1 job is ahead of it") && open.contains(&format!("): {ahead}\n")),
+        open.contains("1 job is ahead of it") && open.contains(&format!("it: {ahead}\n")),
         "{open}"
     );
     assert!(
@@ -205,7 +205,7 @@ fn private_data(user: &Asker<'_>, bob: &Asker<'_>, running: u32) {
         "2 used",
         "\"used\": 2",
         &format!("\"{ahead}\""),
-        &format!("): {ahead}"),
+        &format!("it: {ahead}"),
     ] {
         assert!(!private.contains(hidden), "{hidden} in {private}");
     }

@@ -47,8 +47,7 @@ fn explain_shows_reasons_start_estimate_and_suggestions() {
     assert!(told.contains("expected to start in 00:") && told.contains(" on n[1-2]."), "{told}");
     let told = explain(&cluster, &client, late);
     let hold = format!("\n  JobHeldUser: release it with `scontrol release {late}`\n");
-    let before = format!("): {first}\n");
-    assert!(told.contains("\n  Priority: 1 job is ahead of it (its priority is "), "{told}");
+    let before = format!("\n  Priority: 1 job is ahead of it: {first}\n");
     assert!(told.contains(&hold) && told.contains(&before), "{told}");
     client.run("scontrol", &["release", &late.to_string()]).ok();
     eventually("a shorter time limit is suggested", || {

@@ -5,6 +5,7 @@ mod log;
 mod replay;
 
 use std::cell::OnceCell;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use flurm_base::Time;
@@ -109,9 +110,9 @@ impl Offline {
         let index = match seek {
             Seek::To(index) => index,
             Seek::Forward(count) => here.saturating_add(count),
-            Seek::Back(count) => {
-                here.checked_sub(count).ok_or_else(|| outside(archive, "an index below 0"))?
-            }
+            Seek::Back(count) => here
+                .checked_sub(count)
+                .ok_or_else(|| with_range(archive, "there is no index below 0"))?,
         };
         check(archive, index)?;
         if index < here {
@@ -164,16 +165,19 @@ impl Offline {
 }
 
 fn check(archive: &Archive, index: u64) -> Result<u64, String> {
-    let is_retained = replay::range(archive)?.contains(&index);
-    if is_retained { Ok(index) } else { Err(outside(archive, &format!("index {index}"))) }
+    let problem = match replay::entry(archive, index) {
+        _ if replay::range(archive)?.contains(&index) => return Ok(index),
+        Some(_) => format!("entry {index} precedes the snapshot, so only `log` can show it"),
+        None => format!("index {index} is not retained"),
+    };
+    Err(with_range(archive, &problem))
 }
 
-fn outside(archive: &Archive, what: &str) -> String {
-    replay::range(archive).map_or_else(
-        |text| text,
-        |range| {
-            let (first, last) = range.into_inner();
-            format!("{what} is not retained; the directory has the states from {first} to {last}")
-        },
-    )
+fn with_range(archive: &Archive, problem: &str) -> String {
+    match replay::range(archive).map(RangeInclusive::into_inner) {
+        Ok((first, last)) => {
+            format!("{problem}; the directory has the states from {first} to {last}")
+        }
+        Err(text) => text,
+    }
 }

@@ -74,8 +74,8 @@ impl ViewContext<'_> {
             }
             Cause::SeparateNodes { needed, available } => {
                 let text = format!(
-                    "the components cannot share nodes and need at least {needed} together; too \
-                     few of the {available} with a free CPU fit them"
+                    "the components cannot share nodes and do not fit together; they need at least \
+                     {needed} nodes, and the count with a free CPU is {available}"
                 );
                 let finding = Finding::new(reason.text(), "hetjob", text);
                 finding.with_amounts("node", *needed as u64, *available as u64)
@@ -185,7 +185,10 @@ impl ViewContext<'_> {
             let first = record.ahead.first.iter().filter_map(|id| self.cluster.job(*id));
             let jobs: Vec<String> = first.filter(|job| visibility.job(job)).map(shown_id).collect();
             let subject = if count == 1 { "job is" } else { "jobs are" };
-            let mut text = format!("{count} {subject} ahead of it (its priority is {priority})");
+            let mut text = format!("{count} {subject} ahead of it");
+            if priority > 0 {
+                text += &format!(" (its priority is {priority})");
+            }
             if !jobs.is_empty() {
                 let more = if count > jobs.len() { ", ..." } else { "" };
                 text += &format!(": {}{more}", jobs.join(", "));

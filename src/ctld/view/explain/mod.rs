@@ -1,7 +1,7 @@
 //! Explains why a job is pending, for `flurm explain` and for squeue with `ExplainInQueue`.
 //!
 //! An explanation takes three steps, of which the expensive one needs no lock on the state:
-//! `explain_prepare`, [`ExplainWork::compute`] and `explain_finish`.
+//! `explain_prepare_id`, [`ExplainWork::compute`] and `explain_finish`.
 
 mod findings;
 mod limits;
@@ -68,12 +68,6 @@ impl ViewContext<'_> {
         Ok(self.explain_work(explanation, records.collect()))
     }
 
-    /// Begins to explain one record.
-    pub(crate) fn explain_prepare(&self, job: &Job) -> ExplainWork {
-        let explanation = Explanation { id: shown_id(job), ..Explanation::default() };
-        self.explain_work(explanation, vec![self.explain_record(job, None)])
-    }
-
     /// Completes an explanation after [`ExplainWork::compute`].
     pub(crate) fn explain_finish(
         &self,
@@ -87,7 +81,13 @@ impl ViewContext<'_> {
     fn explain_work(&self, explanation: Explanation, records: Vec<Record>) -> ExplainWork {
         let is_open = |record: &Record| record.shown.pending && record.shown.findings.is_empty();
         let diagnoser = records.iter().any(is_open).then(|| Diagnoser::new(self.cluster, self.now));
-        ExplainWork { explanation, records, components: BTreeMap::new(), diagnoser }
+        ExplainWork {
+            explanation,
+            records,
+            components: BTreeMap::new(),
+            components_max: usize::MAX,
+            diagnoser,
+        }
     }
 
     /// Copies a record. `tasks` selects among those that it stands for.
@@ -132,9 +132,11 @@ impl ViewContext<'_> {
         }
     }
 
-    /// Explains one record in a single step.
-    pub(crate) fn explain_job(&self, job: &Job, visibility: Visibility<'_>) -> JobExplanation {
-        let explanation = self.explain_finish(self.explain_prepare(job).compute(), visibility);
+    /// Explains one record in a single step. The caller holds the lock, so the work is limited.
+    fn explain_job(&self, job: &Job, visibility: Visibility<'_>) -> JobExplanation {
+        let work = self.explain_work(Explanation::default(), vec![self.explain_record(job, None)]);
+        let work = ExplainWork { components_max: RECORDS_MAX, ..work };
+        let explanation = self.explain_finish(work.compute(), visibility);
         explanation.jobs.into_iter().next().unwrap_or_default()
     }
 

@@ -1,6 +1,6 @@
 //! Findings about the resources of nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_model::{Job, Node, NodeBase, NodeFlags, NodeName, Reason};
 use flurm_sched::{Resource, Shortage, Shortfall, Supply};
@@ -56,6 +56,10 @@ impl ViewContext<'_> {
         let place = reservation.filter(|_| !job.spec.requests.is_attracted());
         let place = place.map_or(partition, |name| format!("reservation {name}"));
         let finding = |one: &Shortage| {
+            let is_private = matches!(one.resource, Resource::PartitionCpus(_))
+                && visibility.partitions().is_err();
+            let plain = is_private.then(|| Shortage { resource: Resource::Cpus, ..one.clone() });
+            let one = plain.as_ref().unwrap_or(one);
             let (kind, tres) = kind_of(&one.resource);
             let mut text = one.describe(&place, found.supply, names);
             let (matching, all) = found.matching;
@@ -84,6 +88,19 @@ impl ViewContext<'_> {
             Supply::Available => Reason::RequiredNodeNotAvailable,
             Supply::Free | Supply::Configured => reason,
         };
+        all.extend(self.unusable_nodes(reason, found, &place, visibility));
+        all
+    }
+
+    /// One finding per group of suitable nodes that are out of service or reserved.
+    fn unusable_nodes(
+        &self,
+        reason: Reason,
+        found: &Shortfall,
+        place: &str,
+        visibility: Visibility<'_>,
+    ) -> Vec<Finding> {
+        let (names, mut all) = (visibility.nodes().is_ok(), Vec::new());
         let mut groups: BTreeMap<(&str, String), Vec<&NodeName>> = BTreeMap::new();
         for name in &found.out_of_service {
             let node = self.cluster.node(name.as_str()).filter(|_| names);
@@ -99,7 +116,7 @@ impl ViewContext<'_> {
             let named = list.as_ref().map(|list| format!(": {list}")).unwrap_or_default();
             let subject = if count == 1 { "node is" } else { "nodes are" };
             let text = format!("{count} suitable {subject} {why}{named}");
-            let place = Some(place.clone());
+            let place = Some(place.to_owned());
             all.push(Finding { place, nodes: list, ..Finding::new(reason.text(), kind, text) });
         }
         all
@@ -111,7 +128,7 @@ impl ViewContext<'_> {
         nodes: &'n [NodeName],
         visibility: Visibility<'_>,
     ) -> Vec<(String, Vec<&'n NodeName>)> {
-        let mut left: std::collections::BTreeSet<&NodeName> = nodes.iter().collect();
+        let mut left: BTreeSet<&NodeName> = nodes.iter().collect();
         let mut visible: Vec<_> =
             self.cluster.reservations().filter(|one| visibility.reservation(one)).collect();
         visible.sort_by_key(|one| one.times(self.now).0);

@@ -91,7 +91,10 @@ impl Demand {
             self.user.is_none_or(|who| node.jobs == 0 || node.tenants.admit(who, self.user_only))
         };
         keep(open, Resource::Nodes, &|_| true)
-            .or_else(|| keep(open, Resource::Features(self.constraint_text()), &features))
+            .or_else(|| {
+                let short = keep(open, Resource::Nodes, &features)?;
+                Some(Shortage { resource: Resource::Features(self.constraint_text()), ..short })
+            })
             .or_else(|| self.short_of(Resource::TmpDisk, open, 0, disk))
             .or_else(|| keep(open, Resource::Geometry, &|node| self.suits(node)))
             .or_else(|| keep(open, Resource::IdleNodes, &|node| !self.whole_node || node.jobs == 0))

@@ -7,9 +7,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_rt::{
-    AsyncRuntime, Clock, Env, Mpsc, MpscReceiver, MpscSender, Oneshot, OneshotSender, TryRecvError,
+    AsyncRuntime, Env, Instant, Mpsc, MpscReceiver, MpscSender, Oneshot, OneshotSender,
+    TryRecvError,
 };
 use openraft::storage::IOFlushed;
 
@@ -164,9 +166,10 @@ impl<E: Env> Owner<E> {
     /// Writes records as one group; on success they are durable.
     async fn write(&self, log: &mut Log<E::Fs>, records: &[Record]) -> io::Result<()> {
         observer::show_writes(self.member, records);
-        let begun = self.env.clock().monotonic();
+        let begun = <E::Rt as AsyncRuntime>::Instant::now();
         log.write(self.env.fs(), records).await?;
-        self.recorder.synced(self.env.clock().monotonic() - begun);
+        let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.recorder.synced(Span(micros));
         observer::show(self.member, || Visible::Written);
         Ok(())
     }
